@@ -7,7 +7,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     levada_env::memory::set_give_back(|| {
-        // SAFETY: it takes no pointers; the allocator above is the one it speaks of.
+        // SAFETY: the function takes no pointers, and mimalloc is the global allocator declared above.
         unsafe { libmimalloc_sys::mi_collect(true) }
     });
     levada_daemon::cli::main(std::env::args_os())

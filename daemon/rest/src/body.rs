@@ -1,4 +1,4 @@
-//! Bodies of Levada's own paths: typed, with unknown keys refused; and keys and values of records in them.
+//! Parses the bodies of `/v1` requests, which reject unknown keys, and the record keys and values in them.
 
 use super::error::RestError;
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -10,7 +10,8 @@ pub(crate) fn typed<T: DeserializeOwned>(body: Value) -> Result<T, RestError> {
     serde_json::from_value(body).map_err(|error| RestError::bad_request(format!("invalid request body: {error}")))
 }
 
-/// The bytes of a record's key, value or header: a text as it is, `{"base64": TEXT}` decoded, null as none, other JSON as its text.
+/// The bytes of a record's key, value or header: a string as is, `{"base64": TEXT}` decoded, null as `None`, and other
+/// JSON serialized.
 pub(crate) fn bytes(value: &Value) -> Result<Option<Vec<u8>>, RestError> {
     match value {
         Value::Null => Ok(None),
@@ -32,7 +33,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn values_come_as_texts_json_or_bytes() {
+    fn accepts_values_as_strings_json_or_bytes() {
         for (value, expected) in [
             (json!(null), None),
             (json!("a"), Some("a")),

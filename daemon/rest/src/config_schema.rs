@@ -3,7 +3,7 @@
 use levada_connector_api::ConfigDef;
 use serde_json::{Value, json};
 
-/// A config provider's placeholder, which may stand for any value.
+/// A config provider's placeholder, which is valid in place of any value.
 const PLACEHOLDER: &str = r"\$\{[^}]+\}";
 
 /// The schema of a configuration. It accepts what the worker accepts: placeholders, and choices in any case.
@@ -12,7 +12,7 @@ pub(crate) fn of_config(def: &ConfigDef, class: &str) -> Value {
     for group in ["properties", "patternProperties"] {
         schema[group].as_object_mut().into_iter().flat_map(|keys| keys.values_mut()).for_each(relax);
     }
-    // The name may stand beside the configuration, or in the request's path.
+    // The name may be given next to the configuration, or in the request's path.
     if let Some(required) = schema["required"].as_array_mut() {
         required.retain(|key| key != "name");
     }

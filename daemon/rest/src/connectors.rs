@@ -18,10 +18,10 @@ use serde_json::{Map, Value, json};
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
 
-/// What stays as it is in a path segment.
+/// The characters that are percent-encoded in a path segment.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
-/// Different expansions that are looked at; there are two.
+/// Maximum distinct `expand` values that are considered. Two are defined.
 const EXPANSIONS: usize = 8;
 
 /// `GET /connectors`.
@@ -37,7 +37,7 @@ pub(crate) async fn list(State(rest): State<RestState>, query: Query) -> Json<Va
     if expansions.is_empty() {
         return Json(json!(names));
     }
-    // A connector that has no status yet, or is gone by now, is left out, as Connect does.
+    // As in Connect, a connector is omitted if it has no status yet or has just been deleted.
     let expanded = names.into_iter().filter_map(|name| {
         let mut one = Map::new();
         for expansion in &expansions {
@@ -206,9 +206,9 @@ pub(crate) async fn topics(State(rest): State<RestState>, params: Params) -> Res
         return Err(RestError::forbidden("Topic tracking is disabled."));
     }
     let name = params.get(0);
-    let mut answer = Map::new();
-    answer.insert(name.to_owned(), json!({ "topics": rest.herder.view().topics(name) }));
-    Ok(Json(Value::Object(answer)))
+    let mut topics = Map::new();
+    topics.insert(name.to_owned(), json!({ "topics": rest.herder.view().topics(name) }));
+    Ok(Json(Value::Object(topics)))
 }
 
 /// `PUT /connectors/{connector}/topics/reset`.

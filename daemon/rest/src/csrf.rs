@@ -4,7 +4,7 @@
 use super::{RestState, error::RestError};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 
-/// Accepts requests that change nothing, that come from no web page, or that come from an allowed origin.
+/// Accepts read-only requests, requests that do not come from a web page, and requests from an allowed origin.
 pub(crate) fn check(rest: &RestState, method: &Method, headers: &HeaderMap) -> Result<(), RestError> {
     let changes = ![Method::GET, Method::HEAD, Method::OPTIONS].contains(method);
     if changes && let Some(origin) = foreign(headers) {
@@ -18,11 +18,11 @@ pub(crate) fn check(rest: &RestState, method: &Method, headers: &HeaderMap) -> R
     Ok(())
 }
 
-/// The site whose page asks, if it is another than this one.
+/// The origin of a cross-site request; `None` for other requests.
 fn foreign(headers: &HeaderMap) -> Option<&str> {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let origin = text(header::ORIGIN)?;
-    // Browsers say it themselves where the connection is safe; a proxy may have changed the host.
+    // Browsers send this header on secure connections. Prefer it, because a proxy may have changed `Host`.
     if let Some(site) = headers.get("sec-fetch-site") {
         return (site != "same-origin" && site != "none").then_some(origin);
     }
@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_of_other_sites_are_known() {
+    fn detects_cross_site_requests() {
         let from = |pairs: &[(&'static str, &'static str)]| {
             let pairs = pairs.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
             foreign(&pairs.collect::<HeaderMap>()).map(str::to_owned)

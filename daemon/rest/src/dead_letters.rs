@@ -1,4 +1,4 @@
-//! `/v1/connectors/{connector}/dead-letters`: what a sink could not handle, and sending it again.
+//! `/v1/connectors/{connector}/dead-letters`: lists and resends the records that a sink could not process.
 
 use super::{
     RestState, body,
@@ -8,7 +8,7 @@ use super::{
     extract::{JsonBody, Params, Query},
     v1::{ConnectorDeadLetters, ResendBody},
 };
-use crate::admin::{CdcSource, Choice, DeadLetterQuery, KeyOrder, LetterChange, Resend, ResendRequest, queue_of};
+use crate::admin::{CdcSource, Choice, DeadLetterQuery, KeyOrder, RecordEdit, Resend, ResendRequest, queue_of};
 use axum::{
     Json,
     extract::State,
@@ -21,10 +21,10 @@ use std::collections::BTreeSet;
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
 
-/// Most letters of a page.
+/// Maximum records in a page.
 const PAGE: usize = 500;
 
-/// The topic of the connector's dead letters.
+/// The topic of the connector's dead letter queue.
 fn queue(rest: &RestState, name: &str) -> Result<String> {
     if !rest.herder.view().contains(name) {
         return Err(not_found(name));
@@ -36,7 +36,8 @@ fn queue(rest: &RestState, name: &str) -> Result<String> {
     queue_of(rest.herder.view(), name).ok_or_else(missing)
 }
 
-/// The other connectors that write to the same queue. The letters of a connector that has left the queue, or was deleted, count for all that remain.
+/// The other connectors that write to the same queue. The records of a connector that was deleted or uses another queue
+/// now count for all remaining ones.
 fn sharers(rest: &RestState, name: &str, queue: &str) -> BTreeSet<String> {
     let shares = |other: &String| other != name && queue_of(rest.herder.view(), other).as_deref() == Some(queue);
     rest.herder.view().names().into_iter().filter(shares).collect()
@@ -95,7 +96,7 @@ pub(crate) async fn resend(
     let choice = match (body.all, body.error, body.letters) {
         (true, None, None) => Choice::All,
         (false, Some(error), None) => Choice::Error(error),
-        (false, None, Some(letters)) => Choice::Letters(letters.into_iter().map(change).collect::<Result<_>>()?),
+        (false, None, Some(letters)) => Choice::Records(letters.into_iter().map(change).collect::<Result<_>>()?),
         _ => {
             let text = "select the records with one of \"all\": true, \"error\": ID, \"letters\": [{\"partition\", \"offset\"}]";
             return Err(RestError::bad_request(text));
@@ -123,8 +124,8 @@ pub(crate) async fn resend(
     Ok((status, Json(resend)).into_response())
 }
 
-fn change(mut letter: Map<String, Value>) -> Result<LetterChange> {
-    let mut change = LetterChange::default();
+fn change(mut letter: Map<String, Value>) -> Result<RecordEdit> {
+    let mut change = RecordEdit::default();
     let number = |value: Option<Value>, name: &str| {
         let number = value.as_ref().and_then(Value::as_i64);
         number.ok_or_else(|| RestError::bad_request(format!("each of \"letters\" needs a number \"{name}\"")))

@@ -25,7 +25,8 @@ pub(crate) async fn get(State(rest): State<RestState>, params: Params) -> Result
     Ok(Json(json!({ "name": name, "type": info.kind, "class": class, "state": state, "config": info.config })))
 }
 
-/// `POST /v1/connectors/{connector}/compare`: which of the given values equal the stored ones. A client cannot tell that for secrets.
+/// `POST /v1/connectors/{connector}/compare`: which of the given values equal the stored ones. A client cannot compare
+/// secrets itself.
 pub(crate) async fn compare(
     State(rest): State<RestState>,
     params: Params,

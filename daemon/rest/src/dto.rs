@@ -85,17 +85,17 @@ pub(crate) fn parse_offsets(body: Value) -> Result<Offsets, RestError> {
     list.into_iter().map(entry).collect()
 }
 
-/// A request to make a connector.
+/// A request to create a connector.
 pub(crate) struct CreateRequest {
-    /// Trimmed name; may be empty, which the validation refuses.
+    /// The trimmed name. Validation rejects an empty one.
     pub name: String,
     /// Configuration.
     pub config: RawConfig,
-    /// State to begin with.
+    /// The initial state.
     pub target: Option<TargetState>,
 }
 
-/// Reads a request to make a connector.
+/// Parses a request to create a connector.
 pub(crate) fn parse_create(body: Value) -> Result<CreateRequest, RestError> {
     let mut body = object(body)?;
     if let Some(unknown) = body.keys().find(|key| !["name", "config", "initial_state"].contains(&key.as_str())) {
@@ -126,7 +126,7 @@ fn parse_target(value: &Value) -> Result<TargetState, RestError> {
         .ok_or_else(|| RestError::bad_request(format!("unknown initial_state {value}: use RUNNING, PAUSED or STOPPED")))
 }
 
-/// Reads a configuration: numbers and truth values become texts, null stays.
+/// Parses a configuration. Numbers and booleans become strings, and null is kept.
 pub fn parse_config(value: Value) -> Result<RawConfig, RestError> {
     let Value::Object(map) = value else {
         return Err(RestError::bad_request("the configuration must be a JSON object"));
@@ -150,7 +150,7 @@ fn text(value: Value) -> Option<String> {
     }
 }
 
-/// A JSON object, or the error that it is none.
+/// Requires a JSON object.
 pub(crate) fn object(value: Value) -> Result<Map<String, Value>, RestError> {
     match value {
         Value::Object(map) => Ok(map),

@@ -1,4 +1,4 @@
-//! Errors of the REST interface: the one place where a refusal becomes a status code.
+//! Errors of the REST API. This is the only place that maps errors to status codes.
 
 use crate::admin::AdminError;
 use axum::{
@@ -11,7 +11,7 @@ use levada_connect::{herder::HerderError, preview::PreviewError};
 use levada_telemetry::LevelError;
 use serde_json::json;
 
-/// A refused request, in Connect's form `{"error_code","message"}`.
+/// A rejected request, in Connect's format `{"error_code","message"}`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestError {
     status: StatusCode,
@@ -21,7 +21,7 @@ pub struct RestError {
 }
 
 impl RestError {
-    /// An error with a status and a text.
+    /// An error with a status and a message.
     pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
         Self { status, message: message.into(), bare: false }
     }
@@ -36,7 +36,7 @@ impl RestError {
         Self::new(StatusCode::BAD_REQUEST, message)
     }
 
-    /// 404 with a text of its own.
+    /// A 404 with a specific message.
     pub(crate) fn not_found(message: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_FOUND, message)
     }
@@ -52,7 +52,7 @@ impl RestError {
         Self { status, message: format!("HTTP {} {reason}", status.as_u16()), bare: true }
     }
 
-    /// The operation did not end in time.
+    /// The operation timed out.
     pub fn timeout() -> Self {
         let text = "Request timed out. The worker is currently busy with the operation; it may still be completed";
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, text)
@@ -73,7 +73,7 @@ impl From<HerderError> for RestError {
         let status = match &error {
             HerderError::NotFound(_) => StatusCode::NOT_FOUND,
             HerderError::AlreadyExists(_) | HerderError::Conflict | HerderError::NotReady => StatusCode::CONFLICT,
-            // What is too large for the log was too large as a request.
+            // A record that is too large for the log comes from a request that was too large.
             HerderError::BadRequest(_) | HerderError::Log(BusError::RecordTooLarge { .. }) => StatusCode::BAD_REQUEST,
             HerderError::Plugin(_) | HerderError::Log(_) | HerderError::Stopped => StatusCode::INTERNAL_SERVER_ERROR,
         };

@@ -1,4 +1,4 @@
-//! Parts of a request, with refusals in Connect's form.
+//! Extractors for the parts of a request, with errors in Connect's format.
 
 use super::error::RestError;
 use axum::{
@@ -18,7 +18,7 @@ impl Params {
         self.0.get(index).map(String::as_str).unwrap_or_default()
     }
 
-    /// The `index`-th parameter as a number; Connect's routes know no other task.
+    /// The `index`-th parameter as a number. Connect's routes accept only numeric task ids.
     pub(crate) fn number(&self, index: usize) -> Result<usize, RestError> {
         self.get(index).parse().map_err(|_| RestError::http(StatusCode::NOT_FOUND))
     }
@@ -34,7 +34,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Params {
     }
 }
 
-/// The query: names may come more than once.
+/// The query parameters. A name may repeat.
 pub(crate) struct Query(Vec<(String, String)>);
 
 impl Query {
@@ -55,7 +55,7 @@ impl Query {
         value.parse().map(Some).map_err(|_| wrong())
     }
 
-    /// A truth value with a default.
+    /// A boolean parameter with a default.
     pub(crate) fn flag(&self, name: &str, default: bool) -> bool {
         self.first(name).map_or(default, |value| value.eq_ignore_ascii_case("true"))
     }
@@ -114,7 +114,7 @@ impl<S: Send + Sync> FromRequest<S> for OptionalJsonBody {
     }
 }
 
-/// A body without a type is taken as JSON.
+/// A body without a content type is treated as JSON.
 fn is_json(headers: &HeaderMap) -> bool {
     let Some(value) = headers.get(header::CONTENT_TYPE) else { return true };
     let value = value.to_str().unwrap_or("?");

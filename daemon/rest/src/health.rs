@@ -12,16 +12,16 @@ use levada_connect::herder::HerderError;
 use levada_env::time::{self, Duration};
 use serde_json::json;
 
-/// Longest wait for the herder's sign of life.
+/// Maximum wait for the herder to respond.
 const HERDER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What is wrong with the node's log; a text for the operator each.
+/// The problems of the node's log, each as a message for the operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogHealth {
-    /// It takes no writes any more, and only a restart changes that.
+    /// The log rejects writes until the node restarts.
     pub failed: Option<String>,
-    /// It takes no writes at the moment.
-    pub refusing: Option<String>,
+    /// The log temporarily rejects writes.
+    pub rejecting: Option<String>,
 }
 
 /// `GET /health` and `GET /health/ready`.
@@ -29,21 +29,21 @@ pub(crate) async fn ready(State(rest): State<RestState>) -> Response {
     if !rest.herder.view().is_ready() {
         return starting("Worker is still starting up.");
     }
-    let LogHealth { failed, refusing } = (rest.log_health)();
-    if let Some(cause) = failed.or(refusing) {
-        return answer(StatusCode::SERVICE_UNAVAILABLE, "unhealthy", &cause);
+    let LogHealth { failed, rejecting } = (rest.log_health)();
+    if let Some(cause) = failed.or(rejecting) {
+        return probe_response(StatusCode::SERVICE_UNAVAILABLE, "unhealthy", &cause);
     }
     match time::timeout(HERDER_TIMEOUT, rest.herder.ping()).await {
         Ok(Ok(())) => {
             let text = "Worker has completed startup and is ready to handle requests.";
-            answer(StatusCode::OK, "healthy", text)
+            probe_response(StatusCode::OK, "healthy", text)
         }
         Ok(Err(HerderError::Stopped)) => {
-            answer(StatusCode::SERVICE_UNAVAILABLE, "unhealthy", "Worker is shutting down.")
+            probe_response(StatusCode::SERVICE_UNAVAILABLE, "unhealthy", "Worker is shutting down.")
         }
         Ok(Err(_)) | Err(_) => {
             let text = "Worker was unable to handle this request and may be unable to handle other requests.";
-            answer(StatusCode::INTERNAL_SERVER_ERROR, "unhealthy", text)
+            probe_response(StatusCode::INTERNAL_SERVER_ERROR, "unhealthy", text)
         }
     }
 }
@@ -51,19 +51,21 @@ pub(crate) async fn ready(State(rest): State<RestState>) -> Response {
 /// `GET /health/live`. It fails only where a restart helps.
 pub(crate) async fn live(State(rest): State<RestState>) -> Response {
     match (rest.log_health)().failed {
-        Some(cause) => answer(StatusCode::SERVICE_UNAVAILABLE, "unhealthy", &format!("A restart is needed: {cause}")),
+        Some(cause) => {
+            probe_response(StatusCode::SERVICE_UNAVAILABLE, "unhealthy", &format!("A restart is needed: {cause}"))
+        }
         None => alive(),
     }
 }
 
 pub(crate) fn alive() -> Response {
-    answer(StatusCode::OK, "alive", "Process is running.")
+    probe_response(StatusCode::OK, "alive", "Process is running.")
 }
 
 pub(crate) fn starting(message: &str) -> Response {
-    answer(StatusCode::SERVICE_UNAVAILABLE, "starting", message)
+    probe_response(StatusCode::SERVICE_UNAVAILABLE, "starting", message)
 }
 
-fn answer(status: StatusCode, name: &str, message: &str) -> Response {
+fn probe_response(status: StatusCode, name: &str, message: &str) -> Response {
     (status, Json(json!({ "status": name, "message": message }))).into_response()
 }

@@ -36,7 +36,7 @@ mod tests;
 mod tls;
 mod topics;
 mod ui;
-mod unproven;
+mod unauthenticated;
 mod users;
 pub mod v1;
 mod worker;
@@ -68,11 +68,11 @@ pub struct RestState {
     pub peers: Arc<Peers>,
     /// The schema registry.
     pub schemas: Arc<SchemaRegistry>,
-    /// How connectors fared in the last hour.
+    /// Connector metrics of the last hour.
     pub history: Arc<History>,
     /// Topics, records, groups and nodes.
     pub admin: Arc<AdminServices>,
-    /// How groups fared in the last hour.
+    /// Group lag of the last hour.
     pub lags: Arc<LagHistory>,
     /// Dead letter records that have not been resent.
     pub unsent: Arc<UnsentCounts>,
@@ -80,7 +80,7 @@ pub struct RestState {
     pub converters: Arc<dyn Converters>,
     /// Log levels.
     pub logs: LogControl,
-    /// What is wrong with the node's log.
+    /// Returns the problems of the node's log.
     pub log_health: Arc<dyn Fn() -> LogHealth + Send + Sync>,
     /// Writes the metrics page.
     pub metrics: Arc<dyn Fn() -> levada_client::BoxFuture<'static, String> + Send + Sync>,
@@ -102,7 +102,7 @@ pub struct RestState {
     pub timeout: Duration,
     /// Largest request body.
     pub max_body_bytes: usize,
-    /// Who may do what; `None` for everybody everything.
+    /// The users and their roles; `None` allows all requests.
     pub users: Option<Arc<auth::RestUsers>>,
     /// Headers added to every response.
     pub headers: Arc<Vec<(String, String)>>,

@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
 
-/// Most lines of one response.
+/// Maximum log lines in one response.
 const LINES: usize = 5000;
 
 /// `GET /v1/connectors`.
@@ -95,7 +95,7 @@ pub(super) fn placement(rest: &RestState, name: &str) -> (Option<String>, Option
     })
 }
 
-/// One digit behind the point is enough for people.
+/// Rounds to one decimal place for display.
 fn rounded(rate: f32) -> f64 {
     (f64::from(rate) * 10.0).round() / 10.0
 }

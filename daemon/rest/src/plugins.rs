@@ -1,4 +1,4 @@
-//! Plugins: what there is, what keys it has, and whether a configuration fits.
+//! Plugin routes: listing plugins and their keys, and validating a configuration.
 
 use super::{
     RestState, auth, config_schema, dto,
@@ -95,8 +95,7 @@ fn component_keys(rest: &RestState, name: &str) -> Result<(ConfigDef, String)> {
     found.map(|component| (component.config_def.clone(), component.version.clone())).ok_or_else(unknown)
 }
 
-/// Whether the one version there is of a plugin is the one that is asked for (KIP-891): as it is, in brackets, or
-/// `latest`.
+/// Whether a plugin's only version matches the requested one (KIP-891), which may be exact, in brackets, or `latest`.
 fn has_version(class: &str, version: &str, asked: Option<&str>) -> Result<()> {
     let exact = |asked: &str| {
         let inner = asked.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(asked);
@@ -133,7 +132,7 @@ pub(crate) async fn findings(
     Ok(Json(auth::redact_findings(&rest, &config, findings)))
 }
 
-/// The configuration of a request that is about a plugin.
+/// The configuration in a request to a plugin's route.
 fn config_of(rest: &RestState, asked: &str, body: Value) -> Result<RawConfig> {
     let config = dto::parse_config(body)?;
     let given = config.get("connector.class").and_then(Option::as_deref).map(str::trim);
@@ -145,7 +144,7 @@ fn config_of(rest: &RestState, asked: &str, body: Value) -> Result<RawConfig> {
     auth::reveal(rest, &name, config)
 }
 
-/// Whether two names mean the same plugin, or at least end alike where one of them is not known.
+/// Whether two names resolve to the same plugin. If one is unknown, a matching suffix is enough.
 fn means_same(rest: &RestState, asked: &str, given: &str) -> bool {
     let registry = rest.herder.view().registry();
     match (registry.find(asked), registry.find(given)) {
@@ -182,7 +181,7 @@ pub(crate) async fn origins(State(rest): State<RestState>) -> Json<PluginCatalog
         location: location(&other.origin),
         by: location(&other.by),
     });
-    let refused = registry
+    let rejected = registry
         .skipped()
         .iter()
         .map(|file| RejectedLibrary { path: file.path.to_string_lossy().into_owned(), reason: file.reason.clone() });
@@ -190,7 +189,7 @@ pub(crate) async fn origins(State(rest): State<RestState>) -> Json<PluginCatalog
         plugins: plugins.collect(),
         components: components.collect(),
         superseded: superseded.collect(),
-        refused: refused.collect(),
+        rejected: rejected.collect(),
     })
 }
 

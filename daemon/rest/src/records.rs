@@ -1,4 +1,4 @@
-//! `/v1/topics/{topic}/records`: records for people, and new ones by hand.
+//! `/v1/topics/{topic}/records`: browses and produces records.
 
 use super::{
     RestState,
@@ -17,9 +17,9 @@ use serde_json::{Map, Value};
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
 
-/// Most records of a page.
+/// Maximum records in a page.
 const PAGE: usize = 500;
-/// Longest wait for a new record.
+/// Maximum wait for a new record.
 const LONGEST_WAIT: u64 = 20_000;
 
 #[derive(Deserialize)]
@@ -101,7 +101,7 @@ fn start(query: &Query) -> Result<Start> {
         return Ok(Start::Offset(offset));
     }
     if let Some(timestamp) = query.number::<i64>("timestamp")? {
-        // Negative ones mean something else in Kafka's protocol.
+        // Negative timestamps have special meanings in Kafka's protocol.
         return Ok(Start::Timestamp(timestamp.max(0)));
     }
     if let Some(cursor) = query.first("cursor") {

@@ -1,11 +1,11 @@
-//! Serves a router over HTTP/1.1: bounded connections, slow requests cut off, orderly stop.
+//! Serves a router over HTTP/1.1, with a connection limit, timeouts for slow requests, and graceful shutdown.
 
 use super::{
     auth::{Authentication, RestUsers},
     error::RestError,
     hosts::AllowedHosts,
     tls::RestTls,
-    unproven::{Ticket, Unproven},
+    unauthenticated::{Ticket, UnauthenticatedConnections},
 };
 use axum::{
     Router,
@@ -40,21 +40,21 @@ const KIB: u64 = 1024;
 const BODIES_KIB: usize = 32 * 1024;
 /// A body up to this size is covered by its connection's slot, so ordinary requests never wait behind large uploads.
 const SMALL_BODY_BYTES: u64 = 64 * KIB;
-/// Time between two attempts to make room for a waiting connection.
+/// Time between two attempts to free a slot for a waiting connection.
 const EVICTION_RETRY: Duration = Duration::from_millis(50);
 
 /// Limits of the server.
 #[derive(Clone, Copy, Debug)]
 pub struct ServerOptions {
-    /// Connections at a time; further ones wait.
+    /// Maximum concurrent connections. Further ones wait.
     pub max_connections: usize,
-    /// Time a client has for a request's head; an idle connection is closed after it too.
+    /// Timeout for a request's headers. It also closes idle connections.
     pub header_timeout: Duration,
-    /// Time a client has for a request's body.
+    /// Timeout for a request's body.
     pub body_timeout: Duration,
     /// Largest request body.
     pub max_body_bytes: usize,
-    /// Time requests under way have when the server stops.
+    /// How long in-flight requests may run after the server stops.
     pub drain_timeout: Duration,
 }
 
@@ -70,7 +70,7 @@ impl Default for ServerOptions {
     }
 }
 
-/// Whose requests the server reads.
+/// Determines which requests the server reads.
 #[derive(Clone, Default)]
 pub struct Admission {
     /// The same users as the router's. The body of a request without their credentials is discarded.
@@ -79,7 +79,7 @@ pub struct Admission {
     pub hosts: AllowedHosts,
 }
 
-/// Where a request comes from, among its extensions.
+/// A request extension with the client's address.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Peer(pub SocketAddr);
 
@@ -100,23 +100,23 @@ pub struct ServerStop {
 }
 
 impl RestServer {
-    /// Takes the address. Nothing is answered before [`RestServer::serve`].
+    /// Binds the address. No request is served before [`RestServer::serve`].
     pub fn bind(address: SocketAddr, options: ServerOptions) -> io::Result<Self> {
         let listener = net::listen(address, BACKLOG)?;
         Ok(Self { listener, tls: None, admission: Admission::default(), options, stop: watch::Sender::new(false) })
     }
 
-    /// The same server over TLS.
+    /// Enables TLS.
     pub fn with_tls(self, tls: Option<RestTls>) -> Self {
         Self { tls, ..self }
     }
 
-    /// The same server, for the requests that `admission` allows.
+    /// Serves only the requests that `admission` allows.
     pub fn with_admission(self, admission: Admission) -> Self {
         Self { admission, ..self }
     }
 
-    /// The address, with the port that the system chose where 0 was asked for.
+    /// The bound address, with the assigned port if port 0 was requested.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.listener.local_addr()
     }
@@ -139,7 +139,7 @@ impl RestServer {
 }
 
 impl ServerStop {
-    /// Takes no more connections and lets requests under way finish.
+    /// Stops accepting connections, and lets in-flight requests finish.
     pub async fn stop(self) {
         self.stop.send_replace(true);
         let all = u32::try_from(self.options.max_connections).unwrap_or(u32::MAX);
@@ -159,7 +159,7 @@ async fn accept(
     mut stop: watch::Receiver<bool>,
 ) {
     let bodies = Arc::new(Semaphore::new(BODIES_KIB));
-    let unproven = Arc::new(Unproven::default());
+    let unauthenticated = Arc::new(UnauthenticatedConnections::default());
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -168,10 +168,10 @@ async fn accept(
         match accepted {
             Ok((stream, peer)) => {
                 let permit = tokio::select! {
-                    permit = connection_slot(&permits, &unproven) => permit,
+                    permit = connection_slot(&permits, &unauthenticated) => permit,
                     _ = stop.changed() => return,
                 };
-                let ticket = Arc::new(unproven.add());
+                let ticket = Arc::new(unauthenticated.add());
                 let limits = Limits {
                     options,
                     bodies: Arc::clone(&bodies),
@@ -181,7 +181,7 @@ async fn accept(
                 };
                 let (router, tls, stop) = (router.clone(), tls.clone(), stop.clone());
                 tokio::spawn(async move {
-                    // Answers are small and whole; waiting to fill packets only costs time.
+                    // Responses are small and written at once, so Nagle's algorithm only adds latency.
                     let _ = stream.set_nodelay(true);
                     let served = async {
                         match tls {
@@ -189,7 +189,7 @@ async fn accept(
                             Some(tls) => match tls.accept(stream).await {
                                 Ok(stream) => connection(stream, router, limits, stop).await,
                                 Err(error) => {
-                                    tracing::debug!(%peer, error, "TLS handshake of a REST connection failed");
+                                    tracing::debug!(%peer, error = error.to_string(), "TLS handshake of a REST connection failed");
                                 }
                             },
                         }
@@ -202,7 +202,7 @@ async fn accept(
                 });
             }
             Err(error) => {
-                // Out of descriptors, mostly: others must be closed first.
+                // Usually the process is out of file descriptors, and other connections must close first.
                 tracing::warn!(%error, "a REST connection could not be accepted");
                 time::sleep(Duration::from_millis(100)).await;
             }
@@ -211,10 +211,13 @@ async fn accept(
 }
 
 /// Waits until a new connection may be served.
-async fn connection_slot(permits: &Arc<Semaphore>, unproven: &Unproven) -> OwnedSemaphorePermit {
+async fn connection_slot(
+    permits: &Arc<Semaphore>,
+    unauthenticated: &UnauthenticatedConnections,
+) -> OwnedSemaphorePermit {
     loop {
         if permits.available_permits() == 0 {
-            unproven.evict_oldest();
+            unauthenticated.evict_oldest();
         }
         if let Ok(Ok(permit)) = time::timeout(EVICTION_RETRY, Arc::clone(permits).acquire_owned()).await {
             return permit;
@@ -240,7 +243,7 @@ where
     let options = limits.options;
     let service = service_fn(move |request: Request<Incoming>| {
         let (router, limits) = (router.clone(), limits.clone());
-        async move { Ok::<_, Infallible>(answer(router, request, limits).await) }
+        async move { Ok::<_, Infallible>(handle(router, request, limits).await) }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -259,15 +262,15 @@ where
     }
 }
 
-/// Reads the whole request before it is routed: an answer to half of a request (405, 415) would make the connection
-/// end under a client that is still sending.
-async fn answer(router: Router, request: Request<Incoming>, limits: Limits) -> Response {
+/// Reads the whole request before routing it. An early response (405, 415) would close the connection while the client
+/// is still sending.
+async fn handle(router: Router, request: Request<Incoming>, limits: Limits) -> Response {
     let (mut parts, incoming) = request.into_parts();
     let largest = limits.options.max_body_bytes;
-    // A body whose length is not told is counted as the largest one.
+    // A body of unknown length counts as the maximum size.
     let length = incoming.size_hint().upper().unwrap_or(largest as u64);
     if length > largest as u64 {
-        return refuse(StatusCode::PAYLOAD_TOO_LARGE, format!("the request body is larger than {largest} bytes"));
+        return reject(StatusCode::PAYLOAD_TOO_LARGE, format!("the request body is larger than {largest} bytes"));
     }
     let host = limits.admission.hosts.check(&parts.headers);
     let mut is_admitted = host.is_ok();
@@ -276,12 +279,12 @@ async fn answer(router: Router, request: Request<Incoming>, limits: Limits) -> R
         is_admitted &= authentication.succeeded();
         parts.extensions.insert(authentication);
         if is_admitted {
-            limits.ticket.prove();
+            limits.ticket.mark_authenticated();
         }
     }
     let units = if is_admitted && length > SMALL_BODY_BYTES { length.div_ceil(KIB) } else { 0 };
     let Ok(mut memory) = limits.bodies.acquire_many(u32::try_from(units).unwrap_or(u32::MAX)).await else {
-        return refuse(StatusCode::SERVICE_UNAVAILABLE, "the server is stopping".to_owned());
+        return reject(StatusCode::SERVICE_UNAVAILABLE, "the server is stopping".to_owned());
     };
     let read = async {
         if is_admitted { body::to_bytes(Body::new(incoming), largest).await } else { discard(incoming).await }
@@ -289,16 +292,16 @@ async fn answer(router: Router, request: Request<Incoming>, limits: Limits) -> R
     let body: Bytes = match time::timeout(limits.options.body_timeout, read).await {
         Ok(Ok(body)) => body,
         Ok(Err(cause)) => {
-            return refuse(StatusCode::BAD_REQUEST, format!("the request body could not be read: {cause}"));
+            return reject(StatusCode::BAD_REQUEST, format!("the request body could not be read: {cause}"));
         }
-        Err(_) => return refuse(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body".to_owned()),
+        Err(_) => return reject(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body".to_owned()),
     };
     if let Err(error) = host {
         return error.into_response();
     }
     if is_admitted {
-        // Without users, a complete request is all the proof there is.
-        limits.ticket.prove();
+        // Without authentication, any complete request exempts the connection from eviction.
+        limits.ticket.mark_authenticated();
     }
     let unused = units.saturating_sub((body.len() as u64).div_ceil(KIB));
     drop(memory.split(usize::try_from(unused).unwrap_or(0)));
@@ -306,7 +309,7 @@ async fn answer(router: Router, request: Request<Incoming>, limits: Limits) -> R
     request.extensions_mut().insert(limits.peer);
     strip_trailing_slash(&mut request);
     match router.oneshot(request).await {
-        Ok(answer) => answer,
+        Ok(handle) => handle,
         Err(impossible) => match impossible {},
     }
 }
@@ -319,14 +322,14 @@ async fn discard(mut body: Incoming) -> Result<Bytes, axum::Error> {
     Ok(Bytes::new())
 }
 
-/// An answer after which the connection ends, since the rest of the request is not read.
-fn refuse(status: StatusCode, text: String) -> Response {
-    let mut answer = RestError::new(status, text).into_response();
-    answer.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-    answer
+/// An error response that closes the connection, because the rest of the request is not read.
+fn reject(status: StatusCode, text: String) -> Response {
+    let mut handle = RestError::new(status, text).into_response();
+    handle.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    handle
 }
 
-/// `/connectors/` means `/connectors`, as with Connect. The web page keeps its slash: its files are found beside it.
+/// `/connectors/` means `/connectors`, as in Connect. The web UI keeps its slash, because its files have relative URLs.
 fn strip_trailing_slash<B>(request: &mut Request<B>) {
     let uri = request.uri();
     let is_kept = |path: &str| path.is_empty() || uri.path() == crate::ui::ADDRESS;
@@ -344,7 +347,7 @@ fn strip_trailing_slash<B>(request: &mut Request<B>) {
 mod tests {
     use super::*;
 
-    /// One connection; the parts are sent with a pause between them.
+    /// Sends the parts over one connection, with a pause between them.
     async fn talk(address: SocketAddr, parts: &[&str]) -> String {
         use levada_env::net::TcpStream;
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -353,13 +356,13 @@ mod tests {
             stream.write_all(part.as_bytes()).await.unwrap();
             time::sleep(Duration::from_millis(30)).await;
         }
-        let mut answer = String::new();
-        let _ = stream.read_to_string(&mut answer).await;
-        answer
+        let mut handle = String::new();
+        let _ = stream.read_to_string(&mut handle).await;
+        handle
     }
 
     #[tokio::test]
-    async fn a_refused_request_with_a_late_body_leaves_the_connection_usable() {
+    async fn a_rejected_request_with_a_late_body_leaves_the_connection_usable() {
         let options = ServerOptions { max_body_bytes: 100, ..ServerOptions::default() };
         let server = RestServer::bind("127.0.0.1:0".parse().unwrap(), options).unwrap();
         let address = server.local_addr().unwrap();
@@ -370,8 +373,8 @@ mod tests {
             "{}",
             "GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n",
         ];
-        let answer = talk(address, &parts).await;
-        assert!(answer.contains("405 Method Not Allowed") && answer.ends_with("fine"), "{answer}");
+        let handle = talk(address, &parts).await;
+        assert!(handle.contains("405 Method Not Allowed") && handle.ends_with("fine"), "{handle}");
         let large = "POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 101\r\n\r\n";
         assert!(talk(address, &[large]).await.starts_with("HTTP/1.1 413"));
         stop.stop().await;

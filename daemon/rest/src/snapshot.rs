@@ -1,5 +1,5 @@
-//! `/v1/connectors/{connector}/snapshot`: asks a running source to read tables again, by a signal as Debezium's channels
-//! bring them.
+//! `/v1/connectors/{connector}/snapshot`: requests a snapshot from a running source, with a signal in Debezium's
+//! format.
 
 use super::{
     RestState,
@@ -61,7 +61,7 @@ fn wrong(key: &str, fix: &str) -> RestError {
     RestError::bad_request(format!("Invalid value for {key}: {fix}."))
 }
 
-/// The body, when all of its keys are known and have the right form.
+/// Validates the keys of the body and their types.
 fn checked(body: Map<String, Value>, known: &[&str]) -> Result<Map<String, Value>, RestError> {
     let text = |value: &Value| value.as_str().is_some_and(|text| !text.trim().is_empty());
     let each = |value: &Value, is: &dyn Fn(&Value) -> bool| value.as_array().is_some_and(|all| all.iter().all(is));
@@ -92,7 +92,7 @@ fn is_word(value: &Value, word: &str) -> bool {
     value.as_str().is_some_and(|text| text.eq_ignore_ascii_case(word))
 }
 
-/// Hands the signal to the connector's tasks, and says under which id.
+/// Passes the signal to the connector's tasks, and returns its id.
 fn signal(rest: &RestState, name: &str, kind: &str, data: Map<String, Value>) -> Result<Response, RestError> {
     let view = rest.herder.view();
     if !view.contains(name) {

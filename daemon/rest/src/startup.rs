@@ -14,13 +14,14 @@ use levada_env::time::{self, Duration};
 use tokio::sync::watch;
 use tower::ServiceExt;
 
-/// The switch from the probes alone to the whole API.
+/// Switches the listener from the health probes to the full API.
 pub struct Startup {
     api: watch::Sender<Option<Router>>,
 }
 
 impl Startup {
-    /// The switch, and the router to serve. `progress` says what the start is waiting for; a request waits for it for up to `timeout`.
+    /// Returns the switch and the router to serve. `progress` describes what startup is waiting for. A request waits up
+    /// to `timeout` for startup.
     pub fn new(progress: watch::Receiver<String>, timeout: Duration) -> (Self, Router) {
         let (api, switched) = watch::channel(None);
         let handler = move |request: Request| respond(request, switched.clone(), progress.clone(), timeout);

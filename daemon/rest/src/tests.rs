@@ -1,4 +1,4 @@
-//! The interface on a herder with a log in memory: codes, bodies, key order, texts.
+//! Tests the API against a herder with an in-memory log: status codes, bodies, key order and messages.
 
 mod authentication;
 mod chain;
@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
-/// The way to a log that is shut down.
+/// A transport to a broker that has shut down.
 struct NoLog;
 
 impl crate::admin::StatusSource for NoLog {
@@ -129,11 +129,11 @@ impl Api {
 
     async fn send(&self, method: &str, path: &str, content_type: &str, body: impl Into<Body>) -> Reply {
         let request = Request::builder().method(method).uri(path).header(header::CONTENT_TYPE, content_type);
-        let answer = self.router.clone().oneshot(request.body(body.into()).unwrap()).await.unwrap();
-        let header = |name| answer.headers().get(name).map(|value| value.to_str().unwrap().to_owned());
+        let response = self.router.clone().oneshot(request.body(body.into()).unwrap()).await.unwrap();
+        let header = |name| response.headers().get(name).map(|value| value.to_str().unwrap().to_owned());
         let (location, content_type) = (header(header::LOCATION), header(header::CONTENT_TYPE));
-        let status = answer.status().as_u16();
-        let bytes = to_bytes(answer.into_body(), 1 << 20).await.unwrap();
+        let status = response.status().as_u16();
+        let bytes = to_bytes(response.into_body(), 1 << 20).await.unwrap();
         Reply { status, location, content_type, text: String::from_utf8(bytes.to_vec()).unwrap() }
     }
 
@@ -149,7 +149,7 @@ impl Api {
         self.send(method, path, "application/json", Body::empty()).await
     }
 
-    /// Makes a running source.
+    /// Creates a running source.
     async fn source(&self, name: &str) -> Reply {
         let config = json!({ "connector.class": "FakeSource", "file": "/a", "tasks.max": 2 });
         let reply = self.call("POST", "/connectors", json!({ "name": name, "config": config })).await;
@@ -166,16 +166,16 @@ impl Api {
 }
 
 #[tokio::test]
-async fn root_health_and_metrics_answer() {
+async fn root_health_and_metrics_respond() {
     let api = Api::new().await;
     let root = api.get("/").await;
     assert_eq!(root.text, r#"{"version":"4.3.1","commit":"abc","kafka_cluster_id":"cluster"}"#);
     assert_eq!(api.get("/health").await.json()["status"], "healthy");
     assert_eq!(api.get("/health/ready").await.status, 200);
     assert_eq!(api.get("/health/live").await.status, 200);
-    *api.log_health.lock() = LogHealth { failed: None, refusing: Some("disk full".into()) };
+    *api.log_health.lock() = LogHealth { failed: None, rejecting: Some("disk full".into()) };
     assert_eq!((api.get("/health/ready").await.status, api.get("/health/live").await.status), (503, 200));
-    *api.log_health.lock() = LogHealth { failed: Some("fsync of t-0 failed".into()), refusing: None };
+    *api.log_health.lock() = LogHealth { failed: Some("fsync of t-0 failed".into()), rejecting: None };
     let (health, live) = (api.get("/health").await, api.get("/health/live").await);
     assert_eq!((health.status, live.status), (503, 503));
     assert!(live.json()["message"].as_str().unwrap().contains("restart is needed: fsync of t-0"), "{}", live.text);
@@ -188,7 +188,7 @@ async fn root_health_and_metrics_answer() {
 }
 
 #[tokio::test]
-async fn create_answers_201_with_location_and_coerced_values() {
+async fn create_returns_201_with_location_and_coerced_values() {
     let api = Api::new().await;
     let reply = api.source("my source").await;
     assert_eq!(reply.status, 201);
@@ -228,7 +228,7 @@ async fn statuses_and_tasks_have_connects_shapes() {
     assert_eq!(api.get("/v1/connectors/c/health").await.json()["health"], "FAILED");
     let all = api.get("/v1/connectors").await.json();
     assert!(all.as_array().unwrap().iter().any(|one| one["name"] == "c" && one["health"] == "FAILED"), "{all}");
-    // One that has not started yet has no status and is left out, not shown without one.
+    // A connector that has not started has no status, and is omitted.
     let hanging = json!({ "connector.class": "FakeSource", "file": "/a", "hang": "yes" });
     let made = api.call("POST", "/connectors", json!({ "name": "new", "config": hanging })).await;
     assert_eq!(made.status, 201, "{}", made.text);
@@ -239,7 +239,7 @@ async fn statuses_and_tasks_have_connects_shapes() {
 }
 
 #[tokio::test]
-async fn definitions_of_another_version_than_there_is_are_refused() {
+async fn rejects_definitions_of_an_unavailable_version() {
     let api = Api::new().await;
     for asked in ["", "?version=1.2.3", "?version=%5B1.2.3%5D", "?version=latest"] {
         assert_eq!(api.get(&format!("/connector-plugins/FakeSource/config{asked}")).await.status, 200, "{asked}");
@@ -251,7 +251,7 @@ async fn definitions_of_another_version_than_there_is_are_refused() {
 }
 
 #[tokio::test]
-async fn what_is_unknown_is_404_with_connects_texts() {
+async fn unknown_resources_are_404_with_connects_messages() {
     let api = Api::new().await;
     for (method, path, text) in [
         ("GET", "/connectors/x", "Connector x not found"),
@@ -319,7 +319,7 @@ async fn unreadable_bodies_are_400_and_large_ones_413() {
     api.send("POST", "/connectors", "application/json", large).await.is_error(413, "");
 }
 
-/// JSON has no limit for numbers, and neither have Connect's texts.
+/// JSON numbers have unlimited precision, and Connect keeps them as strings.
 #[tokio::test]
 async fn numbers_are_kept_as_they_were_written() {
     let api = Api::new().await;
@@ -337,7 +337,7 @@ async fn numbers_are_kept_as_they_were_written() {
 }
 
 #[tokio::test]
-async fn bad_configs_are_refused_with_their_causes() {
+async fn bad_configs_are_rejected_with_their_causes() {
     let api = Api::new().await;
     for (name, config, text) in [
         ("b", json!({ "topic": "t", "password": "hunter2" }), "contains no connector type"),
@@ -420,7 +420,7 @@ async fn put_patch_and_delete_change_one_connector() {
 }
 
 #[tokio::test]
-async fn pause_resume_stop_and_restart_answer_as_connect() {
+async fn pause_resume_stop_and_restart_respond_like_connect() {
     let api = Api::new().await;
     api.source("c").await;
     for (method, path, status) in [
@@ -493,7 +493,7 @@ async fn plugins_are_listed_described_and_validated() {
 }
 
 #[tokio::test]
-async fn what_is_no_error_is_found_beside_the_errors() {
+async fn validation_reports_warnings_alongside_errors() {
     let api = Api::new().await;
     let path = "/v1/connector-plugins/FakeSource/config/validate";
     let bad = json!({ "connector.class": "FakeSource", "batch.size": "0", "name": "n" });
@@ -506,7 +506,7 @@ async fn what_is_no_error_is_found_beside_the_errors() {
     assert_eq!(found["findings"][0]["key"], json!(null), "a slip is about no key that there is");
     let advice = json!({ "key": "batch.size", "severity": "warning", "message": "more is faster" });
     assert_eq!(found["findings"][1], advice);
-    // Connect's own answer has no place for it.
+    // Connect's own response has no field for it.
     let plain = api.call("PUT", "/connector-plugins/FakeSource/config/validate", good.clone()).await;
     assert!(!plain.text.contains("more is faster"), "{}", plain.text);
     assert_eq!(api.call("PUT", "/connectors/n/config", good).await.status, 201);
@@ -564,7 +564,7 @@ async fn topic_tracking_can_be_off() {
 }
 
 #[tokio::test]
-async fn every_listed_route_is_served_and_answers_only_its_methods() {
+async fn every_listed_route_is_served_and_accepts_only_its_methods() {
     let api = Api::new().await;
     for resource in routes::resources(routes::API) {
         let (path, methods) = (resource.path(), resource.methods().collect::<Vec<_>>());

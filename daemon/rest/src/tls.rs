@@ -10,7 +10,7 @@ use levada_tls::{ServerTls, SslConfig};
 use std::{io, path::Path, sync::Arc};
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 const HANDSHAKE: Duration = Duration::from_secs(30);
 const LARGEST_FILE: u64 = 16 << 20;
 
@@ -23,13 +23,14 @@ fn read(disk: &dyn Disk, path: &str) -> io::Result<Vec<u8>> {
 }
 
 impl RestTls {
-    /// Reads the files, and looks after them on the current runtime as long as somebody has this. The error names the key.
+    /// Reads the files, and watches them on the current runtime until the last clone is dropped. The error names the
+    /// key.
     pub fn open(config: SslConfig, disk: &Arc<dyn Disk>) -> Result<Self, String> {
         let tls = Arc::new(ServerTls::open(config, &|path| read(&**disk, path))?);
         let (watched, disk) = (Arc::downgrade(&tls), Arc::clone(disk));
         tokio::spawn(async move {
             loop {
-                time::sleep(LOOK_EVERY).await;
+                time::sleep(RELOAD_INTERVAL).await;
                 let Some(tls) = watched.upgrade() else { return };
                 let files = Arc::clone(&disk);
                 let renewed = run(&*disk, IoClass::Maintenance, move || tls.renew(&|path| read(&*files, path))).await;
@@ -48,11 +49,11 @@ impl RestTls {
         Ok(Self(tls))
     }
 
-    /// Agrees with a client on keys.
-    pub(super) async fn accept(&self, stream: TcpStream) -> Result<TlsStream<TcpStream>, String> {
+    /// Performs the TLS handshake.
+    pub(super) async fn accept(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         match time::timeout(HANDSHAKE, TlsAcceptor::from(self.0.current()).accept(stream)).await {
-            Ok(accepted) => accepted.map_err(|cause| cause.to_string()),
-            Err(_) => Err("the client took too long".to_owned()),
+            Ok(accepted) => accepted,
+            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the client took too long")),
         }
     }
 }

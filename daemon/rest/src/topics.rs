@@ -35,7 +35,7 @@ struct ChangeBody {
     configs: Map<String, Value>,
 }
 
-/// Configs as texts, whatever JSON they came as.
+/// Converts config values of any JSON type to strings.
 fn texts(configs: Map<String, Value>) -> impl Iterator<Item = (String, Option<String>)> {
     configs.into_iter().map(|(name, value)| match value {
         Value::Null => (name, None),

@@ -1,5 +1,5 @@
-//! Connections that have not yet sent a request with valid credentials. When all connection slots are taken, the oldest of them
-//! makes room, so that they cannot keep an administrator waiting (invariant 9).
+//! Connections that have not yet sent a request with valid credentials. When all connection slots are taken, the oldest
+//! of them is evicted, so that they cannot keep an administrator waiting (invariant 9).
 
 use levada_env::time::{Duration, Instant};
 use parking_lot::Mutex;
@@ -9,9 +9,9 @@ use tokio::sync::Notify;
 /// Time that a new connection has for its first request before it may be evicted.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// The unproven connections of one listener.
+/// The unauthenticated connections of one listener.
 #[derive(Default)]
-pub(crate) struct Unproven(Mutex<State>);
+pub(crate) struct UnauthenticatedConnections(Mutex<State>);
 
 #[derive(Default)]
 struct State {
@@ -22,12 +22,12 @@ struct State {
 
 /// One connection's entry, removed when it is dropped.
 pub(crate) struct Ticket {
-    all: Arc<Unproven>,
+    all: Arc<UnauthenticatedConnections>,
     id: u64,
     evict: Arc<Notify>,
 }
 
-impl Unproven {
+impl UnauthenticatedConnections {
     /// Registers a new connection.
     pub(crate) fn add(self: &Arc<Self>) -> Ticket {
         let (mut state, evict) = (self.0.lock(), Arc::new(Notify::new()));
@@ -48,7 +48,7 @@ impl Unproven {
 
 impl Ticket {
     /// Exempts the connection from eviction.
-    pub(crate) fn prove(&self) {
+    pub(crate) fn mark_authenticated(&self) {
         self.all.0.lock().connections.remove(&self.id);
     }
 
@@ -60,6 +60,6 @@ impl Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        self.prove();
+        self.mark_authenticated();
     }
 }

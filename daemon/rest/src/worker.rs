@@ -136,7 +136,7 @@ pub(crate) async fn progress(State(rest): State<RestState>, params: Params) -> R
                 ms_since_progress: health.since_progress.as_millis() as u64,
                 lag_records: positions.as_ref().and_then(|positions| positions.lag_of_task(id.task, &all)),
                 in_flight_bytes: health.in_flight_bytes,
-                told_at: reported.as_ref().map(|(at, _)| *at),
+                reported_at: reported.as_ref().map(|(at, _)| *at),
                 progress: reported.map(|(_, progress)| progress.to_json()),
             }
         })

@@ -19,7 +19,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// How long a node may take.
+/// The request timeout.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) fn run(arguments: &ClusterArgs) -> Result<(), CliError> {
@@ -80,7 +80,7 @@ fn log_dir(settings: &Settings) -> PathBuf {
     Path::new(settings.get(keys::node::DATA_DIR)).join("log")
 }
 
-/// Whom to ask; a target without addresses stands for the node of the configuration.
+/// The node to query. A target without addresses means the node of the configuration.
 fn target(arguments: &ClusterArgs) -> Result<Target, CliError> {
     let ClusterArgs { node, inputs, access, .. } = arguments;
     let has_address = node.is_some() || inputs.kafka_listen.is_some();
@@ -111,7 +111,7 @@ async fn ask(arguments: &ClusterArgs, request: NodeRequest) -> Result<NodeAnswer
     };
     let settings = config::settings(&arguments.inputs)?;
     let given = settings.get(keys::node::JOIN_SECRET).map(|secret| secret.trim().to_owned());
-    // Who may not read the secret may still ask on the node's own machine, where its listeners are on loopback.
+    // A user who cannot read the secret may still query a node on the same machine, if its listeners are on loopback.
     let secret = given.or_else(|| JoinSecret::read(&Env::real(), &log_dir(&settings)).ok().flatten());
     let hint = if secret.is_none() { "; from another machine, set LEVADA_NODE_JOIN_SECRET" } else { "" };
     let login = secret.map(|secret| SaslCredentials::scram_sha_256(levada_broker::security::NODE_USER, secret));

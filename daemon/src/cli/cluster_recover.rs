@@ -14,7 +14,7 @@ use std::{
     path::PathBuf,
 };
 
-/// Partitions that the text names one by one.
+/// Maximum number of partitions that are listed individually.
 const LISTED: usize = 50;
 
 pub(super) fn run(settings: &Settings, log_dir: PathBuf, is_confirmed: bool, format: Format) -> Result<(), CliError> {

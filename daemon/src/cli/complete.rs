@@ -1,6 +1,6 @@
-//! Names that completions offer: those that the node of the typed line, or of the current context, has at this moment.
+//! Completes names by querying the node that the command line or the current context selects.
 //!
-//! A shell waits for the response, so a node that does not respond at once offers nothing.
+//! The shell is waiting, so a slow node yields no completions.
 
 use super::{
     CliError,
@@ -11,7 +11,7 @@ use levada_env::time::{self, Duration};
 use levada_wire::messages::ListGroupsRequest;
 use serde_json::Value as Json;
 
-/// Longest wait of the shell.
+/// Maximum time that the shell waits.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Names of connectors.
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_typed_address_counts() {
+    fn uses_the_address_on_the_command_line() {
         let words = ["levada", "--", "levada", "connectors", "--url", "http://h", "--context=c", "pause", ""];
         let access = typed(words.into_iter().map(str::to_owned));
         assert_eq!((access.server.url.as_deref(), access.context.as_deref()), (Some("http://h"), Some("c")));

@@ -1,5 +1,5 @@
-//! `levada completions`: what a shell offers behind `levada `. The script asks this program at each completion, so that the
-//! shell knows the live names of connectors and topics.
+//! `levada completions`: shell completion. The script calls this program for each completion, so that it offers the
+//! current names of connectors and topics.
 
 use super::{
     CliError,
@@ -9,7 +9,8 @@ use super::{
 use clap::{Command, CommandFactory, ValueEnum};
 use clap_complete::{CompleteEnv, env::Shells};
 
-/// Set by the script when it asks. A name of our own: other programs may have left theirs in the environment of a node.
+/// Set by the completion script. The name is specific to Levada, because other programs may have left theirs in a
+/// node's environment.
 const VARIABLE: &str = "LEVADA_COMPLETE";
 
 pub(super) fn run(arguments: &CompletionsArgs) -> Result<(), CliError> {
@@ -23,7 +24,7 @@ pub(super) fn run(arguments: &CompletionsArgs) -> Result<(), CliError> {
     print(&String::from_utf8_lossy(&script))
 }
 
-/// Responds to a shell that asks for completions; false when this is no such call.
+/// Handles a completion request from the shell. Returns false for any other invocation.
 pub(super) fn respond() -> Result<bool, CliError> {
     let directory = std::env::current_dir().ok();
     let completed =

@@ -74,7 +74,7 @@ fn flag_values(flags: &Flags) -> Result<Vec<(String, String, String)>, CliError>
             .ok_or_else(|| CliError::config(format!("--set {setting} has no value: write --set KEY=VALUE")))?;
         values.push(("--set".to_owned(), key.trim().to_owned(), value.to_owned()));
     }
-    // The flags with names of their own come last, so that they win over --set.
+    // The dedicated flags come last, so that they override --set.
     let mut own = |flag: &str, key: &str, value: Option<&String>| {
         values.extend(value.map(|value| (flag.to_owned(), key.to_owned(), value.clone())));
     };

@@ -205,9 +205,9 @@ async fn errors(rest: &Rest, connector: &str) -> Result<Output, CliError> {
     Ok(Output::list(response["errors"].clone(), "id", &table))
 }
 
-/// The whole id of the error whose id begins with `beginning`.
+/// The full id of the error whose id begins with `beginning`.
 async fn error_id(rest: &Rest, connector: &str, beginning: &str) -> Result<String, CliError> {
-    // A whole id may belong to letters that are older than those whose errors are listed.
+    // A full id may belong to records older than those whose errors are listed.
     if beginning.len() == ID_LENGTH {
         return Ok(beginning.to_owned());
     }
@@ -381,20 +381,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn letters_are_named_by_partition_and_offset() {
+    fn records_are_selected_by_partition_and_offset() {
         assert_eq!(named("3@17").unwrap(), DeadLetterEdit { partition: 3, offset: 17, ..DeadLetterEdit::default() });
         assert!(named("3/17").is_err() && named("-1@2").is_err());
     }
 
     #[test]
-    fn an_error_is_named_by_a_beginning_that_no_other_has() {
+    fn an_error_is_selected_by_a_unique_prefix() {
         let find = |beginning| the_one_beginning_with(["3f2a", "3f7b"].into_iter(), "orders", beginning).ok();
         assert_eq!(find("3f2").as_deref(), Some("3f2a"));
         assert_eq!([find("3f"), find("4"), find("")], [None, None, None]);
     }
 
     #[test]
-    fn a_dry_run_says_where_letters_would_go() {
+    fn a_dry_run_shows_the_target_topics() {
         let response =
             json!({"letters": 4, "sent": 3, "already_sent": 1, "without_origin": 0, "topics": {"orders": 3}});
         let text = summary(&decode(&response).unwrap(), response, true).text;

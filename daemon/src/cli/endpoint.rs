@@ -16,8 +16,8 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
-    /// The node at `given`, or else that of this configuration. Without certificates to trust, connections are those of this configuration's node
-    /// to other nodes.
+    /// The node at `given`, or else that of this configuration. Without CA certificates, it uses the node's own
+    /// inter-node TLS settings.
     pub(super) fn find(settings: &Settings, given: Option<&str>, trusted: Option<&Path>) -> Result<Self, CliError> {
         let failed = |error| match error {
             NodeError::Config(text) => {

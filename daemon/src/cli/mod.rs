@@ -21,8 +21,6 @@ mod plugin_host;
 mod plugin_scan;
 mod plugins;
 mod records;
-#[cfg(test)]
-mod reference_tests;
 mod reload;
 mod remote;
 mod renamed_loggers;
@@ -30,6 +28,8 @@ mod schemas;
 mod serve;
 mod support_bundle;
 mod tasks;
+#[cfg(test)]
+mod tests;
 mod top;
 mod topics;
 mod users;
@@ -136,8 +136,8 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let code = outcome.err().map_or(0, CliError::report);
     if served {
         let _ = std::io::stdout().flush();
-        // What hangs in plugin code must not hold up the end of the process (invariant 10): a library that hangs while
-        // it is loaded holds a lock that the end routines of libraries wait for.
+        // Hung plugin code must not delay the exit (invariant 10). A library that hangs while loading holds a lock that
+        // the libraries' finalizers wait for.
         levada_env::process::end(code);
     }
     ExitCode::from(code)

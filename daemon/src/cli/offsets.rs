@@ -119,7 +119,7 @@ fn show(connector: &str, data: Json) -> Output {
     Output { data, names, text }
 }
 
-/// `orders/0=4711` as Connect's call has it.
+/// Converts `orders/0=4711` to the body of Connect's request.
 fn of_sink(offsets: &[String]) -> Result<Json, CliError> {
     let entry = |text: &String| {
         let (partition, offset) = text.rsplit_once('=')?;
@@ -142,7 +142,7 @@ fn read(path: &Path) -> Result<Json, CliError> {
     serde_json::from_str(&text).map_err(|cause| CliError::config(format!("{}: invalid JSON: {cause}", path.display())))
 }
 
-/// Changes offsets, or resets all where there are none given.
+/// Alters the offsets, or resets all if none are given.
 async fn change(rest: &Rest, connector: &str, offsets: Option<&Json>, stopping: &Stopping) -> Result<(), CliError> {
     let waiting = Waiting { wait: true, timeout: 60 };
     let before = overview_of(rest, connector).await?.state;
@@ -153,7 +153,7 @@ async fn change(rest: &Rest, connector: &str, offsets: Option<&Json>, stopping: 
     }
     let method = if offsets.is_some() { Method::PATCH } else { Method::DELETE };
     let changed = rest.call(method, &["connectors", connector, "offsets"], &[], offsets).await;
-    // It runs again whether the change went well or not.
+    // Restore the state whether or not the change succeeded.
     let again = match (stops, before.as_str()) {
         (false, _) => Ok(Json::Null),
         (true, "PAUSED") => rest.put(&["connectors", connector, "pause"], None).await,

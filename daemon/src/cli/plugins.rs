@@ -98,7 +98,7 @@ async fn list(rest: &Rest, types: Option<&[&str]>) -> Result<Output, CliError> {
             origin.and_then(|origin| origin.location.as_deref()).unwrap_or_default().into(),
         ]);
     }
-    for library in &origins.refused {
+    for library in &origins.rejected {
         say(&format!("{}: {}", library.path, library.reason));
     }
     Ok(Output::list(data, "class", &table))

@@ -18,7 +18,7 @@ use levada_env::{
 use levada_telemetry::{LogControl, LogFormat, log};
 use std::{cell::Cell, time::Duration};
 
-/// Time between two looks of a runtime thread at the memory it has freed.
+/// How often a runtime thread returns freed memory to the system.
 const GIVE_BACK_EVERY: Duration = Duration::from_secs(5);
 
 pub(super) fn run(arguments: &ServeArgs) -> Result<(), CliError> {
@@ -52,12 +52,12 @@ pub(super) fn run(arguments: &ServeArgs) -> Result<(), CliError> {
         .build()
         .map_err(|cause| CliError::environment(format!("the runtime could not be started: {cause}")))?;
     let outcome = runtime.block_on(serve(env, settings, logs, &arguments.inputs));
-    // What hangs in plugin code must not hold up the end of the process.
+    // Hung plugin code must not delay the exit.
     runtime.shutdown_background();
     outcome
 }
 
-/// A worker thread that comes to rest gives memory back, but not at each of the many short rests of busy times.
+/// Returns freed memory when a worker thread parks, but not on each of the many short parks under load.
 fn give_back_now_and_then() {
     thread_local! {
         static LAST: Cell<Option<Instant>> = const { Cell::new(None) };
@@ -76,7 +76,7 @@ async fn serve(env: Env, settings: Settings, logs: LogControl, flags: &Flags) ->
     let limit = settings.get(keys::node::SHUTDOWN_TIMEOUT_MS);
     let node = tokio::select! {
         node = Node::start(env, settings.clone(), logs.clone()) => node.map_err(cli_error)?,
-        // Nothing has been promised to anyone yet.
+        // No request has been acknowledged yet, so it is safe to exit at once.
         name = signals.recv() => {
             tracing::info!("{name} during startup: exiting");
             return Ok(());

@@ -7,7 +7,7 @@ use std::{fmt::Write, fs, path::Path};
 /// Set to write the reference instead of comparing it.
 const WRITE: &str = "LEVADA_WRITE_README";
 /// The rest of the page is generated.
-const MARKER: &str = "<!-- Generated from the command definitions by daemon/src/cli/reference_tests.rs. -->\n";
+const MARKER: &str = "<!-- Generated from the command definitions by daemon/src/cli/tests.rs. -->\n";
 /// The options that are documented once: their heading, and the command whose flags they are taken from.
 const SHARED: [(&str, &str); 2] = [("Connection options", "health"), ("Node options", "doctor")];
 

@@ -32,7 +32,7 @@ use std::{
     sync::Arc,
 };
 
-/// As Kafka's tools choose.
+/// The iteration count that Kafka's tools use.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).expect("not zero");
 const TIMEOUT: Duration = Duration::from_secs(30);
 const LARGEST_FILE: u64 = 1 << 20;
@@ -58,7 +58,8 @@ fn random_secret() -> String {
     BASE64_URL_SAFE_NO_PAD.encode(bytes)
 }
 
-/// The password: the first line of a file or of stdin, or a new one. And whether it is new.
+/// Reads the password from the first line of a file or of stdin, or generates one. Also returns whether it was
+/// generated.
 fn password(add: &UsersAdd) -> Result<(String, bool), CliError> {
     let Some(path) = &add.password_file else { return Ok((random_secret(), true)) };
     let mut text = String::new();
@@ -168,15 +169,15 @@ async fn alter(
     outcome
 }
 
-/// The way to the broker's metadata.
+/// A connection to the broker's metadata.
 struct Access {
     transport: Arc<dyn Transport>,
-    /// The broker of this process, where no other has the data directory.
+    /// An in-process broker, if no other process uses the data directory.
     broker: Option<Broker>,
 }
 
 impl Access {
-    /// The data directory itself while no node uses it, else the node.
+    /// Opens the data directory if no node uses it, and otherwise connects to the node.
     async fn open(node: &NodeAccess, settings: &Settings) -> Result<Self, CliError> {
         if node.server.is_none()
             && let Some(broker) = offline_broker(&Env::real(), settings)
@@ -187,8 +188,8 @@ impl Access {
         }
         let Endpoint { address, tls } = Endpoint::find(settings, node.server.as_deref(), node.ca_file.as_deref())?;
         let login = match &node.user {
-            // Who may read the data directory may change its users.
-            None => own_login(settings),
+            // Anyone who can read the data directory may change its users.
+            None => own_credentials(settings),
             Some(user) => {
                 let password = std::env::var("LEVADA_PASSWORD")
                     .map_err(|_| CliError::config("--user needs the password in LEVADA_PASSWORD"))?;
@@ -252,7 +253,7 @@ impl Access {
 }
 
 /// The credentials of the node whose data directory this is.
-fn own_login(settings: &Settings) -> Option<SaslCredentials> {
+fn own_credentials(settings: &Settings) -> Option<SaslCredentials> {
     let log_dir = Path::new(settings.get(keys::node::DATA_DIR)).join("log");
     let secret = JoinSecret::read(&Env::real(), &log_dir).ok()??;
     Some(SaslCredentials::scram_sha_256(NODE_USER, secret))

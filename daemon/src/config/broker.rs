@@ -1,11 +1,11 @@
-//! The broker's own key table in this crate's form.
+//! Converts the broker's key table to this crate's definitions.
 
 use super::key::{KeyDef, Kind, Table};
 use levada_broker::config::{BrokerConfig, key, security::LISTENER_PREFIX};
 
 /// All keys of `[broker]`.
 pub(crate) fn broker_keys() -> Vec<KeyDef> {
-    // The directory is the node's affair: `node.data.dir`.
+    // The node sets the directory, from `node.data.dir`.
     let keys = BrokerConfig::keys().iter().filter(|key| !["log.dirs", "log.dir"].contains(&key.name)).map(translate);
     let of_listeners = KeyDef {
         table: Table::Broker,

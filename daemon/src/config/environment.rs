@@ -5,7 +5,7 @@ use super::{
     suggest::nearest,
 };
 
-/// Variables of the command line's own, with the key each one means.
+/// The short variables of the CLI, each with the key that it sets.
 const SHORT: [(&str, &str); 7] = [
     ("LEVADA_DATA_DIR", "node.data.dir"),
     ("LEVADA_KAFKA_LISTEN", "broker.listeners"),
@@ -24,9 +24,9 @@ pub(super) const DEFAULT_PREFIX: &str = "LEVADA_DEFAULT_";
 pub(super) enum Meaning {
     /// A full key.
     Key(String),
-    /// Not for us.
+    /// Not a setting of Levada.
     Other,
-    /// Meant for us, but no key is called so; with the nearest variable.
+    /// A `LEVADA_*` variable that matches no key, with the closest valid name.
     Unknown(Option<String>),
 }
 

@@ -1,12 +1,12 @@
-//! `levada.toml` as a flat list of keys and texts.
+//! Flattens `levada.toml` into a list of keys and string values.
 
 use toml::Value;
 
-/// A key as it stands in the file (`worker.offset.flush.interval.ms`, or bare) with its value as text.
+/// A key as written in the file (`worker.offset.flush.interval.ms`, or bare), with its value as a string.
 pub(super) type Entry = (String, String);
 
-/// Reads the text of a file. Nested tables, dotted keys and quoted keys mean the same; arrays become lists.
-/// The error is one line with its place.
+/// Parses a file. Nested tables, dotted keys and quoted keys are equivalent, and arrays become lists. The error is one
+/// line with its position.
 pub(super) fn parse(text: &str) -> Result<Vec<Entry>, String> {
     let table: toml::Table = text.parse().map_err(|error: toml::de::Error| describe(text, &error))?;
     let mut entries = Vec::new();
@@ -57,7 +57,7 @@ fn scalar(key: &str, value: Value) -> Result<String, String> {
     }
 }
 
-/// The table whose keys a file of Kafka's holds: a worker's names the converter of keys, a broker's does not.
+/// The table that a Kafka properties file configures. A worker's file sets the key converter, and a broker's does not.
 pub(crate) fn table_of(entries: &[Entry]) -> super::Table {
     if entries.iter().any(|(key, _)| key == "key.converter") { super::Table::Worker } else { super::Table::Broker }
 }
@@ -77,13 +77,13 @@ mod tests {
     }
 
     #[test]
-    fn arrays_become_lists_and_deeper_ones_are_refused() {
+    fn arrays_become_lists_and_nested_ones_are_rejected() {
         assert_eq!(parse("p = [\"a\", \"b\"]").unwrap(), [("p".to_owned(), "a,b".to_owned())]);
         assert!(parse("p = [[1]]").unwrap_err().contains("`p`"));
     }
 
     #[test]
-    fn a_broken_file_is_told_in_one_line_with_its_place() {
+    fn a_malformed_file_is_reported_in_one_line_with_its_position() {
         let error = parse("[worker]\nx = = 1\n").unwrap_err();
         assert!(error.starts_with("line 2, column"), "{error}");
         assert_eq!(error.lines().count(), 1);

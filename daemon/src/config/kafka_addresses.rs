@@ -1,7 +1,7 @@
-//! Addresses in Apache Kafka's files that would lead away from this node.
+//! Handles addresses in Apache Kafka's files that do not refer to this node.
 //!
-//! Such a file describes a cluster. Taken as it is, it could send clients to another broker than the one they asked, or
-//! let connectors believe that they use another cluster's topics.
+//! Such a file describes a different cluster. Applied unchanged, it could redirect clients to another broker, or make
+//! it appear that connectors use another cluster's topics.
 
 use super::{
     environment::DEFAULT_PREFIX,
@@ -11,11 +11,11 @@ use super::{
 };
 use levada_broker::config::listeners::{Endpoint, parse_endpoints};
 
-/// The value in the files that Apache Kafka comes with: nobody chose it.
+/// The value in Apache Kafka's sample files, which the user probably did not choose.
 const SAMPLE_SERVERS: &str = "localhost:9092";
 
-/// Called when `listeners` of the broker becomes `listeners`. A file of Kafka's that was read before may advertise this
-/// machine with the port of its own listener, where no client would find the node now.
+/// Called when the broker's `listeners` is overridden. An earlier Kafka file may advertise this machine with the port
+/// of its own listener, at which clients can no longer reach the node.
 pub(super) fn forget_advertised(settings: &mut Settings, listeners: &str, source: &Source) {
     let Some(given) = settings.get(keys::broker::ADVERTISED_LISTENERS).map(str::to_owned) else { return };
     let from = settings.source(keys::broker::ADVERTISED_LISTENERS);
@@ -47,7 +47,8 @@ pub(super) fn drop_default_advertised(settings: &mut Settings) {
     }
 }
 
-/// Refuses a `bootstrap.servers` of the worker that is no list of addresses, and warns of the value from Kafka's sample file.
+/// Rejects a worker's `bootstrap.servers` that is not a list of addresses, and warns about the value from Kafka's
+/// sample file.
 pub(super) fn check_bootstrap_servers(settings: &mut Settings, errors: &mut Vec<String>) {
     let Some(servers) = settings.get(keys::worker::BOOTSTRAP_SERVERS).map(str::to_owned) else { return };
     let source = settings.source(keys::worker::BOOTSTRAP_SERVERS);
@@ -62,7 +63,7 @@ pub(super) fn check_bootstrap_servers(settings: &mut Settings, errors: &mut Vec<
     }
 }
 
-/// The worker's `bootstrap.servers` as `HOST:PORT`, where they name a cluster that this node is no part of.
+/// The worker's `bootstrap.servers` as `HOST:PORT`, if they name a cluster that this node does not belong to.
 pub(crate) fn external_servers(settings: &Settings) -> Option<Vec<String>> {
     let given = settings.get(keys::worker::BOOTSTRAP_SERVERS).filter(|servers| *servers != SAMPLE_SERVERS)?;
     let servers: Vec<String> = split_list(given).map(|server| without_protocol(server).to_owned()).collect();
@@ -89,7 +90,7 @@ fn host_and_port(server: &str) -> Option<(&str, u16)> {
 }
 
 fn endpoints(list: &str) -> Vec<Endpoint> {
-    // What can't be read is reported by the broker.
+    // The broker reports values that cannot be parsed.
     parse_endpoints("listeners", list).unwrap_or_default()
 }
 

@@ -1,8 +1,8 @@
 //! The keys of Apache Kafka's own configuration files that Levada does not use.
 //!
-//! People bring the files they have. A key without effect here is accepted and named in one warning; a value that means
-//! something for data or safety which Levada would not do is refused, with the reason ([`GUARDED`]). The names are data:
-//! `kafka_keys.txt`.
+//! Users reuse their existing files. A key that has no effect is accepted and named in one warning. A value that
+//! affects data or safety in a way that Levada does not implement is rejected with the reason ([`GUARDED`]). The names
+//! are listed in `kafka_keys.txt`.
 
 use super::key::{Harmless, KeyDef, Kind, Table};
 use levada_broker::config::topic_keys::TOPIC_KEYS;
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 const NAMES: &str = include_str!("kafka_keys.txt");
 
-/// Keys whose values are refused unless they mean what Levada does, and why.
+/// Keys whose values are rejected unless they match Levada's behaviour, with the reason.
 const GUARDED: &[(Table, &str, Harmless, &str)] = &[
     (
         Table::Broker,
@@ -76,7 +76,7 @@ const GUARDED: &[(Table, &str, Harmless, &str)] = &[
     (Table::Worker, "rest.port", Harmless::Values(&["8083"]), "has another name now: set listeners=http://HOST:PORT"),
 ];
 
-/// What holds instead, where that is worth a line of its own in the log.
+/// What applies instead of a key, where that deserves its own log line.
 const INSTEAD: &[(Table, &str, &str)] = &[
     (Table::Broker, "log.dir", "the data is where node.data.dir says"),
     (Table::Broker, "log.dirs", "the data is where node.data.dir says"),
@@ -109,7 +109,7 @@ pub(super) fn kafka_keys(used: &[KeyDef]) -> Vec<KeyDef> {
     for (table, name) in names() {
         add(table, name.to_owned(), kind(table, name));
     }
-    // What Connect gives its internal topics when it makes them.
+    // The configs that Connect gives its internal topics when it creates them.
     for store in ["config", "offset", "status"] {
         for topic_key in TOPIC_KEYS {
             add(Table::Worker, format!("{store}.storage.{}", topic_key.name), Kind::NoEffect(""));

@@ -1,11 +1,11 @@
-//! What one configuration key is, and whether a value fits it.
+//! The definition of a configuration key, and the validation of its values.
 //!
-//! The tables of `[node]` and `[worker]` are made of these; the broker's own table is translated into them, so that
-//! help texts, did-you-mean and type checks are the same for all three.
+//! `[node]` and `[worker]` are declared with these definitions, and the broker's table is converted to them, so that
+//! help, suggestions and type checks are the same for all three.
 
 use std::{borrow::Cow, fmt};
 
-/// The table of `levada.toml` a key stands in.
+/// The table of `levada.toml` that a key belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Table {
     /// The process itself.
@@ -41,53 +41,54 @@ impl fmt::Display for Table {
     }
 }
 
-/// What a value must be.
+/// The type and constraints of a value.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Kind {
     /// `true` or `false`.
     Boolean,
-    /// A whole number within bounds, both included.
+    /// An integer within inclusive bounds.
     Integer(i64, i64),
-    /// A number within bounds, both included.
+    /// A number within inclusive bounds.
     Number(f64, f64),
     /// Any text.
     Text,
-    /// Any text that is not empty.
+    /// Any non-empty string.
     NonEmpty,
     /// Comma-separated texts.
     List,
     /// One of these words.
     OneOf(&'static [&'static str]),
-    /// Comma-separated words of these.
+    /// A comma-separated list of these words.
     ListOf(&'static [&'static str]),
-    /// The name is a prefix: everything below it is passed on as it is.
+    /// The name is a prefix, and all keys under it are passed on unchanged.
     Prefix,
-    /// A key of Apache Kafka's without effect here. The text, if any, says what holds instead.
+    /// An Apache Kafka key that has no effect. The string, unless empty, describes what applies instead.
     NoEffect(&'static str),
-    /// A key of Apache Kafka's without effect here, whose value must mean what Levada does. The text says why.
+    /// An Apache Kafka key that has no effect, and whose value must match Levada's behaviour. The string gives the
+    /// reason.
     Guarded(Harmless, &'static str),
 }
 
 impl Kind {
-    /// Whether Levada does something with such a key.
+    /// Whether such a key has an effect.
     pub(crate) fn is_used(self) -> bool {
         !matches!(self, Self::NoEffect(_) | Self::Guarded(..))
     }
 }
 
-/// The values of a key without effect that change nothing when they are passed over.
+/// The values of an unused key that are safe to ignore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Harmless {
     /// These, in any case.
     Values(&'static [&'static str]),
     /// Lists of one element or none.
     OneElement,
-    /// Lists that have this element, and empty ones.
+    /// Lists that are empty or contain this element.
     With(&'static str),
 }
 
 impl Harmless {
-    /// Whether passing over `value` changes nothing.
+    /// Whether `value` is safe to ignore.
     pub fn contains(self, value: &str) -> bool {
         match self {
             Self::Values(values) => values.iter().any(|harmless| harmless.eq_ignore_ascii_case(value)),
@@ -104,11 +105,11 @@ pub struct KeyDef {
     pub table: Table,
     /// Kafka's, Connect's or our name, without the table; ends with a dot for [`Kind::Prefix`].
     pub name: Cow<'static, str>,
-    /// What a value must be.
+    /// The type and constraints of a value.
     pub kind: Kind,
-    /// Value where none is given; `None` leaves the key unset.
+    /// The default; `None` leaves the key unset.
     pub default: Option<Cow<'static, str>>,
-    /// Text for people.
+    /// The documentation.
     pub doc: Cow<'static, str>,
 }
 
@@ -118,7 +119,7 @@ impl KeyDef {
         format!("{}.{}", self.table, self.name)
     }
 
-    /// The value with words spelled as this key has them: Kafka reads many in any case.
+    /// The value in its canonical case. Kafka reads many values case-insensitively.
     pub(crate) fn canonical(&self, value: &str) -> String {
         let Kind::OneOf(words) = self.kind else { return value.to_owned() };
         words
@@ -127,7 +128,7 @@ impl KeyDef {
             .map_or_else(|| value.to_owned(), |word| (*word).into())
     }
 
-    /// Checks a value; the error says what it must be instead.
+    /// Validates a value. The error describes what is expected.
     pub(crate) fn check(&self, value: &str) -> Result<(), String> {
         let value = value.trim();
         match self.kind {

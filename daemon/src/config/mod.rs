@@ -1,8 +1,8 @@
-//! The node's configuration: defaults, `LEVADA_DEFAULT_*`, files (`levada.toml`, or Apache Kafka's `*.properties`), `LEVADA_*` and flags,
-//! each winning over the one before.
+//! The node's configuration. In ascending precedence: defaults, `LEVADA_DEFAULT_*`, files (`levada.toml`, or Apache
+//! Kafka's `*.properties`), `LEVADA_*` and flags.
 //!
-//! `cli` calls [`Settings::resolve`] once; `node` and what it wires read typed values from the result. All that is
-//! wrong is told at once.
+//! `cli` calls [`Settings::resolve`] once, and `node` and its components read typed values from the result. All errors
+//! are reported together.
 
 mod broker;
 mod environment;
@@ -19,10 +19,6 @@ pub(crate) mod suggest;
 mod typed_key;
 
 #[cfg(test)]
-mod kafka_files_tests;
-#[cfg(test)]
-mod reference_tests;
-#[cfg(test)]
 mod tests;
 
 pub(crate) use broker::broker_keys;
@@ -38,7 +34,7 @@ pub(crate) use typed_key::{Key, List, Prefix, Text};
 /// The file of the working directory that is read if no other is named.
 pub(crate) const USUAL_FILE: &str = "levada.toml";
 
-/// Every known key, those of Apache Kafka's that have no effect here last.
+/// Every known key, with Apache Kafka's unused keys last.
 pub fn all_keys() -> Vec<KeyDef> {
     let mut keys = own_keys();
     keys.extend(broker_keys());

@@ -1,4 +1,4 @@
-//! From files, variables and flags to [`Settings`], with everything that is wrong named at once.
+//! Resolves files, variables and flags into [`Settings`], and reports all errors together.
 
 use super::{
     environment::{self, Meaning},
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 /// Other names of keys.
 const SYNONYMS: [(&str, &str); 1] = [("broker.id", "broker.node.id")];
 
-/// Everything that can say something about the configuration.
+/// All sources of configuration.
 #[derive(Clone, Debug, Default)]
 pub struct Inputs {
     /// The files; later ones win.
@@ -26,16 +26,16 @@ pub struct Inputs {
     pub flags: Vec<(String, String, String)>,
 }
 
-/// A configuration file: Java's format where its name ends with `.properties`, else TOML.
+/// A configuration file: Java properties if its name ends with `.properties`, and otherwise TOML.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigFile {
     /// Its path as it was given.
     pub name: String,
-    /// All of it.
+    /// Its content.
     pub text: String,
 }
 
-/// All that is wrong, one line each.
+/// All errors, one per line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .0.join("\n"))]
 pub struct ConfigError(pub Vec<String>);
@@ -66,9 +66,9 @@ impl Settings {
         }
         protections::warn_of_losses(&mut resolver.settings, &earlier);
         kafka_addresses::drop_default_advertised(&mut resolver.settings);
-        resolver.judge_unused();
-        resolver.judge_extension();
-        resolver.judge_replicas();
+        resolver.check_unused();
+        resolver.check_extension();
+        resolver.check_replicas();
         kafka_addresses::check_bootstrap_servers(&mut resolver.settings, &mut resolver.errors);
         listener_keys::check(&mut resolver.settings, &mut resolver.errors);
         if resolver.errors.is_empty() { Ok(resolver.settings) } else { Err(ConfigError(resolver.errors)) }
@@ -78,7 +78,7 @@ impl Settings {
 struct Resolver<'a> {
     keys: &'a [KeyDef],
     settings: Settings,
-    /// Keys of Kafka's without effect, with the value that won and its origin.
+    /// Kafka's unused keys, with the effective value and its source.
     unused: BTreeMap<(Table, String), (Kind, Setting)>,
     /// Keys of Kafka's files that neither Kafka nor Levada knows, by file.
     unknown: BTreeMap<String, Vec<String>>,
@@ -106,7 +106,7 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    /// A file of Apache Kafka's. Its keys are bare, and Kafka passes over those that it does not know.
+    /// Reads an Apache Kafka properties file. Its keys are bare, and Kafka ignores unknown ones.
     fn properties(&mut self, entries: &[file::Entry], source: &Source) {
         let table = file::table_of(entries);
         for (written, value) in entries {
@@ -128,7 +128,7 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    /// A key that `written` was surely meant to be.
+    /// The key that `written` is almost certainly a typo of.
     fn typo(&self, table: Table, written: &str) -> Option<&'a str> {
         let names = self.keys.iter().filter(|key| key.table == table && key.kind.is_used()).map(|key| &*key.name);
         nearest_within(written, names, 2)
@@ -163,8 +163,8 @@ impl<'a> Resolver<'a> {
             self.unused.insert((table, name), (definition.kind, Setting { value, source: source.clone() }));
             return;
         }
-        if let Err(mend) = definition.check(&value) {
-            self.errors.push(wrong(table, &name, &value, source, &mend));
+        if let Err(fix) = definition.check(&value) {
+            self.errors.push(wrong(table, &name, &value, source, &fix));
             return;
         }
         if (table, name.as_str()) == (Table::Broker, keys::broker::LISTENERS.name) {
@@ -173,12 +173,12 @@ impl<'a> Resolver<'a> {
         self.settings.set(table, name, Setting { value, source: source.clone() });
     }
 
-    /// Refuses or reports what has no effect, now that the last word on each key is known.
-    fn judge_unused(&mut self) {
+    /// Rejects or reports unused keys, once the effective value of each is known.
+    fn check_unused(&mut self) {
         let mut names: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for ((table, name), (kind, Setting { value, source })) in std::mem::take(&mut self.unused) {
             match kind {
-                // Such a value says what Levada does anyway.
+                // Such a value matches what Levada does anyway.
                 Kind::Guarded(harmless, _) if harmless.contains(&value) => {}
                 Kind::Guarded(_, reason) => self.errors.push(wrong(table, &name, &value, &source, reason)),
                 Kind::NoEffect(instead) if !instead.is_empty() => {
@@ -202,7 +202,7 @@ impl<'a> Resolver<'a> {
     }
 
     /// Rejects unknown REST extensions: one of them may be what enforced authentication.
-    fn judge_extension(&mut self) {
+    fn check_extension(&mut self) {
         const BASIC_AUTH: &str = "org.apache.kafka.connect.rest.basic.auth.extension.BasicAuthSecurityRestExtension";
         let key = keys::worker::REST_EXTENSION_CLASSES;
         if let Some(value) = self.settings.get(key).filter(|value| *value != BASIC_AUTH) {
@@ -213,25 +213,26 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    /// Files of larger clusters ask for more replicas than one node has. That is refused at each use, as Kafka does.
-    fn judge_replicas(&mut self) {
+    /// Files from larger clusters request more replicas than one node can provide. As in Kafka, each use is then
+    /// rejected.
+    fn check_replicas(&mut self) {
         let uses = [
             (keys::broker::DEFAULT_REPLICATION_FACTOR, "topics without a replication factor cannot be created"),
             (keys::broker::MIN_INSYNC_REPLICAS, "records sent with acks=all are rejected"),
         ];
-        for (key, refused) in uses {
+        for (key, consequence) in uses {
             let value = self.settings.get(key);
             if value > 1 {
                 let (name, source) = (key.name, self.settings.source(key));
                 let text = format!(
-                    "broker.{name} = `{value}` (from {source}): with fewer than {value} nodes, {refused}. Set it to 1 on a single node"
+                    "broker.{name} = `{value}` (from {source}): with fewer than {value} nodes, {consequence}. Set it to 1 on a single node"
                 );
                 self.settings.warn(text);
             }
         }
     }
 
-    /// The definition a written key means and its name inside the table.
+    /// Resolves a written key to its definition and its name within the table.
     fn find(&self, written: &str, source: &Source) -> Result<(&'a KeyDef, String), String> {
         let place = source.to_string();
         let written = SYNONYMS.iter().find(|(other, _)| *other == written).map_or(written, |(_, name)| name);
@@ -285,12 +286,12 @@ fn unknown(written: &str, near: Option<&str>, place: &str) -> String {
     }
 }
 
-fn wrong(table: Table, name: &str, value: &str, source: &Source, mend: &str) -> String {
+fn wrong(table: Table, name: &str, value: &str, source: &Source, fix: &str) -> String {
     let shown = if is_secret_key(name) { "[hidden]" } else { value };
-    format!("{table}.{name} = `{shown}` (from {source}) {mend}")
+    format!("{table}.{name} = `{shown}` (from {source}) {fix}")
 }
 
-/// A bare HOST:PORT is accepted where Kafka and Connect want a protocol in front.
+/// Accepts a bare HOST:PORT where Kafka and Connect require a protocol prefix.
 fn listener(key: &KeyDef, value: &str) -> String {
     let bare = key.name == "listeners" && !value.is_empty() && !value.contains("://");
     match key.table {

@@ -9,10 +9,10 @@ use std::{
     fmt,
 };
 
-/// Where a value came from, the strongest last.
+/// Where a value came from, in ascending precedence.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
-    /// Nothing said otherwise.
+    /// The key's default.
     Default,
     /// A configuration file.
     File(String),
@@ -79,7 +79,7 @@ impl Settings {
         self.warnings.push(text);
     }
 
-    /// What was given and has no effect, a line each. Whoever starts a node logs them once.
+    /// Warnings about settings that have no effect, one per line. They are logged once at startup.
     pub(crate) fn warnings(&self) -> &[String] {
         &self.warnings
     }
@@ -127,7 +127,7 @@ impl Settings {
         self.iter().filter(|(of, ..)| *of == table).map(|(_, name, setting)| (name, setting.value.as_str())).collect()
     }
 
-    /// The values of a table that were given, defaults left out.
+    /// The explicitly set values of a table, without defaults.
     pub(crate) fn given(&self, table: Table) -> BTreeMap<String, String> {
         self.iter()
             .filter(|(of, _, setting)| *of == table && setting.source != Source::Default)

@@ -1,8 +1,8 @@
-//! Did-you-mean: the known name nearest to one that is not known.
+//! Suggests the known name that is closest to an unknown one.
 
 pub(crate) use levada_connector_api::config::nearest_within;
 
-/// The nearest of `known` to `name`, if any is near enough to be what was meant.
+/// The name in `known` that is closest to `name`, if it is close enough to be a likely typo.
 pub(crate) fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     nearest_within(name, known, (name.chars().count() / 3).clamp(1, 6))
 }

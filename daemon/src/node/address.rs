@@ -1,4 +1,4 @@
-//! Where REST listens and what address is given out for it.
+//! The address that the REST API binds, and the one that it advertises.
 
 use super::NodeError;
 use crate::config::{Settings, keys};
@@ -9,7 +9,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 pub(super) struct RestAddress {
     /// Host as it was written.
     pub host: String,
-    /// What to bind.
+    /// The address to bind.
     pub socket: SocketAddr,
     /// Whether the interface is served over TLS.
     pub is_https: bool,
@@ -23,7 +23,7 @@ impl RestAddress {
             let text = "worker.listeners must hold exactly one address, as http://HOST:PORT";
             return Err(NodeError::Config(text.to_owned()));
         };
-        Self::parse(listener).map_err(|mend| NodeError::Config(format!("worker.listeners = `{listener}` {mend}")))
+        Self::parse(listener).map_err(|fix| NodeError::Config(format!("worker.listeners = `{listener}` {fix}")))
     }
 
     /// Reads `worker.schema.registry.listen`; `None` where the registry has no port of its own. Without a scheme it has that of
@@ -32,7 +32,7 @@ impl RestAddress {
         let Some(listener) = settings.get(keys::worker::SCHEMA_REGISTRY_LISTEN) else { return Ok(None) };
         let address =
             if listener.contains("://") { listener.to_owned() } else { format!("{}://{listener}", rest.scheme()) };
-        let wrong = |mend| NodeError::Config(format!("worker.schema.registry.listen = `{listener}` {mend}"));
+        let wrong = |fix| NodeError::Config(format!("worker.schema.registry.listen = `{listener}` {fix}"));
         Self::parse(&address).map(Some).map_err(wrong)
     }
 
@@ -71,18 +71,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn listeners_are_read_and_wrong_ones_have_a_mend() {
+    fn parses_listeners_and_suggests_a_fix_for_invalid_ones() {
         let good = RestAddress::parse("http://127.0.0.1:8083").unwrap();
         assert_eq!((good.host.as_str(), good.socket.port()), ("127.0.0.1", 8083));
         assert!(RestAddress::parse("http://:0").unwrap().socket.ip().is_unspecified());
         assert!(RestAddress::parse("http://[::1]:8083").unwrap().socket.is_ipv6());
-        for (wrong, mend) in [
+        for (wrong, fix) in [
             ("127.0.0.1:1", "must be http://HOST:PORT"),
             ("ftp://127.0.0.1:1", "https://HOST:PORT"),
             ("http://127.0.0.1", "port"),
             ("http://127.0.0.1:99999", "port from 0 to 65535"),
         ] {
-            assert!(RestAddress::parse(wrong).unwrap_err().contains(mend), "{wrong}");
+            assert!(RestAddress::parse(wrong).unwrap_err().contains(fix), "{wrong}");
         }
     }
 

@@ -1,11 +1,12 @@
-//! The worker's way to the log: a call inside the process for what this node leads, a connection for what others lead.
+//! Connects the worker to the cluster: in-process calls for partitions that this node leads, and connections for the
+//! others.
 
 use levada_broker::Broker;
 use levada_bus::native::Transports;
 use levada_client::{Cluster, TcpOptions, TcpTransport, cluster::Dial};
 use std::{sync::Arc, time::Duration};
 
-/// Transports that reach every broker of the cluster that `broker` belongs to, and the way to each of them. Connections run on `runtime`.
+/// Transports to the whole cluster of `broker`, and a dialer for single brokers. Connections run on `runtime`.
 pub(super) fn transports(broker: &Broker, runtime: &tokio::runtime::Handle) -> (Transports, Dial) {
     let (home, broker, runtime) = (broker.node_id(), broker.clone(), runtime.clone());
     let dial: Dial = Arc::new(move |node, client_id| {

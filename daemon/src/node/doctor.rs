@@ -9,7 +9,7 @@ use levada_connect::{
 };
 use levada_env::Env;
 
-/// What a node of these settings would say of a configuration.
+/// Validates configurations as a node with these settings would.
 pub(crate) struct Doctor {
     registry: Registry,
     providers: Providers,
@@ -17,7 +17,7 @@ pub(crate) struct Doctor {
 }
 
 impl Doctor {
-    /// With the plugins and config providers of the settings.
+    /// Loads the plugins and config providers of the settings.
     pub(crate) async fn open(env: &Env, settings: &Settings) -> Result<Self, NodeError> {
         let registry = plugins::registry(env, settings).await?;
         let providers = worker::providers(env, settings)?;
@@ -26,8 +26,8 @@ impl Doctor {
         Ok(Self { registry, providers, policy })
     }
 
-    /// Everything that is found, as `/v1/connectors/{connector}/findings` has it. It asks the outside world, and is no
-    /// call for a runtime's thread.
+    /// All findings, as `/v1/connectors/{connector}/findings` returns them. It blocks on external systems, so it must
+    /// not run on a runtime thread.
     pub(crate) fn examine(&self, config: &RawConfig) -> Result<FindingList, NodeError> {
         let checked =
             validate::validate(&self.registry, &worker::ConverterCatalog, &self.policy, &self.providers, config);

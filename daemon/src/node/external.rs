@@ -1,4 +1,4 @@
-//! An external Kafka cluster as the worker's log: whether the settings ask for one, and the first contact with it.
+//! Uses an external Kafka cluster as the worker's log: detects that from the settings, and makes the first connection.
 
 use super::{NodeError, log::Log};
 use crate::config::{Settings, Source, Table, external_servers, keys};
@@ -19,10 +19,10 @@ use levada_wire::messages::{
 use std::{io::ErrorKind, path::Path, sync::Arc};
 
 /// How long a starting worker waits for the cluster, which may be starting too.
-const START_PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_secs(2);
 /// How long a starting worker waits for the list of groups.
-const LIST_PATIENCE: Duration = Duration::from_secs(10);
+const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The `HOST:PORT` addresses of the external cluster; `None` where this node runs a broker.
 pub(super) fn servers(env: &Env, settings: &Settings) -> Option<Vec<String>> {
@@ -32,7 +32,7 @@ pub(super) fn servers(env: &Env, settings: &Settings) -> Option<Vec<String>> {
     None
 }
 
-/// A key of the worker must not take a node's topics off the network.
+/// Why the node must run a broker. A worker setting must not make a node's topics unavailable.
 fn reason_for_a_broker(env: &Env, settings: &Settings) -> Option<&'static str> {
     let holds_log = match env.disk.read_dir(&Path::new(settings.get(keys::node::DATA_DIR)).join("log")) {
         Ok(entries) => !entries.is_empty(),
@@ -58,8 +58,8 @@ pub(super) async fn connect(env: &Env, settings: &Settings, servers: &[String]) 
     let transports: Transports = Arc::new(move |client_id: &str| Arc::new(all.for_client(client_id)));
     let bus = bus(env, servers, keys, security, &transports).map_err(wrong)?;
     let addresses = servers.join(",");
-    let metadata = first_answer(&cluster, &addresses).await?;
-    refuse_topics_of_another_group(&cluster, &*bus, settings).await?;
+    let metadata = first_metadata(&cluster, &addresses).await?;
+    reject_topics_of_another_group(&cluster, &*bus, settings).await?;
     Ok(Log {
         broker: None,
         bus,
@@ -72,8 +72,8 @@ pub(super) async fn connect(env: &Env, settings: &Settings, servers: &[String]) 
 }
 
 /// The default topics are those of Apache's sample file, but the default group is not. A second group on the topics of
-/// other workers would run all their connectors once more. A cluster that does not list its groups stops nothing.
-async fn refuse_topics_of_another_group(
+/// other workers would run all their connectors twice. The check is skipped if the cluster does not list its groups.
+async fn reject_topics_of_another_group(
     cluster: &Cluster,
     bus: &dyn Bus,
     settings: &Settings,
@@ -81,7 +81,7 @@ async fn refuse_topics_of_another_group(
     if settings.source(keys::worker::GROUP_ID) != Source::Default {
         return Ok(());
     }
-    let Ok(listed) = call(cluster, ListGroupsRequest::default(), LIST_PATIENCE).await else { return Ok(()) };
+    let Ok(listed) = call(cluster, ListGroupsRequest::default(), LIST_TIMEOUT).await else { return Ok(()) };
     let groups: Vec<&str> = listed
         .groups
         .iter()
@@ -119,7 +119,7 @@ fn bus(
     Ok(Arc::new(RdkafkaBus::new(env, servers, keys, security)?))
 }
 
-/// The bus over `levada-client`, on which all tasks have the worker's login.
+/// The bus over `levada-client`, on which all tasks use the worker's credentials.
 #[cfg(not(feature = "rdkafka"))]
 #[expect(clippy::unnecessary_wraps, reason = "the same signature as with the feature")]
 fn bus(
@@ -133,12 +133,12 @@ fn bus(
     Ok(Arc::new(NativeBus::new(transports.clone(), tokio::runtime::Handle::current(), env.clock.clone())))
 }
 
-async fn first_answer(cluster: &Cluster, addresses: &str) -> Result<MetadataResponse, NodeError> {
-    let deadline = Instant::now() + START_PATIENCE;
+async fn first_metadata(cluster: &Cluster, addresses: &str) -> Result<MetadataResponse, NodeError> {
+    let deadline = Instant::now() + START_TIMEOUT;
     loop {
         let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
-        match call(cluster, request, START_PATIENCE).await {
-            Ok(answer) => return Ok(answer),
+        match call(cluster, request, START_TIMEOUT).await {
+            Ok(response) => return Ok(response),
             Err(error) if error.is_retriable() && Instant::now() < deadline => {
                 tracing::warn!(%error, "no broker of worker.bootstrap.servers responds; retrying");
                 time::sleep(RETRY).await;

@@ -18,9 +18,9 @@ use std::{path::PathBuf, sync::Arc};
 use tokio::task::JoinHandle;
 
 const CLIENT_ID: &str = "connect-worker-group";
-/// Time between two looks of a single node for other workers. Unless `group.initial.rebalance.delay.ms` is longer, the first other
-/// worker runs all tasks beside the node until then.
-const LOOK: Duration = Duration::from_secs(1);
+/// How often a single node checks for other workers. Unless `group.initial.rebalance.delay.ms` is longer, the first
+/// other worker runs all tasks alongside the node until then.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A file in the data directory. Without it a restarted node would start all tasks while other workers run them.
 pub(super) const MARKER: &str = "has-other-workers";
 const MARKER_TEXT: &str = "Other workers share this node's connectors. Remove this file when they are gone for good.\n";
@@ -71,7 +71,7 @@ impl Membership {
 async fn wait_for_company(broker: &Broker, group_id: &str, disk: Arc<dyn Disk>, marker: PathBuf) {
     let transport = broker.transport(CLIENT_ID);
     while !broker.image().is_cluster() {
-        time::sleep(LOOK).await;
+        time::sleep(POLL_INTERVAL).await;
         if group::has_workers(&*transport, group_id).await {
             let write = move || disk.write_file_atomic(&marker, MARKER_TEXT.as_bytes());
             if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {

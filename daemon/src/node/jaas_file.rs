@@ -8,7 +8,7 @@ use std::path::Path;
 const SECTION: &str = "KafkaConnect";
 const LARGEST_FILE: u64 = 1 << 20;
 
-/// The users' file of Connect's login extension, as the JAAS file `path` names it.
+/// The users file of Connect's basic authentication extension, as named in the JAAS file `path`.
 pub(super) fn file_of_connect(path: &Path, disk: &dyn Disk) -> Result<UsersFile, String> {
     let named = |cause: String| format!("{}: {cause}", path.display());
     let text = disk.read_file(path, LARGEST_FILE).map_err(|cause| named(cause.to_string()))?;

@@ -82,7 +82,7 @@ impl NodeFiles {
         local_files::install(self.data);
     }
 
-    /// Adds the same policy to what libraries and plugin processes are told.
+    /// Adds the same policy to the settings that libraries and plugin processes receive.
     pub(super) fn for_plugins(self, mut node: NodeSettings) -> NodeSettings {
         node.protected_paths = self.data.protected;
         node.plugin_paths = self.data.library_directories;

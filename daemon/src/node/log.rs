@@ -11,7 +11,7 @@ use levada_client::{cluster::Dial, producer::partitioner};
 use levada_env::Env;
 use std::sync::Arc;
 
-/// What the rest of the node needs to know of the log.
+/// The log as the rest of the node uses it.
 pub(super) struct Log {
     /// `None` on an external cluster.
     pub broker: Option<Broker>,

@@ -1,4 +1,4 @@
-//! The wiring of one node: log, Connect worker, REST, metrics; started in that order and stopped in the reverse.
+//! Wires one node: the log, the Connect worker, the REST API and metrics. They start in that order and stop in reverse.
 //!
 //! Called by `levada serve` and by tests that run a node in their own process. The only module that knows both the
 //! broker and the worker.
@@ -51,13 +51,13 @@ use tokio::{sync::watch, task::JoinSet};
 /// The version of Kafka Connect whose interface this is; tools read it from `GET /`.
 const CONNECT_VERSION: &str = "4.3.1";
 
-/// Why a node does not start, in one line for each cause.
+/// Why a node cannot start, with one line for each cause.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NodeError {
-    /// A value of the configuration can't work.
+    /// A configuration value is invalid.
     #[error("{0}")]
     Config(String),
-    /// Something outside of the process is in the way.
+    /// Something outside the process prevents the start.
     #[error("{0}")]
     Environment(String),
 }
@@ -77,12 +77,12 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts everything. The log is open and REST answers when this returns.
+    /// Starts the node. When this returns, the log is open and the REST API responds.
     pub async fn start(env: Env, settings: Settings, logs: LogControl) -> Result<Self, NodeError> {
         let address = RestAddress::from_settings(&settings)?;
         let connectors = startup_connectors::load(&settings)?;
         let registry = Arc::new(plugins::registry(&env, &settings).await?);
-        // Bound before the log is opened, so that a taken port is told at once.
+        // Bind before opening the log, so that a port conflict is reported at once.
         let server = RestServer::bind(address.socket, server_options(&settings))
             .map_err(|cause| environment(&format!("the REST address {} can't be used", address.socket), &cause))?;
         let server = server.with_tls(security::rest_tls(&env, &settings, &address)?);
@@ -205,7 +205,7 @@ impl Node {
         Ok(Self { broker, herder, membership, rest, registry, crash_watch, applying })
     }
 
-    /// Resolves, with a text for the operator, when the node must not go on.
+    /// Resolves with a message for the operator when the node must shut down.
     pub(crate) async fn misplaced(&self) -> String {
         match &self.broker {
             Some(broker) => broker.misplaced().await,
@@ -213,14 +213,15 @@ impl Node {
         }
     }
 
-    /// Stops in order: no more requests, tasks flushed with their offsets committed, log synced.
+    /// Shuts down gracefully: stops accepting requests, flushes tasks and commits their offsets, and syncs the log.
     pub async fn stop(self) {
         drop(self.applying);
         self.rest.stop().await;
         if let Some(registry) = self.registry {
             registry.stop().await;
         }
-        // Before sinks and the worker leave their groups: a coordinator that is about to move would forget that.
+        // Do this before sinks and the worker leave their groups, because a coordinator that is about to move would
+        // forget that they left.
         if let Some(broker) = &self.broker {
             broker.hand_over_groups().await;
         }
@@ -239,13 +240,13 @@ fn log_health(broker: Option<Broker>, herder: HerderHandle) -> Arc<dyn Fn() -> L
     Arc::new(move || match &broker {
         Some(broker) => {
             let health = broker.log_health();
-            LogHealth { failed: health.offline, refusing: health.refusing.or_else(|| broker.quorum_problem()) }
+            LogHealth { failed: health.offline, rejecting: health.refusing.or_else(|| broker.quorum_problem()) }
         }
         None => {
             let text = "The worker is not a member of its group; its log names the cause.";
             LogHealth {
                 failed: None,
-                refusing: matches!(herder.view().workload(), Workload::Waiting).then(|| text.to_owned()),
+                rejecting: matches!(herder.view().workload(), Workload::Waiting).then(|| text.to_owned()),
             }
         }
     })
@@ -279,7 +280,7 @@ async fn start_broker(
     })
 }
 
-/// The broker's configuration out of the keys `given`.
+/// The broker's configuration from the keys in `given`.
 fn broker_config(settings: &Settings, given: &BTreeMap<String, String>) -> Result<BrokerConfig, NodeError> {
     let log_dir = PathBuf::from(settings.get(keys::node::DATA_DIR)).join("log");
     let mut config = BrokerConfig::from_map(&log_dir, given).map_err(|errors| {
@@ -301,7 +302,7 @@ fn one_line(text: &str) -> String {
 
 fn server_options(settings: &Settings) -> ServerOptions {
     let size = |key: Key<i64>| usize::try_from(settings.get(key)).unwrap_or(1).max(1);
-    // Of few file descriptors the log and its clients need most.
+    // If file descriptors are scarce, the log and its clients need most of them.
     let descriptors = usize::try_from(levada_env::process::open_files_limit()).unwrap_or(usize::MAX);
     ServerOptions {
         max_connections: size(keys::worker::REST_MAX_CONNECTIONS).min((descriptors / 16).max(8)),

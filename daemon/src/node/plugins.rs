@@ -28,7 +28,7 @@ pub(super) async fn registry(env: &Env, settings: &Settings) -> Result<Registry,
     let loaded = Loader::new(plugin_settings(settings), env.disk.clone(), &built_in).load(Arc::default()).await;
     let (registry, _) = loaded.map_err(|error| NodeError::Environment(error.to_string()))?;
     registry.log();
-    // A misspelled name would leave the class on.
+    // A misspelled name would leave the class enabled.
     let key = keys::worker::CONNECTOR_CLASSES_DISABLED;
     let is_known = |name: &String| registry.plugins().iter().any(|plugin| plugin.is_called(name));
     if let Some(unknown) = settings.get(key).into_iter().find(|name| !is_known(name)) {

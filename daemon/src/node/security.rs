@@ -1,4 +1,4 @@
-//! Logins and certificates of a node, out of its settings.
+//! Builds a node's authentication and TLS configuration from its settings.
 
 use super::{NodeError, address::RestAddress, broker_config, jaas_file::file_of_connect};
 use crate::config::{Settings, Table, keys};
@@ -21,11 +21,12 @@ use std::{
     sync::Arc,
 };
 
-/// Where the JVM's option for the JAAS file usually stands.
+/// The variable that usually holds the JVM option for the JAAS file.
 const JVM_OPTIONS: &str = "KAFKA_OPTS";
 const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
 
-/// How keys of listeners begin: a broker without listeners needs none of them, and a command that changes users does not get them all.
+/// The prefixes of listener keys. A broker without listeners needs none of them, and a command that changes users may
+/// not have them all.
 const OF_LISTENERS: [&str; 7] =
     ["listener", "advertised.listeners", "controller.listener", "inter.broker.", "security.inter.", "ssl.", "sasl."];
 
@@ -88,7 +89,7 @@ pub(super) fn rest_users(env: &Env, settings: &Settings) -> Result<Option<Arc<Re
         .map_err(|cause| NodeError::Config(format!("worker.rest.users.file: {cause}")))
 }
 
-/// A word on each listener that other machines can reach and that asks nobody who they are.
+/// A warning for each listener that other machines can reach without authentication.
 pub(super) fn open_listeners(config: &BrokerConfig, rest: &[&RestAddress], has_users: bool) -> Vec<String> {
     let asks = |name: &str| {
         let security = config.security.listener(name);
@@ -120,8 +121,8 @@ fn is_loopback(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|address: std::net::IpAddr| address.is_loopback())
 }
 
-/// The broker of a data directory that no node uses, without listeners; `None` while one does, and for a node of a cluster, which changes
-/// nothing without the others. For changes of users before the first start.
+/// Opens the broker of an unused data directory without listeners, to change users before the first start. Returns
+/// `None` if a node is using it, or if it belongs to a cluster, whose metadata one node cannot change alone.
 pub(crate) async fn offline_broker(env: &Env, settings: &Settings) -> Result<Option<Broker>, NodeError> {
     let log_dir = PathBuf::from(settings.get(keys::node::DATA_DIR)).join("log");
     let place = Identity::read(env, &log_dir).await.map_err(|cause| NodeError::Environment(cause.to_string()))?;
@@ -140,7 +141,8 @@ pub(crate) async fn offline_broker(env: &Env, settings: &Settings) -> Result<Opt
     }
 }
 
-/// Where a command on this machine reaches the node of these settings, on the listener that other nodes use; `encrypted` says that connections are.
+/// The address at which a local command reaches this node, on its inter-node listener. `encrypted` is whether the
+/// connection uses TLS.
 pub(crate) fn own_address(settings: &Settings, encrypted: bool) -> Result<String, NodeError> {
     let endpoints = |key: &str, value: &str| {
         let parsed = parse_endpoints(key, value);
@@ -154,7 +156,7 @@ pub(crate) fn own_address(settings: &Settings, encrypted: bool) -> Result<String
     let at = at.map_err(|error| NodeError::Config(format!("[broker] {error}")))?;
     let no_listener = || NodeError::Config("broker.listeners is empty: name a node".to_owned());
     let listener = listeners.get(at).ok_or_else(no_listener)?;
-    // A certificate has the name that clients use.
+    // The certificate is issued for the name that clients use.
     let advertised = advertised.iter().find(|advertised| encrypted && advertised.name == listener.name);
     let mut door = advertised.unwrap_or(listener).clone();
     if matches!(&*door.host, "" | "0.0.0.0" | "::") {
@@ -183,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_listener_that_lets_strangers_in_has_a_word_that_names_the_keys() {
+    fn each_unauthenticated_listener_gets_a_warning_that_names_the_keys() {
         let words = |listeners: &str, rest: &str, has_users| {
             let settings = Settings::default()
                 .with(keys::broker::LISTENERS, listeners)

@@ -1,4 +1,4 @@
-//! From `[worker]` to the worker's options.
+//! Converts `[worker]` to the worker's options.
 
 use super::{
     NodeError,
@@ -195,7 +195,7 @@ fn restart_policy(settings: &Settings) -> RestartPolicy {
     RestartPolicy::Retry { initial, max: settings.get(keys::worker::RESTART_BACKOFF_MAX_MS).max(initial) }
 }
 
-/// Headers for every REST answer, from `response.http.headers.config` and `access.control.*`.
+/// The headers of every REST response, from `response.http.headers.config` and `access.control.*`.
 pub(super) fn headers(settings: &Settings) -> Result<Vec<(String, String)>, NodeError> {
     let mut headers = Vec::new();
     for rule in settings.get(keys::worker::RESPONSE_HTTP_HEADERS_CONFIG) {

@@ -1,4 +1,4 @@
-//! Topics, records and dead letters through `/v1`, on a node in this process.
+//! Tests topics, records and dead letter queues through `/v1`, on an in-process node.
 
 use crate::{
     http::request,
@@ -37,16 +37,16 @@ impl World {
     }
 }
 
-/// Sends all letters of connector `s` again, and waits for the end.
+/// Resends all dead letter records of connector `s`, and waits until that ends.
 async fn resend(world: &World) -> Value {
     let path = "/v1/connectors/s/dead-letters/resend";
-    let mut told = world.post(path, json!({ "all": true })).await;
-    while told["state"] == "running" {
+    let mut progress = world.post(path, json!({ "all": true })).await;
+    while progress["state"] == "running" {
         time::sleep(Duration::from_millis(50)).await;
-        told = world.get(path).await;
+        progress = world.get(path).await;
     }
-    assert_eq!(told["state"], "done", "{told}");
-    told
+    assert_eq!(progress["state"], "done", "{progress}");
+    progress
 }
 
 /// Partition and offset of each record.
@@ -56,7 +56,7 @@ fn places(page: &Value) -> Vec<(i64, i64)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn pages_have_every_record_once_whichever_way_they_go() {
+async fn pages_have_every_record_once_in_both_directions() {
     let world = World::new().await;
     world.post("/v1/topics", json!({ "name": "t", "partitions": 3 })).await;
     let record =
@@ -90,7 +90,7 @@ async fn pages_have_every_record_once_whichever_way_they_go() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_letter_is_sent_again_once_whatever_crashes() {
+async fn a_dead_letter_is_resent_once_despite_a_crash() {
     let world = World::new().await;
     for topic in ["orders", "q"] {
         world.post("/v1/topics", json!({ "name": topic, "partitions": 1 })).await;
@@ -112,7 +112,7 @@ async fn a_dead_letter_is_sent_again_once_whatever_crashes() {
     let again = resend(&world).await;
     assert_eq!((&again["sent"], &again["already_sent"]), (&json!(0), &json!(5)), "{again}");
 
-    // A run of this node before had marked letters 5 and 6, and had written the first one when it was killed.
+    // An earlier run of this node marked records 5 and 6, and was killed after writing the first.
     world.post("/v1/topics/q/records", letters(5..7)).await;
     let node = world.get("/v1/cluster").await["nodes"][0]["id"].clone();
     let mark = json!({ "version": 1, "sent": false, "queue": "q", "letters": [[0, 5], [0, 6]], "targets": [["orders", 0, 5]], "node": node,
@@ -125,12 +125,12 @@ async fn a_dead_letter_is_sent_again_once_whatever_crashes() {
     let rest = resend(&world).await;
     assert_eq!((&rest["sent"], &rest["already_sent"]), (&json!(1), &json!(6)), "{rest}");
 
-    // A letter that names the worker's own topic as its origin is sent nowhere.
+    // A dead letter record that names an internal topic as its origin is not resent.
     let forged = json!({ "value": "{}", "headers": { "__connect.errors.topic": "connect-configs", "__connect.errors.partition": "0",
                                                      "__connect.errors.offset": "0" } });
     world.post("/v1/topics/q/records", json!({ "records": [forged] })).await;
-    let refused = resend(&world).await;
-    assert_eq!((&refused["sent"], &refused["without_origin"]), (&json!(0), &json!(1)), "{refused}");
+    let rejection = resend(&world).await;
+    assert_eq!((&rejection["sent"], &rejection["without_origin"]), (&json!(0), &json!(1)), "{rejection}");
 
     let orders = world.get("/v1/topics/orders/records?from=earliest").await;
     let values: Vec<_> =

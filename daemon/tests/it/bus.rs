@@ -24,7 +24,7 @@ pub(crate) async fn broker(dir: &tempfile::TempDir) -> Broker {
     let pairs = [
         ("listeners", "PLAINTEXT://127.0.0.1:0"),
         ("group.initial.rebalance.delay.ms", "0"),
-        // The reader's check makes its topic itself.
+        // The reader's conformance check creates its own topic.
         ("auto.create.topics.enable", "false"),
     ];
     let map: BTreeMap<String, String> = pairs.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect();
@@ -75,35 +75,35 @@ async fn the_bus_conforms_on_an_external_cluster() {
     broker.shutdown().await;
 }
 
-/// Passes everything on, and gives an answer to a produce request for each permit.
-struct HeldAnswers {
+/// Forwards every request, but releases a produce response only for a permit.
+struct HeldResponses {
     inner: Arc<dyn Transport>,
     permits: Arc<Semaphore>,
 }
 
-impl Transport for HeldAnswers {
+impl Transport for HeldResponses {
     fn call(&self, request: RequestKind) -> BoxFuture<'_, Result<ResponseKind, TransportError>> {
         let produce = matches!(request, RequestKind::Produce(_));
         let call = self.inner.call(request);
         Box::pin(async move {
-            let answer = call.await;
+            let reply = call.await;
             if produce {
                 self.permits.acquire().await.expect("never closed").forget();
             }
-            answer
+            reply
         })
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_waits_behind_other_writes_is_not_written_after_its_owners_end() {
+async fn queued_writes_are_dropped_when_their_owner_ends() {
     let dir = tempfile::tempdir().unwrap();
     let broker = broker(&dir).await;
     let permits = Arc::new(Semaphore::new(0));
     let (transports, held) = (broker.clone(), permits.clone());
     let bus = NativeBus::new(
         Arc::new(move |client_id: &str| {
-            Arc::new(HeldAnswers { inner: transports.transport(client_id), permits: held.clone() })
+            Arc::new(HeldResponses { inner: transports.transport(client_id), permits: held.clone() })
         }),
         tokio::runtime::Handle::current(),
         Env::real().clock,
@@ -128,7 +128,7 @@ async fn what_waits_behind_other_writes_is_not_written_after_its_owners_end() {
     let second: Vec<_> = (0..8).map(|_| write()).collect();
     permits.add_permits(1);
     first.await.unwrap();
-    // Five of the next round are handed over, as many as may be in flight; three wait for their turn.
+    // Five batches of the next round are sent, which is the in-flight limit, and three wait.
     end_is(6).await;
     owner.revoke();
     permits.add_permits(100);
@@ -143,9 +143,9 @@ async fn what_waits_behind_other_writes_is_not_written_after_its_owners_end() {
     broker.shutdown().await;
 }
 
-/// What a group has of a topic says nothing of another one of the same name, whose records must all come.
+/// A group's offsets do not apply to a recreated topic, so all its records must be delivered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_that_is_deleted_and_made_again_is_read_from_its_start() {
+async fn a_recreated_topic_is_read_from_its_start() {
     let dir = tempfile::tempdir().unwrap();
     let pairs = [("listeners", "PLAINTEXT://127.0.0.1:0"), ("group.initial.rebalance.delay.ms", "0")];
     let map: BTreeMap<String, String> = pairs.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect();
@@ -179,7 +179,7 @@ pub(crate) async fn reads_a_topic_that_is_made_again(broker: &Broker, bus: &dyn 
                     }
                 }
                 ConsumerEvent::Revoked { partitions, .. } => {
-                    // What a task commits now is of the former topic.
+                    // The offsets that a task commits now belong to the deleted topic.
                     let former = partitions.into_iter().map(|partition| (partition, 4, String::new()));
                     drop(consumer.commit(former.collect()).await);
                 }

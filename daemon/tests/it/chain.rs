@@ -39,7 +39,7 @@ async fn records_are_transformed_and_what_fails_goes_into_the_dead_letter_queue(
     });
     post(&rest, "sink", sink).await;
     eventually("the good lines arrive", || async { text(&path("out.txt")) == "{w={a=1}}\n{w={a=2}}\n" }).await;
-    // Only what has the header passes.
+    // Only records with the header pass.
     let letters = json!({
         "connector.class": "FileStreamSink", "file": path("dead.txt"), "topics": "dead",
         "key.converter": STRING, "value.converter": STRING, "header.converter": STRING,

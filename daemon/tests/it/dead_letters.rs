@@ -20,7 +20,7 @@ use std::{
     time::Duration,
 };
 
-/// Takes every value but `bad`, which it reports.
+/// Accepts every value except `bad`, which it reports.
 struct Picky {
     context: Option<Arc<dyn SinkTaskContext>>,
     taken: Arc<Mutex<Vec<String>>>,
@@ -39,7 +39,7 @@ impl SinkTask for Picky {
             let context = self.context.as_ref().unwrap();
             records.iter().try_for_each(|record| context.report(record, ConnectorError::data("row refused")))?;
             context.flush_reports()?;
-            // As a crash behind the commit of what it writes to: the group's offsets are never committed.
+            // Simulates a crash after the target system committed, so the group's offsets are never committed.
             return Err(ConnectorError::fatal("flushed"));
         }
         for record in records {
@@ -56,7 +56,7 @@ impl SinkTask for Picky {
     }
 }
 
-/// Has the task wait for the queue by itself.
+/// Makes the task itself wait for the dead letter queue.
 const KEEPS_OFFSETS: (&str, &str) = ("keeps.offsets", "true");
 
 #[derive(Default)]
@@ -156,7 +156,7 @@ impl World {
         records.into_iter().map(|record| (text(record.key), text(record.value))).collect()
     }
 
-    /// Headers of the first dead letter.
+    /// The headers of the first dead letter record.
     async fn dead_headers(&self) -> Vec<RawHeader> {
         let options =
             ConsumerOptions { group: "looks".into(), topics: vec!["dead".into()], ..ConsumerOptions::default() };
@@ -203,7 +203,7 @@ async fn without_tolerance_a_reported_record_fails_the_task() {
     world.broker.shutdown().await;
 }
 
-/// What was written before would be written again by the task's next incarnation.
+/// Otherwise the restarted task would write the same records again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_task_that_fails_commits_what_it_has_put_before() {
     let world = World::new().await;
@@ -217,7 +217,7 @@ async fn a_task_that_fails_commits_what_it_has_put_before() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_queue_whose_topic_can_not_be_made_fails_the_task_at_its_start() {
+async fn a_queue_whose_topic_cannot_be_created_fails_the_task_at_its_start() {
     let world = World::new().await;
     let task = world.sink(&[
         ("errors.tolerance", "all"),
@@ -244,7 +244,7 @@ async fn a_task_that_keeps_its_offsets_waits_for_the_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_task_that_keeps_its_offsets_is_told_what_the_queue_refuses() {
+async fn a_task_that_keeps_its_offsets_is_notified_when_the_queue_rejects_a_record() {
     let world = World::new().await;
     let configs = vec![("max.message.bytes".to_owned(), "10".to_owned())];
     let small = NewTopic { name: "dead".to_owned(), partitions: Some(1), configs, ..NewTopic::default() };

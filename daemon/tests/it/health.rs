@@ -1,4 +1,4 @@
-//! What can go wrong with connectors is told within ten seconds, with its cause and the mend, and nothing is where all is well.
+//! Connector problems are reported within ten seconds with their cause and fix, and healthy connectors report none.
 
 use crate::{
     http::request,
@@ -21,11 +21,11 @@ struct World {
 }
 
 impl World {
-    /// A node whose topic `lines` has as many lines as are asked for.
+    /// A node whose topic `lines` has the given number of lines.
     async fn new(lines: usize) -> Self {
         let home = tempfile::tempdir().unwrap();
         let (rest, broker) = (format!("127.0.0.1:{}", free_port()), format!("127.0.0.1:{}", free_port()));
-        // The tests name exact lags and offsets, so no marker may stand between the lines.
+        // The tests assert exact lags and offsets, so the topic must have no transaction markers.
         let keys = [("broker.listeners", broker.as_str()), ("exactly.once.source.support", "disabled")];
         let node = start_with(&home.path().join("data"), &rest, &keys).await.unwrap();
         let world = Self { home, rest, broker, node };
@@ -45,7 +45,7 @@ impl World {
         self.home.path().join(name)
     }
 
-    /// Makes a sink of `lines`, whatever becomes of it.
+    /// Creates a sink of `lines`, without waiting for it to run.
     async fn sink(&self, name: &str, file: PathBuf, more: Value) {
         let config = json!({ "connector.class": "FileStreamSink", "file": file, "topics": "lines" });
         let mut config = with_strings(config);
@@ -59,7 +59,8 @@ impl World {
         serde_json::from_str(&request(&self.rest, "GET", path, None).await.1).unwrap_or_default()
     }
 
-    /// Waits until the connector is so, with a cause that has all these parts, and gives the whole answer.
+    /// Waits until the connector has the expected health and a cause that contains all these parts, and returns the
+    /// response.
     async fn health(&self, name: &str, wanted: &str, parts: &[&str]) -> Value {
         let began = Instant::now();
         loop {
@@ -73,7 +74,7 @@ impl World {
         }
     }
 
-    /// Waits for a connector's lag, which is to be the same everywhere.
+    /// Waits for a connector's lag, which every route must report equally.
     async fn lag(&self, name: &str, wanted: u64) {
         eventually(&format!("{name} is {wanted} records behind"), || async {
             let health = self.get(&format!("/v1/connectors/{name}/health")).await;
@@ -95,7 +96,7 @@ fn with_strings(mut config: Value) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_told_where_all_is_well() {
+async fn a_healthy_connector_reports_no_problem() {
     let world = World::new(40).await;
     world.sink("good", world.path("out.txt"), json!({})).await;
     world.lag("good", 0).await;
@@ -103,7 +104,7 @@ async fn nothing_is_told_where_all_is_well() {
         assert_eq!(connector["health"], "HEALTHY", "{connector}");
         assert_eq!((&connector["causes"], &connector["findings"]), (&json!([]), &json!([])), "{connector}");
     }
-    // A connector that is not to run has a lag and no trouble.
+    // A connector that is not meant to run has a lag but no error.
     request(&world.rest, "PUT", "/connectors/good/stop", None).await;
     world.add_lines(1);
     world.lag("good", 1).await;
@@ -112,7 +113,7 @@ async fn nothing_is_told_where_all_is_well() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_is_told() {
+async fn a_full_disk_is_reported() {
     let world = World::new(40).await;
     world.sink("full", PathBuf::from("/dev/full"), json!({})).await;
     world.health("full", "STALLED", &["task 0: pre_commit has failed", "/dev/full", "free some space"]).await;
@@ -121,7 +122,7 @@ async fn a_full_disk_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sink_that_passes_all_records_over_is_told() {
+async fn a_sink_that_skips_all_records_is_reported() {
     let world = World::new(40).await;
     let wrong = json!({
         "value.converter": JSON, "errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead",
@@ -139,7 +140,7 @@ async fn a_sink_that_passes_all_records_over_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failed_sink_tells_its_cause_and_its_lag() {
+async fn a_failed_sink_reports_its_cause_and_its_lag() {
     let world = World::new(40).await;
     world.sink("failed", world.path("out.txt"), json!({ "value.converter": JSON })).await;
     let health = world.health("failed", "FAILED", &["task 0: "]).await;
@@ -150,14 +151,14 @@ async fn a_failed_sink_tells_its_cause_and_its_lag() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_that_are_deleted_before_a_sink_reads_them_are_told() {
+async fn records_that_are_deleted_before_a_sink_reads_them_are_reported() {
     let world = World::new(40).await;
     world.sink("late", world.path("out.txt"), json!({})).await;
     world.lag("late", 0).await;
     request(&world.rest, "PUT", "/connectors/late/stop", None).await;
     world.add_lines(10);
     world.lag("late", 10).await;
-    // As retention does.
+    // Simulates retention.
     let runtime = tokio::runtime::Handle::current();
     let transport = TcpTransport::new(&runtime, world.broker.clone(), TcpOptions::default());
     let admin = Admin::new(Arc::new(transport), Duration::from_secs(10));

@@ -1,4 +1,4 @@
-//! Just enough of an HTTP client.
+//! A minimal HTTP client.
 
 use levada_env::net::TcpStream;
 use serde_json::Value;
@@ -14,9 +14,9 @@ pub(crate) async fn request(address: &str, method: &str, path: &str, body: Optio
     );
     stream.write_all(head.as_bytes()).await.unwrap();
     stream.write_all(body.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    let (head, body) = response.split_once("\r\n\r\n").unwrap();
     let status = head.split(' ').nth(1).unwrap().parse().unwrap();
     (status, body.to_owned())
 }

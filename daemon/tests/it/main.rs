@@ -1,5 +1,6 @@
-//! A node in this process, from its configuration to its REST answers, and parts of it with the broker.
+//! Integration tests of a node, from its configuration to its REST responses, and of its parts with the broker.
 
+mod admin;
 mod bus;
 mod chain;
 mod cli;
@@ -7,7 +8,6 @@ mod dead_letters;
 mod guards;
 mod health;
 mod http;
-mod log_admin;
 mod movable_tasks;
 mod node;
 mod placements;

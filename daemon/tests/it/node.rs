@@ -1,4 +1,4 @@
-//! Files through a topic into files, over a stop and a start.
+//! Copies files through a topic into files, across a restart.
 
 use crate::http::request;
 use levada_daemon::{
@@ -118,7 +118,7 @@ async fn lines_go_through_a_topic_and_resume_from_the_topics_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_source_whose_records_the_log_refuses_fails_with_the_cause() {
+async fn a_source_whose_records_the_log_rejects_fails_with_the_cause() {
     let home = tempfile::tempdir().unwrap();
     let input = home.path().join("in.txt");
     fs::write(&input, "no key\n".repeat(5000)).unwrap();
@@ -139,7 +139,7 @@ async fn a_source_whose_records_the_log_refuses_fails_with_the_cause() {
 }
 
 #[tokio::test]
-async fn a_taken_rest_port_is_told_before_anything_is_made() {
+async fn a_rest_port_conflict_is_reported_before_anything_is_created() {
     let home = tempfile::tempdir().unwrap();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();

@@ -113,8 +113,8 @@ async fn a_node_without_java_starts_with_jars_and_says_what_to_install() {
     let no_host = [format!("plugin.java.command={LEVADA}"), format!("plugin.java.host={missing}")];
     for (settings, fix) in [(no_jvm, "install Java 17 or later"), (no_host, "make java-host")] {
         let daemon = Daemon::start(home.path(), &[&plugins], &["--set", &settings[0], "--set", &settings[1]]).await;
-        let refused = daemon.plugins().await["refused"].clone();
-        assert_eq!(refused.as_array().unwrap().len(), 1, "{refused}");
+        let skipped = daemon.plugins().await["refused"].clone();
+        assert_eq!(skipped.as_array().unwrap().len(), 1, "{skipped}");
         let native = json!({ "connector.class": BUILT_IN, "plugin.placement": "java" });
         for config in [json!({ "connector.class": "io.debezium.connector.mysql.MySqlConnector" }), native] {
             let message = rejection(&daemon, config).await;

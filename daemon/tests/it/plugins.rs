@@ -37,7 +37,7 @@ pub(crate) fn example(class: &str) -> String {
     source.replace("c.Count", class)
 }
 
-/// A constructor that does `body`.
+/// A library constructor that runs `body`.
 pub(crate) fn constructor(body: &str) -> String {
     format!(
         "#include <stdio.h>\n#include <stdlib.h>\n#include <unistd.h>\n__attribute__((constructor)) static void begin(void) {{ {body} }}\n{}",
@@ -45,7 +45,7 @@ pub(crate) fn constructor(body: &str) -> String {
     )
 }
 
-/// An entry with these first fields, and nothing behind them.
+/// An entry point that has only these leading fields.
 fn entry(fields: &str) -> String {
     format!("#include \"connector.h\"\nLEVADA_EXPORT const levada_plugin levada_plugin_entry = {{ {fields} }};")
 }
@@ -55,7 +55,7 @@ fn scan(timeout: Duration, directories: &[PathBuf]) -> Vec<Scanned> {
 }
 
 #[test]
-fn each_bad_library_is_told_with_its_reason_and_the_good_ones_with_their_classes() {
+fn bad_libraries_are_reported_with_their_reason_and_good_ones_with_their_classes() {
     let home = tempfile::tempdir().unwrap();
     let at = |name: &str| home.path().join(name);
     let full = ".magic = LEVADA_MAGIC, .struct_size = sizeof(levada_plugin), .abi_major = 9, .abi_minor = 2";
@@ -85,8 +85,8 @@ fn each_bad_library_is_told_with_its_reason_and_the_good_ones_with_their_classes
     ];
     for (scanned, (name, reason)) in found.iter().zip(reasons) {
         assert_eq!(scanned.path, at(name));
-        let told = scanned.report.as_ref().unwrap_err();
-        assert!(told.contains(reason), "{name}: {told}");
+        let reported = scanned.report.as_ref().unwrap_err();
+        assert!(reported.contains(reason), "{name}: {reported}");
     }
     let rest = found.get(reasons.len()..).unwrap();
     let class =
@@ -100,14 +100,14 @@ fn each_bad_library_is_told_with_its_reason_and_the_good_ones_with_their_classes
 }
 
 #[test]
-fn a_library_that_hangs_is_given_up() {
+fn a_library_that_hangs_is_abandoned() {
     let home = tempfile::tempdir().unwrap();
     compile(&home.path().join("hang.so"), &constructor("for (;;) pause();"));
     let found = scan(Duration::from_millis(200), &[home.path().to_owned()]);
     assert_eq!(found[0].report, Err("loading it did not end within plugin.scan.timeout.ms=200".to_owned()));
 }
 
-/// A daemon of its own process.
+/// A daemon in a separate process.
 pub(crate) struct Daemon {
     process: Child,
     pub(crate) rest: String,
@@ -129,8 +129,8 @@ impl Daemon {
 
     pub(crate) async fn start(home: &Path, plugins: &[&Path], placement: &[&str]) -> Self {
         let daemon = Self::spawn(home, plugins, placement);
-        let answers = || async { levada_env::net::TcpStream::connect(&daemon.rest).await.is_ok() };
-        eventually("the daemon answers", answers).await;
+        let is_listening = || async { levada_env::net::TcpStream::connect(&daemon.rest).await.is_ok() };
+        eventually("the daemon answers", is_listening).await;
         daemon
     }
 
@@ -183,10 +183,10 @@ async fn a_c_connector_moves_records_in_the_daemon_beside_bad_libraries() {
     assert_eq!(superseded.len(), 1);
     assert_eq!((&superseded[0]["class"], &superseded[0]["location"]), (&json!(BUILT_IN), &Value::Null));
     assert_eq!(superseded[0]["by"], path(second.join("again.so")));
-    let refused = listed["refused"].as_array().unwrap();
-    assert_eq!(refused.len(), 2, "{listed}");
-    assert!(refused[0]["reason"].as_str().unwrap().contains("SIGABRT"));
-    let reason = refused[1]["reason"].as_str().unwrap();
+    let rejection = listed["refused"].as_array().unwrap();
+    assert_eq!(rejection.len(), 2, "{listed}");
+    assert!(rejection[0]["reason"].as_str().unwrap().contains("SIGABRT"));
+    let reason = rejection[1]["reason"].as_str().unwrap();
     assert!(reason.contains("its c.Lines is not used") && reason.contains("count.so"), "{reason}");
 
     let string = "org.apache.kafka.connect.storage.StringConverter";
@@ -203,7 +203,7 @@ async fn a_c_connector_moves_records_in_the_daemon_beside_bad_libraries() {
     eventually("all numbers arrive", || async { fs::read_to_string(&output).unwrap_or_default() == expected }).await;
 }
 
-/// A function `hang` that returns in the process of a scan and in no other.
+/// A function `hang` that returns only in the scanning process.
 const HANG: &str = "\
 #include <stdio.h>
 #include <string.h>
@@ -230,9 +230,9 @@ async fn libraries_that_hang_only_in_the_daemon_hold_up_neither_its_start_nor_it
     let placement = ["--set", "plugin.placement=dylib", "--set", "plugin.scan.timeout.ms=3000"];
     let mut daemon = Daemon::start(home.path(), &[&plugins], &placement).await;
     let listed = daemon.plugins().await;
-    let refused = listed["refused"].as_array().unwrap();
-    assert_eq!(refused.len(), 2, "{listed}");
-    for (file, name) in refused.iter().zip(["a-begin.so", "b-begin.so"]) {
+    let rejection = listed["refused"].as_array().unwrap();
+    assert_eq!(rejection.len(), 2, "{listed}");
+    for (file, name) in rejection.iter().zip(["a-begin.so", "b-begin.so"]) {
         assert_eq!(file["path"], plugins.join(name).to_str().unwrap());
         assert!(file["reason"].as_str().unwrap().contains("it hung when the daemon loaded it"), "{file}");
     }

@@ -81,7 +81,7 @@ async fn a_debezium_configuration_captures_a_table_over_a_restart() {
     assert_eq!(events[1]["source"]["db"], "d");
 }
 
-/// An example, on a test's server.
+/// An example configuration, pointed at the test's server.
 fn example(text: &str, server: &Server, changes: &[(&str, &str)]) -> (String, Value) {
     let mut example: Value = serde_json::from_str(text).unwrap();
     for (key, value) in changes {
@@ -195,7 +195,7 @@ async fn the_examples_copy_a_table_into_another_database_over_restarts() {
     let offsets = "SELECT connector || ' ' || topic || ' ' || epoch FROM connect_offsets WHERE next_offset > 0";
     assert_eq!(server.psql("copy", offsets), "copy shop.public.orders 2");
     node.stop().await;
-    // As if the other database came back from a backup of its first day: the topic has everything since.
+    // Simulates restoring the other database from its first backup. The topic has all later changes.
     server.psql("copy", "DELETE FROM orders; UPDATE connect_offsets SET next_offset = 0");
     let node = start(&data, &rest).await.unwrap();
     eventually("what the restored database lacks is there again", arrived).await;

@@ -22,7 +22,7 @@ use std::{
 use tokio::task::JoinSet;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The bus as a connector's tasks get it.
 fn bus_at(address: String) -> Arc<dyn Bus> {
@@ -43,7 +43,7 @@ async fn it_conforms_on_a_levada_broker() {
     broker.shutdown().await;
 }
 
-/// A broker of Apache Kafka, which ends when this is dropped.
+/// An Apache Kafka broker, which is stopped on drop.
 struct ApacheKafka {
     dir: tempfile::TempDir,
     port: u16,
@@ -51,7 +51,7 @@ struct ApacheKafka {
 
 impl ApacheKafka {
     fn start() -> Self {
-        // Its controller takes the next port. Both lie below the ports that the system hands out by itself.
+        // Its controller uses the next port. Both are below the ephemeral port range.
         let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
         let first = 21_000 + (std::process::id() % 4000) as u16 * 2;
         let port = (first..32_000).find(|port| is_free(*port) && is_free(port + 1)).unwrap();
@@ -87,10 +87,10 @@ async fn it_conforms_on_apache_kafka() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_that_is_deleted_and_made_again_is_read_from_its_start() {
+async fn a_recreated_topic_is_read_from_its_start() {
     let dir = tempfile::tempdir().unwrap();
     let broker = broker(&dir).await;
-    tokio::time::timeout(PATIENCE, reads_a_topic_that_is_made_again(&broker, &*bus_of(&broker))).await.unwrap();
+    tokio::time::timeout(TIMEOUT, reads_a_topic_that_is_made_again(&broker, &*bus_of(&broker))).await.unwrap();
     broker.shutdown().await;
 }
 
@@ -105,7 +105,7 @@ async fn next_offset(consumer: &mut dyn BusConsumer) -> Result<i64> {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, read).await.unwrap()
+    tokio::time::timeout(TIMEOUT, read).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -131,7 +131,8 @@ async fn records_that_are_deleted_unread_are_named_and_a_seek_past_the_end_fails
     broker.shutdown().await;
 }
 
-/// Polls until the group has given partitions. librdkafka gets the answer to this rebalance only with the next poll.
+/// Polls until the group has assigned partitions. librdkafka gets the response to this rebalance only with the next
+/// poll.
 async fn join(bus: &dyn Bus, options: &ConsumerOptions) -> Box<dyn BusConsumer> {
     let mut consumer = bus.consumer(options.clone(), OwnerToken::new()).await.unwrap();
     while !matches!(consumer.poll(Duration::from_millis(100)).await.unwrap(), ConsumerEvent::Assigned { .. }) {}
@@ -179,5 +180,5 @@ fn consumers_that_close_in_a_rebalance_leave_their_group_and_block_no_thread() {
         drop(runtime);
         finish.send(()).unwrap();
     });
-    finished.recv_timeout(PATIENCE).expect("every consumer closes");
+    finished.recv_timeout(TIMEOUT).expect("every consumer closes");
 }

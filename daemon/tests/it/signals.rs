@@ -22,7 +22,7 @@ use std::{
 
 type Taken = Arc<Mutex<Vec<(String, Option<(i32, i64)>)>>>;
 
-/// Has no records, and notes its signals.
+/// A source that produces no records, and records the signals that it receives.
 struct Listening {
     topic: Option<SignalTopic>,
     context: Option<Arc<dyn SourceTaskContext>>,
@@ -47,7 +47,7 @@ impl SourceTask for Listening {
     }
 }
 
-/// Keeps nothing, and tells nobody.
+/// Stores nothing and reports nothing.
 struct Nothing;
 
 impl OffsetStore for Nothing {
@@ -132,7 +132,7 @@ pub(crate) fn spawn_with(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn signals_come_from_outside_and_from_a_topic_behind_the_offsets_that_the_task_names() {
+async fn signals_arrive_directly_and_from_a_topic_after_the_offsets_that_the_task_names() {
     let dir = tempfile::tempdir().unwrap();
     let map: BTreeMap<String, String> = [("listeners".to_owned(), "PLAINTEXT://127.0.0.1:0".to_owned())].into();
     let broker = Broker::start(Env::real(), BrokerConfig::from_map(dir.path(), &map).unwrap()).await.unwrap();
@@ -176,12 +176,12 @@ async fn signals_come_from_outside_and_from_a_topic_behind_the_offsets_that_the_
     task.stop(Duration::from_secs(10)).await;
     assert_eq!(taken.lock().unwrap()[1], ("meanwhile".to_owned(), Some((0, 4))));
 
-    // The topic was deleted and made anew since offset 9 was remembered.
+    // The topic was recreated after offset 9 was stored.
     let (task, taken) = spawn(&bus, signals(&[(0, 9), (4, 2)]));
     eventually("what the new topic has comes from its beginning", has(&taken, 7)).await;
     task.stop(Duration::from_secs(10)).await;
-    let told = |partition, next| (String::new(), Some((partition, next)));
-    let begun = [told(0, 9), told(4, 2), told(0, 0), told(4, 0)];
+    let position = |partition, next| (String::new(), Some((partition, next)));
+    let begun = [position(0, 9), position(4, 2), position(0, 0), position(4, 0)];
     let from_topic = [("old", 1), ("new", 3), ("meanwhile", 4)].map(|(text, next)| (text.to_owned(), Some((0, next))));
     assert_eq!(*taken.lock().unwrap(), [&begun[..], &from_topic].concat());
 

@@ -116,7 +116,7 @@ async fn stored(world: &World) -> Vec<RecordMetadata> {
     records
 }
 
-/// What a task must have been told about `count` records, of which these were stored.
+/// The callbacks that a task must have received for `count` records, of which `stored` were stored.
 fn expected(stored: &[RecordMetadata], count: i64) -> Vec<Option<RecordMetadata>> {
     let find = |number| stored.binary_search_by_key(&number, |record| record.timestamp).ok();
     (0..count).map(|number| find(number).map(|index| stored[index].clone())).collect()

@@ -80,9 +80,9 @@ impl AclAdmin {
 
     /// The users that have a SCRAM password.
     pub(crate) async fn scram_users(&self) -> Result<Vec<ScramUser>> {
-        let answer = self.cluster.call(DescribeUserScramCredentialsRequest { users: None }).await?;
-        check("users", answer.error_code, answer.error_message)?;
-        let users = answer.results.into_iter().map(|user| {
+        let response = self.cluster.call(DescribeUserScramCredentialsRequest { users: None }).await?;
+        check("users", response.error_code, response.error_message)?;
+        let users = response.results.into_iter().map(|user| {
             let mechanisms = user.credential_infos.iter().filter_map(|info| ScramMechanism::from_code(info.mechanism));
             ScramUser { name: user.user, mechanisms: mechanisms.map(|mechanism| mechanism.name().to_owned()).collect() }
         });
@@ -100,13 +100,13 @@ impl AclAdmin {
             operation: ANY,
             permission_type: ANY,
         };
-        let answer = self.cluster.call(request).await?;
-        if answer.error_code == ErrorCode::SecurityDisabled.code() {
+        let response = self.cluster.call(request).await?;
+        if response.error_code == ErrorCode::SecurityDisabled.code() {
             return Ok(None);
         }
-        check("ACLs", answer.error_code, answer.error_message)?;
+        check("ACLs", response.error_code, response.error_message)?;
         let mut acls = Vec::new();
-        for resource in answer.resources {
+        for resource in response.resources {
             acls.extend(resource.acls.into_iter().map(|acl| Acl {
                 principal: acl.principal,
                 resource_type: name_of(RESOURCE_TYPES, resource.resource_type),
@@ -121,7 +121,7 @@ impl AclAdmin {
         Ok(Some(acls))
     }
 
-    /// Creates an ACL; one that exists is no error.
+    /// Creates an ACL. Creating one that already exists succeeds.
     pub(crate) async fn create(&self, acl: Acl) -> Result<()> {
         let response = self.cluster.call(CreateAclsRequest { creations: vec![encode(acl)?] }).await?;
         response.results.into_iter().try_for_each(|result| check("ACL", result.error_code, result.error_message))

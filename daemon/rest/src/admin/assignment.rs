@@ -1,9 +1,9 @@
-//! What a group's members hold, read from the bytes that the members' own assignor wrote.
+//! Decodes the partition assignment of a group member, which the group's assignor wrote.
 
 use bytes::{Buf, Bytes};
 use levada_wire::{Message, messages::consumer_protocol::ConsumerProtocolAssignment};
 
-/// Partitions by topic; `None` where the bytes are not those of Kafka's consumers.
+/// Partitions by topic, or `None` if the bytes are not in Kafka's consumer protocol.
 pub(super) fn partitions(mut bytes: Bytes) -> Option<Vec<(String, Vec<i32>)>> {
     if bytes.is_empty() {
         return Some(Vec::new());
@@ -19,7 +19,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn foreign_bytes_are_no_partitions() {
+    fn other_protocols_have_no_assignment() {
         assert_eq!(partitions(Bytes::new()), Some(Vec::new()));
         assert_eq!(partitions(Bytes::from_static(b"\xff\xff")), None);
         assert_eq!(partitions(Bytes::from_static(b"\0\x01\x7f\xff\xff\xff")), None);

@@ -1,4 +1,4 @@
-//! The cluster: its nodes with their disks, and how its partitions are.
+//! Describes the cluster: its nodes, their disks and the health of its partitions.
 
 use super::{ClusterAdmin, Result, error::check};
 use levada_client::{
@@ -14,8 +14,8 @@ use levada_wire::messages::{
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// How long one node may take to tell of its disks: the page shows the others without it.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// Timeout for one node to report its disks. After it, the other nodes are shown without this node's disks.
+const LOG_DIRS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Fetches the cluster's status in the protocol between Levada's nodes, which this crate does not know.
 pub trait StatusSource: Send + Sync {
@@ -29,13 +29,13 @@ pub trait StatusSource: Send + Sync {
 pub struct ClusterView {
     /// Id.
     pub id: String,
-    /// The node that decides for the others.
+    /// The id of the controller.
     pub controller: Option<i32>,
     /// Nodes by id.
     pub nodes: Vec<NodeView>,
-    /// How many topics there are, the broker's own included.
+    /// Number of topics, including internal ones.
     pub topics: usize,
-    /// How many partitions.
+    /// Number of partitions.
     pub partitions: usize,
     /// Partitions with fewer in-sync replicas than replicas.
     pub under_replicated: usize,
@@ -55,15 +55,15 @@ pub struct NodeView {
     pub port: i32,
     /// Rack.
     pub rack: Option<String>,
-    /// Whether the others count it as gone.
+    /// Whether the controller has fenced the node.
     pub fenced: bool,
     /// Partitions that it leads.
     pub leads: usize,
-    /// Replicas that it has.
+    /// Number of replicas on the node.
     pub replicas: usize,
-    /// Replicas of it that are behind.
+    /// Number of its replicas that are not in the ISR.
     pub behind: usize,
-    /// Its log directories; empty when it does not answer.
+    /// Its log directories; empty if it does not respond.
     pub disks: Vec<Disk>,
 }
 
@@ -79,7 +79,7 @@ pub struct Disk {
     pub total: Option<i64>,
     /// Free bytes of its file system.
     pub usable: Option<i64>,
-    /// Why it is out of service.
+    /// Why the directory is offline.
     pub error: Option<String>,
 }
 
@@ -95,7 +95,7 @@ impl NodeAdmin {
         Self { cluster, dial, status }
     }
 
-    /// Nodes, leaders, in-sync sets and disks.
+    /// Describes the nodes with their leaders, replicas and disks.
     pub(crate) async fn describe(&self) -> Result<ClusterView> {
         let request = DescribeClusterRequest { endpoint_type: 1, include_fenced_brokers: true, ..Default::default() };
         let (described, metadata) = tokio::join!(self.cluster.call(request), self.cluster.metadata(None));
@@ -133,18 +133,18 @@ impl NodeAdmin {
         })
     }
 
-    /// What `levada cluster` shows: the nodes' roles, the partitions that lack something, and advice.
+    /// The status that `levada cluster` shows: the nodes' roles, unhealthy partitions and advice.
     pub(crate) async fn status(&self) -> Result<serde_json::Value> {
         self.status.status(&*self.cluster.transport, super::DEADLINE).await
     }
 
-    /// What a node says of its own log directories; nothing when it does not answer in time.
+    /// The log directories of a node; empty if it does not respond in time.
     async fn log_dirs(&self, id: i32, host: &str, port: i32) -> Vec<DescribeLogDirsResult> {
         let node = Node { id, host: host.to_owned(), port: u16::try_from(port).unwrap_or_default() };
         let transport = (self.dial)(&node, "levada-admin");
-        let answer = call(&*transport, DescribeLogDirsRequest { topics: None }, PATIENCE).await;
-        match answer {
-            Ok(answer) => answer.results,
+        let response = call(&*transport, DescribeLogDirsRequest { topics: None }, LOG_DIRS_TIMEOUT).await;
+        match response {
+            Ok(response) => response.results,
             Err(error) => {
                 tracing::debug!(node = id, %error, "a node did not report its disks");
                 Vec::new()

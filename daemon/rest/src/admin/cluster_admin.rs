@@ -25,7 +25,7 @@ use std::{
     sync::Arc,
 };
 
-/// Kafka's number for topics among the resources with configs.
+/// Kafka's config resource type for topics.
 pub(super) const TOPIC: i8 = 2;
 
 /// Offsets of partitions by topic and number.
@@ -33,16 +33,16 @@ pub(super) type Offsets = HashMap<(String, i32), i64>;
 
 /// A config of a topic.
 #[derive(Clone, Debug, Serialize)]
-pub struct TopicConfig {
+pub(crate) struct TopicConfig {
     /// Key.
     pub name: String,
     /// Value.
     pub value: Option<String>,
     /// `topic` where it is set on the topic, else `broker` or `default`.
     pub source: &'static str,
-    /// Whether it can't be changed.
+    /// Whether the config is read-only.
     pub read_only: bool,
-    /// What it does.
+    /// The config's documentation.
     pub documentation: Option<String>,
 }
 
@@ -67,7 +67,7 @@ impl ClusterAdmin {
         Ok(self.call(MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() }).await?)
     }
 
-    /// Offsets of partitions at a timestamp; those that no node can tell are left out.
+    /// The offsets of partitions at a timestamp. Partitions that return an error are omitted.
     pub(super) async fn offsets(&self, partitions: &[(String, i32, i32)], timestamp: i64) -> Result<Offsets> {
         self.offsets_isolated(partitions, timestamp, false).await
     }
@@ -108,12 +108,12 @@ impl ClusterAdmin {
     /// [`Self::offsets`] for callers that need all of them. Retries for a moment, because metadata names the leader of a new
     /// partition before that leader serves it.
     pub(super) async fn all_offsets(&self, partitions: &[(String, i32, i32)], timestamp: i64) -> Result<Offsets> {
-        const PATIENCE: Duration = Duration::from_secs(2);
+        const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
         const PAUSE: Duration = Duration::from_millis(20);
         let start = Instant::now();
         loop {
             let offsets = self.offsets(partitions, timestamp).await?;
-            if offsets.len() == partitions.len() || start.elapsed() >= PATIENCE {
+            if offsets.len() == partitions.len() || start.elapsed() >= RETRY_TIMEOUT {
                 return Ok(offsets);
             }
             sleep(PAUSE).await;
@@ -127,7 +127,8 @@ impl ClusterAdmin {
         topic.map(|topic| topic.topic_id.to_string()).ok_or_else(|| AdminError::no_topic(name))
     }
 
-    /// All partitions of a topic with their first and end offsets. Whoever decides by what a topic has must see all of it.
+    /// Every partition of a topic with its start and end offset. Fails if one is unavailable, because callers need the
+    /// whole topic.
     pub(super) async fn partition_bounds(&self, name: &str) -> Result<Vec<(i32, i64, i64)>> {
         let metadata = self.metadata(Some(name)).await?;
         let partitions = led(&metadata.topics);
@@ -153,9 +154,9 @@ impl ClusterAdmin {
             DescribeConfigsResource { resource_type: TOPIC, resource_name: name.to_owned(), configuration_keys: None };
         let request =
             DescribeConfigsRequest { resources: vec![resource], include_documentation: true, ..Default::default() };
-        let answer = self.call(request).await?;
+        let response = self.call(request).await?;
         let mut configs = Vec::new();
-        for result in answer.results {
+        for result in response.results {
             check(&format!("topic {name}"), result.error_code, result.error_message)?;
             configs.extend(result.configs.into_iter().map(config));
         }
@@ -174,7 +175,7 @@ impl ClusterAdmin {
     }
 }
 
-/// The partitions that have a leader, with that.
+/// Topic, partition and leader of each partition that has a leader.
 pub(super) fn led(topics: &[MetadataResponseTopic]) -> Vec<(String, i32, i32)> {
     let of_topic = |topic: &MetadataResponseTopic| {
         let name = topic.name.clone().unwrap_or_default();
@@ -186,7 +187,7 @@ pub(super) fn led(topics: &[MetadataResponseTopic]) -> Vec<(String, i32, i32)> {
 
 fn config(found: DescribeConfigsResourceResult) -> TopicConfig {
     TopicConfig {
-        // Kafka's numbers: 1 is the topic's own, 5 the default; the others are settings of brokers.
+        // Kafka's config sources: 1 is the topic, 5 is the default, and the others are broker settings.
         source: match found.config_source {
             1 => "topic",
             5 => "default",

@@ -3,28 +3,28 @@
 use levada_client::ClientError;
 use levada_wire::ErrorCode;
 
-/// A rejected call; REST gives each kind its status.
+/// A rejected call. The REST API maps each kind to a status.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdminError {
     /// There is no such topic, group or record.
     #[error("{0}")]
     NotFound(String),
-    /// The request itself can't be carried out.
+    /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// Nobody may do this here.
+    /// The operation is not permitted for any user.
     #[error("{0}")]
     Forbidden(String),
-    /// It can't be carried out now; the text says what is in the way.
+    /// The request conflicts with the current state, which the message describes.
     #[error("{0}")]
     Conflict(String),
-    /// The log did not answer as it should.
+    /// The cluster failed or did not respond.
     #[error("{0}")]
     Log(String),
 }
 
 impl AdminError {
-    /// An error of a request.
+    /// An invalid request.
     pub(crate) fn invalid(text: impl Into<String>) -> Self {
         Self::Invalid(text.into())
     }
@@ -56,7 +56,7 @@ impl From<ClientError> for AdminError {
     }
 }
 
-/// What a code of the broker means for who asked.
+/// Maps a Kafka error code to an admin error.
 pub(super) fn of_code(code: ErrorCode, text: String) -> AdminError {
     match code {
         ErrorCode::UnknownTopicOrPartition

@@ -20,37 +20,37 @@ use std::sync::Arc;
 
 /// A group in the list.
 #[derive(Clone, Debug, Serialize)]
-pub struct GroupEntry {
+pub(crate) struct GroupEntry {
     /// Name.
     pub name: String,
-    /// State, in Kafka's words.
+    /// The group state, as Kafka names it.
     pub state: String,
-    /// Topics that it has committed offsets of.
+    /// Number of topics for which it has committed offsets.
     pub topics: usize,
-    /// Records that it has not committed; `None` where that is not known.
+    /// Total lag in records; `None` if unknown.
     pub lag: Option<i64>,
 }
 
 /// One group.
 #[derive(Clone, Debug, Serialize)]
-pub struct GroupView {
+pub(crate) struct GroupView {
     /// Name.
     pub name: String,
-    /// State, in Kafka's words.
+    /// The group state, as Kafka names it.
     pub state: String,
-    /// How its leader divides the partitions.
+    /// The partition assignment strategy.
     pub assignor: String,
     /// Members.
     pub members: Vec<GroupMember>,
     /// Committed offsets by topic and partition.
     pub offsets: Vec<GroupOffset>,
-    /// Records that it has not committed.
+    /// Total lag in records.
     pub lag: i64,
 }
 
 /// A member of a group.
 #[derive(Clone, Debug, Serialize)]
-pub struct GroupMember {
+pub(crate) struct GroupMember {
     /// Member id.
     pub id: String,
     /// `group.instance.id`.
@@ -59,20 +59,20 @@ pub struct GroupMember {
     pub client: String,
     /// Address.
     pub host: String,
-    /// What it reads; `None` where only its own assignor knows.
+    /// Its assigned partitions; `None` if the assignment is not in the consumer protocol.
     pub partitions: Option<Vec<String>>,
 }
 
-/// Where a group is in one partition.
+/// A group's position in one partition.
 #[derive(Clone, Debug, Serialize)]
-pub struct GroupOffset {
+pub(crate) struct GroupOffset {
     /// Topic.
     pub topic: String,
     /// Partition.
     pub partition: i32,
     /// The next offset to read.
     pub committed: i64,
-    /// First offset there is.
+    /// The log start offset.
     pub start: Option<i64>,
     /// Offset after the last record.
     pub end: Option<i64>,
@@ -83,19 +83,19 @@ pub struct GroupOffset {
 /// Where offsets are moved to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MoveTo {
-    /// The first record there is.
+    /// The log start offset.
     Earliest,
-    /// Behind the last record.
+    /// The log end offset.
     Latest,
-    /// The first record that is not older, in milliseconds since the epoch.
+    /// The first record at or after a time, in milliseconds since the epoch.
     Timestamp(i64),
-    /// An offset, or the nearest there is.
+    /// An offset, clamped to the range of the log.
     Offset(i64),
-    /// So many records on, or back where it is negative.
+    /// Forward by this many records, or backward if negative.
     Shift(i64),
 }
 
-/// A move of one partition.
+/// The offset change of one partition.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct MovedOffset {
     /// Topic.
@@ -230,11 +230,11 @@ impl GroupAdmin {
         };
         let moved = chosen.into_iter().map(|(topic, partition, _)| {
             let key = (topic, partition);
-            let (start, end) = (answered(&starts, &key)?, answered(&ends, &key)?);
+            let (start, end) = (required_offset(&starts, &key)?, required_offset(&ends, &key)?);
             let known = view.offsets.iter().find(|offset| offset.topic == key.0 && offset.partition == partition);
             let before = known.map(|offset| offset.committed);
-            // Nothing that late is the end.
-            let at = Some(answered(&at, &key)?).filter(|offset| *offset >= 0).unwrap_or(end);
+            // A timestamp after the last record resolves to the end.
+            let at = Some(required_offset(&at, &key)?).filter(|offset| *offset >= 0).unwrap_or(end);
             Ok(MovedOffset { after: target(to, before, start, end, at), before, topic: key.0, partition })
         });
         let moved = moved.collect::<Result<Vec<_>>>()?;
@@ -282,15 +282,15 @@ fn member(member: DescribedGroupMember) -> GroupMember {
     }
 }
 
-/// The offset that a partition's leader answered. A guess in its place would make the group skip records.
-fn answered(offsets: &Offsets, key: &(String, i32)) -> Result<i64> {
+/// The offset that a partition's leader returned. Guessing a missing one would make the group skip records.
+fn required_offset(offsets: &Offsets, key: &(String, i32)) -> Result<i64> {
     offsets.get(key).copied().ok_or_else(|| {
         let (topic, partition) = key;
         AdminError::Log(format!("partition {topic}-{partition} is unavailable; no offset was moved"))
     })
 }
 
-/// The new offset, always one that there is, or the end.
+/// The new offset, clamped to the range of the log.
 fn target(to: MoveTo, before: Option<i64>, start: i64, end: i64, at: i64) -> i64 {
     let wanted = match to {
         MoveTo::Earliest => start,
@@ -307,14 +307,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partition_without_an_answer_is_an_error() {
+    fn a_partition_without_an_offset_is_an_error() {
         let offsets = Offsets::from([(("t".to_owned(), 0), -1)]);
-        assert_eq!(answered(&offsets, &("t".to_owned(), 0)), Ok(-1));
-        assert!(answered(&offsets, &("t".to_owned(), 1)).unwrap_err().to_string().contains("t-1"));
+        assert_eq!(required_offset(&offsets, &("t".to_owned(), 0)), Ok(-1));
+        assert!(required_offset(&offsets, &("t".to_owned(), 1)).unwrap_err().to_string().contains("t-1"));
     }
 
     #[test]
-    fn offsets_are_moved_within_what_there_is() {
+    fn new_offsets_are_clamped_to_the_log() {
         for (to, before, after) in [
             (MoveTo::Earliest, Some(7), 5),
             (MoveTo::Latest, None, 20),

@@ -1,13 +1,13 @@
 //! The topics that hold the node's own state, and which operations the admin API allows on their records.
 //!
-//! Calls inside of the process have every right, so the limits stand here: configurations hold passwords (invariant 12), and a record
-//! that is written into the worker's state makes connectors.
+//! In-process calls bypass ACLs, so the restrictions are enforced here: configurations contain passwords (invariant
+//! 12), and a record written to the worker's topics can create connectors.
 
 use super::{AdminError, Result};
 use levada_connect::validate::USUAL_CONFIG_TOPIC;
 use std::collections::BTreeSet;
 
-/// See the module's documentation.
+/// The names of the worker's internal topics.
 #[derive(Clone, Debug, Default)]
 pub struct InternalTopics {
     /// Connectors' configurations.
@@ -26,7 +26,7 @@ impl InternalTopics {
         topic == self.config || self.others.contains(topic)
     }
 
-    /// Refuses to show records of the configurations.
+    /// Rejects reading the config topic.
     pub(super) fn may_read(&self, topic: &str) -> Result<()> {
         if topic != self.config && topic != USUAL_CONFIG_TOPIC {
             return Ok(());
@@ -37,7 +37,7 @@ impl InternalTopics {
         Err(AdminError::Forbidden(text))
     }
 
-    /// Refuses to write into the worker's state.
+    /// Rejects writing to the worker's topics.
     pub(super) fn may_write(&self, topic: &str) -> Result<()> {
         if !self.is_workers(topic) {
             return Ok(());
@@ -46,7 +46,8 @@ impl InternalTopics {
         Err(AdminError::Forbidden(text))
     }
 
-    /// Whether a dead letter can't have come from there: whoever writes one could name any topic in it.
+    /// Whether a topic is internal, and so cannot be the origin of a dead letter record. Anyone who may produce to a
+    /// queue can name any topic as the origin.
     pub(super) fn is_own(&self, topic: &str) -> bool {
         self.is_workers(topic) || topic.starts_with("__") || topic == SCHEMAS || topic == MARKS_TOPIC
     }

@@ -11,16 +11,16 @@ use std::{
     sync::{Arc, Weak},
 };
 
-/// Time between two looks.
+/// Time between two samples.
 const INTERVAL: Duration = Duration::from_secs(30);
-/// With very many groups there are fewer looks: they take at most this part of the time.
-const REST_FACTOR: u32 = 500;
-/// Looks that are remembered: an hour.
+/// With very many groups, sampling slows down so that it takes at most this fraction of the time.
+const IDLE_FACTOR: u32 = 500;
+/// Number of samples that are kept, which covers an hour.
 const KEPT: usize = 120;
 
 type Lags = VecDeque<(i64, i64)>;
 
-/// See the module's documentation.
+/// Lag samples by group.
 pub struct LagHistory {
     groups: Mutex<BTreeMap<String, Lags>>,
     watch: Mutex<Option<tokio::task::JoinHandle<()>>>,
@@ -35,12 +35,12 @@ impl Drop for LagHistory {
 }
 
 impl LagHistory {
-    /// An empty one that nobody fills.
+    /// An empty history that is never updated.
     pub fn new() -> Arc<Self> {
         Arc::new(Self { groups: Mutex::default(), watch: Mutex::default() })
     }
 
-    /// Follows all groups on the current runtime, until it is dropped.
+    /// Samples all groups on the current runtime until the history is dropped.
     pub fn follow(admin: Arc<GroupAdmin>, clock: Arc<dyn Clock>) -> Arc<Self> {
         let history = Self::new();
         let watch = tokio::spawn(watch(Arc::downgrade(&history), admin, clock));
@@ -78,7 +78,7 @@ async fn watch(history: Weak<LagHistory>, admin: Arc<GroupAdmin>, clock: Arc<dyn
             }
             Err(error) => tracing::debug!(%error, "the lag of groups is not known"),
         }
-        time::sleep(INTERVAL.max(began.elapsed() * REST_FACTOR)).await;
+        time::sleep(INTERVAL.max(began.elapsed() * IDLE_FACTOR)).await;
     }
 }
 
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_that_are_gone_are_forgotten() {
+    fn deleted_groups_are_dropped() {
         let history = LagHistory::new();
         for at in 0..KEPT as i64 + 5 {
             history.add(at, &[("a".to_owned(), at), ("b".to_owned(), 0)]);

@@ -19,7 +19,7 @@ mod topics;
 pub use acls::Acl;
 pub(crate) use acls::ScramUser;
 pub use cluster::{ClusterView, Disk, NodeView, StatusSource};
-pub(crate) use dead_letters::{CdcSource, Choice, DeadLetterQuery, KeyOrder, LetterChange, ResendRequest, queue_of};
+pub(crate) use dead_letters::{CdcSource, Choice, DeadLetterQuery, KeyOrder, RecordEdit, ResendRequest, queue_of};
 pub use dead_letters::{DeadLetterQueues, DeadLetters, Origin, Resend, SnapshotOffer, UnsentCounts};
 pub use error::{AdminError, check};
 pub use groups::GroupAdmin;

@@ -18,10 +18,10 @@ use std::{collections::HashMap, sync::Arc};
 
 /// A topic in the list.
 #[derive(Clone, Debug, Serialize)]
-pub struct TopicEntry {
+pub(crate) struct TopicEntry {
     /// Name.
     pub name: String,
-    /// Whether it is one of the broker's own.
+    /// Whether it is an internal topic of the broker.
     pub internal: bool,
     /// Partition count.
     pub partitions: usize,
@@ -39,12 +39,12 @@ pub struct TopicEntry {
 
 /// One topic.
 #[derive(Clone, Debug, Serialize)]
-pub struct TopicView {
+pub(crate) struct TopicView {
     /// Name.
     pub name: String,
     /// Topic id.
     pub id: String,
-    /// Whether it is one of the broker's own.
+    /// Whether it is an internal topic of the broker.
     pub internal: bool,
     /// Partitions in order.
     pub partitions: Vec<TopicPartition>,
@@ -57,13 +57,13 @@ pub struct TopicView {
 pub struct TopicPartition {
     /// Number.
     pub partition: i32,
-    /// Node that leads it; `None` while nobody does.
+    /// The leader; `None` if the partition is offline.
     pub leader: Option<i32>,
     /// Nodes with a replica.
     pub replicas: Vec<i32>,
-    /// Those in sync.
+    /// The in-sync replicas.
     pub in_sync: Vec<i32>,
-    /// First offset there is.
+    /// The log start offset.
     pub start: Option<i64>,
     /// Offset after the last record.
     pub end: Option<i64>,
@@ -87,7 +87,7 @@ pub struct NewTopic {
 /// A change of a topic.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TopicChange {
-    /// More partitions than before.
+    /// The new partition count, which must be higher.
     pub partitions: Option<i32>,
     /// Configs to set, or with `None` to remove.
     pub configs: Vec<(String, Option<String>)>,
@@ -172,7 +172,7 @@ impl TopicAdmin {
         Err(AdminError::Conflict(format!("Topic {name} already exists")))
     }
 
-    /// Changes a topic: its configs first, since those are refused where they are wrong, then its partitions.
+    /// Changes the configs first, because invalid ones are rejected, and then the partition count.
     pub(crate) async fn change(&self, name: &str, change: TopicChange) -> Result<()> {
         if self.cluster.client.topic(name).await?.is_none() {
             return Err(AdminError::no_topic(name));
@@ -203,7 +203,7 @@ impl TopicAdmin {
     /// Deletes a topic with all its records.
     pub(crate) async fn delete(&self, name: &str) -> Result<()> {
         let topic = DeleteTopicState { name: Some(name.to_owned()), ..Default::default() };
-        // Older brokers read the names, newer ones the states.
+        // Older brokers read `topic_names`, and newer ones read `topics`.
         let request = DeleteTopicsRequest {
             topics: vec![topic],
             topic_names: vec![name.to_owned()],

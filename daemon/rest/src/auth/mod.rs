@@ -1,7 +1,7 @@
 //! Authentication and authorization of the REST API: users with passwords or tokens, and their roles.
 //!
-//! Without `rest.users.file` (or Connect's basic authentication extension) everybody may do everything, as with Connect. The route table
-//! says which role each route needs. A connector's events record who changed it.
+//! Without `rest.users.file` or Connect's basic authentication extension, all requests are allowed, as in Connect. The
+//! route table declares the role that each route needs. A connector's events record who changed it.
 
 mod redaction;
 mod role;
@@ -24,7 +24,7 @@ use percent_encoding::percent_decode_str;
 /// The message of Connect's basic authentication extension.
 const UNAUTHORIZED: &str = "User cannot access the resource.";
 
-/// The result of checking a request's credentials, among its extensions. The server does that before it reads the body.
+/// A request extension with the result of checking its credentials. The server checks them before it reads the body.
 #[derive(Clone, Debug)]
 pub(crate) struct Authentication(Option<users::Caller>);
 

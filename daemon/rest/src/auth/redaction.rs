@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 /// The keys of a configuration whose values are secrets: those that the connector and its plugins declare, and those named like one.
 fn secret_keys(rest: &RestState, config: &Config) -> BTreeSet<String> {
     let registry = rest.herder.view().registry();
-    // A connector may ask for a jar whose class is also built in.
+    // A connector may select a jar whose class is also built in.
     let by_name = config.get("connector.class").and_then(|class| registry.find(class));
     let plugins = by_name.into_iter().chain(registry.lookup(config));
     let of_plugin: Vec<Value> = plugins.flat_map(|plugin| plugin_definitions(plugin)).collect();
@@ -71,8 +71,8 @@ impl RestState {
     }
 }
 
-/// A configuration that a user sent, with hidden values replaced by those of the connector that has them. One that no connector has is refused:
-/// it would become the password.
+/// Replaces the redacted values in a submitted configuration with the connector's stored ones. A redacted value without
+/// a stored one is rejected, because the placeholder would become the password.
 pub(crate) fn reveal(rest: &RestState, name: &str, mut config: RawConfig) -> Result<RawConfig, RestError> {
     if rest.users.is_some() && config.values().any(|value| value.as_deref() == Some(HIDDEN)) {
         let stored = rest.herder.view().describe(name).map(|info| info.config).unwrap_or_default();
@@ -118,9 +118,9 @@ pub(crate) fn redact_findings(rest: &RestState, config: &RawConfig, mut findings
     findings
 }
 
-/// Hides a text wherever it stands in an answer.
-fn hide(answer: &mut Value, secret: &str) {
-    match answer {
+/// Redacts every occurrence of `secret` in a response.
+fn hide(response: &mut Value, secret: &str) {
+    match response {
         Value::String(text) if text.contains(secret) => *text = text.replace(secret, HIDDEN),
         Value::Array(items) => items.iter_mut().for_each(|item| hide(item, secret)),
         Value::Object(fields) => fields.values_mut().for_each(|field| hide(field, secret)),
@@ -152,9 +152,9 @@ mod tests {
         for shown in ["http://host:80/a:b@c", "http://u@host", "http://u:${env:PW}@host", "u:pw@host", "a://", ""] {
             assert!(!holds_password("url", shown), "{shown}");
         }
-        let mut answer = serde_json::json!({"a": [{"value": "http://u:pw@h"}, 1], "b": "no http://u:pw@h here"});
-        hide(&mut answer, "http://u:pw@h");
-        assert_eq!(answer, serde_json::json!({"a": [{"value": HIDDEN}, 1], "b": "no [hidden] here"}));
+        let mut response = serde_json::json!({"a": [{"value": "http://u:pw@h"}, 1], "b": "no http://u:pw@h here"});
+        hide(&mut response, "http://u:pw@h");
+        assert_eq!(response, serde_json::json!({"a": [{"value": HIDDEN}, 1], "b": "no [hidden] here"}));
     }
 
     #[test]

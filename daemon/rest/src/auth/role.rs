@@ -1,11 +1,11 @@
-//! What users of the REST interface may do.
+//! The roles of REST users, and the access levels of routes.
 
 use std::fmt;
 
-/// Each role may do what those before it may.
+/// Each role includes the permissions of the preceding ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Role {
-    /// See everything but secrets, users and their rights.
+    /// Read everything except secrets, users and ACLs.
     Read,
     /// Pause, resume, stop and restart connectors, tasks and snapshots; register schemas.
     Operate,
@@ -14,7 +14,7 @@ pub enum Role {
 }
 
 impl Role {
-    /// The name in files and answers.
+    /// The name used in files and responses.
     pub fn name(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -23,7 +23,7 @@ impl Role {
         }
     }
 
-    /// By that name.
+    /// Parses the name of a role.
     pub fn parse(name: &str) -> Option<Self> {
         [Self::Read, Self::Operate, Self::Admin].into_iter().find(|role| role.name() == name)
     }
@@ -32,7 +32,7 @@ impl Role {
 /// Who may call a route, from the least to the most restricted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Access {
-    /// Anybody, without credentials.
+    /// No credentials are required.
     Public,
     Read,
     Operate,

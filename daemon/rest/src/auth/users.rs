@@ -1,7 +1,8 @@
-//! The users' file: lines `NAME:ROLE:HASH`, written by `levada users add NAME --rest ROLE`. A change counts within two seconds.
+//! The users file, with lines `NAME:ROLE:HASH` written by `levada users add NAME --rest ROLE`. A change takes effect
+//! within two seconds.
 //!
-//! A password is kept as `pbkdf2-sha256$ITERATIONS$SALT$HASH`, a token as `sha256$HASH`: a token is long and random, so that one
-//! hash protects it.
+//! A password is stored as `pbkdf2-sha256$ITERATIONS$SALT$HASH` and a token as `sha256$HASH`. A token is long and
+//! random, so a single hash protects it.
 
 use super::role::Role;
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -14,20 +15,20 @@ use tokio::{sync::Semaphore, task::spawn_blocking};
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(100_000).expect("not zero");
 const PASSWORD: &str = "pbkdf2-sha256";
 const TOKEN: &str = "sha256";
-/// Time between two looks at the file.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// How often the file is checked for changes.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 const LARGEST_FILE: u64 = 1 << 20;
-/// Credentials that are remembered as right, so that not each request costs the hashing of a password.
+/// Number of verified credentials that are cached, so that not every request hashes a password.
 const REMEMBERED: usize = 1000;
-/// Passwords that are hashed at once: who guesses many must not take the processors from the log.
+/// Maximum concurrent password hashes, so that password guessing cannot starve the broker of CPU.
 const CHECKS: usize = 2;
 
-/// What a user shows.
+/// The stored form of a user's credential.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Secret {
     /// A password, salted and hashed.
     Password {
-        /// How often it was hashed.
+        /// The PBKDF2 iteration count.
         iterations: NonZeroU32,
         /// Salt.
         salt: Vec<u8>,
@@ -36,7 +37,7 @@ pub enum Secret {
     },
     /// The hash of a token.
     Token(Vec<u8>),
-    /// A password as it is, in a file of Connect's login extension.
+    /// A plaintext password from the file of Connect's basic authentication extension.
     Plain(String),
 }
 
@@ -52,7 +53,7 @@ fn sha256(bytes: &[u8]) -> Vec<u8> {
 }
 
 impl Secret {
-    /// Of a new password.
+    /// Hashes a new password.
     pub fn of_password(password: &str, rng: &dyn Rng) -> Self {
         let mut salt = vec![0; 16];
         rng.fill(&mut salt);
@@ -60,7 +61,7 @@ impl Secret {
         Self::Password { iterations: ITERATIONS, salt, hash }
     }
 
-    /// Of a new token.
+    /// Hashes a new token.
     pub fn of_token(token: &str) -> Self {
         Self::Token(sha256(token.as_bytes()))
     }
@@ -93,7 +94,7 @@ impl Secret {
             Self::Password { iterations, salt, hash } => {
                 pbkdf2::verify(pbkdf2::PBKDF2_HMAC_SHA256, *iterations, salt, given.as_bytes(), hash).is_ok()
             }
-            // Hashes, so that the time of the comparison tells nothing.
+            // Compare hashes, so that timing reveals nothing about the password.
             Self::Plain(password) => sha256(password.as_bytes()) == sha256(given.as_bytes()),
             Self::Token(_) => self.is_token(given),
         }
@@ -104,7 +105,7 @@ impl Secret {
     }
 }
 
-/// Whether a user can have this name: one that a line of the file and a login can hold.
+/// Whether a name is valid in both the users file and Basic credentials.
 pub fn is_name(name: &str) -> bool {
     !name.is_empty()
         && name.trim() == name
@@ -112,12 +113,12 @@ pub fn is_name(name: &str) -> bool {
         && !name.contains(|c: char| c == ':' || c.is_control())
 }
 
-/// The file's line of a user.
+/// Formats a user's line for the file.
 pub fn line_of(name: &str, role: Role, secret: &Secret) -> String {
     format!("{name}:{role}:{}", secret.text())
 }
 
-/// The file's text with the line of a user replaced, added, or (without one) removed; and whether the user was there.
+/// Adds or replaces a user's line, or removes it if `line` is `None`. Also returns whether the user existed.
 pub fn with_line(text: &str, name: &str, line: Option<&str>) -> (String, bool) {
     let is_theirs = |old: &&str| old.split(':').next().map(str::trim) == Some(name);
     let was_there = text.lines().any(|old| is_theirs(&old));
@@ -131,7 +132,7 @@ struct User {
     secret: Secret,
 }
 
-/// Who a request comes from.
+/// The authenticated user of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     /// Name.
@@ -140,12 +141,12 @@ pub struct Caller {
     pub role: Role,
 }
 
-/// Where the users stand.
+/// The file that lists the users.
 #[derive(Clone, Debug)]
 pub enum UsersFile {
     /// `rest.users.file`.
     Own(PathBuf),
-    /// The file of Connect's BasicAuthSecurityRestExtension: read once, and everybody in it may do everything.
+    /// The file of Connect's BasicAuthSecurityRestExtension. It is read once, and all its users are admins.
     OfConnect(PathBuf),
 }
 
@@ -161,12 +162,13 @@ struct State {
     text: Vec<u8>,
     users: Arc<BTreeMap<String, User>>,
     looked: Instant,
-    /// Hashes of headers that were right.
+    /// Hashes of the `Authorization` headers that have been verified.
     right: BTreeMap<Vec<u8>, Caller>,
 }
 
 impl RestUsers {
-    /// Reads the file. One without users is refused: nobody could log in, or, with Connect's, everybody.
+    /// Reads the file. A file without users is rejected: it would lock everyone out, or with Connect's extension, admit
+    /// everyone.
     pub fn open(file: UsersFile, disk: Arc<dyn Disk>) -> Result<Self, String> {
         let path = match &file {
             UsersFile::Own(path) | UsersFile::OfConnect(path) => path.clone(),
@@ -186,9 +188,9 @@ impl RestUsers {
         self.state.lock().users.iter().map(|(name, user)| Caller { name: name.clone(), role: user.role }).collect()
     }
 
-    /// Who has these credentials, as they stand in the Authorization header.
+    /// The user that an `Authorization` header authenticates.
     pub(super) async fn find(&self, header: &str) -> Option<Caller> {
-        self.look_again().await;
+        self.reload_if_due().await;
         let known = sha256(header.as_bytes());
         let users = {
             let state = self.state.lock();
@@ -202,7 +204,7 @@ impl RestUsers {
         let checked = users.clone();
         let permit = Arc::clone(&self.checks).acquire_owned().await.ok()?;
         let checking = spawn_blocking(move || {
-            // Held until the end, also when the client has gone.
+            // Hold the permit until hashing ends, even if the client disconnects.
             let _permit = permit;
             check(&checked, &scheme, &given)
         });
@@ -217,12 +219,12 @@ impl RestUsers {
         Some(found)
     }
 
-    /// Reads the file again where that is due.
-    async fn look_again(&self) {
+    /// Reloads the file if the check interval has passed.
+    async fn reload_if_due(&self) {
         let UsersFile::Own(path) = &self.file else { return };
         {
             let mut state = self.state.lock();
-            if state.looked.elapsed() < LOOK_EVERY {
+            if state.looked.elapsed() < RELOAD_INTERVAL {
                 return;
             }
             state.looked = Instant::now();
@@ -250,13 +252,13 @@ impl RestUsers {
     }
 }
 
-/// Name and password of a login by `Authorization: Basic`.
+/// The user name and password in `Authorization: Basic`.
 fn basic(given: &str) -> Option<(String, String)> {
     let decoded = String::from_utf8(BASE64_STANDARD.decode(given).ok()?).ok()?;
     decoded.split_once(':').map(|(name, password)| (name.to_owned(), password.to_owned()))
 }
 
-/// The name that a header gives, for the log.
+/// The user name in a header, for logging.
 pub(super) fn name_in(header: &str) -> Option<String> {
     let (scheme, given) = header.split_once(' ')?;
     scheme.eq_ignore_ascii_case("basic").then(|| basic(given.trim()))?.map(|(name, _)| name)
@@ -268,7 +270,7 @@ fn check(users: &BTreeMap<String, User>, scheme: &str, given: &str) -> Option<Ca
         "basic" => {
             let (name, password) = basic(given)?;
             let Some(user) = users.get_key_value(&name) else {
-                // Takes as long as for a user who exists.
+                // Take as long as for an existing user.
                 hashed(&password, b"nobody", ITERATIONS);
                 return None;
             };
@@ -316,7 +318,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn passwords_and_tokens_open_the_door_and_others_do_not() {
+    async fn only_valid_passwords_and_tokens_authenticate() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("users");
         let alice = line_of("alice", Role::Admin, &Secret::of_password("a:b", &SystemRng));
@@ -332,14 +334,14 @@ mod tests {
         for wrong in ["", "Basic", "Basic !", "Bearer a:b", "Digest x", &basic("alice", "a"), &basic("bob", "a:b")] {
             assert_eq!(found(wrong).await, None, "{wrong}");
         }
-        // Somebody who is removed is out, however often the password was right.
+        // A removed user is rejected, even though the password is cached.
         std::fs::write(&path, &robot).unwrap();
-        users.state.lock().looked = Instant::now().checked_sub(LOOK_EVERY).unwrap();
+        users.state.lock().looked = Instant::now().checked_sub(RELOAD_INTERVAL).unwrap();
         assert_eq!(found(&basic("alice", "a:b")).await, None);
     }
 
     #[test]
-    fn a_file_that_lets_nobody_in_or_everybody_is_refused() {
+    fn rejects_a_file_that_admits_nobody_or_everybody() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("users");
         let open = |text: &str, file: fn(PathBuf) -> UsersFile| {
@@ -353,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_the_file_cannot_hold_are_refused() {
+    fn rejects_names_that_the_file_cannot_hold() {
         assert!(is_name("alice@example.com") && is_name("two words"));
         for wrong in ["", " a", "#a", "a:b", "a\nroot"] {
             assert!(!is_name(wrong), "{wrong:?}");

@@ -13,28 +13,29 @@ use tokio::sync::OnceCell;
 /// Marks a request that another worker has forwarded.
 pub(super) const FORWARDED: HeaderName = HeaderName::from_static("levada-forwarded");
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Limit of an answer (invariant 9), and of a file with certificates.
+/// Maximum size of a response (invariant 9), and of a certificate file.
 pub(super) const LARGEST: usize = 64 << 20;
 
-/// Why another worker's answer is missing.
+/// Why there is no response from another worker.
 #[derive(Debug)]
 pub(super) enum PeerError {
-    /// The worker has not got the request.
+    /// The worker did not receive the request.
     Unreachable(String),
-    /// The worker may have carried the request out.
-    NoAnswer(String),
+    /// The worker may have executed the request.
+    NoResponse(String),
 }
 
-/// Reaches other workers by the protocol of this worker's own listener, so a login that came over TLS never leaves without it.
+/// Connects to other workers with the protocol of this worker's listener, so credentials received over TLS are never
+/// forwarded in plaintext.
 #[derive(Default)]
 pub struct Peers {
     ssl: Option<SslConfig>,
-    /// Made at the first use: a single node never needs it.
+    /// Created on first use, because a single node never needs it.
     client: OnceCell<Client>,
 }
 
 impl Peers {
-    /// With the certificates of an https listener, or `None` for http.
+    /// `ssl` has the certificates of an HTTPS listener, and is `None` for HTTP.
     pub fn new(ssl: Option<SslConfig>) -> Self {
         Self { ssl, client: OnceCell::new() }
     }
@@ -44,24 +45,24 @@ impl Peers {
         let client =
             self.client.get_or_try_init(|| async { self.make_client() }).await.map_err(PeerError::Unreachable)?;
         let mut request = client.request(parts.method.clone(), self.url(address, parts)?).header(FORWARDED, "true");
-        // With the user's Host, the Location of a new connector names the worker that the user asked.
+        // Forwarding `Host` makes the `Location` of a new connector name the worker that the user called.
         for name in [header::AUTHORIZATION, header::CONTENT_TYPE, header::ACCEPT, header::HOST] {
             if let Some(value) = parts.headers.get(&name) {
                 request = request.header(name, value);
             }
         }
-        let mut answer = request.body(body).send().await.map_err(peer_error)?;
+        let mut reply = request.body(body).send().await.map_err(peer_error)?;
         let mut bytes = Vec::new();
-        while let Some(chunk) = answer.chunk().await.map_err(peer_error)? {
+        while let Some(chunk) = reply.chunk().await.map_err(peer_error)? {
             if bytes.len() + chunk.len() > LARGEST {
-                return Err(PeerError::NoAnswer(format!("its response exceeds {LARGEST} bytes")));
+                return Err(PeerError::NoResponse(format!("its response exceeds {LARGEST} bytes")));
             }
             bytes.extend_from_slice(&chunk);
         }
         let mut response = Response::new(Bytes::from(bytes));
-        *response.status_mut() = answer.status();
+        *response.status_mut() = reply.status();
         for name in [header::CONTENT_TYPE, header::LOCATION, header::ALLOW, header::WWW_AUTHENTICATE] {
-            if let Some(value) = answer.headers().get(&name) {
+            if let Some(value) = reply.headers().get(&name) {
                 response.headers_mut().insert(name, value.clone());
             }
         }
@@ -86,7 +87,8 @@ impl Peers {
             .no_proxy()
             .redirect(Policy::none())
             .connect_timeout(CONNECT_TIMEOUT)
-            // Only a failure to connect shows that a dead worker has not got the request.
+            // Only a connection failure proves that a dead worker did not receive the request, so connections are not
+            // reused.
             .pool_max_idle_per_host(0)
             .tls_backend_preconfigured(ssl.client(&|path| disk.read_file(Path::new(path), LARGEST as u64))?)
             .build()
@@ -99,5 +101,9 @@ fn peer_error(error: reqwest::Error) -> PeerError {
     while let Some(deeper) = cause.source() {
         cause = deeper;
     }
-    if error.is_connect() { PeerError::Unreachable(cause.to_string()) } else { PeerError::NoAnswer(cause.to_string()) }
+    if error.is_connect() {
+        PeerError::Unreachable(cause.to_string())
+    } else {
+        PeerError::NoResponse(cause.to_string())
+    }
 }

@@ -16,10 +16,10 @@ use levada_connect::{group::Placement, herder::Workload};
 use levada_env::time::{self, Duration};
 use serde_json::Value;
 
-/// Longest wait for a task to get a worker.
-const REBALANCE_PATIENCE: Duration = Duration::from_secs(10);
-/// Longest wait for one worker's rows of the overview.
-const OVERVIEW_PATIENCE: Duration = Duration::from_secs(2);
+/// Maximum wait for a task to be assigned to a worker.
+const REBALANCE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum wait for one worker's rows of the overview.
+const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs `handler` here, or forwards the request to its destination.
 pub(crate) async fn relay(
@@ -46,13 +46,13 @@ pub(crate) async fn relay(
         return RestError::http(StatusCode::PAYLOAD_TOO_LARGE).into_response();
     };
     let address = &worker.worker_id;
-    let text = match ask(rest, &worker, &parts, body.clone()).await {
+    let text = match forward_to(rest, &worker, &parts, body.clone()).await {
         Ok(response) => return response.map(Body::from),
         Err(PeerError::Unreachable(cause)) if matches!(destination, Destination::Only(..)) => format!(
             "The worker {address} must handle this request and can't be reached: {cause}. Try again; if that worker runs, check its \
              worker.listeners and worker.rest.advertised.host.name"
         ),
-        Err(PeerError::NoAnswer(cause)) if !parts.method.is_safe() => {
+        Err(PeerError::NoResponse(cause)) if !parts.method.is_safe() => {
             format!(
                 "The worker {address} received this request and did not respond: {cause}. It may have completed the request"
             )
@@ -65,7 +65,7 @@ pub(crate) async fn relay(
     RestError::new(StatusCode::CONFLICT, text).into_response()
 }
 
-/// The worker that should answer, unless it is this one.
+/// The worker that should handle the request, unless it is this one.
 async fn other_worker(rest: &RestState, destination: &Destination) -> Option<Placement> {
     let view = rest.herder.view();
     if let Destination::Only(name, task) = destination
@@ -73,7 +73,7 @@ async fn other_worker(rest: &RestState, destination: &Destination) -> Option<Pla
     {
         let is_placed =
             |workload: &Workload| workload.assignment().is_some_and(|own| own.plan.owner(name, *task).is_some());
-        let _ = time::timeout(REBALANCE_PATIENCE, view.wait_for_workload(is_placed)).await;
+        let _ = time::timeout(REBALANCE_TIMEOUT, view.wait_for_workload(is_placed)).await;
     }
     let workload = view.workload();
     let own = workload.assignment()?;
@@ -86,8 +86,13 @@ async fn other_worker(rest: &RestState, destination: &Destination) -> Option<Pla
     worker.filter(|worker| worker.member_id != own.member_id).cloned()
 }
 
-/// Sends the request, and gives up when the worker drops out of the group: a frozen process accepts connections.
-async fn ask(rest: &RestState, worker: &Placement, parts: &Parts, body: Bytes) -> Result<Response<Bytes>, PeerError> {
+/// Sends the request, and aborts if the worker leaves the group, because a frozen process still accepts connections.
+async fn forward_to(
+    rest: &RestState,
+    worker: &Placement,
+    parts: &Parts,
+    body: Bytes,
+) -> Result<Response<Bytes>, PeerError> {
     if rest.advertised_url.split_once("://").is_some_and(|(_, own)| own == worker.worker_id) {
         return Err(PeerError::Unreachable("it advertises the same address as this worker".to_owned()));
     }
@@ -95,7 +100,7 @@ async fn ask(rest: &RestState, worker: &Placement, parts: &Parts, body: Bytes) -
         |workload: &Workload| workload.assignment().is_some_and(|own| own.plan.member(&worker.member_id).is_none());
     tokio::select! {
         response = rest.peers.send(&worker.worker_id, parts, body) => response,
-        () = rest.herder.view().wait_for_workload(is_gone) => Err(PeerError::NoAnswer("it has left the group".to_owned())),
+        () = rest.herder.view().wait_for_workload(is_gone) => Err(PeerError::NoResponse("it has left the group".to_owned())),
     }
 }
 
@@ -110,7 +115,8 @@ async fn overview(rest: &RestState, request: Request, handler: Handler) -> Respo
         return RestError::http(StatusCode::INTERNAL_SERVER_ERROR).into_response();
     };
     for worker in own.plan.workers.iter().filter(|worker| worker.member_id != own.member_id) {
-        let Ok(Ok(response)) = time::timeout(OVERVIEW_PATIENCE, ask(rest, worker, &parts, Bytes::new())).await else {
+        let Ok(Ok(response)) = time::timeout(OVERVIEW_TIMEOUT, forward_to(rest, worker, &parts, Bytes::new())).await
+        else {
             continue;
         };
         for row in rows_of(response.body()).unwrap_or_default() {

@@ -1,5 +1,5 @@
-//! The schema registry's interface, with the paths, bodies and codes of Confluent's: below `/registry`, and at the root of a
-//! port of its own where `schema.registry.listen` is set.
+//! The schema registry's REST API, with Confluent's paths, bodies and error codes. It is served under `/registry`, and
+//! at the root of its own listener if `schema.registry.listen` is set.
 
 mod query;
 mod response;

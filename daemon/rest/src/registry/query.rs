@@ -1,4 +1,4 @@
-//! Parts of requests.
+//! Extracts the parts of a registry request.
 
 use super::response::{Failure, Result};
 use crate::{
@@ -12,7 +12,7 @@ use axum::{
 use levada_registry::{Content, RegistryError, Subject, Which};
 use serde_json::{Map, Value as Json};
 
-/// An object in the body, whatever the body's type says: clients send several.
+/// A JSON object in the body. The content type is ignored, because clients send various ones.
 pub(crate) struct Object(pub Map<String, Json>);
 
 impl<S: Send + Sync> FromRequest<S> for Object {
@@ -39,7 +39,7 @@ impl Object {
         })
     }
 
-    /// A whole number.
+    /// An integer member.
     pub(super) fn number(&self, key: &str) -> Option<i32> {
         self.0.get(key)?.as_i64()?.try_into().ok()
     }
@@ -63,7 +63,7 @@ pub(super) fn which(params: &Params) -> Result<Which> {
     Ok(Which::parse(params.get(1))?)
 }
 
-/// `normalize`, where it is asked for.
+/// The `normalize` parameter, if present.
 pub(super) fn normalize(query: &Query) -> Option<bool> {
     query.flag("normalize", false).then_some(true)
 }
@@ -80,7 +80,7 @@ pub(super) async fn schema_text(rest: &RestState, query: &Query, content: &Conte
     Ok(text.await?)
 }
 
-/// Whether a subject has the wanted prefix: without one all have, and `:*:` stands for all contexts.
+/// Whether a subject has the requested prefix. Without a prefix all subjects match, and `:*:` matches all contexts.
 pub(super) fn has_prefix(query: &Query, subject: &str) -> bool {
     match query.first("subjectPrefix").unwrap_or(":*:") {
         "" => !subject.starts_with(":."),

@@ -14,10 +14,10 @@ const TYPE: &str = "application/vnd.schemaregistry.v1+json";
 /// A JSON body.
 pub(crate) struct RegistryResponse(pub Json);
 
-/// What a handler gives.
+/// The result of a handler.
 pub(crate) type Result<T = RegistryResponse> = std::result::Result<T, Failure>;
 
-/// A refusal: its code and text.
+/// A registry error with its code and message.
 #[derive(Debug)]
 pub(crate) struct Failure {
     code: u32,
@@ -55,7 +55,7 @@ impl IntoResponse for RegistryResponse {
 
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
-        // A code is the status, or a hundred times the status and a number.
+        // An error code is either the status, or the status times 100 plus a subcode.
         let status = if self.code >= 1000 { self.code / 100 } else { self.code };
         let status = u16::try_from(status).ok().and_then(|status| StatusCode::from_u16(status).ok());
         let status = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
@@ -63,7 +63,7 @@ impl IntoResponse for Failure {
     }
 }
 
-/// A schema with its place in a subject.
+/// A schema with its subject and version.
 pub(super) fn version(version: &SchemaVersion) -> Json {
     let mut out = Map::new();
     out.insert("subject".into(), json!(version.subject));
@@ -91,7 +91,7 @@ pub(super) fn text(schema: String) -> Response {
     ([(header::CONTENT_TYPE, TYPE)], schema).into_response()
 }
 
-/// Refuses an id that is no number as one that is not there.
+/// Parses a schema id. A non-numeric id is reported as not found.
 pub(super) fn id(text: &str) -> Result<i32> {
     text.parse().map_err(|_| Failure::from(RegistryError::NoSchema(format!(" {text}"))))
 }

@@ -1,4 +1,4 @@
-//! Schemas by their ids, and what the registry says of itself.
+//! Routes for schemas by id, and for the registry's own metadata.
 
 use super::{
     query::{has_prefix, page, schema_text},
@@ -72,7 +72,7 @@ pub(crate) async fn by_guid(State(rest): State<RestState>, params: Params, query
     Ok(RegistryResponse(response::content(&content, schema_text(&rest, &query, &content).await?).into()))
 }
 
-/// Where the schema of an id stands: subject and version.
+/// The subjects and versions that have the schema with an id.
 async fn uses(rest: &RestState, params: &Params, query: &Query) -> Result<Vec<(String, i32)>> {
     let id = id(params.get(0))?;
     let wanted = |name: &str| query.first("subject").is_none_or(|subject| subject == name);

@@ -21,7 +21,7 @@ pub(crate) async fn config(State(rest): State<RestState>, params: Params, query:
 pub(crate) async fn put_config(State(rest): State<RestState>, params: Params, body: Object) -> Result {
     let subject = subject(&params)?;
     rest.schemas.change(|state| state.put_settings(subject.as_ref(), &body.0)).await?;
-    // The request again, as Confluent's registry has it.
+    // Echo the request, as Confluent's registry does.
     Ok(RegistryResponse(body.0.into()))
 }
 

@@ -12,7 +12,7 @@ use axum::{extract::State, response::Response};
 use levada_registry::{Registration, RegistryError, SchemaVersion};
 use serde_json::json;
 
-/// Which versions a request asks for: live ones, deleted ones too, or those alone.
+/// Whether a request selects a version. It selects live versions, deleted ones, or both.
 fn is_shown(query: &Query, deleted: bool) -> bool {
     if query.flag("deletedOnly", false) { deleted } else { !deleted || query.flag("deleted", false) }
 }
@@ -46,7 +46,7 @@ pub(crate) async fn delete(State(rest): State<RestState>, params: Params, query:
     Ok(RegistryResponse(json!(versions)))
 }
 
-/// The versions that a request asks for; no subject without any.
+/// The versions that a request selects. A subject without any is reported as not found.
 async fn shown(rest: &RestState, params: &Params, query: &Query) -> Result<Vec<SchemaVersion>> {
     let subject = needed(params)?;
     let versions = rest.schemas.read(|state| Ok(state.versions(&subject))).await?;
@@ -109,17 +109,18 @@ pub(crate) async fn delete_version(State(rest): State<RestState>, params: Params
     Ok(RegistryResponse(json!(version)))
 }
 
-/// Whether a schema could be registered: beside the version in the path, or by the subject's level.
+/// Checks whether a schema is compatible with the version in the path, or otherwise by the subject's compatibility
+/// level.
 pub(crate) async fn check(State(rest): State<RestState>, params: Params, query: Query, body: Object) -> Result {
     let (subject, content) = (needed(&params)?, body.content()?);
     let which = if params.get(1).is_empty() { None } else { Some(which(&params)?) };
     let normalize = normalize(&query);
     let checked = rest.schemas.compute(move |state| state.check(&subject, which, content, normalize)).await?;
-    let mut answer = json!({ "is_compatible": checked.is_compatible });
+    let mut response = json!({ "is_compatible": checked.is_compatible });
     if query.flag("verbose", false)
-        && let Some(answer) = answer.as_object_mut()
+        && let Some(response) = response.as_object_mut()
     {
-        answer.insert("messages".into(), json!(checked.messages));
+        response.insert("messages".into(), json!(checked.messages));
     }
-    Ok(RegistryResponse(answer))
+    Ok(RegistryResponse(response))
 }

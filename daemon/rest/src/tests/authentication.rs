@@ -1,4 +1,4 @@
-//! Logins: who gets through, and what is shown.
+//! Tests authentication, authorization and redaction.
 
 use super::*;
 use crate::auth::{RestUsers, Role, Secret, UsersFile, line_of};
@@ -20,15 +20,15 @@ impl Api {
         let request = Request::builder().method(method).uri(path).header(header::CONTENT_TYPE, "application/json");
         let request =
             if token.is_empty() { request } else { request.header(header::AUTHORIZATION, format!("Bearer {token}")) };
-        let answer = self.router.clone().oneshot(request.body(Body::from(body.to_string())).unwrap()).await.unwrap();
-        let status = answer.status().as_u16();
-        let bytes = to_bytes(answer.into_body(), 1 << 20).await.unwrap();
+        let response = self.router.clone().oneshot(request.body(Body::from(body.to_string())).unwrap()).await.unwrap();
+        let status = response.status().as_u16();
+        let bytes = to_bytes(response.into_body(), 1 << 20).await.unwrap();
         Reply { status, location: None, content_type: None, text: String::from_utf8(bytes.to_vec()).unwrap() }
     }
 }
 
 #[tokio::test]
-async fn nothing_but_health_answers_without_credentials() {
+async fn only_health_responds_without_credentials() {
     let api = guarded().await;
     let config = json!({ "name": "c", "config": { "connector.class": "FakeSource", "file": "/a" } });
     assert_eq!(api.ask("admin", "POST", "/connectors", config).await.status, 201);
@@ -51,14 +51,14 @@ async fn nothing_but_health_answers_without_credentials() {
         }
     }
     assert!(api.herder.view().contains("c"));
-    // No way round by the path.
+    // Path tricks do not bypass authentication.
     for path in ["/health/../connectors", "/health/%2e%2e/connectors", "/health//connectors"] {
         assert_eq!(api.ask("", "GET", path, json!({})).await.status, 401, "{path}");
     }
 }
 
 #[tokio::test]
-async fn each_role_may_do_its_part() {
+async fn each_role_has_only_its_permissions() {
     let api = guarded().await;
     let config = json!({ "connector.class": "FakeSource", "file": "/a" });
     let body = json!({ "name": "c", "config": config });
@@ -101,10 +101,10 @@ async fn passwords_are_not_shown_and_what_was_read_can_be_written() {
         let reply = api.ask("admin", "GET", path, json!({})).await;
         assert!(!reply.text.contains("hush"), "{path}: {}", reply.text);
     }
-    for answer in [written, patched] {
-        assert!(!answer.text.contains("hush"), "{}", answer.text);
+    for response in [written, patched] {
+        assert!(!response.text.contains("hush"), "{}", response.text);
     }
-    // A copy under another name would have the text as its password.
+    // A copy under another name would store the placeholder as its password.
     let copy =
         json!({ "name": "d", "config": { "connector.class": "FakeSource", "file": "/a", "db.password": "[hidden]" } });
     api.ask("admin", "POST", "/connectors", copy).await.is_error(400, "db.password is [hidden]");

@@ -71,7 +71,7 @@ impl Reader for Variable {
 }
 
 #[tokio::test]
-async fn what_placeholders_stand_for_is_never_shown() {
+async fn resolved_placeholders_are_never_shown() {
     let keys = [("config.providers", "env"), ("config.providers.env.class", "EnvVarConfigProvider")];
     let keys = keys.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     let providers = Providers::from_worker(&keys, Arc::new(Variable)).unwrap();
@@ -92,7 +92,7 @@ async fn what_placeholders_stand_for_is_never_shown() {
 }
 
 #[tokio::test]
-async fn progress_is_there_for_known_connectors() {
+async fn progress_is_available_for_known_connectors() {
     let api = Api::new().await;
     api.get("/v1/connectors/none/progress").await.is_error(404, "none");
     api.source("s").await;
@@ -103,7 +103,7 @@ async fn progress_is_there_for_known_connectors() {
 }
 
 #[tokio::test]
-async fn snapshots_are_asked_of_running_sources() {
+async fn snapshots_are_requested_from_running_sources() {
     let api = Api::new().await;
     let path = "/v1/connectors/s/snapshot";
     let body = json!({ "data-collections": ["public.t"] });
@@ -129,8 +129,8 @@ async fn snapshots_are_asked_of_running_sources() {
     ] {
         api.call("POST", path, body).await.is_error(400, text);
     }
-    let refused = json!({ "data-collections": ["a.b"], "surrogate-key": "id" });
-    api.call("POST", path, refused).await.is_error(400, "rejected the request: it has no such keys");
+    let rejection = json!({ "data-collections": ["a.b"], "surrogate-key": "id" });
+    api.call("POST", path, rejection).await.is_error(400, "rejected the request: it has no such keys");
     api.source("deaf").await;
     api.call("POST", "/v1/connectors/deaf/snapshot", body.clone()).await.is_error(501, "takes no signals");
     assert_eq!(api.call("PUT", "/connectors/s/stop", Value::Null).await.status, 204);

@@ -1,7 +1,7 @@
 //! The web UI: its files are in the binary, and everything it shows comes through the REST interface.
 //!
-//! REST's router serves them under `/ui/`. They are plain HTML, CSS and JavaScript modules: nothing is built, and nothing is fetched from
-//! another place, which the content security policy makes sure of.
+//! The router serves them under `/ui/`. They are plain HTML, CSS and JavaScript modules with no build step, and the
+//! content security policy blocks all other origins.
 
 use axum::{
     extract::Path,
@@ -9,10 +9,10 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
 };
 
-/// Where the page is.
+/// The path of the web UI.
 pub(crate) const ADDRESS: &str = "/ui/";
 
-/// Only the page's own files and answers; no script or style inside of the document, so that no text of a user's can become one.
+/// Allows only same-origin resources, and no inline script or style, so that user data cannot be executed.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
                       form-action 'none'; frame-ancestors 'none'";
 
@@ -76,7 +76,7 @@ pub(crate) async fn asset(Path(name): Path<String>, headers: HeaderMap) -> Respo
     file(&name, &headers)
 }
 
-/// Whether a request for `/` is a browser's that wants a page: tools ask for anything or for JSON.
+/// Whether a request for `/` comes from a browser. Tools accept JSON or any type.
 pub(crate) fn is_wanted(headers: &HeaderMap) -> bool {
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
     accept.is_some_and(|accept| accept.contains("application/xhtml+xml"))
@@ -86,7 +86,7 @@ fn file(name: &str, headers: &HeaderMap) -> Response {
     let Some((_, kind, content)) = FILES.iter().find(|(known, ..)| *known == name) else {
         return (StatusCode::NOT_FOUND, "Not found.").into_response();
     };
-    // Browsers ask each time whether it is still the same: after an upgrade all files change together.
+    // Browsers revalidate on every load, so that all files change together after an upgrade.
     let tag = format!("\"{:016x}\"", fingerprint(content));
     let is_known = headers.get(header::IF_NONE_MATCH).is_some_and(|known| known.as_bytes() == tag.as_bytes());
     let about = [
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_a_browser_has_is_not_sent_again() {
+    fn a_cached_file_is_not_resent() {
         let first = file("main.js", &HeaderMap::new());
         assert_eq!(
             (first.status(), &first.headers()[header::CONTENT_TYPE]),

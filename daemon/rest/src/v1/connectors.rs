@@ -152,7 +152,8 @@ pub(crate) struct TaskProgress {
     pub(crate) lag_records: Option<u64>,
     pub(crate) in_flight_bytes: u64,
     /// When the task reported `progress`, in milliseconds since the epoch.
-    pub(crate) told_at: Option<i64>,
+    #[serde(rename = "told_at")]
+    pub(crate) reported_at: Option<i64>,
     /// In the format that the connector API defines.
     pub(crate) progress: Option<Value>,
 }

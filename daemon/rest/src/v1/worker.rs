@@ -21,7 +21,8 @@ pub struct PluginCatalog {
     /// Plugins that another of the same class replaced.
     pub superseded: Vec<SupersededPlugin>,
     /// Files in `plugin.path` that provided no plugin.
-    pub refused: Vec<RejectedLibrary>,
+    #[serde(rename = "refused")]
+    pub rejected: Vec<RejectedLibrary>,
 }
 
 /// A plugin class.

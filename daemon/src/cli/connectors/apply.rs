@@ -158,11 +158,16 @@ pub(super) async fn wait_for_all(
     Ok(())
 }
 
+/// The REST API reports findings as strings without a code, so this is the one place that decodes their kind.
+fn is_unknown_key(finding: &str) -> bool {
+    finding.starts_with("unknown configuration key")
+}
+
 /// Connect's API silently accepts unknown keys, so Levada reports them as findings.
 async fn warn_of_unknown_keys(rest: &Rest, name: &str) {
     let response = rest.get(&["v1", "connectors", name, "health"]).await.unwrap_or_default();
     let findings = decode::<ConnectorHealth>(&response).unwrap_or_default().findings;
-    for finding in findings.iter().filter(|finding| finding.starts_with("unknown configuration key")) {
+    for finding in findings.iter().filter(|finding| is_unknown_key(finding)) {
         say(&format!("warning: {}", clean(finding)));
     }
 }

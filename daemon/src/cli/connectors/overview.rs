@@ -19,7 +19,7 @@ pub(in crate::cli) struct Overview {
     #[serde(rename = "type")]
     pub(in crate::cli) kind: String,
     pub(in crate::cli) health: String,
-    /// Since when, in milliseconds since 1970.
+    /// When the health last changed, in milliseconds since the epoch.
     pub(in crate::cli) since: Option<i64>,
     pub(in crate::cli) causes: Vec<String>,
     /// Empty if the node sends no kinds.
@@ -203,7 +203,7 @@ fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSum
     }
 }
 
-/// The health of a connector of another worker, by its states.
+/// Derives health from the states, for a connector on another worker.
 fn derived(state: &str, tasks: &[Task]) -> &'static str {
     let failed = tasks.iter().filter(|task| task.state == "FAILED").count();
     match state {

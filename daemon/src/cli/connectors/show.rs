@@ -12,7 +12,7 @@ use serde_json::{Value as Json, json};
 use std::fmt::Write;
 
 const HEALTHS: [&str; 7] = ["STARTING", "HEALTHY", "PAUSED", "STOPPED", "DEGRADED", "STALLED", "FAILED"];
-/// Events in the table for people; `-o json` has all.
+/// Number of events in the table. `-o json` has all.
 const EVENTS: usize = 10;
 
 pub(super) async fn list(rest: &Rest, wanted: &[String], format: Format) -> Result<(), CliError> {

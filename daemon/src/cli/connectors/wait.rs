@@ -12,13 +12,14 @@ use levada_env::{
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How often in a row it must be seen running: a restart may not have begun at the first poll.
+/// Consecutive polls that must see it running, because a restart may not have begun at the first poll.
 const DONE_POLLS: u32 = 2;
 
 /// How many polls a healthy CDC source gets for its first progress report.
 const REPORT_POLLS: u32 = 15;
 
-/// How often in a row it must be seen failing: after a change, the former failure shows until the tasks have restarted.
+/// Consecutive polls that must see it failing, because after a change the old failure shows until the tasks have
+/// restarted.
 const FAILED_POLLS: u32 = 8;
 
 /// Whether to wait for what was asked for.
@@ -148,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_failed_ends_the_wait_and_what_stalls_does_not() {
+    fn a_failure_ends_the_wait_and_a_stall_does_not() {
         let found =
             |health: &str, state: &str| Overview { health: health.into(), state: state.into(), ..Overview::default() };
         let running = |health: &str| assess(Some(&found(health, "RUNNING")), Wanted::Running);

@@ -159,7 +159,7 @@ pub(super) async fn describe(kafka: &Kafka, group: &str) -> Result<Output, CliEr
     Ok(Output { data, names: vec![group.to_owned()], text })
 }
 
-/// Every topic with its id: newer answers name topics by id alone.
+/// Every topic with its id, because newer responses identify topics only by id.
 pub(super) async fn topic_names(kafka: &Kafka) -> Result<Vec<TopicName>, CliError> {
     let topics = kafka.admin.topics().await?;
     Ok(topics.into_iter().map(|topic| TopicName { name: topic.name, id: topic.id }).collect())
@@ -181,7 +181,7 @@ async fn members(kafka: &Kafka, group: &str) -> Result<(String, Vec<Member>), Cl
         });
         return Ok((found.group_state, members.collect()));
     }
-    // Groups of the protocol of KIP-848 answer to a request of their own, which not every broker has.
+    // KIP-848 groups are described by a separate request, which not every broker supports.
     let request =
         ConsumerGroupDescribeRequest { group_ids: vec![group.to_owned()], include_authorized_operations: false };
     let found = kafka.ask(request).await.ok().and_then(|response| response.groups.into_iter().next());
@@ -200,7 +200,7 @@ async fn members(kafka: &Kafka, group: &str) -> Result<(String, Vec<Member>), Cl
     Ok((found.group_state, members.collect()))
 }
 
-/// The partitions of an assignment; those of other protocols than consumers' are not known.
+/// The partitions of an assignment; empty if it is not in the consumer protocol.
 fn assigned(mut bytes: Bytes) -> Vec<(String, i32)> {
     if bytes.len() < 2 {
         return Vec::new();

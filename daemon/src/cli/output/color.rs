@@ -11,7 +11,7 @@ pub(in crate::cli) enum Tone {
     Plain,
     /// As wanted.
     Good,
-    /// Worth a look.
+    /// Needs attention.
     Warning,
     /// Broken.
     Bad,
@@ -20,7 +20,7 @@ pub(in crate::cli) enum Tone {
 }
 
 impl Tone {
-    /// How a connector's health, or a task's state, looks.
+    /// The tone for a connector's health or a task's state.
     pub(in crate::cli) fn of_state(state: &str) -> Self {
         match state {
             "HEALTHY" | "RUNNING" => Self::Good,
@@ -46,7 +46,7 @@ impl Tone {
         styles.iter().flat_map(|style| [format!("{style}"), format!("{style:#}")]).collect()
     }
 
-    /// The text in its colour, where colours are wanted.
+    /// Colours the text if `painted`.
     pub(in crate::cli) fn paint(self, text: &str, painted: bool) -> String {
         if !painted || self == Self::Plain || text.is_empty() {
             return text.to_owned();
@@ -56,7 +56,7 @@ impl Tone {
     }
 }
 
-/// Whether standard output is looked at by somebody who wants colours (<https://no-color.org>).
+/// Whether standard output is a terminal with colours enabled (<https://no-color.org>).
 pub(in crate::cli) fn painted() -> bool {
     let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
     std::io::stdout().is_terminal() && set("NO_COLOR").is_none() && set("TERM").is_none_or(|term| term != "dumb")

@@ -31,11 +31,11 @@ pub(super) enum Format {
 
 /// A result in every format.
 pub(super) struct Output {
-    /// Everything that is known.
+    /// The complete data.
     pub(super) data: Json,
     /// What `-o name` prints.
     pub(super) names: Vec<String>,
-    /// What people see.
+    /// The human-readable form.
     pub(super) text: String,
 }
 
@@ -58,7 +58,7 @@ impl Output {
     }
 }
 
-/// Writes data to standard output. A reader that has left, as `| head` does, is no failure.
+/// Writes to standard output. A closed pipe, as with `| head`, is not an error.
 pub(super) fn print(text: &str) -> Result<(), CliError> {
     write_raw(terminal::sanitized(text, painted()).as_bytes()).map(drop)
 }

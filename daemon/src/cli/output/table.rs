@@ -1,4 +1,4 @@
-//! Columns as wide as what is in them.
+//! Tables whose columns are as wide as their content.
 
 use super::Tone;
 use levada_telemetry::escape::is_unsafe;
@@ -17,7 +17,7 @@ impl Cell {
         Self { text: clean(&text.into()), tone }
     }
 
-    /// A state in the colour that it deserves.
+    /// A state, coloured by its severity.
     pub(in crate::cli) fn state(state: &str) -> Self {
         Self::toned(state, Tone::of_state(state))
     }
@@ -59,10 +59,10 @@ impl Table {
         let widths: Vec<usize> = (0..columns).map(|column| width(column).unwrap_or_default()).collect();
         let mut text = String::new();
         for row in &self.rows {
-            // Nothing is filled up behind the last field that says something.
-            let said = row.iter().rposition(|cell| !cell.text.is_empty()).map_or(0, |last| last + 1);
-            for (column, (cell, widest)) in row.iter().zip(&widths).take(said).enumerate() {
-                let fill = if column + 1 == said { 0 } else { widest - self::width(&cell.text) + 2 };
+            // No padding follows the last non-empty cell.
+            let filled = row.iter().rposition(|cell| !cell.text.is_empty()).map_or(0, |last| last + 1);
+            for (column, (cell, widest)) in row.iter().zip(&widths).take(filled).enumerate() {
+                let fill = if column + 1 == filled { 0 } else { widest - self::width(&cell.text) + 2 };
                 // Writing to a String cannot fail.
                 let _ = write!(text, "{}{:fill$}", cell.tone.paint(&cell.text, painted), "");
             }
@@ -76,7 +76,7 @@ fn width(text: &str) -> usize {
     text.chars().count()
 }
 
-/// Text that others have chosen, without what would steer the terminal or turn the reading direction.
+/// Sanitizes untrusted text of terminal control characters and bidirectional overrides.
 pub(in crate::cli) fn clean(text: &str) -> String {
     if !text.contains(is_unsafe) {
         return text.to_owned();
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn names_cannot_steer_the_terminal() {
+    fn names_cannot_control_the_terminal() {
         assert_eq!(clean("a\u{1b}[31mb\u{202e}c\r"), "a\\u{1b}[31mb\\u{202e}c\\r");
     }
 }

@@ -1,4 +1,4 @@
-//! JSON values as YAML, for people who keep their files in it.
+//! Renders JSON values as YAML.
 
 use serde_json::Value as Json;
 
@@ -9,7 +9,7 @@ pub(in crate::cli) fn render(value: &Json) -> String {
     out
 }
 
-/// Writes `value`; `begun` says whether the line has only blanks, or `- `, before it.
+/// Writes `value`. `begun` is whether only spaces, or `- `, precede it on the line.
 fn write(out: &mut String, value: &Json, indent: usize, begun: bool) {
     match value {
         Json::Object(map) if !map.is_empty() => {
@@ -50,7 +50,7 @@ fn write(out: &mut String, value: &Json, indent: usize, begun: bool) {
     }
 }
 
-/// A text as it is where YAML takes it for one, else in quotes, as JSON has them.
+/// A plain scalar if YAML reads it as a string, and otherwise a JSON-quoted one.
 fn scalar(text: &str) -> String {
     const WORDS: [&str; 9] = ["true", "false", "yes", "no", "on", "off", "null", "y", "n"];
     let plain = text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '/' || c == '_')
@@ -60,7 +60,7 @@ fn scalar(text: &str) -> String {
         return text.to_owned();
     }
     let quoted = Json::from(text).to_string();
-    // JSON lets these stand; YAML does not.
+    // JSON allows these characters unescaped, but YAML does not.
     let barred =
         |c: char| matches!(c, '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}');
     quoted.chars().map(|c| if barred(c) { format!("\\u{:04x}", u32::from(c)) } else { c.to_string() }).collect()
@@ -72,7 +72,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn nested_values_are_indented_and_doubtful_texts_are_quoted() {
+    fn nested_values_are_indented_and_ambiguous_strings_are_quoted() {
         let value = json!([
             {"name": "a b", "config": {"tasks.max": "1", "on": "no"}, "tasks": [], "lag": null},
             {"list": [1, [true, "x"]]},

@@ -120,7 +120,7 @@ async fn consume(
         };
         ends = read.iter().cloned().zip(found).collect();
     }
-    // A partition without anything to read would be asked for nothing.
+    // Skip partitions that have nothing to read.
     let wanted =
         read.iter().zip(&starts).filter(|(partition, start)| ends.get(partition).is_none_or(|end| *start < end));
     let wanted: Vec<_> = wanted.map(|((topic, partition), start)| (topic.clone(), *partition, Some(*start))).collect();

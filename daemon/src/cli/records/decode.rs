@@ -1,6 +1,6 @@
 //! Keys and values as the node's converters read them, which is how the web UI shows them.
 //!
-//! The records come by Kafka's protocol. The REST API is asked only for their texts, because the node knows the schemas.
+//! The records are fetched with Kafka's protocol. The REST API only decodes them, because the node knows the schemas.
 
 use crate::cli::{
     CliError,
@@ -13,9 +13,9 @@ use levada_wire::records::Record;
 use reqwest::Method;
 use std::collections::HashMap;
 
-/// Most records that one call asks for.
+/// Maximum records in one request.
 const PAGE: usize = 200;
-/// Longest text of a key or value.
+/// Maximum characters of a key or value.
 const MAX_CHARS: &str = "16000000";
 /// The format of a key or value that no converter has read.
 const UNREAD: &str = "bytes";
@@ -26,7 +26,7 @@ pub(super) struct Operands {
     pub(super) value: Option<Bytes>,
 }
 
-/// Replaces keys and values by their texts.
+/// Replaces keys and values with their decoded strings.
 pub(super) struct Decoder {
     rest: Rest,
     key_format: Option<String>,
@@ -52,8 +52,8 @@ impl Decoder {
         Ok(Some(Self { rest: Rest::new(target)?, key_format, value_format }))
     }
 
-    /// Decodes records of one partition, which are in the order of their offsets. What cannot be read keeps its bytes, and standard
-    /// error says why. With `is_filtered`, returns the records' operands by offset.
+    /// Decodes records of one partition, given in offset order. Undecodable content keeps its bytes, and the reason
+    /// goes to standard error. With `is_filtered`, returns the records' operands by offset.
     pub(super) async fn decode(
         &self,
         topic: &str,
@@ -125,7 +125,7 @@ fn operand(format: &str, part: Option<&Part>) -> Option<Bytes> {
     part.filter(|_| !is_raw)?.decoded.clone().map(Bytes::from)
 }
 
-/// The whole text of a key or value; `None` for a null and for binary data, else the reason why there is none.
+/// The complete string of a key or value, or `None` for null and binary data. The error is why it could not be decoded.
 fn text(part: Option<&Part>) -> Result<Option<&str>, &str> {
     let Some(part) = part else { return Ok(None) };
     if let Some(error) = &part.error {

@@ -8,7 +8,7 @@ use levada_wire::records::Record;
 use serde_json::{Map, Value as Json, json};
 use std::{fmt::Write, str::FromStr};
 
-/// A line for people: place, time, key and value.
+/// A human-readable line: position, time, key and value.
 pub(super) fn line(topic: &str, partition: i32, record: &Record) -> String {
     let time = time(record.timestamp);
     let part = |part: &Option<Bytes>| {
@@ -22,7 +22,7 @@ fn time(millis: i64) -> String {
     Timestamp::from_millisecond(millis).map_or_else(|_| "-".to_owned(), |time| format!("{time:.3}"))
 }
 
-/// All of a record. Bytes that are no text are in base64.
+/// The whole record as JSON. Bytes that are not UTF-8 are in Base64.
 pub(super) fn json(topic: &str, partition: i32, record: &Record) -> Json {
     let headers = record
         .headers
@@ -52,8 +52,8 @@ pub(super) struct Written {
     pub(super) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
-/// Reads a line that [`json`] made, or one that somebody wrote: all keys but `value` may be missing. Topic and offset are of the
-/// place where it was read, and its partition counts only where `keep_partition` says so.
+/// Parses a line from [`json`] or from a user. Every member except `value` is optional. Topic and offset are ignored,
+/// and the partition is used only with `keep_partition`.
 pub(super) fn parse(line: &str, keep_partition: bool) -> Result<Written, String> {
     let Json::Object(mut map) = serde_json::from_str(line).map_err(|cause| format!("invalid JSON: {cause}"))? else {
         return Err("expected a JSON object".to_owned());
@@ -105,7 +105,7 @@ fn bytes(name: &str, value: Json) -> Result<Option<Vec<u8>>, String> {
             let text = map.get("base64").and_then(Json::as_str).unwrap_or_default();
             BASE64_STANDARD.decode(text).map(Some).map_err(|cause| format!("{name:?} is not valid base64: {cause}"))
         }
-        // What people write without quotes is meant as its JSON text.
+        // Any other JSON value is written as its JSON text.
         other => Ok(Some(other.to_string().into_bytes())),
     }
 }
@@ -181,7 +181,7 @@ impl FromStr for Template {
 }
 
 impl Template {
-    /// Writes a record: key and value byte by byte as they are.
+    /// Writes a record, with the key and value as raw bytes.
     pub(super) fn write(&self, out: &mut Vec<u8>, topic: &str, partition: i32, record: &Record) {
         let mut text = String::new();
         for piece in &self.0 {
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn people_see_one_line_for_a_record() {
+    fn the_readable_format_has_one_line_per_record() {
         assert_eq!(line("t", 3, &record()), "t/3@7  2026-12-22T05:01:12.393Z  k\u{fffd}  a\\nb\n");
     }
 }

@@ -1,4 +1,4 @@
-//! Places in partitions as people say them.
+//! Positions in partitions, as users specify them.
 
 use crate::cli::{CliError, remote::Kafka};
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
@@ -9,20 +9,20 @@ use levada_client::{
 use levada_env::{Env, time::Duration};
 use std::{collections::VecDeque, ops::Range, str::FromStr, sync::Arc};
 
-/// A place in each partition.
+/// A position in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::cli) enum Position {
     /// The oldest record.
     Earliest,
-    /// Behind the newest record.
+    /// After the newest record.
     Latest,
     /// An offset.
     Offset(i64),
-    /// So many records before the end.
+    /// This many records before the end.
     Last(i64),
-    /// The first record of this time or later, in milliseconds since 1970.
+    /// The first record at or after this time, in milliseconds since the epoch.
     Time(i64),
-    /// So many milliseconds ago.
+    /// This many milliseconds ago.
     Ago(i64),
 }
 
@@ -72,7 +72,7 @@ fn time(text: &str) -> Option<i64> {
     Some(TimeZone::UTC.to_timestamp(civil).ok()?.as_millisecond())
 }
 
-/// The offset that `position` means in each partition. One before the oldest record means that record, one behind the end the end.
+/// Resolves `position` to an offset in each partition, clamped to the range of the log.
 pub(in crate::cli) async fn positions(
     kafka: &Kafka,
     partitions: &[(Arc<str>, i32)],
@@ -145,7 +145,7 @@ async fn start_of_last(
     Ok(to)
 }
 
-/// `found` is what the broker says of the time that is asked for; -1 where all records are older.
+/// `found` is the broker's offset for the requested time, or -1 if all records are older.
 fn within(position: Position, start: i64, end: i64, found: Option<i64>) -> i64 {
     let end = end.max(start);
     let offset = match position {
@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn positions_are_read_as_people_say_them() {
+    fn parses_every_position_syntax() {
         let cases = [
             ("earliest", Position::Earliest),
             ("END", Position::Latest),
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_position_outside_means_the_nearest_one_inside() {
+    fn positions_are_clamped_to_the_log() {
         assert_eq!(within(Position::Offset(3), 10, 20, None), 10);
         assert_eq!(within(Position::Offset(99), 10, 20, None), 20);
         assert_eq!(within(Position::Last(4), 10, 20, None), 16);

@@ -20,13 +20,13 @@ use std::{
 };
 use tokio::sync::mpsc;
 
-/// Longest record that is read; brokers take less by default.
+/// Maximum size of an input record. The broker's default limit is lower.
 const LARGEST: u64 = 256 << 20;
 /// Lines that may wait for the broker.
 const LINES: usize = 1024;
-/// How long the producer is driven at a time while no line comes.
+/// How long the producer runs at a time while no input arrives.
 const IDLE: Duration = Duration::from_millis(100);
-/// How long a batch is tried before the command gives up.
+/// The delivery timeout of a batch.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// `levada produce`.
@@ -166,7 +166,7 @@ async fn from_standard_input(
     }
     let mut lines = lines()?;
     for number in 1_u64.. {
-        // While the next line is on its way, those before it go to the broker.
+        // While waiting for the next line, send the earlier ones.
         let line = loop {
             tokio::select! {
                 biased;
@@ -183,7 +183,7 @@ async fn from_standard_input(
             Err(error) => Err(error),
         };
         if let Err(error) = sent {
-            // What came before is written: people must know where to go on.
+            // Flush the earlier lines, so that the user knows where to resume.
             producer.finish().await?;
             let before = number - 1;
             let message = format!("{}; the {before} lines before it are written", error.message);
@@ -196,7 +196,7 @@ async fn from_standard_input(
     Ok(())
 }
 
-/// The lines of standard input, read on a thread of their own: one may take long to come.
+/// Reads standard input on a separate thread, because a line may take long to arrive.
 fn lines() -> Result<mpsc::Receiver<io::Result<Vec<u8>>>, CliError> {
     let (send, receive) = mpsc::channel(LINES);
     let read = move || {

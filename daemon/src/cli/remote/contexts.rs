@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::{collections::BTreeMap, io::ErrorKind, path::PathBuf};
 
-/// Larger files are not ours.
+/// Maximum size of the contexts file.
 const LARGEST_FILE: u64 = 1 << 20;
 
 /// `levada context`.
@@ -68,7 +68,7 @@ pub(super) struct Contexts {
 }
 
 impl Contexts {
-    /// Reads the file; nothing is kept where there is none.
+    /// Reads the file. A missing file means no contexts.
     pub(super) fn load() -> Result<Self, CliError> {
         let Some(path) = path() else { return Ok(Self::default()) };
         let unreadable = |cause: &dyn std::fmt::Display| CliError::config(format!("{}: {cause}", path.display()));
@@ -107,7 +107,7 @@ impl Contexts {
     }
 }
 
-/// Where the XDG rules put it.
+/// The file's path according to the XDG specification.
 fn path() -> Option<PathBuf> {
     let dir = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let config = dir("XDG_CONFIG_HOME").or_else(|| dir("HOME").map(|home| home.join(".config")))?;

@@ -15,10 +15,10 @@ use levada_wire::{
 };
 use std::sync::Arc;
 
-/// Longest time for a request with what it has the cluster do.
+/// The timeout of a request, including the operation that it triggers.
 pub(in crate::cli) const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Name under which brokers know this program.
+/// The CLI's `client.id`.
 const CLIENT_ID: &str = "levada-cli";
 
 /// A connected cluster. Cheap to clone.
@@ -70,9 +70,9 @@ impl Kafka {
         Ok(kafka)
     }
 
-    /// One request with its response.
+    /// Sends one request and returns its response.
     pub(in crate::cli) async fn ask<R: TypedRequest>(&self, request: R) -> Result<R::Response, CliError> {
-        // What a request has the cluster do may take as long as the request itself allows.
+        // The operation may take as long as the request's own timeout.
         call(&self.cluster as &dyn Transport, request, TIMEOUT + Duration::from_secs(5)).await.map_err(CliError::from)
     }
 
@@ -89,7 +89,7 @@ impl Kafka {
     }
 }
 
-/// The brokers that a node's REST API names, for those who know only its address.
+/// The brokers that a node's REST API lists, for when only the REST address is known.
 async fn brokers_of_node(target: &Target) -> Result<Vec<String>, CliError> {
     let rest = Rest::new(target)?;
     let cluster = match rest.get(&["v1", "cluster"]).await {

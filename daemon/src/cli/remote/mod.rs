@@ -22,16 +22,21 @@ pub(super) fn block_on<T>(work: impl Future<Output = Result<T, CliError>>) -> Re
     let runtime =
         runtime.map_err(|cause| CliError::environment(format!("the runtime could not be started: {cause}")))?;
     let outcome = runtime.block_on(work);
-    // Looking up a host name may take longer than anybody waits.
+    // Do not wait for a DNS lookup that may still be running.
     runtime.shutdown_background();
     outcome
+}
+
+/// Whether a connection failed on the server's certificate. The HTTP and Kafka clients report this only in the TLS library's message.
+fn is_certificate_error(message: &str) -> bool {
+    message.contains("certificate")
 }
 
 impl CliError {
     /// Adds the fix to a connection error.
     fn with_hint(self, address: &str) -> Self {
         let hint = match self.code {
-            3 if self.message.contains("certificate") => "--ca-file FILE sets the CA certificates to trust".to_owned(),
+            3 if is_certificate_error(&self.message) => "--ca-file FILE sets the CA certificates to trust".to_owned(),
             3 => format!("Is it running? {address}"),
             _ => return self,
         };

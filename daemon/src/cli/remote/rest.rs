@@ -28,7 +28,7 @@ pub(in crate::cli) enum RestFailure {
 }
 
 impl RestFailure {
-    /// Whether the node knows no such thing.
+    /// Whether the resource was not found.
     pub(in crate::cli) fn is_not_found(&self) -> bool {
         matches!(self, Self::Rejected { status: StatusCode::NOT_FOUND, .. })
     }
@@ -49,6 +49,11 @@ impl From<RestFailure> for CliError {
     }
 }
 
+/// Connect's REST server uses status 404 for both unknown paths and missing resources, and only its message distinguishes them.
+fn is_unknown_route(message: &str) -> bool {
+    message == "HTTP 404 Not Found"
+}
+
 type Result<T, E = RestFailure> = std::result::Result<T, E>;
 
 /// A node's REST API. Cheap to clone.
@@ -61,8 +66,8 @@ pub(in crate::cli) struct Rest {
 }
 
 impl Rest {
-    /// Nothing is connected yet. Proxies of the environment are not used, and redirects not followed: the password goes to
-    /// the named address only.
+    /// Does not connect yet. Environment proxies and redirects are ignored, so that the password goes only to the given
+    /// address.
     pub(in crate::cli) fn new(target: &Target) -> Result<Self, CliError> {
         let text = target.rest_url();
         let wrong = |cause: &dyn std::fmt::Display| CliError::config(format!("--url {text}: {cause}"));
@@ -83,7 +88,7 @@ impl Rest {
         Ok(Self { client, base, login, token: target.token.clone() })
     }
 
-    /// The address, for people.
+    /// The address, for messages.
     pub(in crate::cli) fn address(&self) -> &str {
         self.base.as_str().trim_end_matches('/')
     }
@@ -161,22 +166,22 @@ impl Rest {
         if status.is_success() {
             return Ok(response);
         }
-        let said = response.text().await.unwrap_or_default();
-        let said =
-            serde_json::from_str::<Json>(&said).ok().and_then(|body| Some(body.get("message")?.as_str()?.to_owned()));
-        let message = match said {
-            // What Connect's own REST server says of a path.
-            Some(said) if said == "HTTP 404 Not Found" => {
+        let reported = response.text().await.unwrap_or_default();
+        let reported = serde_json::from_str::<Json>(&reported)
+            .ok()
+            .and_then(|body| Some(body.get("message")?.as_str()?.to_owned()));
+        let message = match reported {
+            Some(reported) if is_unknown_route(&reported) => {
                 format!("{} has no such route: this command needs a Levada node of this release", self.address())
             }
-            Some(said) => said,
+            Some(reported) => reported,
             None => format!("{} responded with {status}", self.address()),
         };
         Err(RestFailure::Rejected { status, message })
     }
 
     fn unreachable(&self, error: &reqwest::Error) -> RestFailure {
-        // The innermost cause is what people can act upon.
+        // The innermost cause is the one that a user can act on.
         let mut cause = error.to_string();
         let mut inner = error.source();
         while let Some(error) = inner {

@@ -14,9 +14,9 @@ use std::{
 
 const DEFAULT_URL: &str = "http://127.0.0.1:8083";
 const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
-/// Key stores are smaller.
+/// Maximum size of a key store.
 const LARGEST_STORE: u64 = 16 << 20;
-/// Keys of a Kafka client that count here, beside `ssl.*`.
+/// The supported Kafka client properties, besides `ssl.*`.
 const KEYS: [&str; 2] = ["security.protocol", "sasl.mechanism"];
 
 /// Addresses, credentials and TLS settings. The field names are the keys of `contexts.toml`.
@@ -53,12 +53,12 @@ impl std::fmt::Debug for Target {
     }
 }
 
-/// A variable that is set to nothing says nothing.
+/// An empty variable counts as unset.
 fn given(value: Option<&String>) -> Option<String> {
     value.filter(|value| !value.trim().is_empty()).cloned()
 }
 
-/// What the flags say, over what is known already.
+/// Applies the flags on top of `target`.
 pub(super) fn of_flags(flags: &Server, mut target: Target) -> Result<Target, CliError> {
     target.url = given(flags.url.as_ref()).or(target.url);
     target.bootstrap = given(flags.bootstrap.as_ref()).or(target.bootstrap);
@@ -180,7 +180,7 @@ impl Target {
         Ok((protocol, addresses))
     }
 
-    /// Whether all that is given can be used.
+    /// Validates the given settings.
     pub(super) fn check(&self) -> Result<(), CliError> {
         super::Rest::new(self)?;
         if self.bootstrap.is_some() {
@@ -189,7 +189,7 @@ impl Target {
         Ok(())
     }
 
-    /// What encrypts connections.
+    /// The TLS configuration for connections.
     pub(super) fn tls(&self) -> Result<ClientConfig, CliError> {
         let get = |key: &str| match (key, &self.trust) {
             ("ssl.truststore.location", Some(path)) => Some(path.clone()),
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_taken_as_people_write_them() {
+    fn accepts_common_address_forms() {
         let (protocol, addresses) = brokers("sasl_ssl://a:1, b, [::1]:9").unwrap();
         assert_eq!(
             (protocol.as_deref(), addresses),

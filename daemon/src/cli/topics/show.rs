@@ -13,7 +13,7 @@ use levada_wire::messages::{
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
 
-/// Where a topic's own value comes from, in DescribeConfigs.
+/// The DescribeConfigs source of a value that is set on the topic.
 const OWN: i8 = 1;
 
 pub(super) async fn list(kafka: &Kafka, internal: bool) -> Result<Output, CliError> {
@@ -48,7 +48,7 @@ pub(super) async fn list(kafka: &Kafka, internal: bool) -> Result<Output, CliErr
     Ok(Output::list(data.into(), "name", &table))
 }
 
-/// Topics of the Connect worker, which no broker calls internal.
+/// Whether it is a Connect worker's topic, which brokers do not mark as internal.
 fn is_own(name: &str) -> bool {
     name.starts_with("__") || matches!(name, "connect-configs" | "connect-offsets" | "connect-status")
 }
@@ -75,7 +75,7 @@ pub(super) async fn describe(kafka: &Kafka, name: &str, all: bool) -> Result<Out
     check(&format!("topic {name}"), topic.error_code, None)?;
     let mut partitions = topic.partitions;
     partitions.sort_by_key(|partition| partition.partition_index);
-    // A partition without a leader has offsets, but nobody to tell them.
+    // The offsets of a partition without a leader cannot be fetched.
     let led = partitions.iter().filter(|partition| partition.leader_id >= 0);
     let led: Vec<(Arc<str>, i32)> = led.map(|partition| (name.into(), partition.partition_index)).collect();
     let starts = kafka.admin.list_offsets(&led, EARLIEST, false).await?;
@@ -113,7 +113,7 @@ pub(super) async fn describe(kafka: &Kafka, name: &str, all: bool) -> Result<Out
     Ok(Output { data, names: vec![name.to_owned()], text })
 }
 
-/// The configuration: for people only what the topic has of its own, unless they want all.
+/// The topic's configuration. The table shows only overrides, unless `all` is set.
 async fn configs(kafka: &Kafka, name: &str, all: bool) -> Result<(Vec<Json>, String), CliError> {
     let resource =
         DescribeConfigsResource { resource_type: 2, resource_name: name.to_owned(), configuration_keys: None };

@@ -1,6 +1,6 @@
 //! Apache Kafka's own configuration files, and what people change in them.
 
-use super::{ConfigFile, Inputs, Settings, Table, all_keys, keys, resolve::ConfigError};
+use crate::config::{ConfigFile, Inputs, Settings, Table, all_keys, keys, resolve::ConfigError};
 use levada_broker::BrokerConfig;
 use std::path::Path;
 
@@ -91,25 +91,25 @@ fn apaches_own_files_work_as_they_are_with_two_lines_of_warning() {
 }
 
 #[test]
-fn another_port_by_flag_does_not_leave_clients_with_the_files() {
+fn overriding_the_port_drops_the_advertised_address_of_the_file() {
     let settings = resolve(&[SERVER, WORKER], &[("broker.listeners", "127.0.0.1:19092")]).unwrap();
     assert!(broker(&settings).advertised_listeners.is_empty());
     let text = settings.warnings().join("\n");
     assert!(text.contains("advertised.listeners") && text.contains("worker.bootstrap.servers"), "{text}");
-    // An address that somebody chose stays.
+    // An address that the user chose is kept.
     let chosen = "listeners=PLAINTEXT://:9092\nadvertised.listeners=PLAINTEXT://kafka.example:9092";
     let settings = resolve(&[chosen], &[("broker.listeners", "127.0.0.1:19092")]).unwrap();
     assert_eq!(broker(&settings).advertised_listeners[0].host, "kafka.example");
 }
 
 #[test]
-fn an_authorizer_of_ones_own_is_refused() {
+fn a_custom_authorizer_is_rejected() {
     let error = resolve(&["authorizer.class.name=com.example.OwnAuthorizer"], &[]).unwrap_err().to_string();
     assert!(error.contains("authorizer.class.name") && error.contains("StandardAuthorizer"), "{error}");
 }
 
 #[test]
-fn what_would_change_data_or_safety_is_refused_with_the_reason_until_it_is_taken_back() {
+fn unsupported_data_or_safety_settings_are_rejected_until_overridden() {
     let cases = [
         ("log.cleaner.enable=false", "log.cleaner.enable", "true"),
         ("remote.log.storage.system.enable=true", "remote.log.storage.system.enable", "false"),
@@ -119,16 +119,16 @@ fn what_would_change_data_or_safety_is_refused_with_the_reason_until_it_is_taken
         ("key.converter=X\nrest.extension.classes=Login", "rest.extension.classes", ""),
         ("key.converter=X\nbootstrap.servers=kafka.example", "bootstrap.servers", ""),
     ];
-    for (file, key, mend) in cases {
+    for (file, key, fix) in cases {
         let error = resolve(&[file], &[]).unwrap_err();
         assert_eq!(error.0.len(), 1, "{error}");
         assert!(error.0[0].contains(key) && error.0[0].contains("(from 0.properties)"), "{error}");
-        resolve(&[file], &[(key, mend)]).unwrap();
+        resolve(&[file], &[(key, fix)]).unwrap();
     }
 }
 
 #[test]
-fn a_file_of_a_larger_cluster_starts_with_a_word_on_its_replicas() {
+fn a_file_of_a_larger_cluster_warns_about_its_replicas() {
     let settings = resolve(&["default.replication.factor=3\nmin.insync.replicas=2"], &[]).unwrap();
     let [factor, least] = settings.warnings() else { panic!("{:#?}", settings.warnings()) };
     assert!(
@@ -144,18 +144,18 @@ fn the_workers_servers_may_be_this_node_by_any_of_its_names() {
     for servers in ["127.0.0.1:9092", "localhost:9092", "kafka.example:9092", "PLAINTEXT://kafka.example:9092"] {
         let settings = resolve(&[advertised, &format!("key.converter=X\nbootstrap.servers={servers}")], &[]).unwrap();
         assert_eq!(settings.warnings(), [""; 0], "{servers}");
-        assert_eq!(super::external_servers(&settings), None, "{servers}");
+        assert_eq!(crate::config::external_servers(&settings), None, "{servers}");
     }
 }
 
 #[test]
 fn other_servers_are_an_external_cluster() {
     let settings = resolve(&["key.converter=X\nbootstrap.servers=SSL://a.example:9092, b.example:9093"], &[]).unwrap();
-    assert_eq!(super::external_servers(&settings).unwrap(), ["a.example:9092", "b.example:9093"]);
+    assert_eq!(crate::config::external_servers(&settings).unwrap(), ["a.example:9092", "b.example:9093"]);
 }
 
 #[test]
-fn typing_errors_are_refused_and_keys_of_nobody_are_passed_over_as_kafka_does() {
+fn typos_are_rejected_and_unknown_keys_are_skipped_as_in_kafka() {
     let error = resolve(&["num.partition=3"], &[]).unwrap_err().to_string();
     assert!(error.contains("did you mean `num.partitions`?"), "{error}");
     let settings = resolve(&["confluent.license=x\nlistener.name.inside.ssl.keystore.password=x"], &[]).unwrap();
@@ -164,7 +164,7 @@ fn typing_errors_are_refused_and_keys_of_nobody_are_passed_over_as_kafka_does() 
 }
 
 #[test]
-fn a_guard_of_a_listener_is_not_missing_in_silence() {
+fn a_listener_security_key_is_never_ignored_silently() {
     let with = |key: &str| resolve(&["listeners=SSL://localhost:1"], &[(key, "required")]);
     assert_eq!(with("listener.name.ssl.ssl.client.auth").unwrap().warnings(), [""; 0]);
     let error = with("listener.name.SSL.ssl.client.auth").unwrap_err().to_string();

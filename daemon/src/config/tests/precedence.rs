@@ -1,6 +1,6 @@
-//! Precedence and refusals, as tables.
+//! Table-driven tests of precedence and rejection.
 
-use super::{key::Kind, resolve::ConfigError, *};
+use crate::config::{key::Kind, resolve::ConfigError, *};
 
 fn keys() -> Vec<KeyDef> {
     let mut keys = own_keys();
@@ -52,7 +52,7 @@ fn a_bare_key_works_where_one_table_has_it() {
 }
 
 #[test]
-fn unknown_keys_are_refused_with_the_nearest() {
+fn unknown_keys_are_rejected_with_a_suggestion() {
     let cases = [
         ("broker.log.segmnt.bytes", "`broker.log.segment.bytes`"),
         ("log.segmnt.bytes", "`log.segment.bytes`"),
@@ -66,7 +66,7 @@ fn unknown_keys_are_refused_with_the_nearest() {
 }
 
 #[test]
-fn all_that_is_wrong_is_told_at_once_with_key_value_and_mend() {
+fn all_errors_are_reported_together_with_key_value_and_fix() {
     let error = resolve(
         "[worker]\ntopic.tracking.enable = \"maybe\"",
         &[("LEVADA_WORKER_NONSENSE", "1")],
@@ -95,23 +95,26 @@ fn an_address_without_protocol_is_completed() {
 #[test]
 fn a_file_with_a_key_converter_is_the_workers() {
     assert_eq!(
-        super::file::table_of(&levada_java::properties::parse("key.converter=X\nlisteners=http://:1")),
+        crate::config::file::table_of(&levada_java::properties::parse("key.converter=X\nlisteners=http://:1")),
         Table::Worker
     );
-    assert_eq!(super::file::table_of(&levada_java::properties::parse("listeners=PLAINTEXT://:1")), Table::Broker);
+    assert_eq!(
+        crate::config::file::table_of(&levada_java::properties::parse("listeners=PLAINTEXT://:1")),
+        Table::Broker
+    );
 }
 
 fn resolve_all(file: &str, environment: &[(&str, &str)]) -> Settings {
     let files = vec![ConfigFile { name: "levada.toml".into(), text: file.into() }];
     let environment = environment.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
-    Settings::resolve(&super::all_keys(), &Inputs { files, environment, flags: Vec::new() }).unwrap()
+    Settings::resolve(&crate::config::all_keys(), &Inputs { files, environment, flags: Vec::new() }).unwrap()
 }
 
 const SECURE_FILE: &str = "[broker]\nlisteners = 'SASL_SSL://:9093'\n[worker]\nlisteners = 'https://:8443'";
 
 #[test]
 fn a_mounted_file_overrides_the_addresses_of_the_image() {
-    let words = include_str!("../../../Dockerfile").split_whitespace().filter(|word| word.starts_with("LEVADA_"));
+    let words = include_str!("../../../../Dockerfile").split_whitespace().filter(|word| word.starts_with("LEVADA_"));
     let image: Vec<_> = words.filter_map(|word| word.split_once('=')).collect();
     let addresses = |settings: &Settings| {
         let (broker, worker) = (settings.table(Table::Broker), settings.table(Table::Worker));

@@ -1,6 +1,6 @@
 //! Generates docs/reference/settings.md from the key tables, and checks that the committed page matches.
 
-use super::{
+use crate::config::{
     all_keys,
     key::{KeyDef, Kind, Table},
 };

@@ -1,4 +1,4 @@
-//! What a node remembers of its crashes, and the decision to hold connectors. Pure.
+//! The node's record of its crashes, and the decision to hold connectors. Pure.
 
 use levada_connect::herder::VALIDATION_LABEL;
 use levada_env::crash::FatalSignal;
@@ -31,10 +31,11 @@ impl History {
     /// The crash that ended the last run. Without evidence it was `kill -9` or a power cut, which no connector causes.
     pub(super) fn last_crash(&self, signal: Option<FatalSignal>, oom_kills: Option<&OomKills>) -> Option<Crash> {
         match signal {
-            // Nothing stored repeats it.
+            // No stored connector would repeat this crash.
             Some(signal) if signal.label.as_deref() == Some(VALIDATION_LABEL) => None,
             Some(signal) => Some(Crash { cause: signal.name, connector: signal.label }),
-            // The kernel does not say whom it killed. But this process died without a trace, and before it saw the count rise.
+            // The kernel does not report which process it killed. But this process died without a trace, before it saw
+            // the count rise.
             None => {
                 let (before, now) = (self.oom_kills.as_ref()?, oom_kills?);
                 (now.0 == before.0 && now.1 > before.1)

@@ -4,9 +4,9 @@ mod cluster;
 mod groups;
 mod log;
 mod page;
-#[cfg(test)]
-mod reference_tests;
 mod requests;
+#[cfg(test)]
+mod tests;
 mod topics;
 
 pub(super) use page::page;

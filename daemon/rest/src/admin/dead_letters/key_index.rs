@@ -110,7 +110,8 @@ pub(super) struct Position {
 }
 
 impl Position {
-    /// Offsets order a partition. A key changes its partition when partitions are added or its schema changes; then only time does.
+    /// Compares by offset within a partition. A key moves to another partition when partitions are added or its schema
+    /// changes, and then only timestamps can be compared.
     fn is_after(self, other: Self) -> bool {
         match (self.place, other.place) {
             (Some((partition, offset)), Some((of_other, other_offset))) if partition == of_other => {
@@ -136,7 +137,7 @@ impl KeyIndex {
         self.last.entry(key).or_default();
     }
 
-    /// Takes the next record of a partition.
+    /// Records the next record of a partition.
     pub(super) fn observe(&mut self, key: &KeyId, position: Position, is_tombstone: bool) {
         let Some(last) = self.last.get_mut(key) else { return };
         let same =

@@ -1,4 +1,4 @@
-//! A dead letter queue as a list: errors with how often they came, and the newest letters.
+//! Lists a dead letter queue: its errors with their counts, and its newest records.
 
 use super::{
     marks::Queue,
@@ -15,29 +15,29 @@ use std::{
     sync::Arc,
 };
 
-/// Letters of one partition that are looked at for one page.
+/// Maximum records of one partition that are scanned for one page.
 const WINDOW: i64 = 10_000;
-/// Letters that are read at once.
+/// Records per read.
 const STEP: i64 = 1000;
-/// How long a page looks: large letters are fewer.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// Errors that are told apart.
-const ERRORS: usize = 1000;
+/// Maximum scan time for one page. With large records, fewer are scanned.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum number of distinct errors that are counted.
+const MAX_ERRORS: usize = 1000;
 
-/// What is wanted of a queue.
+/// Selects records of a dead letter queue.
 #[derive(Clone, Debug, Default)]
-pub struct DeadLetterQuery {
-    /// Other connectors that write to this queue; their letters are left out.
+pub(crate) struct DeadLetterQuery {
+    /// Other connectors that write to this queue. Their records are omitted.
     pub sharers: BTreeSet<String>,
-    /// Only letters of this error.
+    /// Selects only records with this error id.
     pub error: Option<String>,
-    /// Only letters that were sent again, or were not.
+    /// Selects only records that were resent, or only those that were not.
     pub sent: Option<bool>,
     /// Most letters.
     pub limit: usize,
     /// Where the last page ended.
     pub before: Option<Cursor>,
-    /// Longest text of a key or value.
+    /// Maximum characters of a key or value.
     pub max_chars: usize,
 }
 
@@ -47,33 +47,33 @@ pub struct DeadLetterQuery {
 pub struct DeadLetters {
     /// The queue's topic.
     pub topic: String,
-    /// Letters in all of it.
+    /// Total number of records in the queue.
     pub records: i64,
-    /// Letters that were looked at, the newest ones; `errors` counts these.
+    /// Number of records that were scanned, starting with the newest. `errors` counts these.
     pub looked_at: u64,
     /// Errors, the most frequent ones first.
     pub errors: Vec<ErrorGroup>,
-    /// Letters, the newest first.
+    /// The records, newest first.
     pub letters: Vec<DeadLetter>,
     /// Cursor for older ones; `None` when there are none.
     pub before: Option<String>,
 }
 
-/// Letters with the same error.
+/// Dead letter records with the same error.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ErrorGroup {
     /// Id.
     pub id: String,
-    /// Class of the exception; `None` where the queue keeps no reasons.
+    /// The exception class; `None` if the queue has no context headers.
     pub exception: Option<String>,
     /// What failed.
     pub stage: Option<String>,
-    /// Text of the newest one.
+    /// The error message of the newest record.
     pub message: Option<String>,
-    /// How many letters.
+    /// Number of records.
     pub records: u64,
-    /// How many of them were sent again.
+    /// Number of these records that were resent.
     pub sent: u64,
     /// Timestamp of the oldest record.
     pub first: i64,
@@ -99,7 +99,7 @@ impl DeadLetterQueues {
         Self { cluster, internal, schemas, marks }
     }
 
-    /// A page of a queue. One that was never made is empty.
+    /// Reads a page of a queue. A queue whose topic does not exist is empty.
     pub(crate) async fn page(&self, queue: &str, query: &DeadLetterQuery) -> Result<DeadLetters> {
         self.internal.may_read(queue)?;
         let mut page = DeadLetters {
@@ -119,7 +119,7 @@ impl DeadLetterQueues {
         let log = self.marks.lock_current().await?;
         let topic: Arc<str> = queue.into();
         let format = Format::parse("", false, self.schemas.as_ref())?;
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + SCAN_TIMEOUT;
         let mut found: Vec<VecDeque<DeadLetter>> = Vec::new();
         let mut next = Vec::new();
         for (partition, start, end) in partitions {
@@ -129,7 +129,7 @@ impl DeadLetterQueues {
             let (mut from, mut letters, mut more) = (to, VecDeque::new(), false);
             while from > (to - WINDOW).max(start) && (from == to || Instant::now() < until) {
                 let span = Span { partition, from: (from - STEP).max(start), to: from };
-                let room = query.limit - letters.len();
+                let capacity = query.limit - letters.len();
                 let mut newer = VecDeque::new();
                 let each = |record: Record| {
                     page.looked_at += 1;
@@ -143,7 +143,7 @@ impl DeadLetterQueues {
                     {
                         newer.push_front(record::shown(&format, queue, partition, &record, sent, query.max_chars));
                     }
-                    if newer.len() > room {
+                    if newer.len() > capacity {
                         newer.pop_back();
                         more = true;
                     }
@@ -158,7 +158,7 @@ impl DeadLetterQueues {
         }
         page.errors.sort_by(|a, b| b.records.cmp(&a.records).then_with(|| b.last.cmp(&a.last)));
         page.letters = merged(&mut found, query.limit);
-        let goes_on = |((partition, from, more, start), left): ((i32, i64, bool, i64), &VecDeque<DeadLetter>)| {
+        let resume_at = |((partition, from, more, start), left): ((i32, i64, bool, i64), &VecDeque<DeadLetter>)| {
             let shown = page.letters.iter().rfind(|letter| letter.partition == partition);
             let at = match left.front() {
                 Some(letter) => letter.offset + 1,
@@ -167,13 +167,13 @@ impl DeadLetterQueues {
             };
             ((partition, at), at > start)
         };
-        let (offsets, has_more): (Vec<_>, Vec<bool>) = next.into_iter().zip(&found).map(goes_on).unzip();
+        let (offsets, has_more): (Vec<_>, Vec<bool>) = next.into_iter().zip(&found).map(resume_at).unzip();
         page.before = has_more.contains(&true).then(|| Cursor { back: true, offsets }.to_string());
         Ok(page)
     }
 }
 
-/// Letters of all partitions, those with the highest offsets first; what is left stays.
+/// Takes up to `limit` records from all partitions, highest offset first. The others stay in `found`.
 fn merged(found: &mut [VecDeque<DeadLetter>], limit: usize) -> Vec<DeadLetter> {
     let mut letters = Vec::new();
     while letters.len() < limit {
@@ -184,13 +184,13 @@ fn merged(found: &mut [VecDeque<DeadLetter>], limit: usize) -> Vec<DeadLetter> {
     letters
 }
 
-/// Counts a letter and gives the id of its error.
+/// Counts a record under its error, and returns the error's id.
 fn count(errors: &mut Vec<ErrorGroup>, record: &Record, sent: bool) -> String {
     let record::Failure { id, exception, stage, message } = record::failure(record);
     let at = record.timestamp;
     let place = match errors.iter().position(|known| known.id == id) {
         Some(place) => place,
-        None if errors.len() >= ERRORS => return id,
+        None if errors.len() >= MAX_ERRORS => return id,
         None => {
             let id = id.clone();
             errors.push(ErrorGroup { id, exception, stage, message: None, records: 0, sent: 0, first: at, last: at });

@@ -1,7 +1,7 @@
-//! Which letters were sent again, or are being sent. Pure: a replay of the marks' topic.
+//! Tracks which dead letter records were resent or are being resent, by replaying the marks topic. Pure.
 //!
-//! Each batch of letters has one key. Of two batches that want the same letter, the one whose mark comes first has it; whoever writes a
-//! mark reads on to it before it sends anything.
+//! Each batch has one key. If two batches claim the same record, the earlier mark wins, so a sender reads the topic up
+//! to its own mark before it sends anything.
 
 use serde::{Deserialize, Serialize};
 use std::{
@@ -9,31 +9,31 @@ use std::{
     ops::Range,
 };
 
-/// What the topic holds for a batch; nothing after it was given up.
+/// The value stored for a batch. An abandoned batch has a tombstone instead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Mark {
     pub(super) version: u32,
-    /// Whether the letters' records are written.
+    /// Whether the records have been written to their targets.
     pub(super) sent: bool,
-    /// Topic of the letters.
+    /// The topic of the dead letter queue.
     pub(super) queue: String,
     /// Id of that topic. A mark without one counts for every topic of that name.
     #[serde(default)]
     pub(super) queue_id: Option<String>,
-    /// Partition and offset of each.
+    /// The partition and offset of each record in the queue.
     pub(super) letters: Vec<(i32, i64)>,
-    /// Where the records go: topic, partition, and where that ended before.
+    /// Each target's topic, partition and end offset before the batch was sent.
     #[serde(default)]
     pub(super) targets: Vec<(String, i32, i64)>,
-    /// Node that sends them.
+    /// The node that sends the batch.
     pub(super) node: i32,
-    /// The run of that node's process.
+    /// Identifies the run of that node's process.
     pub(super) process: String,
-    /// When, in milliseconds since the epoch.
+    /// When the mark was written, in milliseconds since the epoch.
     pub(super) at: i64,
 }
 
-/// The topic of a queue. A topic that is deleted and made again has the same name and offsets, but another id and other letters.
+/// The topic of a queue. A recreated topic reuses the name and the offsets, but has a new id and different records.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Queue<'a> {
     pub(super) name: &'a str,
@@ -49,7 +49,7 @@ struct Claim {
     sent: bool,
 }
 
-/// See the module's documentation.
+/// The state that results from replaying the marks topic.
 #[derive(Debug, Default)]
 pub(super) struct Marks {
     /// By the queue's topic id, or by its name for marks without an id.
@@ -59,7 +59,7 @@ pub(super) struct Marks {
 }
 
 impl Marks {
-    /// Takes the next record of the topic.
+    /// Applies the next record of the marks topic.
     pub(super) fn apply(&mut self, batch: &str, mark: Option<Mark>) {
         let queue = match (&mark, self.open.remove(batch)) {
             (Some(mark), _) => mark.queue_id.as_ref().unwrap_or(&mark.queue).clone(),
@@ -82,12 +82,12 @@ impl Marks {
         }
     }
 
-    /// Whether a letter was sent, or is being sent.
+    /// Whether a record was resent or is being resent.
     pub(super) fn is_taken(&self, queue: Queue<'_>, partition: i32, offset: i64) -> bool {
         self.claim(queue, partition, offset).is_some()
     }
 
-    /// Whether a letter was sent.
+    /// Whether a record was resent.
     pub(super) fn is_sent(&self, queue: Queue<'_>, partition: i32, offset: i64) -> bool {
         self.claim(queue, partition, offset).is_some_and(|claim| claim.sent)
     }
@@ -99,7 +99,7 @@ impl Marks {
         within.filter(|(_, claim)| claim.sent).count() as u64
     }
 
-    /// Whether a letter belongs to that batch.
+    /// Whether `batch` holds the claim on a record.
     pub(super) fn is_of(&self, queue: Queue<'_>, place: (i32, i64), batch: &str) -> bool {
         self.claim(queue, place.0, place.1).is_some_and(|claim| claim.batch == batch)
     }
@@ -108,8 +108,8 @@ impl Marks {
         [queue.name, queue.id].into_iter().find_map(|key| self.claims.get(key)?.get(&(partition, offset)))
     }
 
-    /// Batches of which nobody knows whether they were sent: `is_gone` says so of who sent them.
-    pub(super) fn in_doubt(&self, is_gone: impl Fn(&Mark) -> bool) -> Vec<(String, Mark)> {
+    /// Open batches whose outcome is unknown because `is_gone` reports that their sender has stopped.
+    pub(super) fn abandoned_batches(&self, is_gone: impl Fn(&Mark) -> bool) -> Vec<(String, Mark)> {
         let open = self.open.iter().filter(|(_, mark)| is_gone(mark));
         open.map(|(batch, mark)| (batch.clone(), mark.clone())).collect()
     }
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_mark_has_the_letter() {
+    fn the_first_mark_claims_the_record() {
         let mut marks = Marks::default();
         marks.apply("a", Some(mark(false, &[(0, 1), (0, 2)])));
         marks.apply("b", Some(mark(false, &[(0, 2), (0, 3)])));
@@ -147,16 +147,18 @@ mod tests {
                 && !marks.is_taken(Queue { id: "other", ..QUEUE }, 0, 2)
         );
         marks.apply("a", Some(mark(true, &[(0, 2)])));
-        // DeadLetter 1 was not sent after all.
+        // The final mark omits offset 1, so that record was not sent.
         assert!(marks.is_sent(QUEUE, 0, 2) && !marks.is_taken(QUEUE, 0, 1));
-        assert_eq!(marks.in_doubt(|_| true).len(), 1);
+        assert_eq!(marks.abandoned_batches(|_| true).len(), 1);
         marks.apply("b", None);
-        assert!(!marks.is_taken(QUEUE, 0, 3) && marks.is_sent(QUEUE, 0, 2) && marks.in_doubt(|_| true).is_empty());
+        assert!(
+            !marks.is_taken(QUEUE, 0, 3) && marks.is_sent(QUEUE, 0, 2) && marks.abandoned_batches(|_| true).is_empty()
+        );
     }
 
     /// Compaction leaves only the last mark of each batch.
     #[test]
-    fn what_was_sent_counts_before_an_older_claim() {
+    fn a_final_mark_overrides_an_older_claim() {
         let mut marks = Marks::default();
         marks.apply("b", Some(mark(false, &[(0, 2)])));
         marks.apply("a", Some(mark(true, &[(0, 2)])));

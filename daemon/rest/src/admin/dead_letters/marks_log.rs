@@ -1,4 +1,4 @@
-//! The topic of the marks: read to its end before each decision, written before and after records are sent.
+//! Reads the marks topic to its end before each decision, and writes to it before and after records are resent.
 
 use super::marks::{Mark, Marks};
 use crate::admin::{
@@ -10,7 +10,7 @@ use levada_client::admin::{EARLIEST, LATEST};
 use std::sync::Arc;
 use tokio::sync::{Mutex, MutexGuard};
 
-/// What was read of the topic.
+/// The marks read so far, and the next offset to read.
 #[derive(Default)]
 pub(super) struct MarksLog {
     pub(super) marks: Marks,
@@ -47,7 +47,7 @@ impl MarksTopic {
         let mut ends = self.cluster.offsets(&place, LATEST).await?;
         if ends.is_empty() {
             if self.cluster.client.topic(TOPIC).await?.is_none() {
-                // It was never created, or it was deleted: then nothing counts as sent.
+                // The topic was never created or was deleted, so no record counts as sent.
                 *log = MarksLog::default();
                 return Ok(());
             }
@@ -79,7 +79,7 @@ impl MarksTopic {
         Ok(())
     }
 
-    /// Writes a mark and waits until it is safe.
+    /// Writes a mark and waits until it is acknowledged.
     pub(super) async fn write(&self, batch: &str, mark: Option<&Mark>) -> Result<()> {
         let value = mark.map(serde_json::to_vec).transpose();
         let value = value.map_err(|error| AdminError::Log(error.to_string()))?;

@@ -1,8 +1,8 @@
-//! Dead letter queues as people work on them: what failed and why, and records sent again, each once.
+//! Operations on dead letter queues: listing failed records with their errors, and resending each at most once.
 //!
-//! A letter is sent again in three steps. [`marks`] says in a compacted topic that it is being sent, the record is written, and the
-//! mark becomes final. After a crash between the steps the target topic tells whether the record arrived: it carries the letter's place
-//! in a header.
+//! A resend has three steps: a mark in a compacted topic claims the record ([`marks`]), the record is written, and the
+//! mark is finalized. The resent record carries its queue position in a header, so after a crash between the steps the
+//! target topic shows whether it arrived.
 
 mod key_index;
 mod list;
@@ -19,7 +19,7 @@ pub use list::{DeadLetterQueues, DeadLetters};
 pub(super) use marks_log::MarksTopic;
 pub use record::Origin;
 pub use resend::Resend;
-pub(crate) use resend::{Choice, LetterChange, ResendRequest, Resender};
+pub(crate) use resend::{Choice, RecordEdit, ResendRequest, Resender};
 pub use snapshot_offer::SnapshotOffer;
 pub(crate) use superseded::{CdcSource, KeyOrder};
 pub use unsent::UnsentCounts;

@@ -8,11 +8,11 @@ use levada_wire::records::{Record, RecordHeader};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// What all of Connect's headers begin with.
+/// The prefix of Connect's context headers.
 const CONTEXT: &str = "__connect.errors.";
-/// Header of a record that was sent again: where its letter is.
+/// The header in which a resent record carries its position in the dead letter queue.
 pub(super) const SENT_FROM: &str = "levada.dead.letter";
-/// Longest text of an error.
+/// Maximum characters of an error message.
 const LONGEST: usize = 20_000;
 
 /// Where a record was when it failed.
@@ -27,7 +27,7 @@ pub struct Origin {
     pub offset: i64,
 }
 
-/// Why a record is a dead letter.
+/// Why a record was sent to the dead letter queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Failure {
     /// The same for failures that differ in numbers only.
@@ -37,7 +37,7 @@ pub(super) struct Failure {
     pub(super) message: Option<String>,
 }
 
-/// A dead letter for people.
+/// A dead letter record, decoded for display.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DeadLetter {
@@ -49,13 +49,13 @@ pub struct DeadLetter {
     pub timestamp: i64,
     /// Id of its error, the same for errors that differ in numbers only.
     pub error: String,
-    /// Class of the exception; `None` where the queue keeps no reasons.
+    /// The exception class; `None` if the queue has no context headers.
     pub exception: Option<String>,
     /// What failed: `VALUE_CONVERTER`, `TRANSFORMATION`, `TASK_PUT`, ...
     pub stage: Option<String>,
-    /// The error's text.
+    /// The error message.
     pub message: Option<String>,
-    /// With its causes.
+    /// The stack trace, with the error's causes.
     pub trace: Option<String>,
     /// Task that reported it.
     pub task: Option<String>,
@@ -67,7 +67,7 @@ pub struct DeadLetter {
     pub value: Option<Part>,
     /// The record's own headers.
     pub headers: Vec<FoundHeader>,
-    /// Whether it was sent again.
+    /// Whether the record was resent.
     pub sent: bool,
 }
 
@@ -75,7 +75,7 @@ fn text(record: &Record, name: &str) -> Option<String> {
     let is_it = |header: &&RecordHeader| {
         std::str::from_utf8(&header.key).ok().and_then(|key| key.strip_prefix(CONTEXT)) == Some(name)
     };
-    // A record that failed twice has two of each; the last is of the last failure.
+    // A record that failed twice has each header twice. The last one describes the latest failure.
     let value = record.headers.iter().rfind(is_it)?.value.as_ref()?;
     Some(String::from_utf8_lossy(value).chars().take(LONGEST).collect())
 }
@@ -85,7 +85,7 @@ pub(super) fn writer(record: &Record) -> Option<String> {
     text(record, "connector.name")
 }
 
-/// Whether the letter names one of these connectors as its writer.
+/// Whether one of these connectors wrote the dead letter record.
 pub(super) fn is_of(record: &Record, connectors: &BTreeSet<String>) -> bool {
     !connectors.is_empty() && writer(record).is_some_and(|name| connectors.contains(&name))
 }
@@ -152,12 +152,12 @@ pub(super) fn shown(
     }
 }
 
-/// The place of a letter, as the header of the record that is sent again says it.
+/// The value of the [`SENT_FROM`] header for a position in a queue.
 pub(super) fn place(queue: &str, partition: i32, offset: i64) -> String {
     format!("{queue}-{partition}@{offset}")
 }
 
-/// The record as it was before it failed, with its letter's place.
+/// The original record, with its queue position in the [`SENT_FROM`] header.
 pub(super) fn to_send(queue: &str, partition: i32, record: &Record) -> NewRecord {
     let own = own_headers(record).map(|header| {
         (String::from_utf8_lossy(&header.key).into_owned(), header.value.as_ref().map(|value| value.to_vec()))
@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_that_differ_in_numbers_only_are_one() {
+    fn errors_that_differ_only_in_numbers_share_an_id() {
         let id = |message| failure(&letter(0, &[("exception.message", message), ("stage", "TASK_PUT")])).id;
         assert_eq!(id("line 17: no JSON"), id("line 5: no JSON"));
         assert_ne!(id("line 17: no JSON"), id("line 17: no number"));
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn the_record_is_sent_as_it_came_with_its_place() {
+    fn the_original_record_is_resent_with_its_queue_position() {
         let record = letter(7, &[("topic", "orders"), ("partition", "2"), ("offset", "99"), ("stage", "TASK_PUT")]);
         assert_eq!(origin(&record), Some(Origin { topic: "orders".into(), partition: 2, offset: 99 }));
         let sent = to_send("dlq", 1, &record);

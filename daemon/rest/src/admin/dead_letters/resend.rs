@@ -1,4 +1,5 @@
-//! Sends letters again, each once, at a rate; or only says what would be sent.
+//! Resends dead letter records, each at most once, with an optional rate limit. A dry run only reports what would be
+//! sent.
 
 use super::{
     marks::{Mark, Queue, VERSION},
@@ -27,74 +28,74 @@ use std::{
     },
 };
 
-/// Letters that are marked together.
+/// Maximum records under one mark.
 const BATCH: usize = 200;
-/// Bytes of records that are marked together.
+/// Maximum bytes of records under one mark.
 const BATCH_BYTES: usize = 4 * 1024 * 1024;
 /// Records whose keys are looked up in one scan of their topics. It bounds the memory of a request.
 const ROUND: i64 = 200_000;
-/// A request that ends within this is answered with its end.
-const SOON: Duration = Duration::from_secs(2);
-/// Letters whose sender on another node is silent for so long are not being sent any more: its producer has given up by then.
-const SILENCE_MS: i64 = 120_000;
-/// Finished resends that are remembered.
+/// A request that finishes within this time returns its final state. A longer one returns its progress.
+const SYNC_WAIT: Duration = Duration::from_secs(2);
+/// An open mark of another node is abandoned after this time, because its producer has timed out by then.
+const ABANDONED_AFTER_MS: i64 = 120_000;
+/// Number of finished resends that are kept.
 const KEPT: usize = 1000;
 
-/// Which letters.
+/// Selects the records to resend.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Choice {
-    /// Every one.
+pub(crate) enum Choice {
+    /// All records.
     All,
-    /// Those of an error.
+    /// The records with this error id.
     Error(String),
-    /// Single ones, mended where they say so.
-    Letters(Vec<LetterChange>),
+    /// Individual records, each with an optional new key or value.
+    Records(Vec<RecordEdit>),
 }
 
 /// Bytes of a key or value; `None` is a null.
 pub(crate) type Nullable = Option<Vec<u8>>;
 
-/// One letter, and what its record shall have instead.
+/// One dead letter record, with an optional new key or value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LetterChange {
+pub(crate) struct RecordEdit {
     /// Partition in the queue.
     pub partition: i32,
     /// Offset in the queue.
     pub offset: i64,
-    /// Another key.
+    /// The new key.
     pub key: Option<Nullable>,
-    /// Another value.
+    /// The new value.
     pub value: Option<Nullable>,
 }
 
-/// A request to send letters again.
+/// A request to resend dead letter records.
 #[derive(Clone, Debug)]
-pub struct ResendRequest {
-    /// Which ones.
+pub(crate) struct ResendRequest {
+    /// The selected records.
     pub choice: Choice,
-    /// Other connectors that write to this queue; their letters are left out.
+    /// Other connectors that write to this queue. Their records are skipped.
     pub sharers: BTreeSet<String>,
-    /// Only say what would be sent.
+    /// Only reports what would be sent.
     pub dry_run: bool,
-    /// Most records per second.
+    /// Maximum records per second.
     pub rate: Option<u32>,
-    /// Where to, instead of where each came from.
+    /// The destination, instead of each record's original topic.
     pub topic: Option<String>,
     /// Also resend records whose key has a later record.
     pub include_superseded: bool,
-    /// Where that matters.
+    /// Determines the topics in which the order of a key's records matters.
     pub order: KeyOrder,
 }
 
 impl ResendRequest {
-    /// Whether a record in the spans of the choice is meant.
+    /// Whether the request selects a record that lies within its spans.
     pub(super) fn selects(&self, record: &Record) -> bool {
         let other_error = matches!(&self.choice, Choice::Error(wanted) if record::failure(record).id != *wanted);
         !other_error && !record::is_of(record, &self.sharers)
     }
 }
 
-/// What became of a request.
+/// The progress or result of a resend request.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Resend {
@@ -102,25 +103,25 @@ pub struct Resend {
     pub id: String,
     /// `dry run`, `running`, `done`, `stopped` or `failed`.
     pub state: String,
-    /// Letters that the request covers, as far as it has come.
+    /// Number of selected records processed so far.
     pub letters: u64,
-    /// Those that were sent before, and are not sent again.
+    /// Records that are skipped because they were already resent.
     pub already_sent: u64,
-    /// Those that don't say where they came from; they need a `topic`.
+    /// Records that do not name their original topic. They need `topic`.
     pub without_origin: u64,
-    /// Those that are skipped because their key has a later record.
+    /// Records that are skipped because their key has a later record.
     pub superseded: u64,
     /// Snapshots that bring the rows of skipped change events up to date; known once the request has ended.
     pub snapshots: Vec<SnapshotOffer>,
-    /// Records written; in a dry run those that would be.
+    /// Records written, or in a dry run, records that would be written.
     pub sent: u64,
-    /// The same by topic.
+    /// `sent` by topic.
     pub topics: BTreeMap<String, u64>,
     /// Why it failed.
     pub error: Option<String>,
 }
 
-/// One request on its way.
+/// A running resend request.
 struct Job {
     progress: Mutex<Resend>,
     offers: Mutex<SnapshotOffers>,
@@ -133,7 +134,7 @@ impl Job {
     }
 }
 
-/// A letter on its way.
+/// A record that is about to be resent.
 pub(super) struct Outgoing {
     place: (i32, i64),
     pub(super) topic: String,
@@ -176,7 +177,7 @@ impl Resender {
         }
     }
 
-    /// Sends letters of `queue` again, in the background. `owner` is the connector: it has one such request at a time.
+    /// Resends records of `queue` in the background. `owner` is the connector, which may have only one running request.
     pub(crate) async fn start(self: &Arc<Self>, owner: &str, queue: &str, request: ResendRequest) -> Result<Resend> {
         let id = uuid::Uuid::new_v4().to_string();
         let state = if request.dry_run { "dry run" } else { "running" };
@@ -210,7 +211,7 @@ impl Resender {
             state.clone_into(&mut progress.state);
             progress.error = ended.err().map(|error| error.to_string());
         });
-        let _ = time::timeout(SOON, end).await;
+        let _ = time::timeout(SYNC_WAIT, end).await;
         Ok(job.progress.lock().clone())
     }
 
@@ -228,13 +229,13 @@ impl Resender {
         Ok(())
     }
 
-    /// How the connector's last request is doing.
+    /// The progress of the connector's last request.
     pub(crate) fn last(&self, owner: &str) -> Option<Resend> {
         let jobs = self.jobs.lock();
         jobs.get(owner).map(|job| job.progress.lock().clone())
     }
 
-    /// Stops the connector's request after the batch under way.
+    /// Stops the connector's request after the current batch.
     pub(crate) fn stop(&self, owner: &str) -> Option<Resend> {
         let jobs = self.jobs.lock();
         let job = jobs.get(owner)?;
@@ -243,7 +244,7 @@ impl Resender {
     }
 
     async fn run(&self, queue: &str, request: &ResendRequest, job: &Job) -> Result<()> {
-        self.settle_doubts().await?;
+        self.settle_abandoned_marks().await?;
         let id = self.cluster.topic_id(queue).await?;
         let queue = Queue { name: queue, id: &id };
         for round in rounds(spans(&request.choice, &self.cluster.partition_bounds(queue.name).await?)?) {
@@ -262,7 +263,8 @@ impl Resender {
         }
         for mut span in spans {
             while span.from < span.to {
-                // Before each batch, because producers keep writing. The first scan is long, so it does not hold the turn.
+                // Scan before each batch, because producers keep writing. The first scan is long, so it runs without
+                // the `turn` lock.
                 superseded.scan_topics(&self.cluster, || job.is_stopped()).await?;
                 if job.is_stopped() {
                     return Ok(());
@@ -275,7 +277,7 @@ impl Resender {
                     count_sent(job, letters.iter().map(|letter| letter.topic.as_str()));
                 } else if !letters.is_empty() {
                     self.send_batch(queue, letters, job).await?;
-                    // A request with a low rate can take hours; the others go on while it waits.
+                    // A request with a low rate can take hours, so other requests proceed while it sleeps.
                     drop(turn);
                     if let Some(rate) = request.rate {
                         time::sleep(Duration::from_secs_f64(count as f64 / f64::from(rate.max(1)))).await;
@@ -286,7 +288,7 @@ impl Resender {
         Ok(())
     }
 
-    /// The next letters of a span that are to be sent, and where the span goes on.
+    /// Returns the next batch of a span, and the offset at which to resume.
     async fn gather(
         &self,
         queue: Queue<'_>,
@@ -296,7 +298,7 @@ impl Resender {
         job: &Job,
     ) -> Result<(Vec<Outgoing>, i64)> {
         let log = self.marks.lock_current().await?;
-        let most = request.rate.map_or(BATCH, |rate| usize::try_from(rate).unwrap_or(BATCH).clamp(1, BATCH));
+        let max_records = request.rate.map_or(BATCH, |rate| usize::try_from(rate).unwrap_or(BATCH).clamp(1, BATCH));
         let format = Format::parse("", false, self.schemas.as_ref())?;
         let (mut letters, mut bytes) = (Vec::new(), 0);
         let each = |record: Record| {
@@ -315,7 +317,7 @@ impl Resender {
                 job.offers.lock().add_event(&format, &record, &request.order);
                 return true;
             }
-            // Whoever can write a letter could name any topic in it.
+            // Anyone who may produce to the queue can name any topic as the origin.
             let letter = outgoing(queue.name, span.partition, &record, request);
             match letter.filter(|letter| !self.internal.is_own(&letter.topic)) {
                 Some(letter) => {
@@ -325,7 +327,7 @@ impl Resender {
                 }
                 None => progress.without_origin += 1,
             }
-            letters.len() < most && bytes < BATCH_BYTES
+            letters.len() < max_records && bytes < BATCH_BYTES
         };
         let next = self.cluster.read_span(&queue.name.into(), span, None, each).await?;
         Ok((letters, next))
@@ -356,8 +358,8 @@ impl Resender {
         let before = letters.len();
         letters.retain(|letter| log.marks.is_of(queue, letter.place, &batch));
         job.progress.lock().already_sent += (before - letters.len()) as u64;
-        if let Err(error) = self.write_letters(&letters).await {
-            // Some may have arrived: the target topics know.
+        if let Err(error) = self.write_records(&letters).await {
+            // Some records may have arrived, so check the target topics.
             self.settle(&batch, mark).await?;
             return Err(error);
         }
@@ -367,7 +369,7 @@ impl Resender {
         self.marks.write(&batch, Some(&mark)).await
     }
 
-    async fn write_letters(&self, letters: &[Outgoing]) -> Result<()> {
+    async fn write_records(&self, letters: &[Outgoing]) -> Result<()> {
         let mut producer = self.cluster.producer(false).await?;
         for letter in letters {
             send(&mut producer, &letter.topic, &letter.record).await?;
@@ -376,26 +378,26 @@ impl Resender {
         Ok(())
     }
 
-    /// Finds out what became of letters whose sender is gone.
-    async fn settle_doubts(&self) -> Result<()> {
+    /// Resolves the open marks whose sender has stopped.
+    async fn settle_abandoned_marks(&self) -> Result<()> {
         let mut log = self.marks.lock_current().await?;
-        // `send_batch` holds the marks until its mark is final. So an open mark of this node has no sender any more.
+        // `send_batch` holds the lock until its mark is final, so an open mark of this node has been abandoned.
         let (node, now) = (self.node, self.clock.wall_ms());
-        let doubts = log.marks.in_doubt(|mark| mark.node == node || now - mark.at > SILENCE_MS);
-        for (batch, mark) in doubts {
+        let abandoned = log.marks.abandoned_batches(|mark| mark.node == node || now - mark.at > ABANDONED_AFTER_MS);
+        for (batch, mark) in abandoned {
             self.settle(&batch, mark).await?;
         }
         self.marks.refresh(&mut log).await
     }
 
-    /// Makes a mark final by what the target topics have of its letters.
+    /// Finalizes a mark with those of its records that are found in the target topics.
     async fn settle(&self, batch: &str, mut mark: Mark) -> Result<()> {
         let place = |(partition, offset): &(i32, i64)| record::place(&mark.queue, *partition, *offset).into_bytes();
         let wanted: HashSet<Vec<u8>> = mark.letters.iter().map(place).collect();
         let mut arrived: HashSet<Vec<u8>> = HashSet::new();
         for (topic, partition, from) in &mark.targets {
             let bounds = match self.cluster.partition_bounds(topic).await {
-                // A topic that is gone has nothing of them.
+                // A deleted topic has none of the records.
                 Err(AdminError::NotFound(_)) => continue,
                 bounds => bounds?,
             };
@@ -427,31 +429,31 @@ fn count_sent<'a>(job: &Job, topics: impl Iterator<Item = &'a str>) {
 
 /// Divides spans into groups of at most [`ROUND`] offsets.
 fn rounds(spans: Vec<Span>) -> Vec<Vec<Span>> {
-    let (mut rounds, mut room) = (Vec::<Vec<Span>>::new(), 0);
+    let (mut rounds, mut capacity) = (Vec::<Vec<Span>>::new(), 0);
     for mut span in spans {
         while span.from < span.to {
-            if room == 0 {
+            if capacity == 0 {
                 rounds.push(Vec::new());
-                room = ROUND;
+                capacity = ROUND;
             }
-            let part = Span { to: span.to.min(span.from.saturating_add(room)), ..span };
-            (room, span.from) = (room - (part.to - part.from), part.to);
+            let part = Span { to: span.to.min(span.from.saturating_add(capacity)), ..span };
+            (capacity, span.from) = (capacity - (part.to - part.from), part.to);
             rounds.last_mut().into_iter().for_each(|round| round.push(part));
         }
     }
     rounds
 }
 
-/// Where to look for the letters of a choice.
+/// The offset ranges that contain the selected records.
 fn spans(choice: &Choice, queue: &[(i32, i64, i64)]) -> Result<Vec<Span>> {
-    let Choice::Letters(letters) = choice else {
+    let Choice::Records(letters) = choice else {
         return Ok(queue
             .iter()
             .map(|(partition, start, end)| Span { partition: *partition, from: *start, to: *end })
             .collect());
     };
-    let span = |letter: &LetterChange| {
-        let LetterChange { partition, offset, .. } = letter;
+    let span = |letter: &RecordEdit| {
+        let RecordEdit { partition, offset, .. } = letter;
         let known = queue.iter().any(|(known, start, end)| known == partition && (start..end).contains(&offset));
         let missing = || {
             AdminError::NotFound(format!("there is no dead letter record at partition {partition}, offset {offset}"))
@@ -461,7 +463,7 @@ fn spans(choice: &Choice, queue: &[(i32, i64, i64)]) -> Result<Vec<Span>> {
     letters.iter().map(span).collect()
 }
 
-/// The record that a letter becomes; `None` where nobody knows where to send it.
+/// The record to resend; `None` if its destination is unknown.
 pub(super) fn outgoing(queue: &str, partition: i32, record: &Record, request: &ResendRequest) -> Option<Outgoing> {
     let origin = record::origin(record);
     let mut sent = record::to_send(queue, partition, record);
@@ -473,7 +475,7 @@ pub(super) fn outgoing(queue: &str, partition: i32, record: &Record, request: &R
         }
         (None, None) => return None,
     };
-    if let Choice::Letters(changes) = &request.choice
+    if let Choice::Records(changes) = &request.choice
         && let Some(change) =
             changes.iter().find(|change| (change.partition, change.offset) == (partition, record.offset))
     {
@@ -500,16 +502,16 @@ mod tests {
     }
 
     #[test]
-    fn a_letter_goes_where_it_came_from_or_where_it_is_told() {
+    fn a_record_is_resent_to_its_origin_or_the_requested_topic() {
         let from = record::letter(3, &[("topic", "orders"), ("partition", "2"), ("offset", "9")]);
         let back = outgoing("q", 0, &from, &request(Choice::All, None)).unwrap();
         assert_eq!((back.topic.as_str(), back.record.partition, back.place), ("orders", Some(2), (0, 3)));
         let elsewhere = outgoing("q", 0, &from, &request(Choice::All, Some("retry"))).unwrap();
         assert_eq!((elsewhere.topic.as_str(), elsewhere.record.partition), ("retry", None));
         assert!(outgoing("q", 0, &record::letter(3, &[]), &request(Choice::All, None)).is_none());
-        let change = LetterChange { offset: 3, value: Some(Some(b"mended".to_vec())), ..LetterChange::default() };
-        let mended = outgoing("q", 0, &from, &request(Choice::Letters(vec![change]), None)).unwrap();
-        assert_eq!((mended.record.value, mended.record.key), (Some(b"mended".to_vec()), None));
+        let change = RecordEdit { offset: 3, value: Some(Some(b"mended".to_vec())), ..RecordEdit::default() };
+        let edited = outgoing("q", 0, &from, &request(Choice::Records(vec![change]), None)).unwrap();
+        assert_eq!((edited.record.value, edited.record.key), (Some(b"mended".to_vec()), None));
     }
 
     #[test]
@@ -520,8 +522,8 @@ mod tests {
     }
 
     #[test]
-    fn single_letters_must_be_there() {
-        let letters = |offset| Choice::Letters(vec![LetterChange { offset, ..LetterChange::default() }]);
+    fn individually_selected_records_must_exist() {
+        let letters = |offset| Choice::Records(vec![RecordEdit { offset, ..RecordEdit::default() }]);
         let queue = [(0, 5, 8)];
         assert_eq!(spans(&letters(5), &queue), Ok(vec![Span { partition: 0, from: 5, to: 6 }]));
         assert!(spans(&letters(8), &queue).is_err() && spans(&letters(4), &queue).is_err());

@@ -10,9 +10,10 @@ use bytes::Bytes;
 use levada_wire::records::Record;
 use std::collections::{BTreeMap, HashMap};
 
-/// What tells whether the order of a key's records matters, besides the topic's `cleanup.policy` and the record itself.
+/// Determines whether the order of a key's records matters, together with the topic's `cleanup.policy` and the record
+/// itself.
 #[derive(Clone, Debug, Default)]
-pub struct KeyOrder {
+pub(crate) struct KeyOrder {
     /// Whether the sink upserts, updates or deletes.
     pub sink_overwrites: bool,
     /// The fields of the value that are the sink's primary key; empty if it uses the record key.
@@ -23,7 +24,7 @@ pub struct KeyOrder {
 
 /// A CDC source connector.
 #[derive(Clone, Debug, Default)]
-pub struct CdcSource {
+pub(crate) struct CdcSource {
     /// The connector's name.
     pub name: String,
     /// Its `topic.prefix`.
@@ -66,7 +67,7 @@ struct Scan {
     bounds: BTreeMap<i32, (i64, i64)>,
 }
 
-/// Knows which records of a part of a queue are superseded, as of the last [`Self::scan_topics`].
+/// Tracks which records in a range of a queue are superseded, as of the last [`Self::scan_topics`].
 #[derive(Default)]
 pub(super) struct Superseded {
     format: Format,
@@ -148,7 +149,7 @@ impl Superseded {
             cluster.read_span(&queue.into(), *span, None, each).await?;
         }
         for (topic, mut scan) in std::mem::take(&mut found.scans) {
-            // Whoever can write a dead letter record could name any topic in it.
+            // Anyone who may produce to the queue can name any topic as the origin.
             if internal.is_own(&topic) {
                 continue;
             }

@@ -19,7 +19,7 @@ use std::{
 /// Time between two counts.
 const INTERVAL: Duration = Duration::from_secs(3);
 /// With very many or very large queues, counting takes at most this fraction of the time.
-const REST_FACTOR: u32 = 20;
+const IDLE_FACTOR: u32 = 20;
 /// How long one count reads a queue. Records that it has not reached count for every sink of the queue.
 const READ_TIME: Duration = Duration::from_millis(500);
 
@@ -76,7 +76,7 @@ async fn follow(counts: Weak<UnsentCounts>, dead_letters: Arc<DeadLetterQueues>,
             }
         }
         drop(counts);
-        time::sleep(INTERVAL.max(began.elapsed() * REST_FACTOR)).await;
+        time::sleep(INTERVAL.max(began.elapsed() * IDLE_FACTOR)).await;
     }
 }
 
@@ -89,7 +89,7 @@ struct Run {
     writer: Option<Arc<str>>,
 }
 
-/// Who wrote the records of one partition.
+/// Which connector wrote each record of one partition.
 #[derive(Debug, Default)]
 struct PartitionIndex {
     runs: VecDeque<Run>,

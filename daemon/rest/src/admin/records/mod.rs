@@ -1,4 +1,4 @@
-//! Records of a topic for people: pages from either end, by offset or time; searches that go on where the last one stopped; new ones.
+//! Browses a topic's records: pages from either end, an offset or a time, resumable searches, and producing records.
 
 mod page;
 mod part;

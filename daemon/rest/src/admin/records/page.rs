@@ -1,7 +1,7 @@
 //! One page of records over all partitions of a topic, in the order of their timestamps.
 //!
-//! Partitions are read in turns, each until it has a page of its own or is at its end; the pages are then merged. A search ends after
-//! [`PATIENCE`], says how far it has looked, and leaves a cursor to go on with.
+//! Partitions are read in turn, each until it has a full page or reaches its end, and the results are merged. A search
+//! stops after [`SCAN_TIMEOUT`], reports its progress, and returns a cursor from which to resume.
 
 use super::{
     part::{Part, contains},
@@ -23,16 +23,16 @@ use tokio::sync::Semaphore;
 
 /// Maximum concurrent page reads and searches. Further ones wait (invariant 9).
 const MAX_READERS: usize = 8;
-/// How long a search looks before it answers with what it has.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a search runs before it returns partial results.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long one partition is read before it is the next one's turn.
 const TURN: Duration = Duration::from_millis(200);
-/// Most records of a part that is read on the way back: all of it is read before anything is known of its end.
-const LARGEST_STEP: i64 = 20_000;
-/// Most characters of all keys, and of all values, that are found at once (invariant 9).
-const MOST_CHARS: usize = 32 * 1024 * 1024;
+/// Maximum records in one backward step. A step is read forward in full before its newest records are known.
+const MAX_STEP: i64 = 20_000;
+/// Maximum total characters of the keys, and of the values, that are held at once (invariant 9).
+const MAX_TOTAL_CHARS: usize = 32 * 1024 * 1024;
 
-/// A record for people.
+/// A record, decoded for display.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FoundRecord {
@@ -50,7 +50,7 @@ pub struct FoundRecord {
     pub headers: Vec<FoundHeader>,
 }
 
-/// A header for people.
+/// A header, decoded for display.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FoundHeader {
@@ -60,7 +60,7 @@ pub struct FoundHeader {
     pub value: Option<Part>,
 }
 
-/// How far a page or search has looked.
+/// The progress of a page read or search.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LookedAt {
@@ -82,28 +82,28 @@ pub struct LookedAt {
 pub struct Page {
     /// Topic.
     pub topic: String,
-    /// Records: the newest first on the way back, else the oldest first.
+    /// The records: newest first when paging backward, otherwise oldest first.
     pub records: Vec<FoundRecord>,
-    /// How far it has looked.
+    /// The progress of the scan.
     pub looked_at: LookedAt,
-    /// Partitions that were not read, because they have no leader that answers.
+    /// Partitions that were not read because they have no responsive leader.
     pub offline_partitions: Vec<i32>,
-    /// Cursor to go on back in time; `None` at the start.
+    /// The cursor for older records; `None` at the start of the topic.
     pub older: Option<String>,
-    /// Cursor to go on forward.
+    /// The cursor for newer records.
     pub newer: String,
 }
 
-/// One partition on the way through a page.
+/// The read state of one partition during one page.
 struct Lane {
     partition: i32,
     start: i64,
     end: i64,
     /// Where reading began.
     from: i64,
-    /// Where it is now; exclusive on the way back.
+    /// The current offset; exclusive when paging backward.
     at: i64,
-    /// Records to read at once on the way back.
+    /// Records per step when paging backward.
     step: i64,
     /// Found records in the order of the page.
     found: VecDeque<FoundRecord>,
@@ -161,9 +161,9 @@ impl RecordReader {
         self.scan(topic, &Query { start, ..query.clone() }).await
     }
 
-    /// Ends with the first new record after the cursor, or after the query's `wait`.
+    /// Returns when a new record arrives after the cursor, or after the query's `wait`.
     async fn wait_for_record(&self, topic: &str, cursor: &Cursor, query: &Query) -> Result<()> {
-        // On a way of its own, so that nobody else waits for it.
+        // A separate transport, so that the long poll blocks no other request.
         let transport = (self.transports)("levada-admin-live");
         let mut reader = PartitionReader::new(
             transport,
@@ -186,19 +186,20 @@ impl RecordReader {
             _ => false,
         };
         let filter = Filter::new(topic, query, lanes.len());
-        let until = Instant::now() + PATIENCE;
-        let mut looked = LookedAt::default();
+        let until = Instant::now() + SCAN_TIMEOUT;
+        let mut progress = LookedAt::default();
         while let Some(lane) = next_lane(&mut lanes, back, query.limit, until) {
             if back {
-                self.step_back(&name, lane, query.limit, &filter, &mut looked).await?;
+                self.step_back(&name, lane, query.limit, &filter, &mut progress).await?;
             } else {
-                self.step_on(&name, lane, query.limit, &filter, &mut looked).await?;
+                self.step_forward(&name, lane, query.limit, &filter, &mut progress).await?;
             }
         }
-        Ok(Page { offline_partitions, ..page(topic, lanes, back, query.limit, looked) })
+        Ok(Page { offline_partitions, ..page(topic, lanes, back, query.limit, progress) })
     }
 
-    /// The partitions to read with where to begin, and the wanted partitions that have no leader that answers.
+    /// Returns the partitions to read with their start offsets, and the requested partitions that have no responsive
+    /// leader.
     async fn lanes(&self, topic: &str, query: &Query) -> Result<(Vec<Lane>, Vec<i32>)> {
         let metadata = self.cluster.metadata(Some(topic)).await?;
         let mut partitions = led(&metadata.topics);
@@ -256,20 +257,20 @@ impl RecordReader {
         Ok((lanes, offline))
     }
 
-    async fn step_on(
+    async fn step_forward(
         &self,
         topic: &Arc<str>,
         lane: &mut Lane,
         limit: usize,
         filter: &Filter<'_>,
-        looked: &mut LookedAt,
+        progress: &mut LookedAt,
     ) -> Result<()> {
         let span = Span { partition: lane.partition, from: lane.at, to: lane.end };
         let found = &mut lane.found;
         let each = |record: Record| {
-            looked.records += 1;
-            looked.timestamp = Some(record.timestamp);
-            found.extend(filter.take(lane.partition, &record, looked));
+            progress.records += 1;
+            progress.timestamp = Some(record.timestamp);
+            found.extend(filter.take(lane.partition, &record, progress));
             found.len() < limit
         };
         lane.at = self
@@ -285,17 +286,17 @@ impl RecordReader {
         lane: &mut Lane,
         limit: usize,
         filter: &Filter<'_>,
-        looked: &mut LookedAt,
+        progress: &mut LookedAt,
     ) -> Result<()> {
         let from = lane.at.saturating_sub(lane.step).max(lane.start);
         let span = Span { partition: lane.partition, from, to: lane.at };
-        let room = limit - lane.found.len();
+        let capacity = limit - lane.found.len();
         let (mut window, mut oldest) = (VecDeque::new(), None);
         let each = |record: Record| {
-            looked.records += 1;
+            progress.records += 1;
             oldest.get_or_insert(record.timestamp);
-            window.extend(filter.take(lane.partition, &record, looked));
-            if window.len() > room {
+            window.extend(filter.take(lane.partition, &record, progress));
+            if window.len() > capacity {
                 window.pop_front();
                 lane.more = true;
             }
@@ -303,19 +304,19 @@ impl RecordReader {
         };
         let began = Instant::now();
         self.cluster.read_span_isolated(topic, span, filter.query.read_committed, None, each).await?;
-        looked.timestamp = oldest.or(looked.timestamp);
+        progress.timestamp = oldest.or(progress.timestamp);
         lane.found.extend(window.into_iter().rev());
         lane.at = from;
         // Large records are read in smaller parts.
         let is_slow = began.elapsed() > TURN;
-        lane.step = if is_slow { lane.step / 2 } else { lane.step * 4 }.clamp(1, LARGEST_STEP);
+        lane.step = if is_slow { lane.step / 2 } else { lane.step * 4 }.clamp(1, MAX_STEP);
         Ok(())
     }
 }
 
-/// The partition whose turn it is: the one that has come the least far, so that none waits for a long one.
+/// Picks the partition with the least progress, so that a long partition does not starve the others.
 fn next_lane(lanes: &mut [Lane], back: bool, limit: usize, until: Instant) -> Option<&mut Lane> {
-    // Every partition is looked at once, whatever the time.
+    // Every partition is read once, even after the deadline.
     let in_time = Instant::now() < until;
     let open = lanes.iter_mut().filter(|lane| !lane.is_done(back, limit) && (in_time || !lane.tried));
     let lane = open.min_by_key(|lane| (lane.tried, (lane.at - lane.from).abs()))?;
@@ -323,8 +324,8 @@ fn next_lane(lanes: &mut [Lane], back: bool, limit: usize, until: Instant) -> Op
     Some(lane)
 }
 
-/// Merges what the partitions have found, and says where each goes on.
-fn page(topic: &str, mut lanes: Vec<Lane>, back: bool, limit: usize, mut looked: LookedAt) -> Page {
+/// Merges the records of all partitions, and computes the cursors.
+fn page(topic: &str, mut lanes: Vec<Lane>, back: bool, limit: usize, mut progress: LookedAt) -> Page {
     let mut records = Vec::new();
     while records.len() < limit {
         let heads = lanes.iter_mut().filter(|lane| !lane.found.is_empty());
@@ -345,25 +346,25 @@ fn page(topic: &str, mut lanes: Vec<Lane>, back: bool, limit: usize, mut looked:
     let on: Vec<(i32, i64)> = lanes.iter().map(|lane| (lane.partition, next(lane))).collect();
     let from: Vec<(i32, i64)> = lanes.iter().map(|lane| (lane.partition, lane.from)).collect();
     let left = |(lane, (_, next)): (&Lane, &(i32, i64))| if back { next - lane.start } else { lane.end - next };
-    looked.left = lanes.iter().zip(&on).map(left).sum();
+    progress.left = lanes.iter().zip(&on).map(left).sum();
     let (older, newer) = if back { (on, from) } else { (from, on) };
     let has_older = lanes.iter().zip(&older).any(|(lane, (_, offset))| *offset > lane.start);
     Page {
         topic: topic.to_owned(),
         records,
-        looked_at: looked,
+        looked_at: progress,
         offline_partitions: Vec::new(),
         older: has_older.then(|| Cursor { back: true, offsets: older }.to_string()),
         newer: Cursor { back: false, offsets: newer }.to_string(),
     }
 }
 
-/// Which records are wanted, and how they are shown.
+/// Selects records and decodes them for display.
 struct Filter<'a> {
     topic: &'a str,
     query: &'a Query,
     search: Option<Vec<u8>>,
-    /// Longest text of a key or value.
+    /// Maximum characters of a key or value.
     max_chars: usize,
 }
 
@@ -371,12 +372,12 @@ impl<'a> Filter<'a> {
     fn new(topic: &'a str, query: &'a Query, partitions: usize) -> Self {
         let search = query.search.as_ref().filter(|text| !text.is_empty());
         let search = search.map(|text| text.to_ascii_lowercase().into_bytes());
-        // Each partition may find a page of its own.
-        let max_chars = query.max_chars.min(MOST_CHARS / (query.limit * partitions).max(1));
+        // Each partition may hold a full page before the merge.
+        let max_chars = query.max_chars.min(MAX_TOTAL_CHARS / (query.limit * partitions).max(1));
         Self { topic, query, search, max_chars }
     }
 
-    fn take(&self, partition: i32, record: &Record, looked: &mut LookedAt) -> Option<FoundRecord> {
+    fn take(&self, partition: i32, record: &Record, progress: &mut LookedAt) -> Option<FoundRecord> {
         let query = self.query;
         if let Some(wanted) = &query.key {
             let key = record.key.as_ref()?;
@@ -397,8 +398,8 @@ impl<'a> Filter<'a> {
             // A tombstone has no fields, which is not worth a warning.
             Err(_) if record.value.is_none() => None,
             Err(error) => {
-                looked.filter_errors += 1;
-                looked.filter_error.get_or_insert_with(|| error.to_string());
+                progress.filter_errors += 1;
+                progress.filter_error.get_or_insert_with(|| error.to_string());
                 None
             }
         }
@@ -469,17 +470,17 @@ mod tests {
         Lane { partition, start: 0, end: 10, from: 10, at, step: 1, found, more: false, tried: true }
     }
 
-    fn looked() -> LookedAt {
+    fn progress() -> LookedAt {
         LookedAt::default()
     }
 
     #[test]
     fn partitions_are_merged_by_time_and_none_is_left_out() {
         let lanes = vec![lane(0, &[(9, 100), (8, 50)], 8), lane(1, &[(9, 90), (8, 80)], 8)];
-        let first = page("t", lanes, true, 3, looked());
+        let first = page("t", lanes, true, 3, progress());
         let places: Vec<_> = first.records.iter().map(|record| (record.partition, record.offset)).collect();
         assert_eq!(places, [(0, 9), (1, 9), (1, 8)]);
-        // Partition 0 goes on with its offset 8, partition 1 below what was read.
+        // Partition 0 resumes with offset 8, and partition 1 below the offsets that were read.
         assert_eq!(first.older.as_deref(), Some("older~0.9~1.8"));
         assert_eq!((first.newer.as_str(), first.looked_at.left), ("newer~0.10~1.10", 17));
     }
@@ -488,7 +489,7 @@ mod tests {
     fn matches_that_were_left_out_come_with_the_next_page() {
         let mut full = lane(0, &[(9, 100)], 2);
         full.more = true;
-        assert_eq!(page("t", vec![full], true, 1, looked()).older.as_deref(), Some("older~0.9"));
-        assert_eq!(page("t", vec![lane(0, &[], 0)], true, 1, looked()).older, None);
+        assert_eq!(page("t", vec![full], true, 1, progress()).older.as_deref(), Some("older~0.9"));
+        assert_eq!(page("t", vec![lane(0, &[], 0)], true, 1, progress()).older, None);
     }
 }

@@ -1,4 +1,4 @@
-//! Keys, values and headers as texts, by the converters there are; where they can't be read, why.
+//! Decodes keys, values and headers to strings with the converters, and reports why that failed.
 
 use super::readable;
 use crate::admin::AdminError;
@@ -9,7 +9,7 @@ use levada_converters::{BuiltinRegistry, Converter, JsonConverter, SchemaAndValu
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// A key, value or header for people.
+/// A key, value or header, decoded for display.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Part {
@@ -19,7 +19,7 @@ pub struct Part {
     pub format: String,
     /// Length of the original in bytes.
     pub bytes: usize,
-    /// Whether `text` is only the beginning.
+    /// Whether `text` is truncated.
     pub cut: bool,
     /// Why the chosen converter could not read it.
     pub error: Option<String>,
@@ -31,9 +31,9 @@ pub struct Part {
 /// How keys or values are read.
 #[derive(Clone, Default)]
 pub struct Format {
-    /// As it was asked for; empty for their looks.
+    /// The requested name; empty for auto-detection.
     name: String,
-    /// The converter; for their looks, those of records that name their schema.
+    /// The converter, or for auto-detection, the converters that use the schema registry.
     converters: Vec<Arc<dyn Converter>>,
     /// Whether the converter may wait for a schema.
     waits: bool,
@@ -45,7 +45,7 @@ impl std::fmt::Debug for Format {
     }
 }
 
-/// The converters of records that name their schema.
+/// The converters for records that carry a schema id.
 const WITH_REGISTRY: [&str; 3] = ["AvroConverter", "JsonSchemaConverter", "ProtobufConverter"];
 
 fn short(class: &str) -> String {
@@ -91,10 +91,10 @@ impl Format {
     /// Reads `bytes` of a record of `topic`; a null is `None`.
     pub(in crate::admin) fn read(&self, topic: &str, bytes: Option<&Bytes>, max_chars: usize) -> Option<Part> {
         let bytes = bytes?;
-        let by_looks = || by_looks(bytes, max_chars);
+        let detect = || detect(bytes, max_chars);
         for converter in self.converters.iter().filter(|_| self.converts(bytes)) {
             let convert = || converter.to_connect(topic, Some(bytes.clone())).and_then(|read| text_of(topic, &read));
-            // Schemas are read by a call that blocks.
+            // Fetching a schema blocks.
             let read = if self.waits { tokio::task::block_in_place(convert) } else { convert() };
             match read {
                 Ok(Some(text)) => {
@@ -108,12 +108,12 @@ impl Format {
                     });
                 }
                 Err(error) if self.is_converted() => {
-                    return Some(Part { error: Some(error.to_string()), ..by_looks() });
+                    return Some(Part { error: Some(error.to_string()), ..detect() });
                 }
                 Ok(None) | Err(_) => {}
             }
         }
-        Some(by_looks())
+        Some(detect())
     }
 
     /// As [`Self::read`], with [`Part::decoded`] if the content has a schema and its payload fits into `max_chars`.
@@ -171,13 +171,13 @@ impl Format {
     }
 }
 
-/// Whether bytes begin as those of a record that names its schema: a zero, and a positive number.
+/// Whether the bytes start like the registry's wire format: a zero byte and a positive schema id.
 fn names_schema(bytes: &[u8]) -> bool {
     let id = bytes.get(1..5).and_then(|id| id.try_into().ok()).map(i32::from_be_bytes);
     bytes.first() == Some(&0) && id.is_some_and(|id| id > 0)
 }
 
-/// Settings of a converter for people, who need no schema beside each value.
+/// Converter settings for display, which omit the schema envelope.
 fn without_schemas() -> Config {
     // A stored null is shown as null, not as its field's default.
     let settings =
@@ -185,7 +185,7 @@ fn without_schemas() -> Config {
     settings.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 
-/// A converted value as text: its own where it is one, else JSON. `None` for bytes.
+/// A converted value as a string: a string unchanged, anything else as JSON. `None` for bytes.
 fn text_of(topic: &str, read: &SchemaAndValue) -> Result<Option<String>, levada_converters::ConvertError> {
     match &read.value {
         Value::String(text) => return Ok(Some(text.to_string())),
@@ -198,8 +198,8 @@ fn text_of(topic: &str, read: &SchemaAndValue) -> Result<Option<String>, levada_
     Ok(text.map(|text| String::from_utf8_lossy(text).into_owned()))
 }
 
-/// Text where it is one without control characters, else bytes.
-fn by_looks(bytes: &Bytes, max_chars: usize) -> Part {
+/// Detects the format: a string if it is UTF-8 without control characters, and otherwise bytes.
+fn detect(bytes: &Bytes, max_chars: usize) -> Part {
     let length = bytes.len();
     let text = std::str::from_utf8(bytes).ok();
     let text = text.filter(|text| !text.bytes().any(|byte| byte < 0x20 && !b"\t\n\r".contains(&byte)));
@@ -208,18 +208,18 @@ fn by_looks(bytes: &Bytes, max_chars: usize) -> Part {
         let (text, cut) = shortened(text, max_chars);
         return Part { text, format: format.to_owned(), bytes: length, cut, ..Part::default() };
     }
-    // Whole groups, so that the beginning is valid by itself.
+    // Truncate at a whole Base64 group, so that the prefix is valid on its own.
     let shown = (max_chars / 4 * 3).min(length);
     let text = STANDARD.encode(bytes.get(..shown).unwrap_or_default());
     Part { text, format: "bytes".to_owned(), bytes: length, cut: shown < length, ..Part::default() }
 }
 
-/// Whether a text is a JSON object or list; numbers and words count as text.
+/// Whether a string is a JSON object or array. Scalars count as plain strings.
 fn is_json(text: &str) -> bool {
     let text = text.trim();
-    let looks = text.starts_with('{') && text.ends_with('}') || text.starts_with('[') && text.ends_with(']');
-    // What is very long is taken by its looks.
-    looks && (text.len() > 1 << 20 || serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok())
+    let is_delimited = text.starts_with('{') && text.ends_with('}') || text.starts_with('[') && text.ends_with(']');
+    // A very long string is classified by its delimiters, without parsing.
+    is_delimited && (text.len() > 1 << 20 || serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok())
 }
 
 fn shortened(text: &str, max_chars: usize) -> (String, bool) {
@@ -229,7 +229,7 @@ fn shortened(text: &str, max_chars: usize) -> (String, bool) {
     }
 }
 
-/// Whether `text` contains `wanted`, which is in lower case, whatever the case of ASCII letters.
+/// Whether `text` contains the lower-case `wanted`, ignoring ASCII case.
 pub(in crate::admin) fn contains(text: &[u8], wanted: &[u8]) -> bool {
     let Some((first, rest)) = wanted.split_first() else { return true };
     let is_first = |byte: &u8| byte.to_ascii_lowercase() == *first;
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_read_by_their_looks() {
+    fn detects_the_format_of_values() {
         for (bytes, format, text, cut) in [
             (&b"{\"a\": 1}"[..], "json", "{\"a\": 1}", false),
             (b"{not json}", "string", "{not json}", false),
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_converter_says_why_it_can_t_read() {
+    fn reports_why_a_converter_fails() {
         assert_eq!(read("long", b"\0\0\0\0\0\0\0\x11").text, "17");
         assert_eq!(read("Json", b"[1,2]").text, "[1,2]");
         let part = read("json", b"hello");

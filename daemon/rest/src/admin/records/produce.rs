@@ -1,4 +1,4 @@
-//! New records by hand.
+//! Produces records that a user has entered.
 
 use crate::admin::{AdminError, ClusterAdmin, InternalTopics, Result};
 use levada_client::{Producer, ProducerRecord};
@@ -7,22 +7,22 @@ use std::sync::Arc;
 
 /// A record to write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct NewRecord {
+pub(crate) struct NewRecord {
     /// Key.
     pub key: Option<Vec<u8>>,
     /// Value; `None` is a tombstone.
     pub value: Option<Vec<u8>>,
     /// Headers in order.
     pub headers: Vec<(String, Option<Vec<u8>>)>,
-    /// Partition; `None` is chosen by the key.
+    /// The partition; `None` chooses it by the key.
     pub partition: Option<i32>,
     /// Milliseconds since the epoch; `None` is now.
     pub timestamp: Option<i64>,
 }
 
-/// Where a record went.
+/// The position of a written record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct Written {
+pub(crate) struct Written {
     /// Partition.
     pub partition: i32,
     /// Offset.
@@ -40,7 +40,7 @@ impl RecordWriter {
         Self { cluster, internal }
     }
 
-    /// Writes records in order and waits until each is on disk on every in-sync replica. Never makes a topic.
+    /// Writes records in order, and waits until each is on disk on every in-sync replica. Never creates a topic.
     pub(crate) async fn produce(&self, topic: &str, records: &[NewRecord]) -> Result<Vec<Written>> {
         self.internal.may_write(topic)?;
         let mut producer = self.cluster.producer(true).await?;
@@ -64,12 +64,12 @@ impl RecordWriter {
     }
 }
 
-/// How many records of a batch there are already.
+/// How many records of `batch` are already in `written`.
 fn records_before(written: &[(u64, Written)], batch: u64) -> i64 {
     written.iter().filter(|(known, _)| *known == batch).count() as i64
 }
 
-/// Hands a record to the producer; the name of its batch.
+/// Passes a record to the producer, and returns the id of its batch.
 pub(in crate::admin) async fn send(producer: &mut Producer, topic: &str, record: &NewRecord) -> Result<u64> {
     let outgoing = ProducerRecord {
         topic,

@@ -1,4 +1,4 @@
-//! What a page of records is asked for by.
+//! The parameters of a request for a page of records.
 
 use super::part::Format;
 use crate::admin::AdminError;
@@ -6,17 +6,17 @@ use levada_env::time::Duration;
 use levada_transforms::Condition;
 use std::fmt;
 
-/// Where a page begins, and which way it goes.
+/// Where a page starts, and its direction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Start {
-    /// At the end, back in time.
+pub(crate) enum Start {
+    /// At the end, backward.
     #[default]
     Newest,
     /// At the start, forward.
     Oldest,
     /// At an offset, forward.
     Offset(i64),
-    /// At the first record that is not older, in milliseconds since the epoch, forward.
+    /// At the first record at or after a time in milliseconds since the epoch, forward.
     Timestamp(i64),
     /// Where another page ended.
     Cursor(Cursor),
@@ -24,16 +24,16 @@ pub enum Start {
 
 /// Where the next page begins: an offset for each partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cursor {
-    /// Whether it goes back in time; the offsets are exclusive then.
+pub(crate) struct Cursor {
+    /// Whether the direction is backward. The offsets are then exclusive.
     pub back: bool,
     /// Offsets by partition.
     pub offsets: Vec<(i32, i64)>,
 }
 
-/// A page of records.
+/// A request for a page of records.
 #[derive(Clone)]
-pub struct Query {
+pub(crate) struct Query {
     /// Only this partition.
     pub partition: Option<i32>,
     /// Where it begins.
@@ -54,9 +54,9 @@ pub struct Query {
     pub key_format: Format,
     /// How values are read.
     pub value_format: Format,
-    /// Longest text of a key or value.
+    /// Maximum characters of a key or value.
     pub max_chars: usize,
-    /// How long to wait for a record where there is none yet.
+    /// How long to wait for a record if there is none yet.
     pub wait: Duration,
 }
 

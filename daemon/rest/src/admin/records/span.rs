@@ -1,4 +1,4 @@
-//! Reads a part of a partition in order.
+//! Reads an offset range of a partition in order.
 
 use crate::admin::{ClusterAdmin, Result};
 use levada_client::{PartitionReader, ReaderOptions};
@@ -6,7 +6,7 @@ use levada_env::{Instant, time::Duration};
 use levada_wire::records::Record;
 use std::sync::Arc;
 
-/// Offsets of one partition, the last one exclusive.
+/// An offset range of one partition. `to` is exclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::admin) struct Span {
     pub(in crate::admin) partition: i32,
@@ -14,11 +14,11 @@ pub(in crate::admin) struct Span {
     pub(in crate::admin) to: i64,
 }
 
-/// Fetches without a record after which a span counts as read: the end of a compacted log may have none.
+/// Number of empty fetches after which a span counts as read, because the end of a compacted log may have no records.
 const EMPTY_FETCHES: usize = 3;
 
 impl ClusterAdmin {
-    /// Reads a span until `until`; where it got to. `each` says whether it wants more.
+    /// Reads a span until the deadline `until` or until `each` returns false, and returns the next offset.
     pub(in crate::admin) async fn read_span(
         &self,
         topic: &Arc<str>,
@@ -66,7 +66,7 @@ impl ClusterAdmin {
             if until.is_some_and(|until| Instant::now() >= until) {
                 return Ok(at);
             }
-            // Records are decompressed here, between the other tasks of the runtime.
+            // Decompression runs on this thread, so let other tasks run.
             tokio::task::yield_now().await;
         }
         Ok(if wants_more && empty >= EMPTY_FETCHES { to } else { at })
