@@ -5,6 +5,8 @@
 
 mod bytes_converter;
 mod catalog;
+mod detect;
+mod dry_run;
 mod error;
 mod json;
 mod plugin;
@@ -18,13 +20,14 @@ mod values_text;
 
 pub(crate) use bytes_converter::ByteArrayConverter;
 pub use catalog::{converters, create, create_header, create_with, is_built_in};
+pub use dry_run::create_dry_run;
 pub use error::ConvertError;
 pub(crate) use json::DecimalFormat;
 pub use json::JsonConverter;
 pub use levada_java::values::SchemaAndValue;
 pub use plugin::{PluginConverter, RecordPart, raw_headers, serialized_bytes, serialized_header, serialized_value};
 pub(crate) use primitive::{PrimitiveConverter, PrimitiveKind};
-pub use schema::{BuiltinRegistry, Known, Registry, create_dry_run, definition as schema_definition};
+pub use schema::{BuiltinRegistry, Known, Registry, definition as schema_definition};
 pub(crate) use simple_header::SimpleHeaderConverter;
 pub(crate) use string::StringConverter;
 

@@ -1,44 +1,14 @@
 //! A connector's chain, from `transforms`, `transforms.A.*`, `predicates` and `predicates.P.*`.
 
-use super::{Class, ConnectRecord, Outcome, Transform, find};
+use super::{Chained, ConnectRecord, Outcome, Transform, below, find};
 use crate::{
     batch::{BatchLink, BatchStep, BuiltInSelector, BuiltInTransform, PluginSelector, PluginTransform},
     predicate::{self, Predicate},
 };
 use levada_connector_api::{
-    Config, ConnectorError, Result, SinkRecord, SourceRecord,
-    abi::stage::{BatchRecord, Stage, StageClass, StageKind},
+    Config, ConnectorError, Result,
+    abi::stage::{Stage, StageClass, StageKind},
 };
-
-/// A record type to which a chain can be applied.
-pub trait Chained: ConnectRecord + BatchRecord {
-    /// An instance of `class` for records of this kind.
-    fn instance(class: &Class, config: &Config) -> Result<Box<dyn Transform<Self>>>;
-
-    /// Restores what a plugin's transform must not change in the record that it returned for `before`.
-    fn keep_position_of(&mut self, before: &Self);
-}
-
-impl Chained for SourceRecord {
-    fn instance(class: &Class, config: &Config) -> Result<Box<dyn Transform<Self>>> {
-        class.source(config)
-    }
-
-    fn keep_position_of(&mut self, _: &Self) {}
-}
-
-impl Chained for SinkRecord {
-    fn instance(class: &Class, config: &Config) -> Result<Box<dyn Transform<Self>>> {
-        class.sink(config)
-    }
-
-    fn keep_position_of(&mut self, before: &Self) {
-        let topic = std::mem::replace(&mut self.topic, before.topic.clone());
-        (self.partition, self.offset, self.timestamp_type) = (before.partition, before.offset, before.timestamp_type);
-        self.original_topic.clone_from(&before.original_topic);
-        self.set_topic(topic);
-    }
-}
 
 /// Looks up a plugin's class by kind and name.
 pub type FindPlugin<'a> = &'a dyn Fn(StageKind, &str) -> Option<StageClass>;
@@ -58,11 +28,6 @@ struct LinkConfig {
 pub fn aliases<'a>(config: &'a Config, list: &str) -> Vec<&'a str> {
     let text = config.get(list).map(String::as_str).unwrap_or_default();
     text.split(',').map(str::trim).filter(|alias| !alias.is_empty()).collect()
-}
-
-/// The keys below a prefix, without it.
-pub fn below(config: &Config, prefix: &str) -> Config {
-    config.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone()))).collect()
 }
 
 /// The keys that a transform or predicate gets: those below its prefix, except for the ones that the chain reads.
@@ -182,6 +147,7 @@ impl<R: ConnectRecord> Transform<R> for Guarded<R> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use levada_connector_api::SourceRecord;
     use levada_connector_api::Value;
 
     fn config(pairs: &[(&str, &str)]) -> Config {

@@ -12,6 +12,8 @@ mod batch;
 mod build;
 mod catalog;
 mod cel;
+mod chained;
+mod class;
 mod confluent;
 mod debezium;
 mod expression;
@@ -28,8 +30,10 @@ mod topics;
 mod values;
 
 pub use batch::{BatchLink, BatchStep};
-pub use build::{Chained, FindPlugin, aliases, below, chain, chain_with_plugins, own_keys};
-pub use catalog::{Class, classes, find};
+pub use build::{FindPlugin, aliases, chain, chain_with_plugins, own_keys};
+pub use catalog::{classes, find};
+pub use chained::Chained;
+pub use class::{Class, below};
 pub use expression::{Condition, ExpressionError, RecordView};
 pub(crate) use record::{ConnectRecord, Part};
 

@@ -1,6 +1,6 @@
 //! CSV: a header of field names, then a row for each struct or map.
 
-use crate::{FormatError, FormatWriter, Result, encoder::whole_or_nothing, json};
+use crate::{FormatError, FormatWriter, Result, codec::whole_or_nothing, json};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use levada_connector_api::{Schema, Value, logical};
 use std::sync::Arc;

@@ -1,22 +1,8 @@
 //! Encodes values into the bytes of a file.
 
-use crate::{Compression, Compressor, CsvOptions, FormatError, JsonOptions, Result, avro, bytes_format, csv, json};
-use levada_connector_api::{Bytes, Schema, SchemaType, Value};
+use crate::{Compression, Compressor, CsvOptions, FormatWriter, JsonOptions, Result, avro, bytes_format, csv, json};
+use levada_connector_api::{Bytes, Schema, Value};
 use std::sync::Arc;
-
-/// Writes the values of one file. An error of [`FormatError::Record`] leaves the file as it was before that value.
-pub trait FormatWriter: Send {
-    /// Encodes the next value, and appends any finished output to `out`.
-    fn write(&mut self, schema: Option<&Arc<Schema>>, value: &Value, out: &mut Vec<u8>) -> Result<()>;
-
-    /// Appends the end of the file.
-    fn finish(&mut self, out: &mut Vec<u8>) -> Result<()>;
-
-    /// Approximately how many bytes are buffered and not yet in `out`.
-    fn held(&self) -> usize {
-        0
-    }
-}
 
 /// A file format and its options.
 #[derive(Clone, Debug)]
@@ -96,7 +82,7 @@ impl FileEncoder {
         Ok(Self { writer: format.writer(), compressor, plain: Vec::new(), written: 0 })
     }
 
-    /// Encodes the next value, and appends any finished output to `out`. A [`FormatError::Record`] leaves the file as
+    /// Encodes the next value, and appends any finished output to `out`. A [`crate::FormatError::Record`] leaves the file as
     /// it was before that value.
     pub fn write(&mut self, schema: Option<&Arc<Schema>>, value: &Value, out: &mut Vec<u8>) -> Result<()> {
         if self.compressor.is_none() {
@@ -131,28 +117,4 @@ impl FileEncoder {
         self.compressor.write(&self.plain, out)?;
         self.compressor.finish(out)
     }
-}
-
-/// The schema of a value that comes without one. Only primitives and structs imply theirs.
-pub fn implied_schema(value: &Value) -> Option<Arc<Schema>> {
-    let kind = match value {
-        Value::Boolean(_) => SchemaType::Boolean,
-        Value::Int8(_) => SchemaType::Int8,
-        Value::Int16(_) => SchemaType::Int16,
-        Value::Int32(_) => SchemaType::Int32,
-        Value::Int64(_) => SchemaType::Int64,
-        Value::Float32(_) => SchemaType::Float32,
-        Value::Float64(_) => SchemaType::Float64,
-        Value::String(_) => SchemaType::String,
-        Value::Bytes(_) => SchemaType::Bytes,
-        Value::Struct(structure) => return Some(Arc::clone(&structure.schema)),
-        Value::Null | Value::Array(_) | Value::Map(_) => return None,
-    };
-    Some(Arc::new(Schema::new(kind)))
-}
-
-/// Runs `write`, and removes what it appended to `out` if it fails.
-pub(crate) fn whole_or_nothing(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>) -> Result<()>) -> Result<()> {
-    let before = out.len();
-    write(out).inspect_err(|_: &FormatError| out.truncate(before))
 }

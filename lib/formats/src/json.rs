@@ -2,7 +2,7 @@
 
 use crate::{
     FormatError, FormatWriter, Result,
-    encoder::whole_or_nothing,
+    codec::whole_or_nothing,
     json_value::{Decimals, JsonStyle},
 };
 use levada_connector_api::{ConfigEnum, Schema, Value};

@@ -8,6 +8,7 @@
 
 pub mod avro;
 mod bytes_format;
+mod codec;
 mod compression;
 mod csv;
 pub mod csv_read;
@@ -27,11 +28,13 @@ pub mod slot;
 pub mod text;
 pub mod typing;
 
+pub(crate) use codec::FormatWriter;
+pub use codec::{Datum, RecordReader, implied_schema};
 pub use compression::Compression;
 pub(crate) use compression::Compressor;
 pub use csv::CsvOptions;
-pub(crate) use encoder::FormatWriter;
-pub use encoder::{FileEncoder, Format, implied_schema};
+
+pub use encoder::{FileEncoder, Format};
 pub use error::{FormatError, Reason, Result};
 pub use json::{DecimalFormat, JsonOptions, write_json};
 pub use native_type::{Clock, NESTED_JSON, NativeType, TimeUnit, is_json};
@@ -40,6 +43,6 @@ pub use parquet::{
     ByteValues, ParquetCodec, ParquetOptions, ParquetReader, Unsigned64, check_parquet_pages, parquet_footer,
     without_panic,
 };
-pub use read::{Datum, ReadFormat, RecordReader, XZ_MEMORY_KIB, detected, value_of};
-pub use read_limits::{MAX_COLUMNS, ReadLimits, ValueSize};
+pub use read::{ReadFormat, detected, value_of};
+pub use read_limits::{MAX_COLUMNS, ReadLimits, ValueSize, XZ_MEMORY_KIB};
 pub use typing::Typing;

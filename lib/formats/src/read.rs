@@ -1,29 +1,12 @@
 //! Decodes the bytes of a file into values.
 
 use crate::{
-    Compression, FormatError, ReadLimits, Result, avro::AvroReader, compression::SNAPPY_MAGIC, csv_read::CsvRecords,
-    json_read,
+    Compression, Datum, FormatError, ReadLimits, RecordReader, Result, avro::AvroReader, codec::failed,
+    compression::SNAPPY_MAGIC, csv_read::CsvRecords, json_read,
 };
 use encoding_rs::Encoding;
-use levada_connector_api::{Bytes, Schema, Str, Value};
-use std::{
-    io::{self, BufRead, BufReader, Chain, Cursor, Read},
-    sync::Arc,
-};
-
-/// A value with its schema, if it has one.
-pub type Datum = (Option<Arc<Schema>>, Value);
-
-/// Reads the values of one file in order.
-pub trait RecordReader: Send {
-    /// The next value; `None` at the end of the file.
-    fn next(&mut self) -> Result<Option<Datum>>;
-
-    /// The decompressed offset of the next value; `None` if reading cannot resume there.
-    fn position(&self) -> Option<u64> {
-        None
-    }
-}
+use levada_connector_api::{Bytes, Str, Value};
+use std::io::{self, BufRead, BufReader, Chain, Cursor, Read};
 
 /// The format of a file that is read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,9 +38,6 @@ pub enum ReadFormat {
 /// Largest snappy block (invariant 9). snappy-java writes 32 KiB.
 const MAX_SNAPPY_BLOCK: u64 = 64 * 1024 * 1024;
 
-/// Memory that an xz decoder may take (invariant 9). `xz -9` needs 65 MiB.
-pub const XZ_MEMORY_KIB: u32 = 130 * 1024;
-
 type Input = Box<dyn Read + Send>;
 
 impl ReadFormat {
@@ -86,10 +66,6 @@ impl ReadFormat {
             Self::Csv { separator, encoding } => Box::new(CsvRecords::new(input, *separator, *encoding, limits)?),
         })
     }
-}
-
-pub(crate) fn failed(cause: &io::Error) -> FormatError {
-    FormatError::file(format!("the file can't be read: {cause}"))
 }
 
 /// Decompresses a file. Without `compression`, it is detected from the first bytes.

@@ -9,6 +9,9 @@ pub const MAX_COLUMNS: usize = 65_536;
 
 const DEFAULT_RECORD_BYTES: usize = 16 * 1024 * 1024;
 
+/// Memory that an xz decoder may take (invariant 9). `xz -9` needs 65 MiB.
+pub const XZ_MEMORY_KIB: u32 = 130 * 1024;
+
 /// The limits of a reader. Errors name the key `max.record.bytes`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadLimits {

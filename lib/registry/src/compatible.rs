@@ -1,6 +1,5 @@
 //! Compatibility levels, and the problems that make a schema incompatible.
 
-use crate::Parsed;
 use std::fmt;
 
 /// Maximum problems that one comparison reports (invariant 9).
@@ -10,7 +9,7 @@ const TOO_COMPLEX: &str = "SCHEMA_TOO_COMPLEX";
 /// The compatibility that a new schema must have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Level {
-    /// Anything goes.
+    /// No check is made.
     None,
     /// It reads the data of the latest version.
     #[default]
@@ -53,24 +52,12 @@ impl Level {
         matches!(self, Self::BackwardTransitive | Self::ForwardTransitive | Self::FullTransitive)
     }
 
-    fn reads_old(self) -> bool {
+    pub(crate) fn reads_old(self) -> bool {
         matches!(self, Self::Backward | Self::BackwardTransitive | Self::Full | Self::FullTransitive)
     }
 
-    fn is_read_by_old(self) -> bool {
+    pub(crate) fn is_read_by_old(self) -> bool {
         matches!(self, Self::Forward | Self::ForwardTransitive | Self::Full | Self::FullTransitive)
-    }
-
-    /// The incompatibilities between `new` and `old`; empty if there are none.
-    pub fn problems(self, new: &Parsed, old: &Parsed) -> Vec<Problem> {
-        let mut problems = Vec::new();
-        if self.reads_old() {
-            problems.extend(new.problems_with(old));
-        }
-        if self.is_read_by_old() {
-            problems.extend(old.problems_with(new).into_iter().map(|problem| Problem { by_old: true, ..problem }));
-        }
-        problems
     }
 }
 
@@ -82,7 +69,7 @@ impl fmt::Display for Level {
 
 /// One reason why a schema can't read the data of another.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Problem {
+pub(crate) struct Problem {
     /// Confluent's name of the kind.
     pub kind: &'static str,
     /// The location in the reader's schema.

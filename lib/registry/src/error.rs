@@ -16,6 +16,17 @@ pub enum SchemaError {
     TooLarge(String),
 }
 
+/// Why a schema cannot be parsed together with its references.
+#[derive(Debug, thiserror::Error)]
+pub enum ParseError {
+    /// A reference cannot be resolved.
+    #[error(transparent)]
+    Reference(#[from] RegistryError),
+    /// The schema is invalid.
+    #[error(transparent)]
+    Schema(#[from] SchemaError),
+}
+
 /// Why a request is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegistryError {
@@ -67,7 +78,7 @@ pub enum RegistryError {
     /// The compatibility level is invalid.
     #[error("{0}")]
     InvalidLevel(String),
-    /// No mode.
+    /// The mode is invalid.
     #[error("Invalid mode {0}. Valid values are READWRITE, READONLY, READONLY_OVERRIDE and IMPORT.")]
     InvalidMode(String),
     /// The mode forbids it, or an id is taken.

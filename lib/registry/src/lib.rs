@@ -28,7 +28,7 @@ mod tests;
 
 pub(crate) use compatible::{Level, Problem};
 pub use content::{Content, Reference, SchemaType};
-pub use error::{RegistryError, SchemaError};
+pub use error::{ParseError, RegistryError, SchemaError};
 pub use json::{JsonNode, JsonSchema, JsonValidator, Violation};
 pub(crate) use parsed::Parsed;
 pub use proposal::Proposal;

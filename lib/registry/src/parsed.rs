@@ -1,6 +1,8 @@
 //! A parsed schema of any language.
 
-use crate::{Content, JsonSchema, Problem, ProtobufSchema, Reference, SchemaError, SchemaType, avro, json, protobuf};
+use crate::{
+    Content, JsonSchema, Level, Problem, ProtobufSchema, Reference, SchemaError, SchemaType, avro, json, protobuf,
+};
 
 /// A parsed Avro, JSON or Protobuf schema.
 #[derive(Clone, Debug)]
@@ -15,19 +17,23 @@ enum Language {
 
 impl Parsed {
     /// Parses a schema. `references` has the referenced schemas, each before those that refer to it.
-    pub fn parse(content: &Content, references: &[(Reference, &Content)]) -> Result<Self, String> {
+    pub fn parse(content: &Content, references: &[(Reference, &Content)]) -> Result<Self, SchemaError> {
         if let Some((other, _)) = references.iter().find(|(_, other)| other.schema_type != content.schema_type) {
-            return Err(format!("the reference {} is a schema of another type", other.name));
+            return Err(SchemaError::Invalid(format!("the reference {} is a schema of another type", other.name)));
         }
         let named: Vec<_> =
             references.iter().map(|(reference, other)| (reference.name.as_str(), other.schema.as_str())).collect();
         let language = match content.schema_type {
             SchemaType::Avro => {
                 let texts: Vec<&str> = named.iter().map(|(_, text)| *text).collect();
-                Language::Avro(avro::Printed::parse(&content.schema, &texts).map_err(|error| error.to_string())?)
+                Language::Avro(avro::Printed::parse(&content.schema, &texts)?)
             }
-            SchemaType::Json => Language::Json(JsonSchema::parse(&content.schema, &named)?),
-            SchemaType::Protobuf => Language::Protobuf(ProtobufSchema::parse(&content.schema, &named)?),
+            SchemaType::Json => {
+                Language::Json(JsonSchema::parse(&content.schema, &named).map_err(SchemaError::Invalid)?)
+            }
+            SchemaType::Protobuf => {
+                Language::Protobuf(ProtobufSchema::parse(&content.schema, &named).map_err(SchemaError::Invalid)?)
+            }
         };
         Ok(Self(language))
     }
@@ -66,6 +72,18 @@ impl Parsed {
             Language::Json(schema) => schema.root().text("title"),
             Language::Protobuf(schema) => schema.name.as_deref(),
         }
+    }
+
+    /// The incompatibilities with `old` at `level`; empty if there are none.
+    pub(crate) fn problems(&self, old: &Self, level: Level) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        if level.reads_old() {
+            problems.extend(self.problems_with(old));
+        }
+        if level.is_read_by_old() {
+            problems.extend(old.problems_with(self).into_iter().map(|problem| Problem { by_old: true, ..problem }));
+        }
+        problems
     }
 
     /// Why data of `old` can't be read with this schema.

@@ -2,7 +2,7 @@
 
 use crate::{
     Change, Content, Level, Mode, Parsed, Problem, Record, Reference, RegistryError, Result, SchemaType, SchemaVersion,
-    State, Subject, Which, compatible::MAX_PROBLEMS, state::Entry,
+    State, Subject, Which, compatible::MAX_PROBLEMS, error::ParseError, state::Entry,
 };
 use std::{fmt::Display, ops::ControlFlow, sync::Arc};
 
@@ -27,7 +27,7 @@ pub struct Registration {
 pub struct Checked {
     /// Whether the schema may be registered.
     pub is_compatible: bool,
-    /// Why not.
+    /// The reasons why it is incompatible.
     pub messages: Vec<String>,
 }
 
@@ -187,7 +187,7 @@ impl State {
         }
         // A stored schema normally parses, but one written by another registry may not.
         let problems = match self.parse(&old.content) {
-            Ok(old) => level.problems(parsed, &old),
+            Ok(old) => parsed.problems(&old, level),
             Err(cause) => {
                 messages.push(format!("{{description:'version {version} can't be read: {cause}'}}"));
                 return ControlFlow::Continue(());
@@ -221,11 +221,11 @@ impl State {
     }
 
     /// Parses a schema together with its references.
-    pub fn parse(&self, content: &Content) -> Result<Parsed, String> {
-        let resolved = self.resolve(&content.references).map_err(|error| error.to_string())?;
+    pub fn parse(&self, content: &Content) -> Result<Parsed, ParseError> {
+        let resolved = self.resolve(&content.references)?;
         let references: Vec<(Reference, &Content)> =
             resolved.iter().map(|(it, content)| (it.clone(), &**content)).collect();
-        Parsed::parse(content, &references)
+        Ok(Parsed::parse(content, &references)?)
     }
 
     /// The newest version with the same schema. Without `metadata` or `ruleSet`, a schema also finds a version that has them.

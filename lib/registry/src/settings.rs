@@ -14,7 +14,7 @@ pub enum Mode {
     ReadWrite,
     /// Nothing is registered or deleted.
     ReadOnly,
-    /// The same.
+    /// Like `ReadOnly`.
     ReadOnlyOverride,
     /// Schemas keep the ids that they have in another registry.
     Import,

@@ -37,7 +37,7 @@ pub struct SchemaVersion {
 /// One version of a subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Which {
-    /// The newest.
+    /// The latest version.
     Latest,
     /// The version with this number.
     Number(i32),

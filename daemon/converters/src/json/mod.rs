@@ -14,7 +14,7 @@ pub(super) mod write;
 
 use super::{
     ConvertError, Converter, HeaderConverter, SchemaAndValue,
-    schema::{looks_like, looks_like_json},
+    detect::{looks_like, looks_like_json},
 };
 use bytes::Bytes;
 use cache::SchemaCache;

@@ -1,8 +1,7 @@
-//! Where a record carries its schema id: in a prefix or in a header. Also guesses the format of other bytes, for error
-//! messages.
+//! Where a record carries its schema id: in a prefix or in a header.
 
 use super::registry::Known;
-use crate::ConvertError;
+use crate::{ConvertError, detect::looks_like};
 use bytes::{Buf, Bytes};
 use levada_connector_api::RawHeader;
 
@@ -89,41 +88,6 @@ pub(super) fn guid_text(guid: &[u8; 16]) -> String {
     uuid::Uuid::from_bytes(*guid).to_string()
 }
 
-/// Describes the apparent format of the bytes and the converter that reads it, for users who configured a different
-/// one.
-pub(crate) fn looks_like(bytes: &[u8]) -> String {
-    let number = |at: usize| bytes.get(at..at + 4).and_then(|id| id.try_into().ok()).map(i32::from_be_bytes);
-    match (bytes.first(), printable(bytes)) {
-        (None, _) => "nothing".to_owned(),
-        (Some(&NUMBER), _) if number(1).is_some_and(|id| id > 0) => {
-            let id = number(1).unwrap_or_default();
-            format!("a record with schema id {id}, which AvroConverter, JsonSchemaConverter or ProtobufConverter reads")
-        }
-        (_, Some(text)) if is_json_container(text) => {
-            let envelope = text.starts_with("{\"schema\":") && text.contains("\"payload\":");
-            let enable = if envelope { "true" } else { "false" };
-            format!("plain JSON, which org.apache.kafka.connect.json.JsonConverter reads with schemas.enable={enable}")
-        }
-        (_, Some(_)) => "text, which org.apache.kafka.connect.storage.StringConverter reads".to_owned(),
-        _ => "binary data, which org.apache.kafka.connect.converters.ByteArrayConverter takes as it is".to_owned(),
-    }
-}
-
-/// Whether [`looks_like`] describes the bytes as plain JSON.
-pub(crate) fn looks_like_json(bytes: &[u8]) -> bool {
-    printable(bytes).is_some_and(is_json_container)
-}
-
-/// The bytes as a string without leading whitespace, if they are printable UTF-8.
-fn printable(bytes: &[u8]) -> Option<&str> {
-    let text = std::str::from_utf8(bytes).ok()?;
-    (!text.chars().any(|c| c.is_control() && !c.is_whitespace())).then(|| text.trim_start())
-}
-
-fn is_json_container(text: &str) -> bool {
-    text.starts_with(['{', '['])
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -141,16 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn other_bytes_are_named_with_the_converter_that_reads_them() {
-        for (bytes, expected_text) in [
-            (&b"{\"a\":1}"[..], "schemas.enable=false"),
-            (b"{\"schema\":{},\"payload\":1}", "schemas.enable=true"),
-            (b"\0\0\0\0\x11x", "schema id 17"),
-            (b"hello", "StringConverter"),
-            (b"\xff\xfe\x01", "ByteArrayConverter"),
-        ] {
-            assert!(looks_like(bytes).contains(expected_text), "{}", looks_like(bytes));
-        }
+    fn bytes_without_a_schema_id_are_rejected() {
         let error = split(false, &[], Bytes::from_static(b"{\"a\":1}")).unwrap_err();
         assert!(error.message.contains("magic byte") && error.message.contains("JsonConverter"), "{error}");
     }

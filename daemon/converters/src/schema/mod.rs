@@ -5,7 +5,6 @@
 
 mod avro;
 mod cache;
-mod dry_run;
 mod fields;
 mod framing;
 mod http;
@@ -19,11 +18,10 @@ mod rules;
 mod tests;
 
 pub(crate) use avro::AvroFormat;
-pub use dry_run::create_dry_run;
-pub(crate) use framing::{looks_like, looks_like_json};
 pub(crate) use json::JsonSchemaFormat;
 pub use keys::definition;
 pub(crate) use protobuf::ProtobufFormat;
+pub(crate) use registry::of_config as registry_of;
 pub use registry::{BuiltinRegistry, Known, Registry};
 
 use super::{ConvertError, Converter, SchemaAndValue};

@@ -76,7 +76,7 @@ pub trait Registry: Send + Sync {
 }
 
 /// The registry that the converter's keys name, or else the built-in one.
-pub(super) fn of_config(config: &Config, builtin: Option<&BuiltinRegistry>) -> Result<Arc<dyn Registry>, ConvertError> {
+pub(crate) fn of_config(config: &Config, builtin: Option<&BuiltinRegistry>) -> Result<Arc<dyn Registry>, ConvertError> {
     let urls = config.get("schema.registry.url").map(|urls| urls.trim()).filter(|urls| !urls.is_empty());
     match (urls, builtin) {
         (Some(urls), builtin) => external(urls, config, builtin),

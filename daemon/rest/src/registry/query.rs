@@ -75,7 +75,8 @@ pub(super) async fn schema_text(rest: &RestState, query: &Query, content: &Conte
     }
     let content = content.clone();
     let text = rest.schemas.compute(move |state| {
-        state.parse(&content).and_then(|parsed| parsed.serialized()).map_err(RegistryError::InvalidSchema)
+        let parsed = state.parse(&content).map_err(|error| RegistryError::InvalidSchema(error.to_string()))?;
+        parsed.serialized().map_err(RegistryError::InvalidSchema)
     });
     Ok(text.await?)
 }

@@ -1,7 +1,7 @@
 //! Our transforms against the results of the Java classes for the same records: cases in `tests/data/*-cases.json`, results
 //! recorded by `tests/data/TransformGoldens.java`.
 
-use crate::{Part, build::Chained, find};
+use crate::{Chained, Part, find};
 use bytes::Bytes;
 use levada_connector_api::{Config, Header, Headers, Result, Schema, SinkRecord, SourceRecord, TimestampType, Value};
 use levada_converters::{Converter, JsonConverter, SchemaAndValue};

@@ -321,7 +321,7 @@ mod tests {
     use crate::{
         FormatWriter,
         avro::{AvroCodec, AvroOptions, AvroReader, AvroWriter},
-        read::RecordReader,
+        codec::RecordReader,
     };
     use levada_connector_api::Bytes;
 

@@ -3,7 +3,7 @@
 use super::{AvroMapping, AvroSchema, decode::Cursor};
 use crate::{
     Datum, FormatError, ReadLimits, Result, XZ_MEMORY_KIB,
-    read::{RecordReader, failed},
+    codec::{RecordReader, failed},
 };
 use levada_connector_api::Bytes;
 use std::io::{self, BufReader, Read};

@@ -1,7 +1,7 @@
 //! Reads the rows of a CSV file with a header as structs of strings.
 
 use super::{Cell, CsvReadOptions, CsvReader};
-use crate::{Datum, ReadLimits, Result, read::RecordReader};
+use crate::{Datum, ReadLimits, Result, codec::RecordReader};
 use encoding_rs::Encoding;
 use levada_connector_api::{Schema, SchemaType, Value};
 use std::{io::Read, sync::Arc};

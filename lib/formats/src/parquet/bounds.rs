@@ -192,7 +192,7 @@ fn page_values(input: &mut impl Read) -> io::Result<u64> {
 /// The lists of a repeated column. Run lengths and dictionaries let a few bytes stand for a row of any size.
 #[derive(Default)]
 struct Lists {
-    /// Most values in one row.
+    /// The largest number of values in one row.
     longest: u64,
     /// Bytes that are copied for each value, at most.
     item_bytes: u64,

@@ -119,7 +119,7 @@ fn decimal(unscaled: &[u8]) -> Result<[u8; DECIMAL_BYTES]> {
 }
 
 impl Columns {
-    /// Empty ones.
+    /// Creates empty columns.
     pub(super) fn new(leaves: &[Leaf]) -> Self {
         let column = |leaf: &Leaf| Column {
             leaf: *leaf,

@@ -3,7 +3,7 @@
 use super::bounds::{self, ReadAt};
 use crate::{
     Datum, FormatError, ReadLimits, Result, ValueSize,
-    read::{RecordReader, failed},
+    codec::{RecordReader, failed},
 };
 use levada_connector_api::{Bytes, Schema, SchemaType, Value, logical};
 use parquet::{

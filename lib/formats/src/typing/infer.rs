@@ -12,11 +12,11 @@ pub(super) enum Kind {
     Unknown,
     /// True and false.
     Boolean,
-    /// Whole numbers.
+    /// Integers.
     Integer,
     /// Numbers.
     Number,
-    /// Texts.
+    /// Strings.
     Text,
     /// Items of one kind.
     List(Box<Kind>),

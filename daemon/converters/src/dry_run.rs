@@ -1,7 +1,6 @@
 //! Converters for previews: they read the registry and never register a schema.
 
-use super::registry::{self, BuiltinRegistry, Known, Registry};
-use crate::{ConvertError, Converter, create_with};
+use crate::{BuiltinRegistry, ConvertError, Converter, Known, Registry, create_with, schema::registry_of};
 use levada_connector_api::Config;
 use levada_registry::Content;
 use std::sync::Arc;
@@ -20,7 +19,7 @@ pub fn create_dry_run(
     if !converter.may_wait() {
         return Ok(converter);
     }
-    let registry = Arc::new(ReadOnly(registry::of_config(config, Some(builtin))?));
+    let registry = Arc::new(ReadOnly(registry_of(config, Some(builtin))?));
     let mut config = config.clone();
     config.shift_remove("schema.registry.url");
     create_with(class, is_key, &config, Some(&BuiltinRegistry { registry, runtime: builtin.runtime.clone() }))
