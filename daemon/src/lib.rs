@@ -2,4 +2,6 @@
 
 pub mod cli;
 pub mod config;
+mod connector_files;
+mod input_file;
 pub mod node;

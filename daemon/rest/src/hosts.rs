@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 /// The names that a listener accepts as `Host`, besides `localhost` and IP addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum AllowedHosts {
-    /// Every name.
+    /// Any name is accepted.
     #[default]
     Any,
     /// These names. A port is ignored.

@@ -98,7 +98,7 @@ pub struct RestState {
     pub topic_tracking: bool,
     /// `topic.tracking.allow.reset`.
     pub topic_reset: bool,
-    /// Longest operation.
+    /// The timeout of a request.
     pub timeout: Duration,
     /// Largest request body.
     pub max_body_bytes: usize,

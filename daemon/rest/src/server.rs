@@ -1,7 +1,7 @@
 //! Serves a router over HTTP/1.1, with a connection limit, timeouts for slow requests, and graceful shutdown.
 
 use super::{
-    auth::{Authentication, RestUsers},
+    auth::{Authentication, Peer, RestUsers},
     error::RestError,
     hosts::AllowedHosts,
     tls::RestTls,
@@ -78,10 +78,6 @@ pub struct Admission {
     /// Names that are accepted as `Host`.
     pub hosts: AllowedHosts,
 }
-
-/// A request extension with the client's address.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Peer(pub SocketAddr);
 
 /// A bound listener, and later a running server.
 pub struct RestServer {

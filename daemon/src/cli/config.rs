@@ -5,19 +5,16 @@ use super::{
     args::{ConfigArgs, Inputs as Flags, Output},
     output,
 };
-use crate::config::{ConfigFile, Inputs, Settings, Source, USUAL_FILE, all_keys};
-use levada_env::{Disk, OpenOptions, RealDisk};
-use levada_rest::auth::holds_password;
-use levada_telemetry::secrets::is_secret_key;
-use serde_json::{Value as Json, json};
+use crate::{
+    config::{ConfigFile, Inputs, Settings, Source, USUAL_FILE, all_keys, redacted},
+    input_file::{not_utf8, read_bytes},
+};
+use serde_json::json;
 use std::{
     fmt::Write as _,
-    io::{self, ErrorKind, Read},
+    io::{self, ErrorKind},
     path::{Path, PathBuf},
 };
-
-/// The size limit of an input file.
-const LARGEST_FILE: u64 = 16 * 1024 * 1024;
 
 pub(super) fn run(arguments: &ConfigArgs) -> Result<(), CliError> {
     let settings = settings(&arguments.inputs)?;
@@ -41,13 +38,13 @@ pub(super) fn settings(flags: &Flags) -> Result<Settings, CliError> {
     }
     let mut files = Vec::new();
     for path in &named {
-        files.push(config_file(path).map_err(|cause| unreadable(path, &cause))?);
+        files.push(config_file(path).map_err(|cause| CliError::unreadable(path, &cause))?);
     }
     if named.is_empty() {
         match config_file(Path::new(USUAL_FILE)) {
             Ok(file) => files.push(file),
             Err(cause) if cause.kind() == ErrorKind::NotFound => {}
-            Err(cause) => return Err(unreadable(Path::new(USUAL_FILE), &cause)),
+            Err(cause) => return Err(CliError::unreadable(Path::new(USUAL_FILE), &cause)),
         }
     }
     let inputs = Inputs { files, environment, flags: flag_values(flags)? };
@@ -88,65 +85,6 @@ fn flag_values(flags: &Flags) -> Result<Vec<(String, String, String)>, CliError>
     let plugin_path = (!flags.plugin_path.is_empty()).then(|| flags.plugin_path.join(","));
     own("--plugin-path", "worker.plugin.path", plugin_path.as_ref());
     Ok(values)
-}
-
-pub(super) fn unreadable(path: &Path, cause: &io::Error) -> CliError {
-    CliError::config(format!("{} could not be read: {cause}", path.display()))
-}
-
-pub(super) fn read(path: &Path) -> io::Result<String> {
-    String::from_utf8(read_bytes(path)?).map_err(|_| not_utf8())
-}
-
-/// As [`read`]; `-` is standard input.
-pub(super) fn read_input(path: &Path) -> io::Result<String> {
-    if path.as_os_str() != "-" {
-        return read(path);
-    }
-    let mut bytes = Vec::new();
-    if io::stdin().lock().take(LARGEST_FILE + 1).read_to_end(&mut bytes)? as u64 > LARGEST_FILE {
-        return Err(too_large());
-    }
-    String::from_utf8(bytes).map_err(|_| not_utf8())
-}
-
-fn too_large() -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, format!("it is too large: the limit is {} MiB", LARGEST_FILE >> 20))
-}
-
-fn not_utf8() -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, "it is not UTF-8")
-}
-
-pub(super) fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
-    let file = RealDisk::new().open(path, OpenOptions::READ)?;
-    let length = file.len()?;
-    if length > LARGEST_FILE {
-        return Err(too_large());
-    }
-    let mut bytes = vec![0; length as usize];
-    file.read_exact_at(&mut bytes, 0)?;
-    Ok(bytes)
-}
-
-/// Every setting with its value and source, without secrets (invariant 12).
-pub(crate) fn redacted_settings(settings: &Settings) -> Json {
-    let entries = settings.iter().map(|(table, name, setting)| {
-        let entry = json!({ "value": redacted(name, &setting.value), "source": setting.source.to_string() });
-        (format!("{table}.{name}"), entry)
-    });
-    Json::Object(entries.collect())
-}
-
-fn redacted<'a>(name: &str, value: &'a str) -> &'a str {
-    // For example -Djavax.net.ssl.trustStorePassword=x.
-    let is_secret_option = |option: &str| option.split_once('=').is_some_and(|(key, _)| is_secret_key(key));
-    let has_secret_option = name.ends_with("plugin.java.options") && value.split_whitespace().any(is_secret_option);
-    if is_secret_key(name) && !value.is_empty() || holds_password(name, value) || has_secret_option {
-        "[hidden]"
-    } else {
-        value
-    }
 }
 
 /// Writes the configuration to stdout.

@@ -1,10 +1,11 @@
 //! `levada dlq`: lists a sink's dead letter records by error, and resends them to their original topics.
 
 use super::{
-    CliError, complete, config,
+    CliError, complete,
     output::{Cell, Output, Table, Tone, clean, painted, say},
     remote::{Access, Rest, block_on, decode},
 };
+use crate::input_file;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand};
 use clap_complete::ArgValueCandidates;
@@ -324,7 +325,7 @@ async fn resend_body(rest: &Rest, arguments: &SendArgs) -> Result<ResendBody, Cl
 fn replacements(arguments: &SendArgs) -> Result<(Option<Payload>, Option<Payload>), CliError> {
     let (key, mut value) = (arguments.key.clone().map(Payload::Text), arguments.value.clone().map(Payload::Text));
     if let Some(path) = &arguments.value_file {
-        let bytes = config::read_bytes(path).map_err(|cause| config::unreadable(path, &cause))?;
+        let bytes = input_file::read_bytes(path).map_err(|cause| CliError::unreadable(path, &cause))?;
         value = Some(Payload::Binary { base64: BASE64_STANDARD.encode(bytes) });
     }
     if (key.is_some() || value.is_some()) && arguments.letters.len() != 1 {

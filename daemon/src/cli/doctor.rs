@@ -3,8 +3,9 @@
 use super::{
     CliError,
     args::{DoctorArgs, Output},
-    config, connector_files, output,
+    config, output,
 };
+use crate::connector_files;
 use crate::node::{Doctor, NodeError};
 use levada_env::Env;
 use levada_rest::v1::FindingList;

@@ -7,7 +7,6 @@ mod cluster_recover;
 mod complete;
 mod completions;
 mod config;
-pub(crate) mod connector_files;
 mod connectors;
 mod dlq;
 mod doctor;
@@ -16,7 +15,7 @@ mod groups;
 mod health;
 mod logs;
 mod offsets;
-mod output;
+pub(crate) mod output;
 mod plugin_host;
 mod plugin_scan;
 mod plugins;
@@ -35,8 +34,7 @@ mod topics;
 mod users;
 mod why;
 
-pub(crate) use config::redacted_settings;
-
+use crate::connector_files::LoadError;
 use args::{Cli, Command};
 use clap::Parser;
 use std::{ffi::OsString, io::Write, path::Path, process::ExitCode};
@@ -69,6 +67,10 @@ impl CliError {
         Self { code: 4, message: message.into() }
     }
 
+    fn unreadable(path: &Path, cause: &std::io::Error) -> Self {
+        Self::config(format!("{} could not be read: {cause}", path.display()))
+    }
+
     fn unwritable(path: &Path, cause: &dyn std::fmt::Display) -> Self {
         Self::environment(format!("{} could not be written: {cause}", path.display()))
     }
@@ -80,8 +82,8 @@ impl CliError {
     }
 }
 
-impl From<connector_files::LoadError> for CliError {
-    fn from(error: connector_files::LoadError) -> Self {
+impl From<LoadError> for CliError {
+    fn from(error: LoadError) -> Self {
         Self::config(error.to_string())
     }
 }

@@ -1,11 +1,12 @@
 //! `levada offsets`: shows, sets and resets a connector's offsets.
 
 use super::{
-    CliError, complete, config,
+    CliError, complete,
     connectors::{Waiting, Wanted, overview_of, wait},
     output::{Output, Table, painted, say},
     remote::{Access, Rest, block_on},
 };
+use crate::input_file;
 use clap::{Args, Subcommand};
 use clap_complete::ArgValueCandidates;
 use reqwest::Method;
@@ -138,7 +139,7 @@ fn of_sink(offsets: &[String]) -> Result<Json, CliError> {
 }
 
 fn read(path: &Path) -> Result<Json, CliError> {
-    let text = config::read_input(path).map_err(|cause| config::unreadable(path, &cause))?;
+    let text = input_file::read_input(path).map_err(|cause| CliError::unreadable(path, &cause))?;
     serde_json::from_str(&text).map_err(|cause| CliError::config(format!("{}: invalid JSON: {cause}", path.display())))
 }
 

@@ -1,10 +1,11 @@
 //! `levada schemas`: manages the subjects of a node's schema registry.
 
 use super::{
-    CliError, complete, config,
+    CliError, complete,
     output::{Output, Table, clean, painted, say},
     remote::{Access, Rest, block_on, decode},
 };
+use crate::input_file;
 use clap::{Args, Subcommand};
 use clap_complete::ArgValueCandidates;
 use reqwest::Method;
@@ -149,7 +150,7 @@ async fn get(rest: &Rest, subject: &str, version: &str) -> Result<Output, CliErr
 
 async fn register(rest: &Rest, arguments: &RegisterArgs) -> Result<Output, CliError> {
     let RegisterArgs { subject, file, kind, reference, dry_run } = arguments;
-    let schema = config::read_input(file).map_err(|cause| config::unreadable(file, &cause))?;
+    let schema = input_file::read_input(file).map_err(|cause| CliError::unreadable(file, &cause))?;
     let suffixes = [(".proto", "protobuf"), (".schema.json", "json")];
     let by_suffix = suffixes.into_iter().find(|(suffix, _)| file.to_string_lossy().ends_with(suffix));
     let kind = kind.as_deref().or(by_suffix.map(|(_, kind)| kind)).unwrap_or("avro").to_uppercase();

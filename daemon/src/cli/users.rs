@@ -8,6 +8,7 @@ use super::{
     endpoint::Endpoint,
     output::clean,
 };
+use crate::input_file;
 use crate::{
     config::{Settings, keys},
     node::offline_broker,
@@ -66,9 +67,9 @@ fn password(add: &UsersAdd) -> Result<(String, bool), CliError> {
     let read = if path.as_os_str() == "-" {
         io::stdin().read_to_string(&mut text).map(drop)
     } else {
-        config::read(path).map(|content| text = content)
+        input_file::read(path).map(|content| text = content)
     };
-    read.map_err(|cause| config::unreadable(path, &cause))?;
+    read.map_err(|cause| CliError::unreadable(path, &cause))?;
     let password = text.lines().next().unwrap_or_default().to_owned();
     if password.is_empty() {
         return Err(CliError::config(format!("{} has no password in its first line", path.display())));
@@ -148,7 +149,7 @@ fn change_rest_user(settings: &Settings, name: &str, line: Option<&str>) -> Resu
     let text = match disk.read_file(&path, LARGEST_FILE) {
         Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
         Err(cause) if cause.kind() == io::ErrorKind::NotFound => String::new(),
-        Err(cause) => return Err(config::unreadable(&path, &cause)),
+        Err(cause) => return Err(CliError::unreadable(&path, &cause)),
     };
     let (text, was_there) = with_line(&text, name, line);
     if line.is_none() && !was_there {

@@ -54,7 +54,7 @@ pub enum Kind {
     Text,
     /// Any non-empty string.
     NonEmpty,
-    /// Comma-separated texts.
+    /// Comma-separated strings.
     List,
     /// One of these words.
     OneOf(&'static [&'static str]),

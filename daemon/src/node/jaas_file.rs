@@ -3,16 +3,30 @@
 use levada_client::jaas::parse_jaas;
 use levada_env::Disk;
 use levada_rest::auth::UsersFile;
-use std::path::Path;
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 const SECTION: &str = "KafkaConnect";
 const LARGEST_FILE: u64 = 1 << 20;
 
+/// Why the JAAS file does not name a users file.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum JaasFileError {
+    #[error("{}: {source}", .path.display())]
+    Unreadable { path: PathBuf, source: io::Error },
+    #[error("{}: {reason}", .path.display())]
+    Invalid { path: PathBuf, reason: String },
+}
+
 /// The users file of Connect's basic authentication extension, as named in the JAAS file `path`.
-pub(super) fn file_of_connect(path: &Path, disk: &dyn Disk) -> Result<UsersFile, String> {
-    let named = |cause: String| format!("{}: {cause}", path.display());
-    let text = disk.read_file(path, LARGEST_FILE).map_err(|cause| named(cause.to_string()))?;
-    users_file(&String::from_utf8_lossy(&text)).map(|file| UsersFile::OfConnect(file.into())).map_err(named)
+pub(super) fn file_of_connect(path: &Path, disk: &dyn Disk) -> Result<UsersFile, JaasFileError> {
+    let text =
+        disk.read_file(path, LARGEST_FILE).map_err(|source| JaasFileError::Unreadable { path: path.into(), source })?;
+    users_file(&String::from_utf8_lossy(&text))
+        .map(|file| UsersFile::OfConnect(file.into()))
+        .map_err(|reason| JaasFileError::Invalid { path: path.into(), reason })
 }
 
 /// The path of the users' file.

@@ -183,7 +183,7 @@ impl Node {
             metrics: page,
             version: CONNECT_VERSION.to_owned(),
             commit: format!("levada-{}", env!("CARGO_PKG_VERSION")),
-            settings: crate::cli::redacted_settings(&settings).into(),
+            settings: crate::config::redacted_settings(&settings).into(),
             cluster_id: log.cluster_id,
             advertised_url: format!("{}://{advertised}", address.scheme()),
             topic_tracking: settings.get(keys::worker::TOPIC_TRACKING_ENABLE),

@@ -5,8 +5,8 @@
 
 use super::NodeError;
 use crate::{
-    cli::connector_files::{self, Definition, LoadError},
     config::{Settings, keys},
+    connector_files::{self, Definition, LoadError},
 };
 use levada_backoff::Backoff;
 use levada_connect::{

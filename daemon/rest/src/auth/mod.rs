@@ -11,9 +11,9 @@ pub use redaction::holds_password;
 pub(crate) use redaction::{checked, redact_findings, redact_urls, reveal, shown, without_secrets};
 pub(crate) use role::Access;
 pub use role::Role;
-pub use users::{RestUsers, Secret, UsersFile, is_name, line_of, with_line};
+pub use users::{RestUsers, Secret, UsersFile, UsersFileError, is_name, line_of, with_line};
 
-use super::{RestState, error::RestError, server::Peer};
+use super::{RestState, error::RestError};
 use axum::{
     extract::Request,
     http::{HeaderMap, HeaderValue, StatusCode, header},
@@ -23,6 +23,10 @@ use percent_encoding::percent_decode_str;
 
 /// The message of Connect's basic authentication extension.
 const UNAUTHORIZED: &str = "User cannot access the resource.";
+
+/// A request extension with the client's address.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Peer(pub std::net::SocketAddr);
 
 /// A request extension with the result of checking its credentials. The server checks them before it reads the body.
 #[derive(Clone, Debug)]

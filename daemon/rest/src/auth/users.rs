@@ -161,25 +161,45 @@ pub struct RestUsers {
 struct State {
     text: Vec<u8>,
     users: Arc<BTreeMap<String, User>>,
-    looked: Instant,
+    checked_at: Instant,
     /// Hashes of the `Authorization` headers that have been verified.
-    right: BTreeMap<Vec<u8>, Caller>,
+    verified: BTreeMap<Vec<u8>, Caller>,
+}
+
+/// Why a users file cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {source}", .path.display())]
+pub struct UsersFileError {
+    path: PathBuf,
+    source: FileProblem,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum FileProblem {
+    #[error(transparent)]
+    Unreadable(std::io::Error),
+    #[error("it is not UTF-8")]
+    NotUtf8(#[source] std::str::Utf8Error),
+    #[error("line {0} is not NAME:ROLE:HASH, as `levada users add NAME --rest ROLE` writes it")]
+    MalformedLine(u32),
+    #[error("it has no users; add one with: levada users add NAME --rest admin")]
+    NoUsers,
 }
 
 impl RestUsers {
     /// Reads the file. A file without users is rejected: it would lock everyone out, or with Connect's extension, admit
     /// everyone.
-    pub fn open(file: UsersFile, disk: Arc<dyn Disk>) -> Result<Self, String> {
+    pub fn open(file: UsersFile, disk: Arc<dyn Disk>) -> Result<Self, UsersFileError> {
         let path = match &file {
             UsersFile::Own(path) | UsersFile::OfConnect(path) => path.clone(),
         };
-        let named = |cause: String| format!("{}: {cause}", path.display());
-        let text = disk.read_file(&path, LARGEST_FILE).map_err(|cause| named(cause.to_string()))?;
-        let users = parse(&file, &text).map_err(named)?;
+        let error = |source| UsersFileError { path: path.clone(), source };
+        let text = disk.read_file(&path, LARGEST_FILE).map_err(|cause| error(FileProblem::Unreadable(cause)))?;
+        let users = parse(&file, &text).map_err(error)?;
         if users.is_empty() {
-            return Err(named("it has no users; add one with: levada users add NAME --rest admin".to_owned()));
+            return Err(error(FileProblem::NoUsers));
         }
-        let state = State { text, users: Arc::new(users), looked: Instant::now(), right: BTreeMap::new() };
+        let state = State { text, users: Arc::new(users), checked_at: Instant::now(), verified: BTreeMap::new() };
         Ok(Self { file, disk, checks: Arc::new(Semaphore::new(CHECKS)), state: Mutex::new(state) })
     }
 
@@ -194,7 +214,7 @@ impl RestUsers {
         let known = sha256(header.as_bytes());
         let users = {
             let state = self.state.lock();
-            if let Some(caller) = state.right.get(&known) {
+            if let Some(caller) = state.verified.get(&known) {
                 return Some(caller.clone());
             }
             Arc::clone(&state.users)
@@ -211,10 +231,10 @@ impl RestUsers {
         let found = checking.await.ok()??;
         let mut state = self.state.lock();
         if Arc::ptr_eq(&state.users, &users) {
-            if state.right.len() >= REMEMBERED {
-                state.right.clear();
+            if state.verified.len() >= REMEMBERED {
+                state.verified.clear();
             }
-            state.right.insert(known, found.clone());
+            state.verified.insert(known, found.clone());
         }
         Some(found)
     }
@@ -224,10 +244,10 @@ impl RestUsers {
         let UsersFile::Own(path) = &self.file else { return };
         {
             let mut state = self.state.lock();
-            if state.looked.elapsed() < RELOAD_INTERVAL {
+            if state.checked_at.elapsed() < RELOAD_INTERVAL {
                 return;
             }
-            state.looked = Instant::now();
+            state.checked_at = Instant::now();
         }
         let (disk, from) = (Arc::clone(&self.disk), path.clone());
         let read = spawn_blocking(move || disk.read_file(&from, LARGEST_FILE)).await;
@@ -242,10 +262,10 @@ impl RestUsers {
         match parse(&self.file, &text) {
             Ok(users) => {
                 state.users = Arc::new(users);
-                state.right.clear();
+                state.verified.clear();
             }
             Err(cause) => {
-                tracing::error!(file = %path.display(), cause, "rest.users.file is invalid; keeping the previous users");
+                tracing::error!(file = %path.display(), cause = cause.to_string(), "rest.users.file is invalid; keeping the previous users");
             }
         }
         state.text = text;
@@ -281,8 +301,8 @@ fn check(users: &BTreeMap<String, User>, scheme: &str, given: &str) -> Option<Ca
     }
 }
 
-fn parse(file: &UsersFile, text: &[u8]) -> Result<BTreeMap<String, User>, String> {
-    let text = std::str::from_utf8(text).map_err(|_| "it is not UTF-8".to_owned())?;
+fn parse(file: &UsersFile, text: &[u8]) -> Result<BTreeMap<String, User>, FileProblem> {
+    let text = std::str::from_utf8(text).map_err(FileProblem::NotUtf8)?;
     if matches!(file, UsersFile::OfConnect(_)) {
         let users = levada_java::properties::parse(text).into_iter();
         return Ok(users
@@ -299,9 +319,7 @@ fn parse(file: &UsersFile, text: &[u8]) -> Result<BTreeMap<String, User>, String
         let (name, role, secret) =
             (parts.next(), parts.next().and_then(Role::parse), parts.next().and_then(Secret::parse));
         let (Some(name), Some(role), Some(secret)) = (name.filter(|name| !name.is_empty()), role, secret) else {
-            return Err(format!(
-                "line {number} is not NAME:ROLE:HASH, as `levada users add NAME --rest ROLE` writes it"
-            ));
+            return Err(FileProblem::MalformedLine(number));
         };
         users.insert(name.to_owned(), User { role, secret });
     }
@@ -336,7 +354,7 @@ mod tests {
         }
         // A removed user is rejected, even though the password is cached.
         std::fs::write(&path, &robot).unwrap();
-        users.state.lock().looked = Instant::now().checked_sub(RELOAD_INTERVAL).unwrap();
+        users.state.lock().checked_at = Instant::now().checked_sub(RELOAD_INTERVAL).unwrap();
         assert_eq!(found(&basic("alice", "a:b")).await, None);
     }
 
@@ -346,7 +364,7 @@ mod tests {
         let path = dir.path().join("users");
         let open = |text: &str, file: fn(PathBuf) -> UsersFile| {
             std::fs::write(&path, text).unwrap();
-            RestUsers::open(file(path.clone()), Arc::new(RealDisk::new())).map(|_| ()).unwrap_err()
+            RestUsers::open(file(path.clone()), Arc::new(RealDisk::new())).map(|_| ()).unwrap_err().to_string()
         };
         assert!(open("", UsersFile::OfConnect).contains("no users"));
         assert!(open("# none", UsersFile::Own).contains("no users"));

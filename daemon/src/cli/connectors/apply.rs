@@ -8,10 +8,10 @@ use super::{
 };
 use crate::cli::{
     CliError,
-    connector_files::{Definition, parse_state, state_name},
     output::{Cell, Format, Output, Table, Tone, clean, confirm, painted, print, say},
     remote::{Rest, decode},
 };
+use crate::connector_files::{Definition, parse_state, state_name};
 use levada_connect::{store::TargetState, validate::RawConfig};
 use levada_rest::v1::{ConnectorHealth, FindingList};
 use levada_telemetry::plural::counted;

@@ -2,9 +2,9 @@
 
 use crate::cli::{
     CliError,
-    connector_files::parse_state,
     remote::{Rest, RestFailure, decode},
 };
+use crate::connector_files::parse_state;
 use levada_connect::{store::TargetState, validate::RawConfig};
 use levada_connector_api::config::HIDDEN;
 use levada_rest::parse_config;

@@ -7,10 +7,10 @@ use super::{
 };
 use crate::cli::{
     CliError,
-    connector_files::{self, Definition},
     output::{Format, Output, painted, say},
     remote::Rest,
 };
+use crate::connector_files::{self, Definition};
 use levada_connect::validate::RawConfig;
 use levada_telemetry::plural::counted;
 use std::path::PathBuf;

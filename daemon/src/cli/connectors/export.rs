@@ -3,10 +3,10 @@
 use super::{ExportArgs, deployed, secrets::Secrets};
 use crate::cli::{
     CliError,
-    connector_files::state_name,
     output::{Format, Output, say, yaml},
     remote::Rest,
 };
+use crate::connector_files::state_name;
 use levada_connector_api::config::HIDDEN;
 use levada_env::{Disk, RealDisk};
 use levada_telemetry::plural::counted;

@@ -5,10 +5,8 @@ use super::{
     effects::{OffsetEffect, on_offsets},
     secrets::Secrets,
 };
-use crate::cli::{
-    connector_files::state_name,
-    output::{Tone, clean},
-};
+use crate::cli::output::{Tone, clean};
+use crate::connector_files::state_name;
 use levada_connect::{store::TargetState, validate::RawConfig};
 use serde::Serialize;
 use serde_json::{Value as Json, json};

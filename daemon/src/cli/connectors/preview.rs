@@ -2,11 +2,12 @@
 
 use super::deployed;
 use crate::cli::{
-    CliError, config,
-    connector_files::{self, Definition},
+    CliError,
     output::{Output, Tone, clean, painted, say},
     remote::{Access, Rest},
 };
+use crate::connector_files::{self, Definition};
+use crate::input_file;
 use clap::Args;
 use levada_connector_api::config::HIDDEN;
 use levada_telemetry::plural::counted;
@@ -96,7 +97,7 @@ fn items(list: &Json) -> &[Json] {
 }
 
 fn read_samples(path: &Path) -> Result<Vec<Json>, CliError> {
-    let text = config::read_input(path).map_err(|cause| config::unreadable(path, &cause))?;
+    let text = input_file::read_input(path).map_err(|cause| CliError::unreadable(path, &cause))?;
     let invalid = |reason: String| CliError::config(format!("--input {}: {reason}", path.display()));
     let mut records = Vec::new();
     for value in serde_json::Deserializer::from_str(&text).into_iter() {

@@ -6,14 +6,14 @@ use std::io::IsTerminal;
 /// What a piece of text means.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::cli) enum Tone {
-    /// Nothing special.
+    /// Ordinary text.
     #[default]
     Plain,
-    /// As wanted.
+    /// A healthy state.
     Good,
     /// Needs attention.
     Warning,
-    /// Broken.
+    /// A failure.
     Bad,
     /// Less important than the rest.
     Faint,

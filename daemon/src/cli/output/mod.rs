@@ -1,4 +1,4 @@
-//! What a command prints on standard output: a table for people; JSON, YAML or names for programs.
+//! What a command prints on standard output: a table for users, or JSON, YAML or names for programs.
 
 mod color;
 mod table;
@@ -8,7 +8,7 @@ mod yaml;
 
 pub(super) use color::{Tone, painted};
 pub(super) use table::{Cell, Table, clean};
-pub(super) use yaml::render as yaml;
+pub(crate) use yaml::render as yaml;
 
 use super::CliError;
 use clap::ValueEnum;

@@ -3,7 +3,7 @@
 use serde_json::Value as Json;
 
 /// A whole document.
-pub(in crate::cli) fn render(value: &Json) -> String {
+pub(crate) fn render(value: &Json) -> String {
     let mut out = String::new();
     write(&mut out, value, 0, true);
     out

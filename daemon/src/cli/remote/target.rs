@@ -1,7 +1,8 @@
 //! Resolves the cluster that a command connects to: flags override the context, which overrides the defaults.
 
 use super::{Access, Server, contexts::Contexts};
-use crate::cli::{CliError, config};
+use crate::cli::CliError;
+use crate::input_file;
 use levada_env::{Disk, RealDisk};
 use levada_tls::{SSL_KEYS, SslConfig};
 use rustls::ClientConfig;
@@ -108,9 +109,9 @@ fn first_line(path: &Path) -> Result<String, CliError> {
         let mut line = String::new();
         io::stdin().lock().read_line(&mut line).map(|_| line)
     } else {
-        config::read(path)
+        input_file::read(path)
     };
-    let text = text.map_err(|cause| config::unreadable(path, &cause))?;
+    let text = text.map_err(|cause| CliError::unreadable(path, &cause))?;
     let line = text.lines().next().unwrap_or_default();
     if line.is_empty() {
         return Err(CliError::config(format!("{} has an empty first line", path.display())));

@@ -1,4 +1,4 @@
-//! Apache Kafka's own configuration files, and what people change in them.
+//! Tests Apache Kafka's own configuration files, and common changes to them.
 
 use crate::config::{ConfigFile, Inputs, Settings, Table, all_keys, keys, resolve::ConfigError};
 use levada_broker::BrokerConfig;

@@ -33,7 +33,7 @@ pub(crate) struct DeadLetterQuery {
     pub error: Option<String>,
     /// Selects only records that were resent, or only those that were not.
     pub sent: Option<bool>,
-    /// Most letters.
+    /// Maximum number of records.
     pub limit: usize,
     /// Where the last page ended.
     pub before: Option<Cursor>,

@@ -38,7 +38,7 @@ pub(crate) struct Query {
     pub partition: Option<i32>,
     /// Where it begins.
     pub start: Start,
-    /// Most records.
+    /// Maximum number of records.
     pub limit: usize,
     /// Only records with this key.
     pub key: Option<String>,

@@ -4,7 +4,7 @@ use super::{
     Definition, LoadError,
     parse::{has_extension, parse},
 };
-use crate::cli::config;
+use crate::input_file;
 use levada_env::{Disk, RealDisk, disk::FileKind};
 use std::{
     collections::HashMap,
@@ -71,7 +71,7 @@ fn directory(path: &Path, depth: usize, all: &mut Vec<Definition>) -> Result<(),
 }
 
 fn file(path: &Path) -> Result<Vec<Definition>, LoadError> {
-    parse(&origin(path), &config::read_input(path).map_err(|source| unreadable(path, source))?)
+    parse(&origin(path), &input_file::read_input(path).map_err(|source| unreadable(path, source))?)
 }
 
 fn kind(path: &Path) -> Result<FileKind, LoadError> {
