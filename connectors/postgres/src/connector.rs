@@ -1,4 +1,4 @@
-//! The source connector: what it says of itself, and its one task.
+//! The CDC source connector, which has exactly one task.
 
 use crate::{
     cdc::preview,
@@ -19,8 +19,8 @@ pub struct PostgresSource {
     config: Config,
 }
 
-/// What deleting the connector with this configuration leaves on its server, and how to remove it. `None` for other connector
-/// classes, and for a CDC source that keeps no replication slot.
+/// Describes what remains on the server when this connector is deleted, and how to remove it. Returns `None` for other
+/// connector classes, and for a CDC source that keeps no replication slot.
 pub fn deletion_notice(config: &Config) -> Option<String> {
     let info = PostgresSource::default().info();
     let class = config.get("connector.class")?.trim();
@@ -48,7 +48,7 @@ fn retained_slot(config: &Config) -> Option<String> {
 
 impl SourceConnector for PostgresSource {
     fn info(&self) -> ConnectorInfo {
-        // Only validation asks the server: the definition that tasks parse by does not have this rule.
+        // Only validation contacts the server. The definition that tasks parse with does not have these rules.
         let mut config_def = SourceConfig::config_def();
         config_def.rules.push(Rule::new(rejected_when_changed));
         config_def.rules.push(Rule::new(doctor::check));
@@ -73,7 +73,7 @@ impl SourceConnector for PostgresSource {
         Ok(())
     }
 
-    /// One slot has one reader.
+    /// A replication slot allows only one reader.
     fn task_configs(&self, _max_tasks: usize) -> Result<Vec<Config>> {
         Ok(vec![self.config.clone()])
     }
@@ -95,19 +95,19 @@ impl SourceConnector for PostgresSource {
     fn alter_offsets(&self, config: &Config, changes: &[OffsetChange]) -> Result<bool> {
         for (partition, offset) in changes {
             let Some(offset) = offset else { continue };
-            let refused = |reason: &str| {
+            let rejected = |reason: &str| {
                 let shown = serde_json::Value::Object(partition.clone());
                 ConnectorError::config(format!("the offset of partition {shown} can't be used: {reason}"))
             };
             match (partition.get("server").and_then(|server| server.as_str()), config.get("topic.prefix")) {
                 (Some(server), Some(prefix)) if server == prefix.trim() => {}
-                _ => return Err(refused("its partition has no `server` that is topic.prefix")),
+                _ => return Err(rejected("its partition has no `server` that is topic.prefix")),
             }
             let checked = match partition.get("relation") {
                 Some(_) => StoredSchema::from_offset(offset).map(drop),
                 None => Position::from_offset(offset).map(drop),
             };
-            checked.map_err(|reason| refused(&reason))?;
+            checked.map_err(|reason| rejected(&reason))?;
         }
         Ok(true)
     }

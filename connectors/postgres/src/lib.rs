@@ -1,9 +1,9 @@
 //! PostgreSQL: change data capture, a query source, and a sink.
 //!
-//! [`sources`] and [`sinks`] list the connectors: a source with the keys, topics, events and offsets of Debezium's
-//! PostgreSQL connector, so that its configurations and stored offsets go on as they are, query sources with the keys and
-//! offsets of the JDBC source connectors of Confluent and Aiven, and a sink with the keys of the JDBC sink connectors of
-//! Debezium, Confluent and Aiven.
+//! [`sources`] and [`sinks`] list the connectors. The CDC source has the keys, topics, events and offsets of Debezium's
+//! PostgreSQL connector, so existing configurations and stored offsets keep working. The query sources have the keys
+//! and offsets of Confluent's and Aiven's JDBC source connectors. The sinks have the keys of Debezium's, Confluent's
+//! and Aiven's JDBC sink connectors.
 
 mod catalog;
 mod cdc;
@@ -44,7 +44,7 @@ pub use fuzz::fuzz_pgoutput;
 /// Version that the connectors report.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Makes a new, not yet started source connector.
+/// Creates a source connector that is not started yet.
 pub type NewSource = fn() -> Box<dyn SourceConnector>;
 
 /// The JDBC-compatible sinks, for PostgreSQL alone.

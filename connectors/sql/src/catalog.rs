@@ -6,10 +6,7 @@ use crate::{
     error::{Error, Result},
     literal,
 };
-use levada_connector_kit::jdbc::{
-    Backend, TableId,
-    sink::{columns::Columns, naming::TableName},
-};
+use levada_connector_kit::jdbc::{Backend, TableId, sink::naming::TableName};
 
 /// MySQL's error for an unknown table.
 const NO_SUCH_TABLE: u32 = 1146;
@@ -22,11 +19,11 @@ pub(crate) struct Column {
     pub kind: ColumnType,
     pub not_null: bool,
     pub has_default: bool,
-    /// Whether the database numbers it.
+    /// Whether the database generates its values from a counter.
     pub numbered: bool,
     /// Whether the database computes it.
     pub generated: bool,
-    /// Whether the database takes different strings for equal, such as `a`, `A` and `a `.
+    /// Whether the database treats different strings as equal, such as `a`, `A` and `a `.
     pub loose: bool,
 }
 
@@ -63,10 +60,6 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    pub(crate) fn names(&self) -> Columns<'_> {
-        Columns { table: &self.name, names: self.columns.iter().map(|column| column.name.as_str()).collect() }
-    }
-
     /// Fails if the table has changed since it was described. After a write in the same transaction this is free of races,
     /// because the write's lock excludes `ALTER TABLE`.
     pub(crate) async fn verify(&self, connection: &mut Connection) -> Result<()> {
@@ -99,7 +92,7 @@ pub(crate) fn check_name(backend: Backend, name: &TableName, key: &'static str) 
 /// Describes a table that the sink writes to; `None` if it does not exist. `key` is the key that names it.
 pub(crate) async fn load(connection: &mut Connection, name: &TableName, key: &'static str) -> Result<Option<Table>> {
     check_name(connection.backend, name, key)?;
-    // First, so that a concurrent change makes the description outdated instead of wrong.
+    // Read first, so that a concurrent change makes the description outdated instead of wrong.
     let Some(version) = version(connection, name).await? else { return Ok(None) };
     let sql = quoted(connection.backend, name);
     let engine = version.rsplit_once("\n) ENGINE=").and_then(|(_, options)| options.split_whitespace().next());
@@ -180,7 +173,8 @@ pub(crate) async fn columns(connection: &mut Connection, table: &TableId) -> Res
 
 async fn unique_keys(connection: &mut Connection, table: &TableName) -> Result<Vec<UniqueKey>> {
     let sql = if connection.is_sqlite() {
-        // In the shape of SHOW INDEX. A rowid key has no index, so the primary key comes from the columns.
+        // The result has the columns of SHOW INDEX. A rowid key has no index, so the primary key comes from the table's
+        // columns.
         let name = literal::string(Backend::Sqlite, &table.name);
         format!(
             "SELECT 0, 0, '', 0, name FROM pragma_table_info({name}) WHERE pk > 0 UNION ALL SELECT 0, 0, l.name, 0, i.name \

@@ -1,4 +1,4 @@
-//! What a declared column type holds, in MySQL and MariaDB and in SQLite.
+//! Classifies the declared column types of MySQL, MariaDB and SQLite.
 
 use levada_connector_kit::jdbc::Backend;
 
@@ -89,7 +89,7 @@ fn mysql_kind(name: &str) -> Kind {
     }
 }
 
-/// SQLite's rules of type affinity, refined by the names that are customary for what it has no type for.
+/// SQLite's rules of type affinity, plus the customary names for types that SQLite lacks.
 fn sqlite_kind(name: &str, declared: &str) -> Kind {
     let has = |parts: &[&str]| parts.iter().any(|part| declared.contains(part));
     match name {

@@ -23,7 +23,7 @@ pub(crate) enum Client {
 pub(crate) struct Connection {
     client: Client,
     watch: Watch,
-    /// What the server is, whatever the URL's scheme says.
+    /// The server's actual type, regardless of the URL's scheme.
     pub backend: Backend,
     /// The size limit of one request.
     pub max_packet_bytes: usize,
@@ -74,6 +74,11 @@ impl Connection {
     pub(crate) async fn begin(&mut self) -> Result<()> {
         let sql = if self.is_sqlite() { "BEGIN IMMEDIATE" } else { "BEGIN" };
         self.run("a transaction cannot begin", sql).await.map(drop)
+    }
+
+    /// Commits a transaction of the sink.
+    pub(crate) async fn commit(&mut self) -> Result<()> {
+        self.run("the batch cannot be committed", "COMMIT").await.map(drop)
     }
 
     /// Starts a query whose rows are streamed.

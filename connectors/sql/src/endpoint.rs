@@ -1,4 +1,4 @@
-//! From `connection.url` and the credentials to a connection with known session settings.
+//! Opens a connection with known session settings from `connection.url` and the credentials.
 
 use crate::{
     connection::{Client, Connection},
@@ -37,7 +37,7 @@ pub(crate) enum Access {
     Create,
 }
 
-/// Where a database is, and who connects.
+/// A database's address and the credentials.
 pub(crate) struct Endpoint<'a> {
     pub url: &'a JdbcUrl,
     pub user: Option<&'a str>,
@@ -153,7 +153,7 @@ impl Endpoint<'_> {
         Err(last)
     }
 
-    /// Names the key that a failed connection is about.
+    /// Attributes a connection error to a key.
     fn explain(&self, address: &str, error: sqlx::Error) -> Error {
         let is_tls = matches!(&error, sqlx::Error::Tls(_))
             || matches!(&error, sqlx::Error::Io(error) if error.kind() == io::ErrorKind::InvalidData);

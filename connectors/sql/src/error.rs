@@ -1,4 +1,4 @@
-//! Errors, and what each error of a database means for the work that caused it.
+//! Errors, and the classification of each database's error codes.
 
 use levada_connector_api::{ConnectorError, ErrorKind};
 use levada_connector_kit::jdbc::sink::columns::Mismatch;
@@ -56,6 +56,11 @@ impl Error {
         Self::Setup { key, message: message.into() }
     }
 
+    /// A validation timed out.
+    pub(crate) fn no_response(seconds: u64) -> Self {
+        Self::Timeout { address: "the database".to_owned(), seconds }
+    }
+
     /// Classifies an error of `sqlx`. `action` says what failed.
     pub(crate) fn of(action: &str, source: sqlx::Error) -> Self {
         let action = action.to_owned();
@@ -89,7 +94,7 @@ impl Error {
         }
     }
 
-    /// The database's own number for it.
+    /// The database's error code.
     pub(crate) fn code(&self) -> Option<u32> {
         if let Self::Database { code, .. } = self { Some(*code) } else { None }
     }

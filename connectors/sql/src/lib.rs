@@ -15,7 +15,10 @@ mod time;
 mod tls;
 mod watch;
 
-use levada_connector_kit::jdbc::{Backend, Driver, Drivers};
+use levada_connector_kit::jdbc::{
+    Backend, Driver, Drivers,
+    sink::{EntryPoints, SinkDriver},
+};
 
 /// Serves URLs that begin with `jdbc:mysql:`, `jdbc:mariadb:` or `jdbc:sqlite:`.
 #[derive(Clone, Copy, Debug)]
@@ -24,6 +27,12 @@ pub struct SqlDriver;
 impl Driver for SqlDriver {
     fn backends(&self) -> &'static [Backend] {
         &[Backend::MySql, Backend::MariaDb, Backend::Sqlite]
+    }
+}
+
+impl SinkDriver for SqlDriver {
+    fn sink(&self) -> EntryPoints {
+        sink::entry_points()
     }
 }
 

@@ -8,7 +8,7 @@ pub(crate) const DAY_MICROS: i64 = 86_400_000_000;
 /// A date with a time of day.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Timestamp {
-    /// Microseconds since 1970: in UTC if the text has an offset, else on its own clock.
+    /// Microseconds since 1970: in UTC if the string has an offset, and otherwise in local time.
     pub micros: i64,
     pub has_offset: bool,
 }
@@ -50,12 +50,12 @@ fn digits(text: &str) -> Option<i64> {
     text.parse::<u16>().ok().filter(|_| !text.starts_with('+')).map(i64::from)
 }
 
-/// What the clocks of `zone` show at an instant.
+/// Converts an instant to local time in `zone`.
 pub(crate) fn to_local(zone: &Zone, micros: i64) -> i64 {
     micros.saturating_add(zone.offset_ms(micros.div_euclid(1000)) * 1000)
 }
 
-/// The instant at which the clocks of `zone` show a time.
+/// Converts a local time in `zone` to an instant.
 pub(crate) fn to_utc(zone: &Zone, local_micros: i64) -> i64 {
     local_micros - zone.offset_at_local_ms(local_micros.div_euclid(1000)) * 1000
 }

@@ -23,7 +23,7 @@ const KEY_STORES: [(&str, &str); 2] =
 pub(crate) fn configure(url: &JdbcUrl, options: MySqlConnectOptions) -> Result<MySqlConnectOptions> {
     let mode = mode(url)?;
     if matches!(mode, MySqlSslMode::VerifyCa) {
-        // sqlx cannot leave out the system's authorities.
+        // sqlx cannot exclude the system's certificate authorities.
         static WARNED: Once = Once::new();
         WARNED.call_once(|| {
             tracing::warn!(

@@ -2,7 +2,10 @@
 
 use crate::error::{Error, Result};
 use levada_connector_api::Problem;
-use levada_connector_kit::problems::Problems;
+use levada_connector_kit::{
+    jdbc::{CHECK_TIMEOUT, run_check},
+    problems::Problems,
+};
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
@@ -39,9 +42,5 @@ impl Watch {
 
 /// Runs a validation's requests from a thread without a runtime.
 pub(crate) fn briefly<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
-    const LIMIT: Duration = Duration::from_secs(20);
-    let runtime = levada_connector_kit::jdbc::runtime()?;
-    let done = runtime.block_on(async { timeout(LIMIT, Box::pin(work)).await });
-    runtime.shutdown_timeout(Duration::from_millis(100));
-    done.unwrap_or_else(|_| Err(Error::Timeout { address: "the database".to_owned(), seconds: LIMIT.as_secs() }))
+    run_check(work)?.unwrap_or_else(|| Err(Error::no_response(CHECK_TIMEOUT.as_secs())))
 }

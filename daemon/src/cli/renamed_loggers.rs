@@ -37,6 +37,8 @@ pub(super) const RENAMED: &[(&str, &str)] = &[
     ("levada_connector_postgres::cdc", "levada_connector_postgres::reading"),
     ("levada_connector_postgres::cdc::server::inspect", "levada_connector_postgres::reading::server::survey"),
     ("levada_connector_postgres::cdc::shell::context", "levada_connector_postgres::reading::shell::surroundings"),
+    ("levada_connector_postgres::sink::database", "levada_connector_postgres::sink::task"),
+    ("levada_connector_sql::sink::target", "levada_connector_sql::sink::task"),
     ("levada_converters", "levada_daemon::connect::converter"),
     ("levada_java", "levada_daemon::connect::transform"),
     ("levada_rest", "levada_daemon::rest"),

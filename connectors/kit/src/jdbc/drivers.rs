@@ -3,22 +3,16 @@
 use super::{
     Backend,
     query::{self, QueryDriver, QuerySource},
-    sink::{self, JdbcSink, SinkDriver},
+    selector::URL_KEY,
+    sink::{self, EntryPoints, JdbcSink, SinkDriver},
 };
-use levada_connector_api::{Config, ConnectorError, Result, SinkConnector, SourceConnector, config::KeyError};
-use tokio::runtime::{Builder, Runtime};
+use levada_connector_api::{Config, ConnectorError, Result, SinkConnector, SourceConnector};
 
-/// The version that the connectors report.
-pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
-const URL_KEY: &str = "connection.url";
-
-/// Support for some databases.
+/// Support for one or more databases.
 pub trait Driver: SinkDriver + QueryDriver {
-    /// Those databases.
+    /// The supported databases.
     fn backends(&self) -> &'static [Backend];
 }
-
-pub(super) type DriverList = &'static [&'static dyn Driver];
 
 /// A set of drivers. It is a type so that connector factories can be plain function pointers.
 pub trait Drivers {
@@ -34,25 +28,31 @@ pub type NewSink = fn() -> Box<dyn SinkConnector>;
 /// The query source in each dialect: Confluent's and Aiven's.
 pub fn sources<D: Drivers>() -> Vec<NewSource> {
     use query::Dialect::{Aiven, Confluent};
-    vec![|| Box::new(QuerySource::new(Confluent, D::ALL)), || Box::new(QuerySource::new(Aiven, D::ALL))]
+    vec![|| Box::new(QuerySource::new(Confluent, query_driver::<D>)), || {
+        Box::new(QuerySource::new(Aiven, query_driver::<D>))
+    }]
 }
 
 /// The sink in each dialect: Debezium's, Confluent's and Aiven's.
 pub fn sinks<D: Drivers>() -> Vec<NewSink> {
     use sink::Dialect::{Aiven, Confluent, Debezium};
-    vec![|| Box::new(JdbcSink::new(Debezium, D::ALL)), || Box::new(JdbcSink::new(Confluent, D::ALL)), || {
-        Box::new(JdbcSink::new(Aiven, D::ALL))
-    }]
+    vec![
+        || Box::new(JdbcSink::new(Debezium, sink_driver::<D>)),
+        || Box::new(JdbcSink::new(Confluent, sink_driver::<D>)),
+        || Box::new(JdbcSink::new(Aiven, sink_driver::<D>)),
+    ]
 }
 
-/// A runtime for the calling thread.
-pub fn runtime() -> Result<Runtime> {
-    let runtime = Builder::new_current_thread().enable_all().build();
-    runtime.map_err(|error| ConnectorError::retriable("no runtime can be started").caused_by(error))
+fn query_driver<D: Drivers>(config: &Config) -> Result<&'static dyn QueryDriver> {
+    Ok(select(D::ALL, config)?)
+}
+
+fn sink_driver<D: Drivers>(config: &Config) -> Result<EntryPoints> {
+    Ok(select(D::ALL, config)?.sink())
 }
 
 /// The driver for a configuration. For a malformed URL it is the first, whose settings then report the error.
-pub(super) fn select(drivers: DriverList, config: &Config) -> Result<&'static dyn Driver> {
+fn select(drivers: &[&'static dyn Driver], config: &Config) -> Result<&'static dyn Driver> {
     let backend = config.get(URL_KEY).and_then(|url| Backend::of_url(url));
     let found = drivers.iter().find(|driver| backend.is_none_or(|backend| driver.backends().contains(&backend)));
     found.copied().ok_or_else(|| {
@@ -65,11 +65,4 @@ pub(super) fn select(drivers: DriverList, config: &Config) -> Result<&'static dy
             supported.join(", ")
         ))
     })
-}
-
-/// The error of [`select`], for validation.
-pub(super) fn unavailable(drivers: DriverList, config: &Config) -> Vec<KeyError> {
-    Vec::from_iter(
-        select(drivers, config).err().map(|error| KeyError { key: URL_KEY.to_owned(), message: error.message }),
-    )
 }

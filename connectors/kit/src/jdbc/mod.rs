@@ -3,10 +3,13 @@
 
 mod drivers;
 pub mod query;
+mod runtime;
+mod selector;
 pub mod sink;
 mod table_id;
 mod url;
 
-pub use drivers::{Driver, Drivers, NewSink, NewSource, runtime, sinks, sources};
+pub use drivers::{Driver, Drivers, NewSink, NewSource, sinks, sources};
+pub use runtime::{CHECK_TIMEOUT, run_check, runtime};
 pub use table_id::TableId;
 pub use url::{Backend, JdbcUrl, split_port};

@@ -1,4 +1,4 @@
-//! From a JDBC URL and the keys beside it to a connection.
+//! Builds the connection settings from a JDBC URL and the related keys.
 
 use crate::{
     config::{ConnectionConfig, SslMode},
@@ -8,8 +8,8 @@ use levada_connector_api::config::{ConfigEnum, Secret};
 use levada_connector_kit::jdbc::JdbcUrl;
 use std::time::Duration;
 
-/// Where the server is, and who connects. User and password of the keys go before those of the URL; without a database
-/// it is the user's. `None` where no user is given.
+/// The server's address and the credentials. The user and password keys take precedence over the URL, and the database
+/// defaults to the user's name. Returns `None` if no user is given.
 pub(crate) fn connection(
     url: &JdbcUrl,
     user: Option<&str>,

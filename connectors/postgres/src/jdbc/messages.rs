@@ -3,18 +3,18 @@
 use crate::error::Error;
 use levada_connector_api::ConnectorError;
 
-/// The text of an error; `user` is the key of the user.
+/// An error's message with the JDBC key names. `user` is the name of the user's key.
 pub(crate) fn text(error: &Error, user: &str) -> String {
     in_words(&error.to_string(), user)
 }
 
-/// An error for the runtime, in the same words.
+/// Converts an error for the runtime, with the JDBC key names.
 pub(crate) fn error(error: Error, user: &str) -> ConnectorError {
     let text = text(&error, user);
     ConnectorError { message: text, ..ConnectorError::from(error) }
 }
 
-/// A text in the same words.
+/// Replaces the CDC source's key names in a message.
 pub(crate) fn in_words(text: &str, user: &str) -> String {
     text.replace("database.user", user)
         .replace("database.hostname", "connection.url")
@@ -28,13 +28,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_those_of_the_connector() {
-        let refused = Error::server("the session is refused", "28P01", "no");
+    fn messages_name_the_jdbc_keys() {
+        let rejected = Error::server("the session is refused", "28P01", "no");
         assert!(
-            text(&refused, "connection.user")
+            text(&rejected, "connection.user")
                 .ends_with("; check connection.user and connection.password (SQLSTATE 28P01)")
         );
-        assert!(text(&refused, "connection.username").contains("connection.username and"));
+        assert!(text(&rejected, "connection.username").contains("connection.username and"));
         let tls = Error::Tls { address: "database.sslrootcert".to_owned(), reason: "no file".to_owned() };
         assert_eq!(text(&tls, "connection.user"), "connection.url: sslrootcert: no file");
     }

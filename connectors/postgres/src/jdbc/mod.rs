@@ -1,4 +1,4 @@
-//! PostgreSQL as a database of the JDBC-compatible connector classes: the connection that a URL means, and shared messages.
+//! Connection settings and messages that PostgreSQL's sink and query source share.
 
 mod connection;
 pub(crate) mod messages;

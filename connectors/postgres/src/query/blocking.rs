@@ -1,4 +1,4 @@
-//! Queries the server from a thread without a runtime, and words its errors for the query source.
+//! Queries the server from a thread without a runtime, and converts errors for the query source.
 
 use crate::{
     error::{Error, Result as PgResult},
@@ -7,22 +7,20 @@ use crate::{
 use levada_connector_api::ConnectorError;
 use std::time::Duration;
 
-/// Longest time that the server is waited for.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// An error for the runtime, with the names of this connector's keys.
+/// Converts an error for the runtime, with this connector's key names.
 pub(super) fn own(error: Error) -> ConnectorError {
     messages::error(error, USER_KEY)
 }
 
-/// The key of the user.
 pub(crate) const USER_KEY: &str = "connection.user";
 
-/// Runs something that asks the server, within bounded time.
-pub(super) fn ask<T>(question: impl Future<Output = PgResult<T>>) -> PgResult<T> {
+/// Runs requests to the server with a time limit.
+pub(super) fn run_blocking<T>(work: impl Future<Output = PgResult<T>>) -> PgResult<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let answer = runtime.block_on(async { tokio::time::timeout(PATIENCE, question).await });
+    let result = runtime.block_on(async { tokio::time::timeout(TIMEOUT, work).await });
     runtime.shutdown_timeout(Duration::from_millis(100));
-    let late = || format!("the server did not respond within {} seconds", PATIENCE.as_secs());
-    answer.unwrap_or_else(|_| Err(std::io::Error::new(std::io::ErrorKind::TimedOut, late()).into()))
+    let late = || format!("the server did not respond within {} seconds", TIMEOUT.as_secs());
+    result.unwrap_or_else(|_| Err(std::io::Error::new(std::io::ErrorKind::TimedOut, late()).into()))
 }

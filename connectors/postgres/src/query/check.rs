@@ -1,7 +1,7 @@
-//! What is wrong with a configuration on its server: all of it at once, each finding at its key.
+//! Validates a configuration against its server. All findings are reported together, each under its key.
 
 use super::{
-    blocking::{USER_KEY, ask},
+    blocking::{USER_KEY, run_blocking},
     columns,
     config::Settings,
     tables::{self, Target},
@@ -10,12 +10,11 @@ use crate::{error::Error, jdbc::messages, net::Sql};
 use levada_connector_api::Config;
 use levada_connector_kit::jdbc::query::{self, Finding};
 
-/// Tables looked at; what is wrong with others shows when they are read.
-const MOST_TABLES: usize = 200;
+/// The maximum number of tables to examine. Problems with the others appear when they are read.
+const MAX_TABLES: usize = 200;
 
-/// Asks the server.
 pub(super) fn check(settings: &Settings, config: &Config) -> Vec<Finding> {
-    let findings = ask(async { Ok(examine(settings, config).await) });
+    let findings = run_blocking(async { Ok(examine(settings, config).await) });
     findings.unwrap_or_else(|error| vec![("connection.url", own(&error))])
 }
 
@@ -32,10 +31,10 @@ async fn examine(settings: &Settings, config: &Config) -> Vec<Finding> {
         Some(query) => vec![Target::query(settings, query)],
         None => targets(&sql, settings, config, &mut findings).await,
     };
-    for target in targets.iter().take(MOST_TABLES) {
+    for target in targets.iter().take(MAX_TABLES) {
         let columns = async {
             let columns = columns::columns(&sql, target).await?;
-            // Privileges are looked at by what runs, or would.
+            // `EXPLAIN` checks the privileges without running the query.
             sql.rows(&target.action(), &format!("EXPLAIN SELECT * FROM {} AS _q", target.from)).await?;
             Ok::<_, Error>(columns)
         };
@@ -60,18 +59,18 @@ async fn targets(sql: &Sql, settings: &Settings, config: &Config, findings: &mut
     tables.into_iter().map(|table| Target::table(settings, table)).collect()
 }
 
-/// Whether the server knows the zone.
+/// Checks that the server knows the time zone.
 async fn zone(sql: &Sql, settings: &Settings) -> Result<(), Error> {
     let query = format!("SELECT now() AT TIME ZONE {}", crate::net::literal(&settings.zone));
     sql.rows("the zone is not known to the server; use a name of pg_timezone_names", &query).await.map(drop)
 }
 
-/// The text of an error, with the names of this connector's keys.
+/// An error's message with this connector's key names.
 fn own(error: &Error) -> String {
     messages::text(error, USER_KEY)
 }
 
-/// The key that a failed connection is about.
+/// The key to blame for a connection error.
 fn access_key(error: &Error) -> &'static str {
     match error.code() {
         None if error.to_string().starts_with("database.password") => "connection.password",

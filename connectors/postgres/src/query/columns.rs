@@ -1,4 +1,4 @@
-//! What a table's or query's answer consists of, and which of its columns tell of new rows.
+//! Describes the result columns of a table or query, and finds those that identify new rows.
 
 use super::{config::Settings, statement::Keys, tables::Target};
 use crate::{
@@ -9,22 +9,20 @@ use levada_connector_kit::jdbc::query::{self, Candidate, Finding, Role};
 use std::collections::{HashMap, HashSet};
 use tokio_postgres::types::Type;
 
-/// A column of an answer; domains are what they are made of.
+/// A result column. A domain is described by its base type.
 #[derive(Clone, Debug)]
 pub(super) struct Column {
-    /// Name.
     pub name: String,
-    /// Type.
     pub kind: Type,
-    /// Modifier of the type.
+    /// The type modifier.
     pub modifier: i32,
-    /// Whether it is a table's and NOT NULL. An outer join of a query may leave it out all the same.
+    /// Whether it is a `NOT NULL` column of a table. An outer join can still make it null.
     pub not_null: bool,
-    /// Whether the server numbers it.
+    /// Whether the server generates its values from a sequence.
     pub numbered: bool,
 }
 
-/// The columns of what is read.
+/// The result columns of a target.
 pub(super) async fn columns(sql: &Sql, target: &Target) -> Result<Vec<Column>> {
     let query = format!("SELECT * FROM {} AS _q", target.from);
     let statement = sql.describe(&target.action(), &query).await?;
@@ -50,7 +48,7 @@ pub(super) async fn columns(sql: &Sql, target: &Target) -> Result<Vec<Column>> {
     statement.columns().iter().map(column).collect()
 }
 
-/// Of columns of tables: whether they are NOT NULL, and whether the server numbers them.
+/// For columns that come from tables: whether each is `NOT NULL`, and whether a sequence generates its values.
 async fn known_columns(sql: &Sql, columns: &[tokio_postgres::Column]) -> Result<HashMap<(u32, i16), (bool, bool)>> {
     let tables: HashSet<_> = columns.iter().filter_map(tokio_postgres::Column::table_oid).collect();
     if tables.is_empty() {
@@ -72,7 +70,7 @@ async fn known_columns(sql: &Sql, columns: &[tokio_postgres::Column]) -> Result<
     Ok(known.collect())
 }
 
-/// The columns that identify new rows, or all that is wrong with them.
+/// The columns that identify new rows, or all findings about them.
 pub(super) fn keys(settings: &Settings, target: &Target, columns: &[Column]) -> Result<Keys, Vec<Finding>> {
     let candidate = |column: &Column| Candidate {
         name: column.name.clone(),
@@ -88,7 +86,7 @@ pub(super) fn keys(settings: &Settings, target: &Target, columns: &[Column]) -> 
     query::keys(settings, target, &columns.iter().map(candidate).collect::<Vec<_>>())
 }
 
-/// Findings as a failure of the task.
+/// Converts findings to an error that fails the task.
 pub(super) fn failure(findings: &[Finding]) -> Error {
     let lines: Vec<_> = findings.iter().map(|(key, text)| format!("{key}: {text}")).collect();
     Error::Setup(lines.join("\n"))

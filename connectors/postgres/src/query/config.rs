@@ -7,13 +7,12 @@ use std::{ops::Deref, time::Duration};
 
 pub(super) use levada_connector_kit::jdbc::query::{Granularity, Mode, NumericForm, Other, UnboundNumeric};
 
-/// What a task works by.
+/// A task's settings.
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
     shared: query::Settings,
-    /// Where the server is.
+    /// The server's address and TLS settings.
     pub connection: ConnectionConfig,
-    /// Who connects.
     pub login: Credentials,
 }
 
@@ -26,7 +25,7 @@ impl Deref for Settings {
 }
 
 impl Settings {
-    /// Adds the connection.
+    /// Derives the connection settings.
     pub(super) fn of(shared: &query::Settings) -> Result<Self> {
         let (connection, login) =
             jdbc::connection(&shared.url, shared.user.as_deref(), shared.password.clone(), Duration::ZERO)
@@ -34,7 +33,7 @@ impl Settings {
         Ok(Self { shared: shared.clone(), connection, login })
     }
 
-    /// Settings of the session that the URL gives.
+    /// The session options from the URL.
     pub(super) fn session_options(&self) -> String {
         let escaped = |value: &str| value.replace('\\', "\\\\").replace(' ', "\\ ");
         let path = self.url.get("currentSchema").map(|schema| format!("-c search_path={}", escaped(schema)));

@@ -44,8 +44,8 @@ async fn first_rows(settings: &Settings, jobs: &[Job], sample: &mut Sample) -> R
     let sql = tables::connect(settings).await?;
     sql.execute("a transaction can't be begun", "BEGIN READ ONLY").await?;
     for Job { target, position, .. } in jobs {
-        let room = sample.room();
-        if room == 0 {
+        let remaining_rows = sample.remaining_rows();
+        if remaining_rows == 0 {
             break;
         }
         let columns = columns::columns(&sql, target).await?;
@@ -54,7 +54,7 @@ async fn first_rows(settings: &Settings, jobs: &[Job], sample: &mut Sample) -> R
         let time = Time::new(&keys, &settings.zone, settings.utc);
         let conditions = statement::conditions(settings.mode, &time, *position, Upper::Open);
         let rows = format!("SELECT {} FROM {} AS _q{conditions} {}", plan.list(), target.from, settings.suffix);
-        let query = format!("COPY (SELECT * FROM ({rows}\n) AS _p LIMIT {room}) TO STDOUT");
+        let query = format!("COPY (SELECT * FROM ({rows}\n) AS _p LIMIT {remaining_rows}) TO STDOUT");
         sql.copy_out(&target.action(), &query, async |line| {
             sample.push(target, plan.decode(target, &line)?.0, line.len());
             Ok(())

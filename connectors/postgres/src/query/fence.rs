@@ -1,10 +1,10 @@
-//! Up to where a table can be read without missing a row that is committed later.
+//! Determines how far a table can be read without missing a row that is committed later.
 //!
-//! A row gets its number or time when it is written and is seen when it is committed, so rows appear behind others that
-//! have been read already. A fence is a value that new transactions only write beyond, taken together with the
-//! transactions in progress; once these have ended, everything up to the value is to be seen. What is left: a
-//! transaction that takes its time or number long before it first writes (which is when it gets a number of its own), and
-//! numbers that are not given in order.
+//! A row gets its id or timestamp when it is written, but becomes visible only when it is committed, so it can appear
+//! before rows that were already read. A fence is a value that new transactions will exceed, together with the
+//! transactions that are in progress. Once those have ended, every row up to that value is visible. Two cases are not
+//! covered: a transaction that takes its timestamp or id long before its first write, which is when it gets a
+//! transaction id, and ids that are not assigned in order.
 
 use super::{
     config::Settings,
@@ -18,24 +18,24 @@ use crate::{
 };
 use std::time::Duration;
 
-/// How long the reading that makes a fence waits for transactions in progress; later ones only look.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// Time between looks meanwhile.
-const NAP: Duration = Duration::from_millis(25);
-/// Time after which it is told that nothing comes.
-const TELL_AFTER: Duration = Duration::from_secs(60);
+/// How long the poll that creates a fence waits for transactions in progress. Later polls do not wait.
+const TRANSACTION_WAIT: Duration = Duration::from_secs(1);
+/// The polling interval during that wait.
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// The delay after which held-back rows are reported.
+const REPORT_AFTER: Duration = Duration::from_secs(60);
 
 /// The fence of one table.
 #[derive(Debug, Default)]
 pub(super) struct Fence {
     safe: Option<Upper>,
-    /// What becomes safe when all transactions before this number have ended, since when.
+    /// The bound that becomes safe once all transactions below this id have ended, and when it was taken.
     pending: Option<(Upper, u64, tokio::time::Instant)>,
-    told: bool,
+    reported: bool,
 }
 
 impl Fence {
-    /// Up to where `target` can be read now; `None` when nothing is safe yet.
+    /// The bound up to which `target` can be read now. Returns `None` if no bound is safe yet.
     pub(super) async fn upper(
         &mut self,
         sql: &Sql,
@@ -58,32 +58,32 @@ impl Fence {
             } else {
                 last_id(sql, keys, target).await?
             };
-            // Behind the value, so that whoever wrote up to it is among those in progress or has ended.
+            // Read after the bound, so that every transaction that wrote up to it is either in progress or has ended.
             let (_, next) = in_progress(sql).await?;
             self.pending = Some((value, next, began));
         }
         while let Some((value, next, _)) = self.pending {
             let (oldest, _) = in_progress(sql).await?;
             if oldest >= next {
-                (self.safe, self.pending, self.told) = (Some(value), None, false);
-            } else if !new || began.elapsed() >= PATIENCE {
+                (self.safe, self.pending, self.reported) = (Some(value), None, false);
+            } else if !new || began.elapsed() >= TRANSACTION_WAIT {
                 break;
             } else {
-                tokio::time::sleep(NAP).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
         Ok(self.safe)
     }
 
-    /// Up to where could be read but for transactions in progress, and for how long they have held that back.
+    /// The bound that transactions in progress are holding back, and for how long they have done so.
     pub(super) fn pending(&self) -> Option<(Upper, Duration)> {
         self.pending.map(|(upper, _, since)| (upper, since.elapsed()))
     }
 
-    /// How long it has been held back, once it is worth telling.
+    /// How long the bound has been held back, if that is long enough to report.
     pub(crate) fn held_back(&mut self) -> Option<Duration> {
         let since = self.pending.as_ref()?.2.elapsed();
-        (since >= TELL_AFTER && !std::mem::replace(&mut self.told, true)).then_some(since)
+        (since >= REPORT_AFTER && !std::mem::replace(&mut self.reported, true)).then_some(since)
     }
 
     async fn now(&self, sql: &Sql, settings: &Settings) -> Result<Upper> {
@@ -91,7 +91,7 @@ impl Fence {
     }
 }
 
-/// The server's clock. On a standby it stands at the last commit that has arrived: rows of before now are still to come.
+/// The server's clock. On a standby, it is the time of the last replayed commit, because earlier rows may still arrive.
 pub(super) async fn clock(sql: &Sql) -> Result<Instant> {
     let query = "SELECT (CASE WHEN pg_is_in_recovery() THEN coalesce(pg_last_xact_replay_timestamp(), '-infinity') \
                  ELSE clock_timestamp() END) AT TIME ZONE 'UTC'";
@@ -100,7 +100,7 @@ pub(super) async fn clock(sql: &Sql) -> Result<Instant> {
     instant::parse(text.as_bytes()).map_err(|error| Error::Protocol(error.to_string()))
 }
 
-/// The greatest number that is to be seen.
+/// The greatest visible id.
 async fn last_id(sql: &Sql, keys: &statement::Keys, target: &Target) -> Result<Upper> {
     let column = statement::column(keys.incrementing.as_deref().unwrap_or_default());
     let row = sql.row(&target.action(), &format!("SELECT max({column}) FROM {} AS _q", target.from)).await?;
@@ -110,7 +110,7 @@ async fn last_id(sql: &Sql, keys: &statement::Keys, target: &Target) -> Result<U
     }
 }
 
-/// The oldest transaction in progress, and the number of the next one.
+/// The id of the oldest transaction in progress, and the next transaction id.
 async fn in_progress(sql: &Sql) -> Result<(u64, u64)> {
     let query = "SELECT txid_snapshot_xmin(s), txid_snapshot_xmax(s) FROM txid_current_snapshot() s";
     let row = sql.row("the transactions in progress can't be read", query).await?;

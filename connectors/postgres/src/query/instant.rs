@@ -1,10 +1,10 @@
-//! Points in time in the server's text.
+//! Parses the server's timestamps.
 
 use crate::datatype::{DecodeError, Unit, timestamp_number};
 
 pub(super) use levada_connector_kit::jdbc::query::Instant;
 
-/// Of the server's text of a `timestamp` in UTC.
+/// Parses a `timestamp` in UTC from the server's text format.
 pub(super) fn parse(text: &[u8]) -> Result<Instant, DecodeError> {
     timestamp_number(text, Unit::Micros).map(Instant::of_micros)
 }
@@ -34,7 +34,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_those_of_java() {
+    fn millis_and_nanos_match_java() {
         let before = parse(b"1969-12-31 23:59:59.9995").unwrap();
         assert_eq!((before.millis(), before.nanos_of_second()), (-1, 999_500_000));
     }

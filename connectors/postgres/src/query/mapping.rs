@@ -1,4 +1,4 @@
-//! How a column's type is represented: the schemas and values of the Java connectors on PostgreSQL.
+//! Maps column types to the schemas and values that the Java connectors produce on PostgreSQL.
 
 use super::{
     columns::Column,
@@ -14,13 +14,13 @@ use levada_connector_api::{Bytes, Schema, SchemaType, Value, logical};
 use std::sync::Arc;
 use tokio_postgres::types::{Kind, Type};
 
-/// Digits behind the point of a `numeric` without a scale.
-const MOST_SCALE: i32 = 127;
+/// The scale of a `numeric` that declares none.
+const UNBOUND_SCALE: i32 = 127;
 
 /// How the server's text becomes a value.
 #[derive(Clone, Debug)]
 pub(super) enum Convert {
-    /// As the other source does it.
+    /// The same decoding as in the CDC source.
     Plain(Decode),
     /// A `numeric` without fraction as an integer.
     Integer(SchemaType),
@@ -30,22 +30,19 @@ pub(super) enum Convert {
     Bits,
     /// A `timetz` as milliseconds of the day in UTC.
     ZonedTime,
-    /// A `timestamp` as a number in text.
+    /// A `timestamp` as a string of digits.
     TimestampDigits(Unit),
-    /// A `timestamp` as ISO text with so many digits behind the point.
+    /// A `timestamp` as an ISO 8601 string with this many fractional digits.
     TimestampIso(usize),
 }
 
-/// A field of records.
+/// A field of the records.
 #[derive(Clone, Debug)]
 pub(super) struct Field {
-    /// Name.
     pub name: String,
-    /// Schema.
     pub schema: Arc<Schema>,
-    /// How its value is made.
     pub convert: Convert,
-    /// What is asked for.
+    /// The expression that selects it.
     pub select: String,
 }
 
@@ -67,14 +64,14 @@ fn named(kind: SchemaType, name: &str, convert: Convert) -> (Schema, Convert) {
 fn numeric(settings: &Settings, modifier: i32) -> (Schema, Convert) {
     if modifier < 4 {
         return match settings.unbound {
-            UnboundNumeric::Decimal => decimal(0, MOST_SCALE),
+            UnboundNumeric::Decimal => decimal(0, UNBOUND_SCALE),
             UnboundNumeric::Whole => decimal(0, 0),
             UnboundNumeric::String => plain(SchemaType::String, Decode::Text),
             UnboundNumeric::Double => plain(SchemaType::Float64, Decode::Float64),
         };
     }
     let precision = ((modifier - 4) >> 16) & 0xffff;
-    // Eleven bits with a sign.
+    // The scale is a signed 11-bit number.
     let scale = (((modifier - 4) & 0x7ff) ^ 1024) - 1024;
     match settings.numeric.form(precision, scale) {
         NumericForm::Integer(kind) => (Schema::new(kind), Convert::Integer(kind)),
@@ -98,7 +95,7 @@ fn timestamp(granularity: Granularity) -> (Schema, Convert) {
     }
 }
 
-/// A timestamp's expression: numbers are in UTC, texts in the database's zone.
+/// The expression that selects a timestamp. Numbers are in UTC, and strings in the database's time zone.
 fn timestamp_select(settings: &Settings, name: &str, zoned: bool) -> String {
     let column = column(name);
     let text = matches!(settings.granularity, Granularity::MicrosIso | Granularity::NanosIso);
@@ -115,12 +112,12 @@ fn bits(modifier: i32) -> (Schema, Convert) {
     match modifier {
         ..=1 => plain(SchemaType::Boolean, Decode::Bit),
         2..=8 => (Schema::new(SchemaType::Int8), Convert::Bits),
-        // The digits' bytes, as they come from the Java driver.
+        // The Java driver returns the digits as bytes.
         _ => plain(SchemaType::Bytes, Decode::Opaque(BinaryMode::Bytes)),
     }
 }
 
-/// The field of a column; `None` where its type has no form.
+/// The field for a column. Returns `None` if its type is not supported.
 pub(super) fn field(settings: &Settings, of: &Column) -> Option<Field> {
     let mut select = column(&of.name);
     let (schema, convert) = match of.kind {
@@ -159,7 +156,7 @@ pub(super) fn field(settings: &Settings, of: &Column) -> Option<Field> {
 }
 
 impl Convert {
-    /// The value of `raw`, which lies within `owner`.
+    /// Converts `raw`, which is a slice of `owner`.
     pub(crate) fn convert(&self, raw: &[u8], owner: &Bytes) -> Result<Value, DecodeError> {
         match self {
             Self::Plain(decode) => decode.decode(raw, owner),
@@ -172,7 +169,7 @@ impl Convert {
             Self::ZonedTime => {
                 let (time, offset) = datatype::zoned(raw)?;
                 let millis = time.micros_of_day().div_euclid(1000) - offset * 1000;
-                // Midnight at the end of the day stays what it is.
+                // 24:00 is preserved.
                 let day = if offset == 0 { millis } else { millis.rem_euclid(86_400_000) };
                 Ok(Value::Int32(i32::try_from(day).unwrap_or(0)))
             }
@@ -237,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_never_cut() {
+    fn numbers_are_never_truncated() {
         assert!(exact(b"1.5", 0).is_err() && exact(b"NaN", 2).is_err() && exact(b"1.50", 1).is_ok());
         assert_eq!(exact(b"100.00", 0).unwrap(), Value::Bytes(Bytes::from_static(&[100])));
         assert!(integer(b"200", SchemaType::Int8).is_err());

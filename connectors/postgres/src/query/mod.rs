@@ -1,8 +1,8 @@
 //! PostgreSQL's part of the query source, for databases without the permission for logical replication.
 //!
-//! The connector, its tasks and its offsets are in `levada_connector_kit::jdbc::query`. A poll of a table by the [`reader`] goes
-//! one way: [`columns`] describes the result, [`mapping`] how its values are represented, [`fence`] up to where nothing can be
-//! missing, [`statement`] writes the SQL, and [`rows`] decodes COPY's lines.
+//! The connector, its tasks and its offsets are in `levada_connector_kit::jdbc::query`. When the [`reader`] polls a
+//! table, [`columns`] describes the result, [`mapping`] chooses the schemas, [`fence`] finds the safe upper bound,
+//! [`statement`] builds the SQL, and [`rows`] decodes the output of COPY.
 
 mod blocking;
 mod check;

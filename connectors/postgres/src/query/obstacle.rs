@@ -13,61 +13,62 @@ use levada_connector_kit::jdbc::query::Job;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Time between two looks.
-const EVERY: Duration = Duration::from_secs(5);
+/// The interval between checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What is known of one table's troubles.
+/// The known obstacles for one table.
 #[derive(Debug, Default)]
 pub(super) struct Obstacles {
-    /// Why no row of it comes.
+    /// Why the table cannot be read at all.
     gone: Option<String>,
-    /// Why some of its rows do not come yet.
+    /// Why some of its rows are delayed.
     held: Option<String>,
-    /// Why its new rows are passed over.
-    passed: Option<String>,
+    /// Why its new rows are skipped.
+    skipped: Option<String>,
     looked: Option<Instant>,
 }
 
 impl Obstacles {
-    /// Notes why it can't be read, or that it could be; says whether that is news.
+    /// Records why the table cannot be read, or that it can. Returns whether that is a change.
     pub(crate) fn set_gone(&mut self, gone: Option<String>) -> bool {
         let new = self.gone != gone;
         self.gone = gone;
         new
     }
 
-    /// All of it, for people.
+    /// The messages for the user.
     pub(super) fn texts(&self) -> impl Iterator<Item = &str> {
-        [&self.gone, &self.held, &self.passed].into_iter().flatten().map(String::as_str)
+        [&self.gone, &self.held, &self.skipped].into_iter().flatten().map(String::as_str)
     }
 
-    /// Looks, when it is time to. `held` is up to where rows could be read but for transactions in progress, and since when.
-    pub(super) async fn look(
+    /// Checks for obstacles if the interval has elapsed. `held` is the bound that transactions in progress are holding
+    /// back, and for how long.
+    pub(super) async fn check(
         &mut self,
         sql: &Sql,
         settings: &Settings,
         (job, keys): (&Job, &Keys),
         held: Option<(Upper, Duration)>,
     ) -> Result<()> {
-        if settings.mode == Mode::Bulk || self.looked.is_some_and(|looked| looked.elapsed() < EVERY) {
+        if settings.mode == Mode::Bulk || self.looked.is_some_and(|looked| looked.elapsed() < CHECK_INTERVAL) {
             return Ok(());
         }
         self.looked = Some(Instant::now());
-        self.held = match held.filter(|(_, since)| *since >= EVERY) {
+        self.held = match held.filter(|(_, since)| *since >= CHECK_INTERVAL) {
             Some((upper, since)) if has_rows(sql, settings, (job, keys), upper).await? => {
                 Some(holder(sql, job, since).await?)
             }
             _ => None,
         };
-        self.passed = match (settings.mode, job.position.incrementing, &keys.incrementing, &job.target.table) {
-            (Mode::Incrementing, Some(last), Some(column), Some(_)) => passed(sql, job, column, last).await?,
+        self.skipped = match (settings.mode, job.position.incrementing, &keys.incrementing, &job.target.table) {
+            (Mode::Incrementing, Some(last), Some(column), Some(_)) => skipped(sql, job, column, last).await?,
             _ => None,
         };
         Ok(())
     }
 }
 
-/// Whether there are rows behind the position and up to `upper`.
+/// Whether there are rows after the position and up to `upper`.
 async fn has_rows(sql: &Sql, settings: &Settings, (job, keys): (&Job, &Keys), upper: Upper) -> Result<bool> {
     if upper == Upper::Nothing {
         return Ok(false);
@@ -78,7 +79,7 @@ async fn has_rows(sql: &Sql, settings: &Settings, (job, keys): (&Job, &Keys), up
     Ok(sql.row(&job.target.action(), &query).await?.is_some())
 }
 
-/// The transaction that has been in progress for longest.
+/// Describes the oldest transaction in progress.
 async fn holder(sql: &Sql, job: &Job, since: Duration) -> Result<String> {
     let query = "SELECT pid, coalesce(usename, ''), coalesce(state, 'another role''s') FROM pg_stat_activity \
                  WHERE backend_xid IS NOT NULL ORDER BY age(backend_xid) DESC LIMIT 1";
@@ -98,8 +99,8 @@ async fn holder(sql: &Sql, job: &Job, since: Duration) -> Result<String> {
     ))
 }
 
-/// Whether new rows get numbers that were read already: the table's own sequence is behind the position.
-async fn passed(sql: &Sql, job: &Job, column: &str, last: i64) -> Result<Option<String>> {
+/// Detects that new rows get ids that were already read, because the table's sequence is below the position.
+async fn skipped(sql: &Sql, job: &Job, column: &str, last: i64) -> Result<Option<String>> {
     let action = job.target.action();
     let query = format!(
         "SELECT pg_sequence_last_value(pg_get_serial_sequence({}, {})::regclass)",
@@ -108,7 +109,7 @@ async fn passed(sql: &Sql, job: &Job, column: &str, last: i64) -> Result<Option<
     );
     let row = sql.row(&action, &query).await?;
     let next = row.as_ref().and_then(|row| row.get(0)).and_then(|text| text.parse::<i64>().ok());
-    // A sequence that counts down, or one that nobody has used, says nothing.
+    // A descending or unused sequence is inconclusive.
     let Some(next) = next.filter(|next| *next < last) else { return Ok(None) };
     let behind =
         format!("SELECT 1 FROM {} AS _q WHERE {} <= {next} LIMIT 1", job.target.from, statement::column(column));

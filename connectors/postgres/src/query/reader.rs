@@ -1,4 +1,4 @@
-//! Reads the targets of a task in turn, each as often as the configuration says, in one session.
+//! Polls the targets of a task in turn, at the configured interval, in one session.
 
 use super::{
     blocking::USER_KEY,
@@ -22,85 +22,88 @@ use levada_connector_kit::jdbc::query::{Batch, Gathering, Job};
 use std::sync::{Arc, atomic::Ordering, mpsc::SyncSender};
 use tokio::time::Instant;
 
-/// Troubles of tables that the connector's health names.
-const MOST_PROBLEMS: usize = 20;
+/// The maximum number of table problems in the connector's health.
+const MAX_PROBLEMS: usize = 20;
 
-/// The same with what a run knows of it.
+/// A job with the reader's state for it.
 struct Running {
     job: Job,
     due: Instant,
     fence: Fence,
-    /// Columns that were told to be left out.
-    told: Vec<String>,
-    /// What keeps its rows from being read.
-    trouble: Obstacles,
+    /// Columns that were already reported as omitted.
+    reported_columns: Vec<String>,
+    obstacles: Obstacles,
 }
 
-/// The reader.
 pub(super) struct Reader {
     settings: Arc<Settings>,
     context: Arc<dyn SourceTaskContext>,
     out: SyncSender<Batch>,
     sql: Option<Sql>,
     problems: Arc<Problems>,
-    /// What a wait for the server is looked into by.
-    asked: Asked,
+    /// Used to diagnose a long wait for the server.
+    probe: Asked,
 }
 
 impl Reader {
-    /// Sends what it reads to `out`, which holds few batches and so holds it back.
+    /// The reader sends batches to `out`, whose small capacity applies backpressure.
     pub(super) fn new(
         settings: Arc<Settings>,
         context: Arc<dyn SourceTaskContext>,
         problems: Arc<Problems>,
         out: SyncSender<Batch>,
     ) -> Result<Self> {
-        let asked = Asked {
+        let probe = Asked {
             dialer: Dialer::new(&settings.connection)?,
             login: settings.login.clone(),
             server: settings.connection.hostname.clone(),
             pid: Arc::default(),
         };
-        Ok(Self { settings, context, out, sql: None, problems, asked })
+        Ok(Self { settings, context, out, sql: None, problems, probe })
     }
 
     /// Reads until something fails.
     pub(super) async fn run(mut self, jobs: Vec<Job>) -> Result<()> {
         let now = Instant::now();
-        let running =
-            |job| Running { job, due: now, fence: Fence::default(), told: Vec::new(), trouble: Obstacles::default() };
+        let running = |job| Running {
+            job,
+            due: now,
+            fence: Fence::default(),
+            reported_columns: Vec::new(),
+            obstacles: Obstacles::default(),
+        };
         let mut jobs: Vec<_> = jobs.into_iter().map(running).collect();
         loop {
             let next = jobs.iter().enumerate().min_by_key(|(_, job)| job.due).map(|(index, job)| (index, job.due));
             let Some((index, due)) = next else { return std::future::pending().await };
             tokio::time::sleep_until(due).await;
             let Some(job) = jobs.get_mut(index) else { continue };
-            let (asked, problems) = (self.asked.clone(), Arc::clone(&self.problems));
-            let read = stall_probe::watched(&asked, &problems, self.read(index, job)).await;
+            let (probe, problems) = (self.probe.clone(), Arc::clone(&self.problems));
+            let read = stall_probe::watched(&probe, &problems, self.read(index, job)).await;
             match read {
-                Ok(()) => drop(job.trouble.set_gone(None)),
+                Ok(()) => drop(job.obstacles.set_gone(None)),
                 Err(error) => {
-                    // Whatever the session was in the middle of.
+                    // The session may be in the middle of a statement.
                     self.sql = None;
                     let gone = matches!(error.code(), Some("42P01" | "3F000"));
                     if !gone || job.job.target.table.is_none() {
                         self.fails(&error);
                         return Err(error);
                     }
-                    // A dropped table ends with the next division of the work; the others go on.
+                    // The next task reconfiguration removes a dropped table. The other tables continue.
                     let text = format!("{} is skipped: {error}", job.job.target);
-                    if job.trouble.set_gone(Some(text.clone())) {
+                    if job.obstacles.set_gone(Some(text.clone())) {
                         self.context.warn(&text);
                     }
                 }
             }
             job.due = Instant::now() + self.settings.poll_interval;
-            let problems = jobs.iter().flat_map(|job| job.trouble.texts()).take(MOST_PROBLEMS).map(Problem::degraded);
+            let problems = jobs.iter().flat_map(|job| job.obstacles.texts()).take(MAX_PROBLEMS).map(Problem::degraded);
             self.problems.set("tables", problems.collect());
         }
     }
 
-    /// Reports a failure that the next try may mend.
+    /// Reports a transient error.
     fn fails(&self, error: &Error) {
         if error.kind() == ErrorKind::Retriable {
             let text = format!("{}. The task retries", messages::text(error, USER_KEY));
@@ -108,16 +111,16 @@ impl Reader {
         }
     }
 
-    /// A session that works, tried as often as the configuration says.
+    /// Returns a working session, after up to the configured number of connection attempts.
     async fn session(&mut self) -> Result<Sql> {
         if let Some(sql) = self.sql.take().filter(|sql| !sql.is_closed()) {
             return Ok(sql);
         }
-        self.asked.pid.store(0, Ordering::Relaxed);
+        self.probe.pid.store(0, Ordering::Relaxed);
         let sql = self.connect().await?;
         let row = sql.row("the session's process can't be read", "SELECT pg_backend_pid()").await?;
         let pid = row.as_ref().and_then(|row| row.get(0)).and_then(|pid| pid.parse().ok());
-        self.asked.pid.store(pid.unwrap_or(0), Ordering::Relaxed);
+        self.probe.pid.store(pid.unwrap_or(0), Ordering::Relaxed);
         self.problems.set("connection", Vec::new());
         Ok(sql)
     }
@@ -142,7 +145,7 @@ impl Reader {
         self.begin(&sql, index, running).await?;
         let mut known = None;
         if self.settings.mode != Mode::Bulk {
-            known = Some(self.look(&sql, &running.job.target).await?.1);
+            known = Some(self.describe(&sql, &running.job.target).await?.1);
         }
         let keys = known.unwrap_or_default();
         let upper = running.fence.upper(&sql, &self.settings, &keys, &running.job.target).await?;
@@ -158,50 +161,51 @@ impl Reader {
             self.copy(&sql, index, running, upper).await?;
         }
         let held = running.fence.pending();
-        if let Err(error) = running.trouble.look(&sql, &self.settings, (&running.job, &keys), held).await {
-            // Rows were read all the same: a server that is only like PostgreSQL may not know these questions.
+        if let Err(error) = running.obstacles.check(&sql, &self.settings, (&running.job, &keys), held).await {
+            // The rows were still read. A PostgreSQL-compatible server may not support these queries.
             tracing::debug!(%error, "the transactions that delay rows can't be inspected");
         }
         self.sql = Some(sql);
         Ok(())
     }
 
-    /// Where to begin without an offset.
+    /// Sets the start position of a job that has no offset.
     async fn begin(&self, sql: &Sql, index: usize, running: &mut Running) -> Result<()> {
         if !running.job.begin(&self.settings) {
             return Ok(());
         }
         running.job.position.timestamp = Some(fence::clock(sql).await?);
-        // Stored at once: a restart before the first row must not begin at another time.
+        // Stored immediately, so that a restart before the first row does not start at a later time.
         let checkpoint = Some((0, running.job.position));
         self.send(Batch { target: index, records: Vec::new(), checkpoint })
     }
 
-    async fn look(&self, sql: &Sql, target: &Target) -> Result<(Vec<Column>, Keys)> {
+    async fn describe(&self, sql: &Sql, target: &Target) -> Result<(Vec<Column>, Keys)> {
         let mut columns = columns::columns(sql, target).await?;
         if columns::keys(&self.settings, target, &columns).is_err() {
-            // A table that is dropped during the look seems to have no keys. The second look reports that it is gone.
+            // A table that is dropped while it is described seems to have no keys. The second attempt reports that it
+            // is missing.
             columns = columns::columns(sql, target).await?;
         }
         let keys = columns::keys(&self.settings, target, &columns).map_err(|findings| columns::failure(&findings))?;
         Ok((columns, keys))
     }
 
-    /// Reads in one transaction what is behind the position.
+    /// Reads the rows after the position in one transaction.
     async fn copy(&self, sql: &Sql, index: usize, running: &mut Running, upper: Upper) -> Result<()> {
-        let Running { job: Job { target, position, .. }, told, .. } = running;
+        let Running { job: Job { target, position, .. }, reported_columns, .. } = running;
         let settings = &self.settings;
         sql.execute("a transaction can't be begun", &format!("BEGIN{}", settings.isolation.sql())).await?;
-        // Again, now that the table can't change until it is read.
-        let (columns, keys) = self.look(sql, target).await?;
+        // Described again, because the table now cannot change until it is read.
+        let (columns, keys) = self.describe(sql, target).await?;
         let plan = Plan::new(settings, target, &columns, &keys);
-        if plan.left_out != *told {
-            told.clone_from(&plan.left_out);
-            if !told.is_empty() {
+        if plan.left_out != *reported_columns {
+            reported_columns.clone_from(&plan.left_out);
+            if !reported_columns.is_empty() {
                 self.context.warn(&format!(
                     "{target}: columns without a form in this connector are left out: {}; other.types.mapping=string gives \
                      their text",
-                    told.join(", ")
+                    reported_columns.join(", ")
                 ));
             }
         }
@@ -231,7 +235,7 @@ impl Reader {
         sql.execute("a transaction can't be ended", "COMMIT").await
     }
 
-    /// Waits for room. The thread has nothing else to do meanwhile; when the task ends, so does the wait.
+    /// Blocks until the channel has capacity or the task ends. The thread has no other work.
     fn send(&self, batch: Batch) -> Result<()> {
         self.out.send(batch).map_err(|_| Error::Stopped)
     }

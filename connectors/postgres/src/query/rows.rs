@@ -1,4 +1,4 @@
-//! One reading of a table: from COPY's lines to values and positions.
+//! Decodes the output of COPY into values and positions.
 
 use super::{
     columns::Column,
@@ -16,20 +16,19 @@ use levada_connector_api::{Bytes, Schema, SchemaType, Value};
 use levada_connector_kit::jdbc::query::Position;
 use std::sync::Arc;
 
-/// What an answer's lines hold.
+/// The layout of the result rows.
 pub(super) struct Plan {
     schema: Arc<Schema>,
     fields: Vec<Field>,
-    /// What is asked for, beside the fields, for offsets.
+    /// Additional expressions that are selected for the offsets.
     extra: Vec<String>,
     has_time: bool,
     has_id: bool,
-    /// Columns without a form.
+    /// Columns of unsupported types.
     pub left_out: Vec<String>,
 }
 
 impl Plan {
-    /// Of these columns.
     pub(super) fn new(settings: &Settings, target: &Target, columns: &[Column], keys: &Keys) -> Self {
         let (mut fields, mut left_out) = (Vec::new(), Vec::new());
         for column in columns {
@@ -51,13 +50,13 @@ impl Plan {
         Self { schema: Arc::new(schema), fields, extra, has_time, has_id, left_out }
     }
 
-    /// What stands behind SELECT.
+    /// The select list.
     pub(super) fn list(&self) -> String {
         let all: Vec<_> = self.fields.iter().map(|field| &field.select).chain(&self.extra).cloned().collect();
         all.join(", ")
     }
 
-    /// A line's row and its position.
+    /// Decodes a line into a row and its position.
     pub(super) fn decode(&self, target: &Target, line: &Bytes) -> Result<(Value, Position)> {
         let mut cells = line.split(|byte| *byte == b'\t');
         let misfit = || Error::Protocol(format!("a row of {target} that does not fit its announcement"));
@@ -90,7 +89,7 @@ impl Plan {
     }
 }
 
-/// A growing column with something else than a whole number.
+/// The error for an incrementing column whose value is not an integer.
 pub(crate) fn no_number() -> Error {
     Error::Data(
         "incrementing.column.name: the column must hold whole numbers of 64 bits and no null; choose another"

@@ -1,5 +1,5 @@
-//! The SQL of a reading. Every column goes by its name in quotes and by the alias of what is read, so that no name of the
-//! answer can stand for another column.
+//! Builds the SQL of a poll. Every column is quoted and qualified with the target's alias, so that an output name
+//! cannot shadow it.
 
 use super::{config::Mode, instant::Instant};
 use crate::net::{identifier, literal};
@@ -7,17 +7,17 @@ use levada_connector_kit::jdbc::query::{self, Position, TimeColumn};
 
 pub(super) use levada_connector_kit::jdbc::query::{Keys, Upper};
 
-/// A column of what is read.
+/// A qualified column of the target.
 pub(super) fn column(name: &str) -> String {
     format!("_q.{}", identifier(name))
 }
 
-/// `expression`, a timestamp of `zone`, in UTC.
+/// Converts `expression`, a timestamp in `zone`, to UTC.
 pub(crate) fn to_utc(expression: &str, zone: &str) -> String {
     format!("(({expression}) AT TIME ZONE {}) AT TIME ZONE 'UTC'", literal(zone))
 }
 
-/// The time of a row.
+/// The SQL for a row's timestamp.
 pub(super) struct Time<'a> {
     keys: &'a Keys,
     zone: &'a str,
@@ -25,7 +25,7 @@ pub(super) struct Time<'a> {
 }
 
 impl<'a> Time<'a> {
-    /// Of these columns; `zone` is that of columns without one.
+    /// `zone` applies to columns without a time zone.
     pub(super) fn new(keys: &'a Keys, zone: &'a str, utc: bool) -> Self {
         Self { keys, zone, utc }
     }
@@ -34,7 +34,7 @@ impl<'a> Time<'a> {
         self.keys.times.iter().all(|time| !time.zoned)
     }
 
-    /// As it is compared: as it stands in the column where that can be, so that an index serves.
+    /// The expression for comparisons. It is the plain column where possible, so that an index can be used.
     pub(super) fn compared(&self) -> String {
         let local = self.local();
         let one = |time: &TimeColumn| match (time.zoned, local) {
@@ -45,7 +45,7 @@ impl<'a> Time<'a> {
         if all.len() == 1 { all.concat() } else { format!("COALESCE({})", all.join(", ")) }
     }
 
-    /// As it is stored: a timestamp in UTC.
+    /// The expression for offsets: a timestamp in UTC.
     pub(crate) fn in_utc(&self) -> String {
         match (self.local(), self.utc) {
             (true, true) => self.compared(),
@@ -54,7 +54,7 @@ impl<'a> Time<'a> {
         }
     }
 
-    /// What [`Self::compared`] is compared with.
+    /// A literal to compare with [`Self::compared`].
     pub(super) fn literal(&self, instant: Instant) -> String {
         let utc = format!("TIMESTAMP '{}'", instant.text());
         match (self.local(), self.utc) {
@@ -65,7 +65,7 @@ impl<'a> Time<'a> {
     }
 }
 
-/// `WHERE` and `ORDER BY` of what comes after `position` up to `upper`.
+/// The `WHERE` and `ORDER BY` clauses for the rows after `position` and up to `upper`.
 pub(super) fn conditions(mode: Mode, time: &Time<'_>, position: Position, upper: Upper) -> String {
     let incrementing = time.keys.incrementing.as_deref().map(column).unwrap_or_default();
     query::conditions(mode, (&time.compared(), &|instant| time.literal(instant)), &incrementing, position, upper)
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_behind_a_position_are_asked_for() {
+    fn selects_rows_after_the_position() {
         let keys = keys(&[false]);
         let time = Time::new(&keys, "UTC", true);
         let position = Position { timestamp: Some(at("2024-02-29 00:00:00")), incrementing: Some(7) };
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_are_compared_as_they_stand_where_that_can_be() {
+    fn compares_plain_columns_where_possible() {
         let keys_of = [keys(&[false]), keys(&[true]), keys(&[false, true])];
         let zone = |index: usize| Time::new(&keys_of[index], "Europe/Rome", false);
         assert_eq!(zone(0).compared(), "_q.\"t0\"");

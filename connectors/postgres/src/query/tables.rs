@@ -1,4 +1,4 @@
-//! What there is to read: the tables of the database that the configuration chooses, or the query.
+//! Connects to the database and lists the tables that the configuration selects.
 
 use super::config::Settings;
 use crate::{
@@ -16,7 +16,7 @@ pub(super) async fn connect(settings: &Settings) -> Result<Sql> {
     Sql::connect_with(&dialer, &settings.login, None, application, &settings.session_options()).await
 }
 
-/// The kinds of relations that a name of `table.types` means.
+/// The relation kinds for a name in `table.types`.
 fn kind(name: &str) -> &'static str {
     match name {
         "TABLE" => "'r'",
@@ -27,7 +27,7 @@ fn kind(name: &str) -> &'static str {
     }
 }
 
-/// All tables that the configuration chooses, in order of their names.
+/// The tables that the configuration selects, ordered by name.
 pub(super) async fn list(sql: &Sql, settings: &Settings) -> Result<Vec<TableId>> {
     let kinds: Vec<_> = settings.table_types.iter().map(|name| kind(name)).collect();
     let schema = settings.schema_pattern.as_ref();

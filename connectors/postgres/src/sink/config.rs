@@ -8,16 +8,15 @@ use std::{ops::Deref, time::Duration};
 
 pub(crate) use levada_connector_kit::jdbc::sink::{Dialect, InsertMode};
 
-/// Longest time for a batch: a server that says nothing for so long is taken for gone.
+/// The default time limit for a batch, after which the server is considered unreachable.
 const MAX_BATCH_TIME: Duration = Duration::from_secs(240);
 
-/// What a task works by.
+/// A task's settings.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     shared: sink::Settings,
-    /// Where the server is.
+    /// The server's address and TLS settings.
     pub connection: ConnectionConfig,
-    /// Who connects.
     pub login: Credentials,
 }
 
@@ -30,7 +29,7 @@ impl Deref for Settings {
 }
 
 impl Settings {
-    /// How values become text.
+    /// The settings for encoding values.
     pub(crate) fn encoding(&self) -> Encoding {
         Encoding {
             local: Local { zoned: !self.utc, connect: !self.utc && self.dialect != Dialect::Debezium },
@@ -40,13 +39,13 @@ impl Settings {
         }
     }
 
-    /// Longest time for a batch.
+    /// The time limit for a batch.
     pub(crate) fn batch_limit(&self) -> Duration {
         let seconds = self.url.get("socketTimeout").and_then(|text| text.parse().ok()).filter(|time| *time > 0);
         seconds.map_or(MAX_BATCH_TIME, Duration::from_secs)
     }
 
-    /// Of a configuration in `dialect`.
+    /// Parses a configuration in `dialect`.
     pub(crate) fn read(dialect: Dialect, config: &Config) -> Result<Self> {
         let shared = sink::Settings::read(dialect, config)?;
         let (connection, login) =

@@ -1,25 +1,26 @@
 //! The records of a batch that are deferred while the invalid ones are searched for, under `defer.constraints=true`.
 //!
-//! A record that fails what is checked at the end may be right: what it refers to may come behind it. So it is held back,
-//! and with it the later records of the same row, and tried again behind the others. Only when a whole round has brought
-//! nothing in are they bad, those first that later records of their row wait for. Records that refer to each other in a circle are found to be right
-//! while they are tried together, which a bad one of the same batch can prevent.
+//! A record that violates a deferred constraint may still be valid, because the row that it references may come later
+//! in the batch. It is therefore held back, with the later records for the same row, and retried after the others.
+//! Records are rejected only after a whole round without progress, starting with those that block later records for
+//! their row. Records that reference each other in a cycle succeed only when they are tried together, which an invalid
+//! record in the same batch can prevent.
 
 use std::collections::{HashMap, HashSet};
 
-/// A row: its table and the texts of its key.
+/// Identifies a row by its table and its encoded key.
 pub(super) type RowKey = (u32, Box<[u8]>);
 
-/// Records that wait, as places in the batch.
+/// The records that are still to be written, by their position in the batch.
 #[derive(Debug, Default)]
 pub(super) struct Deferred {
     next: Vec<usize>,
     waiting: Vec<usize>,
-    /// Those that have failed, with the server's text.
+    /// The records that failed in this round, with the server's message.
     failed: HashMap<usize, String>,
-    /// Rows of these.
+    /// The rows of the failed records.
     rows: HashMap<RowKey, usize>,
-    /// Those of them that others wait for.
+    /// The failed records that block later records.
     awaited: HashSet<usize>,
     progress: bool,
     /// Whether the next round goes from the last to the first.
@@ -27,13 +28,13 @@ pub(super) struct Deferred {
 }
 
 impl Deferred {
-    /// All records of a batch.
+    /// Starts with all records of a batch.
     pub(super) fn all(count: usize) -> Self {
         Self { next: (0..count).collect(), ..Self::default() }
     }
 
-    /// The records to try now, in order; `None` when all are done. Every other round goes backwards over the first records
-    /// of each row, so that a chain of references takes few rounds whichever way it goes.
+    /// The records to try next, in order, or `None` when all are done. Every second round goes backwards over the first
+    /// record of each row, so that a chain of references in either direction needs few rounds.
     pub(crate) fn next_round(&mut self, key: impl Fn(usize) -> Option<RowKey>) -> Option<Vec<usize>> {
         self.progress = false;
         self.rows.clear();
@@ -57,7 +58,7 @@ impl Deferred {
         Some(round).filter(|round| !round.is_empty())
     }
 
-    /// Whether a record has to wait for one before it.
+    /// Whether a record must wait for an earlier record for the same row.
     pub(super) fn waits(&mut self, at: usize, key: impl FnOnce() -> Option<RowKey>) -> bool {
         if self.rows.is_empty() {
             return false;
@@ -68,19 +69,19 @@ impl Deferred {
         true
     }
 
-    /// Holds one back that failed.
+    /// Holds back a record that failed.
     pub(super) fn hold(&mut self, at: usize, key: Option<RowKey>, reason: String) {
         self.rows.extend(key.map(|key| (key, at)));
         self.failed.insert(at, reason);
         self.waiting.push(at);
     }
 
-    /// Something was written.
+    /// Records that this round wrote something.
     pub(super) fn progress(&mut self) {
         self.progress = true;
     }
 
-    /// Ends a round: what is given back is bad, the others are tried again.
+    /// Ends a round, and returns the records to reject. The others are retried.
     pub(crate) fn give_up(&mut self) -> Vec<(usize, String)> {
         self.next = std::mem::take(&mut self.waiting);
         self.next.sort_unstable();
@@ -88,7 +89,7 @@ impl Deferred {
             return Vec::new();
         }
         let mut bad: Vec<_> = std::mem::take(&mut self.failed).into_iter().collect();
-        // A later record of a row may be what the others refer to.
+        // The other failed records may reference a later version of a blocked row.
         if bad.iter().any(|(at, _)| self.awaited.contains(at)) {
             bad.retain(|(at, _)| self.awaited.contains(at));
         }
@@ -108,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn what_failed_is_tried_again_until_nothing_comes_in() {
+    fn retries_failed_records_until_a_round_makes_no_progress() {
         let mut held = Deferred::all(4);
         let keys = |at: usize| Some(if at == 3 { key(0) } else { key(at) });
         assert_eq!(held.next_round(keys).unwrap(), [0, 1, 2, 3]);

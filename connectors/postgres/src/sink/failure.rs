@@ -1,70 +1,89 @@
-//! What a failed statement means for the batch, by its SQLSTATE.
+//! Classifies the sink's errors, mainly by SQLSTATE.
 
 use crate::{error::Error, jdbc::messages};
 use levada_connector_api::{ConnectorError, ErrorKind as Kind};
+use levada_connector_kit::jdbc::sink::{
+    KeyNames, columns::Mismatch, database::SinkError, naming::TableName, retry::ErrorClass,
+};
 use std::io::ErrorKind;
 
-/// Why a batch is not written.
-#[derive(Debug)]
+/// Why the sink failed to plan or write.
+#[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
-    /// The server or the connection.
-    Server(Error),
-    /// The runtime's response to a bad record, a request to stop, or a conflict in the table of offsets.
-    Runtime(ConnectorError),
+    /// An error of the server or the connection.
+    #[error(transparent)]
+    Server(#[from] Error),
+    /// A record does not fit its table.
+    #[error(transparent)]
+    Record(#[from] Mismatch),
+    /// The runtime's response to an invalid record, a request to stop, or a conflict in the offset table.
+    #[error(transparent)]
+    Runtime(#[from] ConnectorError),
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        Self::Server(error)
+impl SinkError for Failure {
+    fn setup(_key: &'static str, message: String) -> Self {
+        Error::Setup(message).into()
     }
-}
 
-impl From<ConnectorError> for Failure {
-    fn from(error: ConnectorError) -> Self {
-        Self::Runtime(error)
+    fn table_vanished(table: &TableName) -> Self {
+        Error::server(format!("table {table} can't be used"), "42P01", "it is not there").into()
     }
-}
 
-/// What is to be done about an error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Treatment {
-    /// A row of the batch is bad: find it.
-    Row,
-    /// The same may work later.
-    Retry,
-    /// The tables are not what they were: look again.
-    Reload,
-    /// Only somebody's doing helps.
-    Fatal,
-}
-
-/// What an error of a statement means.
-pub(crate) fn treatment(error: &Error) -> Treatment {
-    match error {
-        Error::Connect { .. } | Error::Broken(_) | Error::Protocol(_) | Error::Altered(_) => Treatment::Retry,
-        Error::Data(_) => Treatment::Row,
-        Error::Server { code, .. } => of_code(code),
-        _ => Treatment::Fatal,
-    }
-}
-
-fn of_code(code: &str) -> Treatment {
-    match code {
-        // Tables, columns or types that went or changed, statements that were prepared before, staging tables.
-        // Also those of another client, which a pooler has left in the session.
-        "42P01" | "42703" | "42704" | "0A000" | "26000" | "42P05" | "3F000" => Treatment::Reload,
-        // A trigger's own refusal, a row too large for its index, a view's check.
-        "P0001" | "54000" | "44000" => Treatment::Row,
-        // Two keys of one statement that only the server takes for equal: apart they work.
-        "21000" => Treatment::Row,
-        // A server that became a standby: the next connection finds the other one.
-        "25006" | "40001" | "40P01" | "40003" | "55P03" | "57014" | "57P01" | "57P02" | "57P03" | "57P05" | "25P03" => {
-            Treatment::Retry
+    fn classify(&self) -> ErrorClass {
+        match self {
+            Self::Server(error) => classify(error),
+            Self::Record(_) => ErrorClass::Mismatch,
+            Self::Runtime(_) => ErrorClass::Permanent,
         }
+    }
+
+    fn keeps_connection(&self) -> bool {
+        !matches!(self, Self::Server(error) if ends_session(error))
+    }
+
+    fn into_connector_error(self, keys: KeyNames) -> ConnectorError {
+        match self {
+            Self::Server(error) if classify(&error).is_transient() => {
+                ConnectorError::retriable(messages::text(&error, keys.user))
+            }
+            Self::Server(error) => fatal(error, keys.user),
+            Self::Record(mismatch) => ConnectorError::data(mismatch.0),
+            Self::Runtime(error) => error,
+        }
+    }
+}
+
+/// What an error means for the batch.
+pub(super) fn classify(error: &Error) -> ErrorClass {
+    match error {
+        Error::Altered(_) => ErrorClass::Altered,
+        // Usually an idle connection that was closed.
+        Error::Broken(cause) if cause.kind() != ErrorKind::TimedOut => ErrorClass::Conflict,
+        Error::Connect { .. } | Error::Broken(_) | Error::Protocol(_) => ErrorClass::Transient,
+        Error::Data(_) => ErrorClass::Row,
+        Error::Server { code, .. } => classify_code(code),
+        _ => ErrorClass::Permanent,
+    }
+}
+
+fn classify_code(code: &str) -> ErrorClass {
+    match code {
+        // A dropped or changed table, column, type, staging table or prepared statement, or one that another client has left in a
+        // pooled session.
+        "42P01" | "42703" | "42704" | "0A000" | "26000" | "42P05" | "3F000" => ErrorClass::Schema,
+        // An exception from a trigger, a row too large for its index, or a view's check option.
+        "P0001" | "54000" | "44000" => ErrorClass::Row,
+        // Two keys in one statement that only the server considers equal. They succeed in separate statements.
+        "21000" => ErrorClass::Row,
+        // A serialization failure, a deadlock, or a terminated session.
+        "40001" | "40P01" | "57P01" | "57P05" => ErrorClass::Conflict,
+        // After 25006 the server is a standby, and the next connection finds the new primary.
+        "25006" | "40003" | "55P03" | "57014" | "57P02" | "57P03" | "25P03" => ErrorClass::Transient,
         code => match code.get(..2).unwrap_or_default() {
-            "22" | "23" => Treatment::Row,
-            "08" | "53" | "58" => Treatment::Retry,
-            _ => Treatment::Fatal,
+            "22" | "23" => ErrorClass::Row,
+            "08" | "53" | "58" => ErrorClass::Transient,
+            _ => ErrorClass::Permanent,
         },
     }
 }
@@ -80,13 +99,7 @@ pub(crate) fn ends_session(error: &Error) -> bool {
     }
 }
 
-/// Whether another try at once is sensible: the other side of a deadlock has gone on, an idle connection was cut.
-pub(crate) fn at_once(error: &Error) -> bool {
-    let cut = matches!(error, Error::Broken(cause) if cause.kind() != ErrorKind::TimedOut);
-    cut || matches!(error.code(), Some("40001" | "40P01" | "57P01" | "57P05"))
-}
-
-/// The runtime's error for one that no other treatment is left for; `user` is the key of the user.
+/// Converts an error that is not retried. `user` is the name of the user's key.
 pub(super) fn fatal(error: Error, user: &str) -> ConnectorError {
     let kind = match &error {
         Error::Tls { .. } | Error::Setup(_) | Error::UnresolvedPlaceholder(_) => Kind::Config,
@@ -95,7 +108,7 @@ pub(super) fn fatal(error: Error, user: &str) -> ConnectorError {
         Error::Stopped => Kind::Cancelled,
         _ => Kind::Fatal,
     };
-    let mend = match error.code() {
+    let fix = match error.code() {
         Some("42P10") => "; create a primary key or unique index on the key columns",
         Some("42501") => {
             "; grant the connection's user INSERT, UPDATE, DELETE and SELECT on the table, and CREATE on its schema \
@@ -104,7 +117,7 @@ pub(super) fn fatal(error: Error, user: &str) -> ConnectorError {
         Some("428C9") => "; leave the field out, the server computes its column",
         _ => "",
     };
-    ConnectorError::new(kind, messages::text(&error, user) + mend)
+    ConnectorError::new(kind, messages::text(&error, user) + fix)
 }
 
 #[cfg(test)]
@@ -112,31 +125,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_are_told_apart() {
+    fn classifies_sqlstates() {
         for (code, expected) in [
-            ("22P02", Treatment::Row),
-            ("22001", Treatment::Row),
-            ("22021", Treatment::Row),
-            ("23505", Treatment::Row),
-            ("23503", Treatment::Row),
-            ("P0001", Treatment::Row),
-            ("21000", Treatment::Row),
-            ("42P05", Treatment::Reload),
-            ("40P01", Treatment::Retry),
-            ("40001", Treatment::Retry),
-            ("53100", Treatment::Retry),
-            ("57P01", Treatment::Retry),
-            ("55P03", Treatment::Retry),
-            ("08006", Treatment::Retry),
-            ("42P01", Treatment::Reload),
-            ("0A000", Treatment::Reload),
-            ("42501", Treatment::Fatal),
-            ("42804", Treatment::Fatal),
-            ("28P01", Treatment::Fatal),
-            ("XX000", Treatment::Fatal),
-            ("", Treatment::Fatal),
+            ("22P02", ErrorClass::Row),
+            ("22001", ErrorClass::Row),
+            ("22021", ErrorClass::Row),
+            ("23505", ErrorClass::Row),
+            ("23503", ErrorClass::Row),
+            ("P0001", ErrorClass::Row),
+            ("21000", ErrorClass::Row),
+            ("42P05", ErrorClass::Schema),
+            ("40P01", ErrorClass::Conflict),
+            ("40001", ErrorClass::Conflict),
+            ("53100", ErrorClass::Transient),
+            ("57P01", ErrorClass::Conflict),
+            ("55P03", ErrorClass::Transient),
+            ("08006", ErrorClass::Transient),
+            ("42P01", ErrorClass::Schema),
+            ("0A000", ErrorClass::Schema),
+            ("42501", ErrorClass::Permanent),
+            ("42804", ErrorClass::Permanent),
+            ("28P01", ErrorClass::Permanent),
+            ("XX000", ErrorClass::Permanent),
+            ("", ErrorClass::Permanent),
         ] {
-            assert_eq!(treatment(&Error::server("x", code, "y")), expected, "{code}");
+            assert_eq!(classify(&Error::server("x", code, "y")), expected, "{code}");
         }
     }
 }

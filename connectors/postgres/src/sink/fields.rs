@@ -9,14 +9,14 @@ use crate::net::literal;
 use levada_connector_api::{Schema, SchemaType, logical};
 use std::{collections::HashMap, sync::Arc};
 
-/// Types of extensions that the database has, by name, as SQL writes them.
+/// Maps the names of installed extension types to their SQL names.
 pub(super) type Extensions = HashMap<String, String>;
 
-/// Names to ask the catalog for.
+/// The extension types to look up in the catalog.
 pub(crate) const EXTENSION_TYPES: [&str; 9] =
     ["geometry", "geography", "ltree", "hstore", "vector", "halfvec", "sparsevec", "citext", "isbn"];
 
-/// Types of a source's columns that new columns get where the schema tells of them (`column.propagate.source.type`).
+/// Source column types that a new column keeps if the schema names them (`column.propagate.source.type`).
 const NATIVE: [&str; 24] = [
     "jsonb",
     "json",
@@ -47,18 +47,16 @@ const NATIVE: [&str; 24] = [
 /// A new column.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct NewColumn {
-    /// Name.
     pub name: String,
-    /// Type.
+    /// The type in SQL.
     pub sql: String,
-    /// Whether null is refused.
     pub not_null: bool,
     /// Default, as SQL.
     pub default: Option<String>,
 }
 
 impl NewColumn {
-    /// For a field; keys are never null and have no defaults.
+    /// The column for a field. Key columns are `NOT NULL` and have no default.
     pub(super) fn of(
         name: &str,
         schema: &Arc<Schema>,
@@ -80,7 +78,7 @@ fn default(schema: &Arc<Schema>, sql: &str) -> Option<String> {
     Some(format!("CAST({} AS {sql})", literal(&String::from_utf8(text).ok()?).trim_start()))
 }
 
-/// What an encoder needs to know of a column that does not exist yet.
+/// Describes the type of a column that does not exist yet, for an encoder.
 pub(super) fn column_type(sql: &str) -> ColumnType {
     let element = sql.strip_suffix("[]").map(|element| Box::new(column_type(element)));
     let base = sql.split('(').next().unwrap_or(sql);
@@ -194,7 +192,7 @@ fn time_type(name: &str) -> Option<&'static str> {
     })
 }
 
-/// The type that the source's column had, where the schema tells it and this database has it.
+/// The type of the source's column, if the schema names it and this database supports it.
 fn native(schema: &Schema, extensions: &Extensions) -> Option<String> {
     let parameter = |name: &str| schema.parameters.get(name);
     let name = parameter("__debezium.source.column.type")?.to_ascii_lowercase();

@@ -1,16 +1,16 @@
-//! Rows on their way to one table, as texts in one buffer; changes of one key become one.
+//! Buffers the encoded rows for one table, and merges changes that have the same key.
 
 use super::{
+    catalog::{Plan, PlanColumn},
     config::InsertMode,
     encode::MAX_TEXT,
-    event::{Placeholder, unsent},
-    plan::{Plan, PlanColumn},
     schema::Table,
 };
 use levada_connector_api::{SinkRecord, Struct, Value};
+use levada_connector_kit::jdbc::sink::event::{Change, Placeholder, unsent};
 use std::{collections::HashMap, sync::Arc};
 
-/// Where a column's text is; the two greatest lengths mean null and that the record says nothing of the column.
+/// The location of a value in the buffer. The two greatest lengths mean null and unset.
 #[derive(Clone, Copy, Debug)]
 struct Cell {
     start: usize,
@@ -20,49 +20,47 @@ struct Cell {
 const NULL: Cell = Cell { start: 0, len: u32::MAX - 1 };
 const UNSET: Cell = Cell { start: 0, len: u32::MAX };
 
-/// What a record says of a column.
+/// A record's value for a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CellText<'a> {
-    /// Nothing: the column stays, or gets its default.
+    /// The column keeps its value, or gets its default.
     Unset,
-    /// Null.
     Null,
-    /// This.
+    /// The encoded value.
     Text(&'a [u8]),
 }
 
-/// What becomes of a row.
+/// The net change to a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
-    /// It is written.
+pub(super) enum RowAction {
+    /// The row is written.
     Write,
-    /// The row of its key is deleted, then it is written.
+    /// The row with this key is deleted and then written.
     Replace,
-    /// The row of its key is deleted.
+    /// The row with this key is deleted.
     Delete,
 }
 
 /// Rows of one table and one set of key columns.
 #[derive(Debug)]
 pub(super) struct Rows {
-    /// The table.
     pub table: Arc<Table>,
-    /// Places of the key columns.
+    /// The indexes of the key columns.
     pub keys: Arc<[usize]>,
-    /// Columns without a zone whose texts have one.
+    /// For each column, whether it has no time zone but its values have an offset.
     pub instants: Vec<bool>,
     mode: InsertMode,
     deletes: bool,
     arena: Vec<u8>,
     cells: Vec<Cell>,
-    fates: Vec<Fate>,
+    actions: Vec<RowAction>,
     index: HashMap<Box<[u8]>, usize>,
     fresh: Vec<(usize, Cell)>,
     key: Vec<u8>,
 }
 
 impl Rows {
-    /// None yet. `deletes` says that rows of plain inserts are deletions.
+    /// In insert mode, `deletes` says whether this buffer holds deletions instead of inserts.
     pub(super) fn new(table: Arc<Table>, keys: Arc<[usize]>, mode: InsertMode, deletes: bool) -> Self {
         let instants = vec![false; table.columns.len()];
         Self {
@@ -73,39 +71,40 @@ impl Rows {
             deletes,
             arena: Vec::new(),
             cells: Vec::new(),
-            fates: Vec::new(),
+            actions: Vec::new(),
             index: HashMap::new(),
             fresh: Vec::new(),
             key: Vec::new(),
         }
     }
 
-    /// Whether a change of that plan may go in behind those that are here.
+    /// Whether a change with this plan can be added after the buffered ones.
     pub(super) fn takes(&self, plan: &Plan, delete: bool) -> bool {
         self.table.oid == plan.table.oid
             && self.keys == plan.keys
             && (self.mode != InsertMode::Insert || self.deletes == delete)
-            && !(delete && self.is_loose() && self.fates.iter().any(|fate| *fate != Fate::Delete))
+            && !(delete && self.is_loose() && self.actions.iter().any(|action| *action != RowAction::Delete))
     }
 
-    /// Whether keys of different texts may be one row: then deletions can't go before what was written before them.
+    /// Whether differently encoded keys can match the same row. If so, a deletion must not be moved before earlier
+    /// writes.
     fn is_loose(&self) -> bool {
         self.keys.iter().any(|key| self.table.columns.get(*key).is_some_and(|column| column.loose))
     }
 
-    /// Bytes of memory, about.
+    /// The approximate memory use.
     pub(super) fn bytes(&self) -> usize {
         self.arena.len() + self.cells.len() * size_of::<Cell>()
     }
 
-    /// Count of rows.
+    /// The number of rows.
     pub(super) fn len(&self) -> usize {
-        self.fates.len()
+        self.actions.len()
     }
 
-    /// What becomes of a row.
-    pub(crate) fn fate(&self, row: usize) -> Fate {
-        self.fates.get(row).copied().unwrap_or(Fate::Write)
+    /// The net change to a row.
+    pub(crate) fn action(&self, row: usize) -> RowAction {
+        self.actions.get(row).copied().unwrap_or(RowAction::Write)
     }
 
     /// The text of a cell.
@@ -121,8 +120,22 @@ impl Rows {
         }
     }
 
-    /// Takes the row of a record.
-    pub(super) fn write(
+    /// Adds a record's row or deletion.
+    pub(super) fn add(
+        &mut self,
+        plan: &Plan,
+        record: &SinkRecord,
+        change: &Change<'_>,
+        placeholder: &Placeholder,
+    ) -> Result<(), String> {
+        match change {
+            Change::Delete => self.delete(plan, record),
+            Change::Row(row) => self.write(plan, record, Some(row), placeholder),
+            _ => self.write(plan, record, None, placeholder),
+        }
+    }
+
+    fn write(
         &mut self,
         plan: &Plan,
         record: &SinkRecord,
@@ -134,21 +147,20 @@ impl Rows {
         }
         let before = self.arena.len();
         let all = plan.columns.iter();
-        self.encode(all, record, row, Some(placeholder)).and_then(|()| self.take(Fate::Write)).inspect_err(|_| {
+        self.encode(all, record, row, Some(placeholder)).and_then(|()| self.take(RowAction::Write)).inspect_err(|_| {
             self.arena.truncate(before);
         })
     }
 
-    /// Takes the deletion of the row of a record's key.
-    pub(super) fn delete(&mut self, plan: &Plan, record: &SinkRecord) -> Result<(), String> {
+    fn delete(&mut self, plan: &Plan, record: &SinkRecord) -> Result<(), String> {
         let before = self.arena.len();
         let keys = plan.columns.iter().filter(|column| column.key);
-        self.encode(keys, record, None, None).and_then(|()| self.take(Fate::Delete)).inspect_err(|_| {
+        self.encode(keys, record, None, None).and_then(|()| self.take(RowAction::Delete)).inspect_err(|_| {
             self.arena.truncate(before);
         })
     }
 
-    /// Makes the texts of a record, before anything of it is taken.
+    /// Encodes a record's values without changing any buffered row.
     fn encode<'a>(
         &mut self,
         columns: impl Iterator<Item = &'a PlanColumn>,
@@ -176,7 +188,7 @@ impl Rows {
                 self.fresh.push((column.target, NULL));
                 continue;
             }
-            column.encode.write(value, &mut self.arena).map_err(|reason| {
+            column.encoder.write(value, &mut self.arena).map_err(|reason| {
                 format!("the value for column {} of table {} can't be written: {reason}", name(), self.table.name)
             })?;
             let len = self.arena.len() - start;
@@ -187,7 +199,7 @@ impl Rows {
                     self.table.name
                 ));
             }
-            if column.encode.is_instant()
+            if column.encoder.is_instant()
                 && self.table.columns.get(column.target).is_some_and(|column| column.kind.is(&["timestamp"]))
                 && let Some(instant) = self.instants.get_mut(column.target)
             {
@@ -198,23 +210,23 @@ impl Rows {
         Ok(())
     }
 
-    /// Puts what was made in the place of its key, or behind the others.
-    fn take(&mut self, fate: Fate) -> Result<(), String> {
-        let row = if self.mode == InsertMode::Insert && fate != Fate::Delete { None } else { self.place()? };
+    /// Merges the encoded values into the row with the same key, or appends a new row.
+    fn take(&mut self, action: RowAction) -> Result<(), String> {
+        let row = if self.mode == InsertMode::Insert && action != RowAction::Delete { None } else { self.place()? };
         let stride = self.table.columns.len();
         let Some(row) = row else {
             self.cells.extend(std::iter::repeat_n(UNSET, stride));
-            self.fates.push(fate);
-            self.put(self.fates.len() - 1);
+            self.actions.push(action);
+            self.put(self.actions.len() - 1);
             return Ok(());
         };
-        let Some(known) = self.fates.get_mut(row) else { return Ok(()) };
-        match (*known, fate) {
-            (_, Fate::Delete) => *known = Fate::Delete,
-            // What is not there is not updated.
-            (Fate::Delete, _) if self.mode == InsertMode::Update => return Ok(()),
-            (Fate::Delete, _) => {
-                *known = Fate::Replace;
+        let Some(known) = self.actions.get_mut(row) else { return Ok(()) };
+        match (*known, action) {
+            (_, RowAction::Delete) => *known = RowAction::Delete,
+            // An update does not apply to a deleted row.
+            (RowAction::Delete, _) if self.mode == InsertMode::Update => return Ok(()),
+            (RowAction::Delete, _) => {
+                *known = RowAction::Replace;
                 self.clear(row);
             }
             _ => {}
@@ -239,7 +251,7 @@ impl Rows {
         }
     }
 
-    /// The row that has the key already; else the next is remembered as its.
+    /// The row that already has this key. Otherwise the key is assigned to the next row.
     fn place(&mut self) -> Result<Option<usize>, String> {
         self.key.clear();
         for column in &*self.keys {
@@ -253,19 +265,18 @@ impl Rows {
         if let Some(row) = self.index.get(self.key.as_slice()) {
             return Ok(Some(*row));
         }
-        self.index.insert(self.key.as_slice().into(), self.fates.len());
+        self.index.insert(self.key.as_slice().into(), self.actions.len());
         Ok(None)
     }
 
-    /// The texts of the key columns of the row that came first; of plain inserts there are none.
+    /// The encoded key of the first row. Plain inserts have none.
     pub(crate) fn first_key(&self) -> Option<Box<[u8]>> {
         self.index.iter().find(|(_, row)| **row == 0).map(|(key, _)| key.clone())
     }
 
-    /// Rows that are `wanted`, in the order of their keys, so that tasks that write the same rows wait for each other
-    /// instead of blocking each other.
-    pub(super) fn sorted(&self, wanted: impl Fn(Fate) -> bool) -> Vec<usize> {
-        let mut rows: Vec<_> = (0..self.len()).filter(|row| wanted(self.fate(*row))).collect();
+    /// The selected rows in key order, so that tasks that write the same rows do not deadlock.
+    pub(super) fn sorted(&self, wanted: impl Fn(RowAction) -> bool) -> Vec<usize> {
+        let mut rows: Vec<_> = (0..self.len()).filter(|row| wanted(self.action(*row))).collect();
         if self.mode != InsertMode::Insert || self.deletes {
             rows.sort_by(|a, b| {
                 let texts = |row: usize| {
@@ -280,7 +291,7 @@ impl Rows {
         rows
     }
 
-    /// Rows by the columns that they set, each group in the order given.
+    /// Groups rows by the columns that they set, and keeps the order within each group.
     pub(super) fn groups(&self, rows: &[usize]) -> Vec<(Vec<usize>, Vec<usize>)> {
         let mut groups: Vec<(Vec<usize>, Vec<usize>)> = Vec::new();
         let mut places: HashMap<Vec<usize>, usize> = HashMap::new();
@@ -310,11 +321,10 @@ mod tests {
     use super::*;
     use crate::sink::{
         encode::{ColumnType, Encode},
-        field_selection::Source,
-        naming::TableName,
         schema::Column,
     };
     use levada_connector_api::{Headers, Schema, SchemaType, TimestampType};
+    use levada_connector_kit::jdbc::sink::{field_selection::Source, naming::TableName};
 
     fn table() -> Arc<Table> {
         let column = |name: &str| Column {
@@ -336,7 +346,7 @@ mod tests {
         let column = |(at, key): (usize, bool)| PlanColumn {
             target: at,
             source: if key { Source::Key } else { Source::Field(at - 1) },
-            encode: Encode::Plain,
+            encoder: Encode::Plain,
             default: None,
             key,
         };
@@ -373,7 +383,7 @@ mod tests {
         };
         let all = rows.sorted(|_| true);
         all.iter()
-            .map(|at| format!("{:?} {} {} {}", rows.fate(*at), cell(*at, 0), cell(*at, 1), cell(*at, 2)))
+            .map(|at| format!("{:?} {} {} {}", rows.action(*at), cell(*at, 0), cell(*at, 1), cell(*at, 2)))
             .collect()
     }
 
@@ -398,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_of_a_key_become_one() {
+    fn merges_changes_with_the_same_key() {
         let changes = [
             ("y", Some(set("1", "2"))),
             ("x", Some(set("3", "4"))),
@@ -408,19 +418,19 @@ mod tests {
         ];
         let rows = run(InsertMode::Upsert, &changes);
         assert_eq!(shown(&rows), ["Delete x 3 4", "Write y 5 2", "Delete z - -"]);
-        let groups = rows.groups(&rows.sorted(|fate| fate == Fate::Write));
+        let groups = rows.groups(&rows.sorted(|action| action == RowAction::Write));
         assert_eq!(groups, [(vec![0, 1, 2], vec![0])]);
     }
 
     #[test]
-    fn a_row_made_anew_keeps_nothing_of_the_old() {
+    fn a_recreated_row_keeps_no_old_values() {
         let changes = [("x", Some(set("1", "2"))), ("x", None), ("x", Some(set("3", "?")))];
         assert_eq!(shown(&run(InsertMode::Upsert, &changes)), ["Replace x 3 -"]);
         assert_eq!(shown(&run(InsertMode::Update, &changes)), ["Delete x 1 2"]);
     }
 
     #[test]
-    fn inserts_are_kept_apart_and_groups_go_by_columns() {
+    fn keeps_inserts_separate_and_groups_them_by_columns() {
         let rows = run(
             InsertMode::Insert,
             &[("x", Some(set("1", "?"))), ("x", Some(set("2", "3"))), ("w", Some(set("4", "?")))],
@@ -430,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fails_leaves_nothing() {
+    fn an_invalid_record_leaves_the_buffer_unchanged() {
         let table = table();
         let plan = plan(&table);
         let mut rows = Rows::new(table, Arc::from([0]), InsertMode::Upsert, false);

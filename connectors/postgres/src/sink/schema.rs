@@ -1,18 +1,17 @@
-//! Tables as the server has them, and what is done to them: created, extended by columns, widened, never narrowed.
+//! Reads table definitions, creates tables, and adds and widens columns. Columns are never narrowed.
 
 pub(super) mod version;
 
 use super::{
-    columns::{Columns, NoColumn, find_name},
     encode::ColumnType,
     fields::{EXTENSION_TYPES, Extensions, NewColumn},
-    naming::TableName,
     session::Session,
 };
 use crate::{
     error::{Error, Result},
     net::{identifier, literal},
 };
+use levada_connector_kit::jdbc::sink::{field_selection::FieldSelection, naming::TableName};
 use std::sync::Arc;
 use tokio_postgres::SimpleQueryRow;
 use version::{Versions, version_sql};
@@ -20,55 +19,42 @@ use version::{Versions, version_sql};
 /// A column.
 #[derive(Clone, Debug)]
 pub(super) struct Column {
-    /// Name.
     pub name: String,
-    /// Type, beneath domains.
+    /// The base type, with domains resolved.
     pub kind: ColumnType,
     /// The type as it was declared, with its length or precision.
     pub declared: String,
     /// Whether that type, or that of its elements, is a domain.
     pub is_domain: bool,
-    /// Whether a row without it is refused: not null, and nothing that stands in for it.
+    /// Whether a new row needs a value, because the column is `NOT NULL` and has no default.
     pub needed: bool,
     /// Whether the server computes it.
     pub generated: bool,
     /// Whether only `OVERRIDING SYSTEM VALUE` writes it.
     pub identity: bool,
-    /// Whether the server takes different texts for equal, by its type or collation.
+    /// Whether its type or collation treats different strings as equal.
     pub loose: bool,
 }
 
 /// A table.
 #[derive(Clone, Debug)]
 pub(super) struct Table {
-    /// Its number.
     pub oid: u32,
     /// Changes whenever a column does; see [`Versions`].
     pub version: String,
-    /// Name.
     pub name: TableName,
-    /// Name as SQL writes it.
+    /// The quoted name.
     pub sql: String,
-    /// Whether rows can be copied into it.
+    /// Whether it supports COPY.
     pub copies: bool,
     /// Columns in order.
     pub columns: Vec<Column>,
 }
 
 impl Table {
-    /// The error that says that this description is outdated.
+    /// The error for an outdated description.
     pub(super) fn altered(&self) -> Error {
         Error::Altered(self.name.to_string())
-    }
-
-    /// The column that a name stands for.
-    pub(super) fn column(&self, name: &str) -> std::result::Result<usize, NoColumn> {
-        find_name(self.columns.iter().map(|column| column.name.as_str()), name)
-    }
-
-    /// The names of its columns.
-    pub(super) fn names(&self) -> Columns<'_> {
-        Columns { table: &self.name, names: self.columns.iter().map(|column| column.name.as_str()).collect() }
     }
 }
 
@@ -80,7 +66,7 @@ fn number<T: std::str::FromStr>(row: &SimpleQueryRow, at: usize) -> Result<T> {
     text(row, at)?.parse().map_err(|_| Error::Protocol("a row of the catalog without a number".to_owned()))
 }
 
-/// The name as SQL writes it.
+/// The quoted name.
 pub(super) fn quoted(name: &TableName) -> String {
     match &name.schema {
         Some(schema) => format!("{}.{}", identifier(schema), identifier(&name.name)),
@@ -88,7 +74,7 @@ pub(super) fn quoted(name: &TableName) -> String {
     }
 }
 
-/// The table of that name: the very one, else the only one in the same schema that differs in case.
+/// Describes the table with exactly this name, or else the only one in the schema whose name differs only in case.
 pub(super) async fn load(session: &Session, name: &TableName) -> Result<Option<Table>> {
     let action = format!("table {name} can't be looked up");
     let place = match &name.schema {
@@ -118,7 +104,7 @@ pub(super) async fn load(session: &Session, name: &TableName) -> Result<Option<T
 }
 
 async fn columns(session: &Session, action: &str, oid: u32) -> Result<Vec<Column>> {
-    // The base type beneath the domains of a type, and the modifier that one of them declares.
+    // Resolves a type's domains to the base type, and to the modifier that one of them declares.
     let base = |of: &str| {
         format!(
             "LATERAL (WITH RECURSIVE d AS (SELECT {of} AS id, -1 AS modifier UNION ALL \
@@ -127,7 +113,7 @@ async fn columns(session: &Session, action: &str, oid: u32) -> Result<Vec<Column
         )
     };
     let (own, element) = (base("a.atttypid"), base("b.typelem"));
-    // Columns of the catalog that older servers have not are asked for through JSON, where they are null.
+    // Catalog columns that older servers lack are read through JSON, which returns null for them.
     let query = format!(
         "SELECT a.attname, b.typname, format_type(b.oid, -1), greatest(a.atttypmod, r.modifier, q.modifier), e.typname, format_type(e.oid, -1), \
          a.attnotnull OR t.typnotnull, a.atthasdef OR t.typdefault IS NOT NULL, \
@@ -174,7 +160,7 @@ fn column(row: &SimpleQueryRow) -> Result<Column> {
     })
 }
 
-/// Types of extensions that the database has.
+/// The installed extension types.
 pub(crate) async fn extensions(session: &Session) -> Result<Extensions> {
     let names: Vec<_> = EXTENSION_TYPES.iter().map(|name| literal(name)).collect();
     let query = format!(
@@ -192,26 +178,31 @@ fn definition(column: &NewColumn) -> String {
 }
 
 /// The statement that creates a table.
-pub(super) fn create_sql(name: &TableName, columns: &[NewColumn], keys: &[String]) -> String {
+pub(super) fn create_sql(name: &TableName, columns: &[NewColumn], fields: &[FieldSelection]) -> String {
     let mut parts: Vec<_> = columns.iter().map(definition).collect();
+    let keys: Vec<_> = fields.iter().filter(|field| field.key).map(|field| identifier(&field.name)).collect();
     if !keys.is_empty() {
-        let keys: Vec<_> = keys.iter().map(|key| identifier(key)).collect();
         parts.push(format!("PRIMARY KEY ({})", keys.join(", ")));
     }
     format!("CREATE TABLE {} ({})", quoted(name), parts.join(", "))
 }
 
-/// Makes a table. Another task may have been faster: then it is as the other made it.
-pub(super) async fn create(session: &Session, name: &TableName, columns: &[NewColumn], keys: &[String]) -> Result<()> {
-    let sql = create_sql(name, columns, keys);
+/// Creates a table. If another task has created it first, that definition stands.
+pub(super) async fn create(
+    session: &Session,
+    name: &TableName,
+    columns: &[NewColumn],
+    fields: &[FieldSelection],
+) -> Result<()> {
+    let sql = create_sql(name, columns, fields);
     match session.run(&format!("table {name} can't be created"), &sql).await {
-        // The table, its row type or its index, each by the other's hand.
+        // Another task has created the table, its row type or its index.
         Err(error) if matches!(error.code(), Some("42P07" | "42710" | "23505")) => Ok(()),
         other => other,
     }
 }
 
-/// Adds columns. Another task may have been faster.
+/// Adds columns, unless another task has added them first.
 pub(crate) async fn add_columns(session: &Session, table: &Table, columns: &[NewColumn]) -> Result<()> {
     let parts: Vec<_> =
         columns.iter().map(|column| format!("ADD COLUMN IF NOT EXISTS {}", definition(column))).collect();

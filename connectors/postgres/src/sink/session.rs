@@ -1,4 +1,4 @@
-//! A session with the server: statements whose parameters are texts, and COPY.
+//! A session with the server, for statements with text parameters and for COPY.
 
 use super::config::Settings;
 use crate::{
@@ -7,14 +7,19 @@ use crate::{
 };
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::Sink as _;
-use std::{cell::RefCell, collections::HashMap, future::poll_fn, pin::pin};
+use std::{
+    collections::HashMap,
+    future::poll_fn,
+    pin::pin,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
 use tokio::task::JoinHandle;
 use tokio_postgres::{
     CancelToken, Client, SimpleQueryMessage, SimpleQueryRow, Statement,
     types::{IsNull, ToSql, Type, to_sql_checked},
 };
 
-/// Prepared statements kept; beyond it all are forgotten (invariant 9).
+/// The maximum number of cached prepared statements. At this size the cache is cleared (invariant 9).
 const MAX_STATEMENTS: usize = 512;
 
 /// A parameter as text, as the server's input functions read it.
@@ -43,8 +48,8 @@ pub(super) struct Session {
     client: Client,
     driver: JoinHandle<()>,
     pid: i32,
-    statements: RefCell<HashMap<String, Statement>>,
-    /// Whether statements have names; a pooler between transactions does not keep them.
+    statements: Mutex<HashMap<String, Statement>>,
+    /// Whether to use named statements, which a transaction-mode pooler does not keep.
     named: bool,
 }
 
@@ -55,7 +60,7 @@ impl Drop for Session {
 }
 
 impl Session {
-    /// Opens one with a server that takes writes.
+    /// Connects to a server that accepts writes.
     pub(super) async fn connect(settings: &Settings, dialer: &Dialer) -> Result<Self> {
         let url = &settings.url;
         settings.login.check()?;
@@ -83,45 +88,45 @@ impl Session {
             })
             .await?;
         let named = url.get("prepareThreshold") != Some("0");
-        let session = Self { client, driver, pid, statements: RefCell::default(), named };
-        session.watch_the_way(settings).await;
+        let session = Self { client, driver, pid, statements: Mutex::default(), named };
+        session.enable_connection_check(settings).await;
         Ok(session)
     }
 
-    /// Has the server see within a statement whether we are still there, where it can.
-    async fn watch_the_way(&self, settings: &Settings) {
+    /// Makes the server check during a statement that the client is still connected, if it supports that.
+    async fn enable_connection_check(&self, settings: &Settings) {
         let name = "client_connection_check_interval";
         if !self.named || settings.url.get("options").is_some_and(|options| options.contains(name)) {
             return;
         }
-        // Servers before 14 don't know it, and some systems can't do it.
+        // Servers before version 14 lack this setting, and some operating systems do not support it.
         let sql = format!("SELECT set_config(name, '10s', false) FROM pg_settings WHERE name = '{name}'");
         if let Err(error) = self.client.simple_query(&sql).await {
             tracing::debug!(%error, "the server does not check whether its clients are still connected");
         }
     }
 
-    /// What ends a statement of this session from outside.
+    /// The token for cancelling this session's statement from another connection.
     pub(crate) fn cancel_token(&self) -> CancelToken {
         self.client.cancel_token()
     }
 
-    /// Its process on the server.
+    /// The id of the backend process.
     pub(super) fn pid(&self) -> i32 {
         self.pid
     }
 
-    /// Whether the server has ended it.
+    /// Whether the connection is closed.
     pub(crate) fn is_closed(&self) -> bool {
         self.client.is_closed()
     }
 
-    /// Whether things of a session last longer than its transactions.
+    /// Whether session state survives the end of a transaction.
     pub(crate) fn keeps_state(&self) -> bool {
         self.named
     }
 
-    /// Rows of a query, values as text; `action` names it in errors.
+    /// Runs a query and returns its rows as text. `action` describes a failure.
     pub(super) async fn rows(&self, action: &str, sql: &str) -> Result<Vec<SimpleQueryRow>> {
         let messages = self.client.simple_query(sql).await.map_err(|error| Error::sql(action, &error))?;
         let row = |message| match message {
@@ -131,12 +136,12 @@ impl Session {
         Ok(messages.into_iter().filter_map(row).collect())
     }
 
-    /// Statements without an answer.
+    /// Runs statements that return no rows.
     pub(super) async fn run(&self, action: &str, sql: &str) -> Result<()> {
         self.client.batch_execute(sql).await.map_err(|error| Error::sql(action, &error))
     }
 
-    /// A statement whose parameters are texts; gives the count of rows it touched.
+    /// Runs a statement with text parameters, and returns the number of affected rows.
     pub(super) async fn execute(&self, action: &str, sql: &str, parameters: &[Vec<u8>]) -> Result<u64> {
         let failed = |error| Error::sql(action, &error);
         let texts: Vec<_> = parameters.iter().map(|text| Text(text)).collect();
@@ -149,14 +154,18 @@ impl Session {
         self.client.execute(&statement, &texts).await.map_err(failed)
     }
 
+    fn statements(&self) -> MutexGuard<'_, HashMap<String, Statement>> {
+        self.statements.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     async fn statement(&self, action: &str, sql: &str, parameters: usize) -> Result<Statement> {
-        let known = self.statements.borrow().get(sql).cloned();
+        let known = self.statements().get(sql).cloned();
         if let Some(known) = known {
             return Ok(known);
         }
         let prepared = self.client.prepare_typed(sql, &vec![Type::TEXT; parameters]).await;
         let statement = prepared.map_err(|error| Error::sql(action, &error))?;
-        let mut statements = self.statements.borrow_mut();
+        let mut statements = self.statements();
         if statements.len() >= MAX_STATEMENTS {
             statements.clear();
         }
@@ -164,12 +173,12 @@ impl Session {
         Ok(statement)
     }
 
-    /// Forgets prepared statements: the tables they were made for have changed.
+    /// Clears the prepared statements, after their tables have changed.
     pub(crate) fn forget_statements(&self) {
-        self.statements.borrow_mut().clear();
+        self.statements().clear();
     }
 
-    /// `COPY ... FROM STDIN` with what `next` gives, piece by piece, until it gives nothing.
+    /// Runs `COPY ... FROM STDIN` with the chunks from `next`, until it returns `None`.
     pub(crate) async fn copy_in(
         &self,
         action: &str,
@@ -182,7 +191,7 @@ impl Session {
         let mut sink = pin!(sink);
         while let Some(piece) = next()? {
             if piece.has_remaining() {
-                // A refusal in the middle closes the way; its reason comes at the end.
+                // If the server rejects the data, the stream closes, and `finish` returns the reason.
                 if poll_fn(|cx| sink.as_mut().poll_ready(cx)).await.is_err() {
                     break;
                 }
@@ -195,7 +204,7 @@ impl Session {
     }
 }
 
-/// Ends what a session that was given up may still do.
+/// Cancels the statement that an abandoned session may still be running.
 pub(crate) async fn cancel(token: &CancelToken, dialer: &Dialer) -> Result<()> {
     let asked = async |stream| {
         let sent = token.cancel_query_raw(stream, tokio_postgres::NoTls).await;
@@ -204,14 +213,14 @@ pub(crate) async fn cancel(token: &CancelToken, dialer: &Dialer) -> Result<()> {
     dialer.session(asked).await
 }
 
-/// Limits by which the server ends what is left of a session whose client is gone, so that its locks don't hinder the
-/// next one for long. All are below or near the time that a batch is given.
+/// Timeouts after which the server ends a session whose client is gone, so that its locks do not block the next session
+/// for long. All are below or near the time limit for a batch.
 fn limits(settings: &Settings) -> [(&'static str, String); 6] {
     let limit = settings.batch_limit().as_millis().min(1 << 30);
     [
         ("idle_in_transaction_session_timeout", limit.to_string()),
         ("lock_timeout", (limit * 3 / 4).to_string()),
-        // Behind our own limit, which has the statement cancelled.
+        // Longer than the sink's own limit, at which it cancels the statement.
         ("statement_timeout", (limit * 2).min(1 << 30).to_string()),
         ("tcp_keepalives_idle", "60".to_owned()),
         ("tcp_keepalives_interval", "10".to_owned()),
@@ -219,7 +228,7 @@ fn limits(settings: &Settings) -> [(&'static str, String); 6] {
     ]
 }
 
-/// Settings of the session, as the start-up message carries them. Of those that come twice the last counts: the user's.
+/// The session options for the startup message. The user's options come last, and so take precedence.
 fn options(settings: &Settings) -> String {
     let limits = limits(settings);
     let escaped = |value: &str| value.replace('\\', "\\\\").replace(' ', "\\ ");

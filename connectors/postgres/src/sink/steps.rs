@@ -1,63 +1,39 @@
-//! The parts of a batch: its records gathered per table, in the order that matters.
+//! Groups a batch's records into steps, and keeps their order within each table.
 
-use super::{
-    config::InsertMode,
-    event::{Change, Placeholder},
-    plan::Plan,
-    rows::Rows,
-    schema::Table,
-    write::Writer,
-};
+use super::{catalog::Plan, config::InsertMode, database::Postgres, rows::Rows, schema::Table, write::Writer};
 use crate::error::Error;
 use levada_connector_api::SinkRecord;
+use levada_connector_kit::jdbc::sink::{
+    batch::Job,
+    event::{Change, Placeholder},
+};
 use std::{collections::HashMap, sync::Arc};
 
-/// What a record asks for, with its plan.
-pub(super) enum Job<'a> {
-    /// A row, or its deletion.
-    Row(Change<'a>, Arc<Plan>),
-    /// An empty table.
-    Truncate(Arc<Table>),
-}
-
-/// A record that asks for something.
+/// A record that requires a write.
 pub(super) struct Planned<'a> {
-    /// The record.
+    /// The record's index in the batch.
+    pub index: usize,
     pub record: &'a SinkRecord,
-    /// What it asks for.
-    pub job: Job<'a>,
+    pub job: Job<'a, Postgres>,
 }
 
-/// A part of a batch, in order for each table.
+/// One write to one table.
 pub(super) enum Step {
-    /// Rows of a table.
     Rows(Box<Rows>),
-    /// A table that is emptied.
     Truncate(Arc<Table>),
 }
 
-/// What is the same for all records of a task.
-pub(super) struct How<'a> {
-    /// How rows are written.
-    pub mode: InsertMode,
-    /// What stands for values that were not sent.
-    pub placeholder: &'a Placeholder,
-}
-
-/// A record with its place in the batch.
-pub(super) type Place<'a> = (usize, &'a SinkRecord);
-
-/// Gathers records per table, until there are `limit` bytes; gives the count of those that are in.
+/// Groups records by table until their rows have `limit` bytes. Also returns the number of records consumed.
 pub(super) fn steps<'p, 'a: 'p>(
-    planned: impl Iterator<Item = &'p (usize, Planned<'a>)>,
+    planned: impl Iterator<Item = &'p Planned<'a>>,
     limit: usize,
-    how: &How<'_>,
-    bad: &mut Vec<(Place<'a>, String)>,
+    database: &Postgres,
+    bad: &mut Vec<(usize, String)>,
 ) -> (Vec<Step>, usize) {
     let mut steps: Vec<Step> = Vec::new();
     let mut last: HashMap<u32, usize> = HashMap::new();
     let (mut bytes, mut taken_in) = (0, 0);
-    for (at, entry) in planned {
+    for entry in planned {
         if bytes >= limit {
             break;
         }
@@ -68,17 +44,13 @@ pub(super) fn steps<'p, 'a: 'p>(
                 steps.push(Step::Truncate(Arc::clone(table)));
             }
             Job::Row(change, plan) => {
-                let rows = rows_for(&mut steps, &mut last, plan, change, how.mode);
+                let rows = rows_for(&mut steps, &mut last, plan, change, database.settings.insert_mode);
                 let Some(rows) = rows else { continue };
                 let before = rows.bytes();
-                let taken = match change {
-                    Change::Delete => rows.delete(plan, entry.record),
-                    Change::Row(row) => rows.write(plan, entry.record, Some(row), how.placeholder),
-                    _ => rows.write(plan, entry.record, None, how.placeholder),
-                };
+                let taken = rows.add(plan, entry.record, change, &database.placeholder);
                 bytes += rows.bytes() - before;
                 if let Err(reason) = taken {
-                    bad.push(((*at, entry.record), reason));
+                    bad.push((entry.index, reason));
                 }
             }
         }
@@ -95,23 +67,20 @@ impl Planned<'_> {
         }
     }
 
-    /// Which row it is about: the table, and the texts of its key columns. `None` where rows have no key, or it is none.
+    /// Identifies the record's row by table and encoded key. Returns `None` for a truncation, or if there is no valid
+    /// key.
     pub(crate) fn row_key(&self, placeholder: &Placeholder) -> Option<(u32, Box<[u8]>)> {
         let Job::Row(change, plan) = &self.job else { return None };
         if plan.keys.is_empty() {
             return None;
         }
         let mut rows = Rows::new(Arc::clone(&plan.table), Arc::clone(&plan.keys), InsertMode::Upsert, false);
-        let taken = match change {
-            Change::Delete => rows.delete(plan, self.record),
-            Change::Row(row) => rows.write(plan, self.record, Some(row), placeholder),
-            _ => rows.write(plan, self.record, None, placeholder),
-        };
+        let taken = rows.add(plan, self.record, change, placeholder);
         taken.ok().and_then(|()| rows.first_key()).map(|key| (plan.table.oid, key))
     }
 }
 
-/// The rows that a change goes to: those of its table that came last, where it may go in behind them.
+/// The buffer for a change: the table's latest buffer if it accepts the change, or else a new one.
 fn rows_for<'s>(
     steps: &'s mut Vec<Step>,
     last: &mut HashMap<u32, usize>,
@@ -137,7 +106,7 @@ fn rows_for<'s>(
     }
 }
 
-/// Writes the parts, in order.
+/// Runs the steps in order.
 pub(super) async fn run(mut writer: Writer<'_>, steps: &[Step]) -> Result<(), Error> {
     for step in steps {
         match step {

@@ -1,390 +1,199 @@
-//! A batch's way into the database: planned, gathered per table, written in one transaction; a bad record is found by
-//! halving, and the rest goes on.
+//! Writes records in one transaction, grouped by table. If the server rejects a row, the records are bisected under savepoints
+//! to find the invalid ones, and the rest are committed.
 
 use super::{
-    claims,
-    config::Settings,
     culprit,
+    database::{Connection, Postgres},
     deferred::{Deferred, RowKey},
-    event::{self, Change, Placeholder},
-    failure::{Failure, Treatment, ends_session, treatment},
-    offsets::Ledger,
-    plan::{PlanError, Plans},
+    failure::{Failure, classify},
     schema::version::Versions,
     session::Session,
-    steps::{How, Job, Planned, Step, run, steps},
-    write::{Stages, Writer},
+    steps::{Planned, Step, run, steps},
+    write::Writer,
 };
 use crate::error::Error;
-use levada_connector_api::{ConnectorError, SinkRecord, SinkTaskContext, TopicPartition};
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
+use levada_connector_api::{ConnectorError, TopicPartition};
+use levada_connector_kit::jdbc::sink::{
+    batch::{Batch, Job, Outcome, WritePath},
+    retry::ErrorClass,
 };
+use std::{ops::Range, sync::Arc};
 
-/// Bytes of rows in one transaction (invariant 9).
+/// The maximum size of the rows in one transaction (invariant 9).
 const MAX_BYTES: usize = 16 << 20;
-/// Records of one transaction.
+/// The maximum number of records in one transaction.
 const MAX_RECORDS: usize = 50_000;
 /// A stricter isolation level would hide from [`Versions`] an `ALTER TABLE` that a write has waited for.
-const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
+pub(super) const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
 
-/// A session with what lives as long as it.
-pub(super) struct Live {
-    /// The session.
-    pub session: Session,
-    /// Its staging tables.
-    pub stages: Stages,
+impl WritePath for Postgres {
+    async fn write(
+        &self,
+        connection: &mut Connection,
+        batch: &mut Batch<'_, '_, Self>,
+        range: Range<usize>,
+    ) -> Result<Outcome, Failure> {
+        let range = range.start..range.end.min(range.start + MAX_RECORDS);
+        let mut planned = Vec::with_capacity(range.len());
+        for index in range.clone() {
+            match batch.job(connection, index).await {
+                Ok(Some(job)) => planned.push(Planned { index, record: batch.record(index), job }),
+                Ok(None) => {}
+                Err(Failure::Record(mismatch)) => batch.report(index, &mismatch.0)?,
+                Err(failure) => return Err(failure),
+            }
+        }
+        let versions = Versions::of(planned.iter().map(Planned::table))?;
+        let mut invalid = Vec::new();
+        let (parts, taken) = steps(planned.iter(), MAX_BYTES, self, &mut invalid);
+        if !invalid.is_empty() {
+            versions.verify(&connection.session).await?;
+        }
+        for (index, reason) in invalid {
+            batch.report(index, &reason)?;
+        }
+        let end = planned.get(taken).map_or(range.end, |entry| entry.index);
+        let offsets = batch.offsets(range.start..end);
+        if !parts.is_empty() || !offsets.is_empty() {
+            batch.flush_reports()?;
+            let planned = &planned[..taken];
+            let mut transaction =
+                Transaction { database: self, connection, batch, planned, offsets: &offsets, versions };
+            match transaction.write(&parts).await {
+                Err(Failure::Server(error)) if classify(&error) == ErrorClass::Row => {
+                    drop(parts);
+                    Box::pin(transaction.write_valid_rows()).await?;
+                }
+                result => result?,
+            }
+        }
+        Ok(Outcome::Committed { end, offsets })
+    }
 }
 
-/// Records of a batch that are done although the batch is not.
-#[derive(Default)]
-struct Done {
-    /// First record and count of the batch: the same records come again after a retriable error.
-    batch: Option<(Arc<str>, i32, i64, usize)>,
-    committed: usize,
-    reported: HashSet<usize>,
-}
-
-/// What came of some records of a batch that are tried apart.
+/// The result of writing some records under a savepoint.
 enum Attempt {
     Written,
-    /// The server refuses them.
-    Refused(Error),
-    /// It takes them, and they don't hold against what is checked at the end.
+    /// The server rejected a statement.
+    Rejected(Error),
+    /// The statements succeeded, but a deferred constraint failed.
     Unchecked(Error),
 }
 
-/// Writes batches.
-pub(super) struct Engine {
-    pub(super) settings: Settings,
-    pub(super) context: Arc<dyn SinkTaskContext>,
-    pub(super) ledger: Option<Ledger>,
-    pub(super) plans: Plans,
-    /// Why some records of the batch could get no schema, by their places.
-    pub(super) untyped: HashMap<usize, String>,
-    placeholder: Placeholder,
-    done: Done,
+/// The records and offsets that are committed together. Its methods identify records by their position in `planned`.
+struct Transaction<'t, 'w, 'r> {
+    database: &'t Postgres,
+    connection: &'t mut Connection,
+    batch: &'t mut Batch<'w, 'r, Postgres>,
+    planned: &'t [Planned<'r>],
+    offsets: &'t [(TopicPartition, i64)],
+    versions: Versions,
 }
 
-impl Engine {
-    /// For a task.
-    pub(super) fn new(settings: Settings, context: Arc<dyn SinkTaskContext>, ledger: Option<Ledger>) -> Self {
-        let placeholder = Placeholder::new(&settings.placeholder);
-        let (plans, untyped, done) = Default::default();
-        Self { settings, context, ledger, plans, untyped, placeholder, done }
-    }
-
-    /// Claims partitions that came.
-    pub(crate) async fn claim(&mut self, session: &Session) -> Result<(), Failure> {
-        let Some(ledger) = &mut self.ledger else { return Ok(()) };
-        let moved = ledger.claim(session, |topic| self.context.topic_id(topic)).await?;
-        for (partition, next) in moved {
-            self.moved(&partition, next)?;
-        }
-        Ok(())
-    }
-
-    /// The table's offset is not where the consumer group reads on.
-    fn moved(&self, partition: &TopicPartition, next: i64) -> Result<(), Failure> {
-        let (topic, number) = (&partition.topic, partition.partition);
-        self.context.seek(partition, next).map_err(|error| {
-            let text = format!(
-                "partition {topic}-{number} can't be read from offset {next}, where the table of offsets has it"
-            );
-            Failure::Runtime(ConnectorError::new(error.kind, text).caused_by(error))
-        })
-    }
-
-    /// Stores offsets of records that asked for nothing.
-    pub(super) async fn store(&mut self, session: &Session, consumed: &[(TopicPartition, i64)]) -> Result<(), Failure> {
-        let Some(ledger) = &mut self.ledger else { return Ok(()) };
-        let behind = ledger.state.behind(consumed);
-        if behind.is_empty() {
-            return Ok(());
-        }
-        self.context.flush_reports()?;
-        // In a transaction, so that a conflict on one partition moves no other.
-        session.run("a transaction can't begin", BEGIN).await?;
-        if let Err(failure) = ledger.advance(session, &behind).await {
-            if !matches!(&failure, Failure::Server(error) if ends_session(error)) {
-                session.run("the transaction can't be rolled back", "ROLLBACK").await?;
-            }
-            return Err(failure);
-        }
-        session.run("offsets can't be committed", "COMMIT").await?;
-        ledger.state.advanced(&behind);
-        Ok(())
-    }
-
-    /// Writes a batch. What of it is committed when it fails is not written again when it comes again.
-    pub(super) async fn batch(&mut self, live: &mut Live, records: &[SinkRecord]) -> Result<(), Failure> {
-        self.begin(records);
-        self.claim(&live.session).await?;
-        while self.done.committed < records.len() {
-            let from = self.done.committed;
-            let end = records.len().min(from + MAX_RECORDS);
-            let part = records.get(from..end).unwrap_or_default();
-            let written = self.part(live, from, part).await?;
-            self.done.committed += written;
-        }
-        self.done = Done::default();
-        Ok(())
-    }
-
-    fn how(&self) -> How<'_> {
-        How { mode: self.settings.insert_mode, placeholder: &self.placeholder }
-    }
-
-    fn begin(&mut self, records: &[SinkRecord]) {
-        let batch = records
-            .first()
-            .map(|first| (Arc::clone(first.original_topic()), first.partition, first.offset, records.len()));
-        if self.done.batch != batch {
-            self.done = Done { batch, ..Done::default() };
-        }
-    }
-
-    /// Writes the first records of a part, in one transaction; gives their count.
-    async fn part(&mut self, live: &mut Live, from: usize, records: &[SinkRecord]) -> Result<usize, Failure> {
-        let planned = self.plan(&live.session, from, records).await?;
-        let versions = Versions::of(planned.iter().map(|(_, entry)| entry.table()))?;
-        let mut bad = Vec::new();
-        let (parts, taken) = steps(planned.iter(), MAX_BYTES, &self.how(), &mut bad);
-        if !bad.is_empty() {
-            versions.verify(&live.session).await?;
-        }
-        for (at, reason) in bad {
-            self.report(at.0, at.1, reason)?;
-        }
-        let taken_records = match planned.get(taken) {
-            Some((place, _)) => place - from,
-            None => records.len(),
-        };
-        let offsets = self.offsets(records.get(..taken_records).unwrap_or_default());
-        if parts.is_empty() && offsets.is_empty() {
-            return Ok(taken_records);
-        }
-        if self.ledger.is_some() {
-            // The table's offset leads: what it passes over must be safe elsewhere.
-            self.context.flush_reports()?;
-        }
-        match self.write(live, &parts, &offsets, &versions).await {
-            Ok(()) => {}
-            Err(Failure::Server(error)) if treatment(&error) == Treatment::Row => {
-                drop(parts);
-                let planned = planned.get(..taken).unwrap_or_default();
-                self.halve(live, planned, &offsets, &versions).await?;
-            }
-            Err(failure) => return Err(failure),
-        }
-        if let Some(ledger) = &mut self.ledger {
-            ledger.state.advanced(&offsets);
-        }
-        Ok(taken_records)
-    }
-
-    /// The offsets behind these records, when they are stored with them.
-    fn offsets(&self, records: &[SinkRecord]) -> Vec<(TopicPartition, i64)> {
-        if self.ledger.is_none() {
-            return Vec::new();
-        }
-        claims::offsets_after(records)
-    }
-
-    async fn plan<'a>(
-        &mut self,
-        session: &Session,
-        from: usize,
-        records: &'a [SinkRecord],
-    ) -> Result<Vec<(usize, Planned<'a>)>, Failure> {
-        let mut planned = Vec::with_capacity(records.len());
-        for (at, record) in records.iter().enumerate() {
-            let at = from + at;
-            let stored = self
-                .ledger
-                .as_ref()
-                .is_some_and(|ledger| ledger.state.has(record.original_topic(), record.partition, record.offset));
-            if stored || self.done.reported.contains(&at) {
-                continue;
-            }
-            if let Some(reason) = self.untyped.get(&at) {
-                self.report(at, record, reason.clone())?;
-                continue;
-            }
-            match self.job(session, record).await {
-                Ok(Some(job)) => planned.push((at, Planned { record, job })),
-                Ok(None) => {}
-                Err(PlanError::Record(reason)) => self.report(at, record, reason)?,
-                Err(PlanError::Server(error)) => return Err(error.into()),
-            }
-        }
-        Ok(planned)
-    }
-
-    async fn job<'a>(&mut self, session: &Session, record: &'a SinkRecord) -> Result<Option<Job<'a>>, PlanError> {
-        Ok(match event::change(record, &self.settings).map_err(PlanError::Record)? {
-            Change::Skip => None,
-            Change::Truncate => {
-                let table = self.plans.table_of(session, &self.settings, record).await?;
-                table.map(Job::Truncate)
-            }
-            change => {
-                let plan = self.plans.plan(session, &self.settings, record).await?;
-                plan.map(|plan| Job::Row(change, plan))
-            }
-        })
-    }
-
-    /// One transaction without a way back within it: the common case.
-    async fn write(
-        &mut self,
-        live: &mut Live,
-        steps: &[Step],
-        offsets: &[(TopicPartition, i64)],
-        versions: &Versions,
-    ) -> Result<(), Failure> {
-        let Live { session, stages } = live;
-        let session = &*session;
-        let mode = self.settings.insert_mode;
-        let ledger = self.ledger.as_ref();
-        let begin =
-            if self.settings.defer { format!("{BEGIN}; SET CONSTRAINTS ALL DEFERRED") } else { BEGIN.to_owned() };
+impl Transaction<'_, '_, '_> {
+    /// Writes all records without savepoints, which is the common case.
+    async fn write(&mut self, steps: &[Step]) -> Result<(), Failure> {
+        let (settings, session) = (&self.database.settings, &*Arc::clone(&self.connection.session));
+        let begin = if settings.defer { format!("{BEGIN}; SET CONSTRAINTS ALL DEFERRED") } else { BEGIN.to_owned() };
         let begin = session.run("a transaction can't begin", &begin);
         let body = async {
-            if let Some(ledger) = ledger {
-                ledger.advance(session, offsets).await?;
-            }
-            run(Writer { session, stages: &mut *stages, mode, copy: true }, steps).await.map_err(Failure::Server)
+            self.batch.advance(self.connection, self.offsets).await?;
+            let writer =
+                Writer { session, stages: &mut self.connection.stages, mode: settings.insert_mode, copy: true };
+            run(writer, steps).await.map_err(Failure::Server)
         };
-        // The server gets both at once; it answers in order.
+        // Both are pipelined, and the server responds in order.
         let (begun, written) = futures_util::future::join(begin, Box::pin(body)).await;
         let result = match begun.map_err(Failure::Server).and(written) {
-            Ok(()) => {
-                session.run("the batch can't be committed", &versions.guarded("COMMIT")).await.map_err(Failure::Server)
-            }
+            Ok(()) => self.commit().await,
             Err(failure) => Err(failure),
         };
-        stages.ended(result.is_ok());
-        roll_back_on_failure(session, versions, result).await
+        self.connection.stages.ended(result.is_ok());
+        roll_back_on_failure(session, &self.versions, result).await
     }
 
-    /// Writes a batch of which the server refuses a row: halves of it under savepoints, down to the bad records.
-    async fn halve(
-        &mut self,
-        live: &mut Live,
-        planned: &[(usize, Planned<'_>)],
-        offsets: &[(TopicPartition, i64)],
-        versions: &Versions,
-    ) -> Result<(), Failure> {
-        let result = self.halves(live, planned, offsets, versions).await;
-        live.stages.ended(false);
-        roll_back_on_failure(&live.session, versions, result).await
+    async fn commit(&self) -> Result<(), Failure> {
+        Ok(self.connection.session.run("the batch can't be committed", &self.versions.guarded("COMMIT")).await?)
     }
 
-    async fn halves(
-        &mut self,
-        live: &mut Live,
-        planned: &[(usize, Planned<'_>)],
-        offsets: &[(TopicPartition, i64)],
-        versions: &Versions,
-    ) -> Result<(), Failure> {
-        // What is checked at the end only would be nobody's fault.
-        let modes = if self.settings.defer { "DEFERRED" } else { "IMMEDIATE" };
-        let begin = format!("{BEGIN}; SET CONSTRAINTS ALL {modes}");
-        live.session.run("a transaction can't begin", &begin).await?;
-        if let Some(ledger) = &self.ledger {
-            ledger.advance(&live.session, offsets).await?;
-        }
-        let mut held = Deferred::all(planned.len());
-        while let Some(round) = held.next_round(|at| self.row_key(planned, at)) {
-            self.round(live, planned, round, &mut held, versions).await?;
-            versions.verify(&live.session).await?;
+    /// Reports the records that the server rejects, and writes the others.
+    async fn write_valid_rows(&mut self) -> Result<(), Failure> {
+        let result = self.bisect().await;
+        self.connection.stages.ended(false);
+        roll_back_on_failure(&self.connection.session, &self.versions, result).await
+    }
+
+    async fn bisect(&mut self) -> Result<(), Failure> {
+        // A constraint that fails only at the commit could not be attributed to a record.
+        let mode = if self.database.settings.defer { "DEFERRED" } else { "IMMEDIATE" };
+        let begin = format!("{BEGIN}; SET CONSTRAINTS ALL {mode}");
+        self.connection.session.run("a transaction can't begin", &begin).await?;
+        self.batch.advance(self.connection, self.offsets).await?;
+        let mut held = Deferred::all(self.planned.len());
+        while let Some(round) = held.next_round(|at| self.row_key(at)) {
+            self.round(round, &mut held).await?;
+            self.versions.verify(&self.connection.session).await?;
             for (at, reason) in held.give_up() {
-                self.report_at(planned, at, reason)?;
+                self.batch.report(self.planned[at].index, &reason)?;
             }
         }
-        if self.ledger.is_some() {
-            self.context.flush_reports()?;
-        }
-        Ok(live.session.run("the batch can't be committed", &versions.guarded("COMMIT")).await?)
+        self.batch.flush_reports()?;
+        self.commit().await
     }
 
-    /// Goes once through what is not written yet, in order.
-    async fn round(
-        &mut self,
-        live: &mut Live,
-        planned: &[(usize, Planned<'_>)],
-        round: Vec<usize>,
-        held: &mut Deferred,
-        versions: &Versions,
-    ) -> Result<(), Failure> {
-        let truncates = planned.iter().any(|(_, entry)| matches!(entry.job, Job::Truncate(_)));
+    /// Makes one pass over the records that are not written yet, in order.
+    async fn round(&mut self, round: Vec<usize>, held: &mut Deferred) -> Result<(), Failure> {
+        let truncates = self.planned.iter().any(|entry| matches!(entry.job, Job::Truncate(_)));
         let mut open = Vec::from([round]);
         while let Some(mut part) = open.pop() {
-            if self.context.cancelled() {
+            if self.batch.is_cancelled() {
                 return Err(ConnectorError::cancelled().into());
             }
-            // The records of a row stay in order: one waits for the one before it.
-            part.retain(|at| !held.waits(*at, || self.row_key(planned, *at)));
+            // The changes to one row stay in order, so each waits for the previous one.
+            part.retain(|at| !held.waits(*at, || self.row_key(*at)));
             let Some(first) = part.first().copied() else { continue };
-            match self.attempt(live, planned, &part).await? {
+            match self.attempt(&part).await? {
                 Attempt::Written => held.progress(),
-                Attempt::Refused(_) | Attempt::Unchecked(_) if part.len() > 1 => {
+                Attempt::Rejected(_) | Attempt::Unchecked(_) if part.len() > 1 => {
                     open.push(part.split_off(part.len() / 2));
                     open.push(part);
                 }
-                Attempt::Refused(error) => self.reject(&live.session, planned, first, &error, versions).await?,
-                // Nothing can be moved past where a table is emptied.
-                Attempt::Unchecked(error) if truncates => {
-                    self.reject(&live.session, planned, first, &error, versions).await?;
-                }
-                // What it refers to may be among what comes after it.
-                Attempt::Unchecked(error) => held.hold(first, self.row_key(planned, first), error.to_string()),
+                Attempt::Rejected(error) => self.reject(first, &error).await?,
+                // A record cannot be deferred past a truncation.
+                Attempt::Unchecked(error) if truncates => self.reject(first, &error).await?,
+                // The row that it references may come later in the batch.
+                Attempt::Unchecked(error) => held.hold(first, self.row_key(first), error.to_string()),
             }
         }
         Ok(())
     }
 
     /// Reports a record that the server rejected, unless an altered table may be the cause.
-    async fn reject(
-        &mut self,
-        session: &Session,
-        planned: &[(usize, Planned<'_>)],
-        at: usize,
-        error: &Error,
-        versions: &Versions,
-    ) -> Result<(), Failure> {
-        versions.verify(session).await?;
-        let (parts, _) = steps(planned.get(at).into_iter(), usize::MAX, &self.how(), &mut Vec::new());
+    async fn reject(&mut self, at: usize, error: &Error) -> Result<(), Failure> {
+        let (session, entry) = (&self.connection.session, &self.planned[at]);
+        self.versions.verify(session).await?;
+        let (parts, _) = steps([entry].into_iter(), usize::MAX, self.database, &mut Vec::new());
         let reason = match parts.as_slice() {
             [Step::Rows(rows)] => culprit::explain(session, rows, error).await?,
             _ => error.to_string(),
         };
-        self.report_at(planned, at, reason)
+        Ok(self.batch.report(entry.index, &reason)?)
     }
 
-    fn row_key(&self, planned: &[(usize, Planned<'_>)], at: usize) -> Option<RowKey> {
-        planned.get(at).and_then(|(_, entry)| entry.row_key(&self.placeholder))
+    fn row_key(&self, at: usize) -> Option<RowKey> {
+        self.planned[at].row_key(&self.database.placeholder)
     }
 
-    /// Writes some of a batch under a savepoint.
-    async fn attempt(
-        &mut self,
-        live: &mut Live,
-        planned: &[(usize, Planned<'_>)],
-        part: &[usize],
-    ) -> Result<Attempt, Failure> {
-        let Live { session, stages } = live;
-        let session = &*session;
-        // Bad values were reported when the whole batch was gathered; they are left out again.
-        let entries = part.iter().filter_map(|at| planned.get(*at));
-        let (parts, _) = steps(entries, usize::MAX, &self.how(), &mut Vec::new());
+    /// Writes some records under a savepoint.
+    async fn attempt(&mut self, part: &[usize]) -> Result<Attempt, Failure> {
+        let (Connection { session, stages }, settings) = (&mut *self.connection, &self.database.settings);
+        // Records with invalid values are already reported, and are left out again.
+        let (parts, _) = steps(part.iter().map(|at| &self.planned[*at]), usize::MAX, self.database, &mut Vec::new());
         session.run("a savepoint can't be created", "SAVEPOINT levada").await?;
-        let writer = Writer { session, stages: &mut *stages, mode: self.settings.insert_mode, copy: false };
+        let writer = Writer { session, stages, mode: settings.insert_mode, copy: false };
         let attempt = match run(writer, &parts).await {
-            Err(error) => Attempt::Refused(error),
-            Ok(()) if self.settings.defer => {
+            Err(error) => Attempt::Rejected(error),
+            Ok(()) if settings.defer => {
                 let check = "SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED; RELEASE levada";
                 let checked = session.run("a check at the end of the batch fails", check).await;
                 checked.map_or_else(Attempt::Unchecked, |()| Attempt::Written)
@@ -395,34 +204,15 @@ impl Engine {
             }
         };
         match attempt {
-            Attempt::Refused(error) | Attempt::Unchecked(error) if treatment(&error) != Treatment::Row => {
+            Attempt::Rejected(error) | Attempt::Unchecked(error) if classify(&error) != ErrorClass::Row => {
                 return Err(error.into());
             }
-            Attempt::Refused(_) | Attempt::Unchecked(_) => {
+            Attempt::Rejected(_) | Attempt::Unchecked(_) => {
                 session.run("a savepoint can't be used", "ROLLBACK TO levada; RELEASE levada").await?;
             }
             Attempt::Written => {}
         }
         Ok(attempt)
-    }
-
-    fn report_at(&mut self, planned: &[(usize, Planned<'_>)], at: usize, reason: String) -> Result<(), Failure> {
-        match planned.get(at) {
-            Some((at, entry)) => self.report(*at, entry.record, reason),
-            None => Ok(()),
-        }
-    }
-
-    /// Hands a record to the connector's error handling, once.
-    fn report(&mut self, at: usize, record: &SinkRecord, reason: String) -> Result<(), Failure> {
-        if self.done.reported.contains(&at) {
-            return Ok(());
-        }
-        let place =
-            format!("topic {}, partition {}, offset {}", record.original_topic(), record.partition, record.offset);
-        self.context.report(record, ConnectorError::data(format!("{reason} ({place})")))?;
-        self.done.reported.insert(at);
-        Ok(())
     }
 }
 

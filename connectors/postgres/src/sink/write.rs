@@ -1,57 +1,57 @@
-//! Rows into SQL: UNNEST of arrays for few, COPY for many.
+//! Writes rows with `unnest` if there are few, and with COPY if there are many.
 //!
-//! UNNEST takes a column's values as the text of one array, so that one prepared statement serves any count of rows.
-//! COPY goes straight into the table for plain inserts; otherwise into a staging table of the session, from which one
+//! `unnest` takes each column's values as one array literal, so one prepared statement serves any number of rows. Plain
+//! inserts are copied directly into the table. Other changes are copied into a temporary staging table, from which one
 //! statement inserts, updates or deletes.
 
 use super::{
     config::InsertMode,
     encode::quote,
-    rows::{CellText, Fate, Rows},
+    rows::{CellText, RowAction, Rows},
     session::Session,
 };
 use crate::{error::Result, net::identifier};
 use bytes::{BufMut, BytesMut};
 use std::collections::{HashMap, HashSet};
 
-/// Rows from which COPY into the table is the faster way, and COPY into a staging table (`examples/sink.rs` measures them).
+/// The row counts from which COPY is faster, directly and through a staging table (measured by `examples/sink.rs`).
 const COPY_ROWS: usize = 200;
 const STAGE_ROWS: usize = 1000;
-/// Bytes of rows from which COPY is the better way: it needs them in no more than one piece at a time.
+/// The size from which COPY is used, because it needs only one chunk in memory at a time.
 const COPY_BYTES: usize = 4 << 20;
-/// Rows of one statement where there is no COPY.
+/// The maximum number of rows in one `unnest` statement.
 const UNNEST_ROWS: usize = 2000;
-/// Bytes of a piece of COPY.
+/// The size of one chunk of COPY data.
 const PIECE: usize = 128 << 10;
-/// Staging tables kept; beyond it all are dropped (invariant 9).
+/// The maximum number of staging tables. At this number all are dropped (invariant 9).
 const MAX_STAGES: usize = 128;
 
-/// What is done with rows.
+/// The kind of statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verb {
     Insert,
     Upsert,
     Update,
     Delete,
-    /// What [`Verb::Upsert`] does, for rows that lack a column that a new row needs: the server asks for it before it
-    /// looks whether the row is there.
+    /// An upsert for rows that lack a required column. The server checks required columns before it checks whether the
+    /// row exists.
     UpdateThenInsert,
 }
 
 /// Staging tables of a session.
 #[derive(Debug, Default)]
 pub(super) struct Stages {
-    /// By table version, columns, and which of them are instants.
+    /// Their names, by table version, columns, and which columns hold instants.
     known: HashMap<(String, Vec<usize>, Vec<bool>), String>,
-    /// Those that the transaction has made.
+    /// The tables that the current transaction has created.
     fresh: HashSet<String>,
-    /// Those that have rows of the transaction.
+    /// The tables that hold rows of the current transaction.
     used: HashSet<String>,
     count: usize,
 }
 
 impl Stages {
-    /// A transaction ended; the server has emptied them. Those that it made went with it when it was rolled back.
+    /// Called after a transaction. The server has emptied the tables, and a rollback has dropped those that it created.
     pub(super) fn ended(&mut self, committed: bool) {
         self.used.clear();
         if !committed {
@@ -60,7 +60,7 @@ impl Stages {
         self.fresh.clear();
     }
 
-    /// Makes all of them anew: the types of their columns may have changed, or a pooler has dropped them.
+    /// Forces new staging tables, because column types may have changed or a pooler may have dropped the tables.
     pub(super) fn forget(&mut self) {
         self.used.clear();
         self.fresh.clear();
@@ -70,23 +70,21 @@ impl Stages {
 
 /// Writes rows in the session's transaction.
 pub(super) struct Writer<'a> {
-    /// Session.
     pub session: &'a Session,
-    /// Its staging tables.
     pub stages: &'a mut Stages,
-    /// How rows are written.
     pub mode: InsertMode,
-    /// Whether COPY may be used: not while a bad row is looked for, where a staging table would be rolled back.
+    /// Whether COPY may be used. It is not while invalid rows are being isolated, because a staging table would be
+    /// rolled back.
     pub copy: bool,
 }
 
-/// Columns of a table as a statement has them.
-struct Shape<'a> {
+/// The columns that one statement writes.
+struct StatementLayout<'a> {
     rows: &'a Rows,
     columns: &'a [usize],
 }
 
-impl Shape<'_> {
+impl StatementLayout<'_> {
     fn name(&self, column: usize) -> String {
         identifier(self.rows.table.columns.get(column).map_or("", |column| &column.name))
     }
@@ -95,7 +93,7 @@ impl Shape<'_> {
         self.rows.instants.get(column).copied().unwrap_or(false)
     }
 
-    /// Type of the values on their way.
+    /// The type in which values are sent.
     fn kind(&self, column: usize) -> &str {
         if self.instant(column) {
             return "timestamptz";
@@ -103,7 +101,7 @@ impl Shape<'_> {
         self.rows.table.columns.get(column).map_or("text", |column| &column.kind.sql)
     }
 
-    /// Whether unnesting would take the values apart too.
+    /// Whether `unnest` would flatten the values themselves.
     fn is_apart(&self, column: usize) -> bool {
         let apart = |kind: &super::encode::ColumnType| kind.element.is_some() || kind.composite;
         self.rows.table.columns.get(column).is_some_and(|column| apart(&column.kind))
@@ -127,7 +125,7 @@ impl Shape<'_> {
         }
     }
 
-    /// Arrays as the source of a statement. Arrays of arrays and of rows would be taken apart, so they come as texts.
+    /// The `unnest` source of a statement. It would flatten arrays and composites, so those are sent as text.
     fn unnest(&self) -> String {
         let array = |(at, column): (usize, &usize)| {
             let kind = if self.is_apart(*column) { "text" } else { self.kind(*column) };
@@ -149,7 +147,7 @@ impl Shape<'_> {
         self.columns.iter().copied().filter(|column| !self.rows.keys.contains(column))
     }
 
-    /// The statements of a verb over a source.
+    /// The statements that apply `verb` to the rows of `source`.
     fn statements(&self, verb: Verb, source: &str, staged: bool) -> Vec<String> {
         let table = &self.rows.table;
         let matches = self.matches(staged);
@@ -187,7 +185,7 @@ impl Shape<'_> {
         format!("INSERT INTO {} ({}){over} SELECT {} FROM {source}", table.sql, self.names(), values.join(", "))
     }
 
-    /// The texts of a column as the text of one array.
+    /// A column's values as one array literal.
     fn array(&self, column: usize, rows: &[usize]) -> Vec<u8> {
         let mut out = vec![b'{'];
         for (index, row) in rows.iter().enumerate() {
@@ -213,7 +211,7 @@ impl Shape<'_> {
     }
 }
 
-/// Texts of numbers and times need no quotes in an array.
+/// Numbers and times need no quotes in an array literal.
 fn is_bare(text: &[u8]) -> bool {
     text.first().is_some_and(|byte| byte.is_ascii_digit() || *byte == b'-')
         && text.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b':' | b'+' | b'_'))
@@ -230,13 +228,13 @@ fn verb(rows: &Rows, mode: InsertMode, columns: &[usize]) -> Verb {
 }
 
 impl Writer<'_> {
-    /// Writes rows: first what is deleted, then the others.
+    /// Writes the deletions first, and then the other rows.
     pub(super) async fn rows(&mut self, rows: &Rows) -> Result<()> {
-        let deleted = rows.sorted(|fate| fate != Fate::Write);
+        let deleted = rows.sorted(|action| action != RowAction::Write);
         if !deleted.is_empty() {
             self.group(rows, &rows.keys, &deleted, Verb::Delete).await?;
         }
-        let written = rows.sorted(|fate| fate != Fate::Delete);
+        let written = rows.sorted(|action| action != RowAction::Delete);
         for (columns, group) in rows.groups(&written) {
             let verb = verb(rows, self.mode, &columns);
             self.group(rows, &columns, &group, verb).await?;
@@ -245,45 +243,45 @@ impl Writer<'_> {
     }
 
     async fn group(&mut self, rows: &Rows, columns: &[usize], group: &[usize], verb: Verb) -> Result<()> {
-        let shape = Shape { rows, columns };
-        let bytes: usize = group.iter().map(|row| shape.weight(*row)).sum();
-        let direct = verb == Verb::Insert && rows.table.copies && !columns.iter().any(|column| shape.instant(*column));
+        let layout = StatementLayout { rows, columns };
+        let bytes: usize = group.iter().map(|row| layout.weight(*row)).sum();
+        let direct = verb == Verb::Insert && rows.table.copies && !columns.iter().any(|column| layout.instant(*column));
         let least = if direct { COPY_ROWS } else { STAGE_ROWS };
-        // COPY is a prepared statement, which a pooler between transactions does not keep, and neither staging tables.
+        // A transaction-mode pooler keeps neither COPY's prepared statement nor staging tables.
         if !self.copy || !self.session.keeps_state() || (group.len() < least && bytes < COPY_BYTES) {
-            return self.unnest(&shape, group, verb, bytes).await;
+            return self.unnest(&layout, group, verb, bytes).await;
         }
         if direct {
-            let sql = format!("COPY {} ({}) FROM STDIN", rows.table.sql, shape.names());
-            return self.copy(&shape, group, &sql).await;
+            let sql = format!("COPY {} ({}) FROM STDIN", rows.table.sql, layout.names());
+            return self.copy(&layout, group, &sql).await;
         }
-        let stage = self.stage(&shape).await?;
+        let stage = self.stage(&layout).await?;
         if !self.stages.used.insert(stage.clone()) {
             self.session.run("a staging table can't be emptied", &format!("TRUNCATE {stage}")).await?;
         }
-        self.copy(&shape, group, &format!("COPY {stage} FROM STDIN")).await?;
-        for sql in shape.statements(verb, &format!("{stage} AS s"), true) {
+        self.copy(&layout, group, &format!("COPY {stage} FROM STDIN")).await?;
+        for sql in layout.statements(verb, &format!("{stage} AS s"), true) {
             self.session.execute(&action(rows), &sql, &[]).await?;
         }
         Ok(())
     }
 
-    async fn unnest(&mut self, shape: &Shape<'_>, group: &[usize], verb: Verb, bytes: usize) -> Result<()> {
-        let statements = shape.statements(verb, &shape.unnest(), false);
+    async fn unnest(&mut self, layout: &StatementLayout<'_>, group: &[usize], verb: Verb, bytes: usize) -> Result<()> {
+        let statements = layout.statements(verb, &layout.unnest(), false);
         let per_piece = bytes.div_ceil(COPY_BYTES).max(1);
-        let most = (group.len().div_ceil(per_piece)).clamp(1, UNNEST_ROWS);
-        for piece in group.chunks(most) {
-            let arrays: Vec<_> = shape.columns.iter().map(|column| shape.array(*column, piece)).collect();
+        let max = (group.len().div_ceil(per_piece)).clamp(1, UNNEST_ROWS);
+        for piece in group.chunks(max) {
+            let arrays: Vec<_> = layout.columns.iter().map(|column| layout.array(*column, piece)).collect();
             for sql in &statements {
-                self.session.execute(&action(shape.rows), sql, &arrays).await?;
+                self.session.execute(&action(layout.rows), sql, &arrays).await?;
             }
         }
         Ok(())
     }
 
     /// The staging table for these columns.
-    async fn stage(&mut self, shape: &Shape<'_>) -> Result<String> {
-        let key = (shape.rows.table.version.clone(), shape.columns.to_vec(), shape.rows.instants.clone());
+    async fn stage(&mut self, layout: &StatementLayout<'_>) -> Result<String> {
+        let key = (layout.rows.table.version.clone(), layout.columns.to_vec(), layout.rows.instants.clone());
         if let Some(known) = self.stages.known.get(&key) {
             return Ok(known.clone());
         }
@@ -294,7 +292,7 @@ impl Writer<'_> {
         }
         self.stages.count += 1;
         let name = format!("pg_temp.levada_stage_{}", self.stages.count);
-        let columns = shape.columns.iter().enumerate().map(|(at, column)| format!("c{at} {}", shape.kind(*column)));
+        let columns = layout.columns.iter().enumerate().map(|(at, column)| format!("c{at} {}", layout.kind(*column)));
         let columns = columns.collect::<Vec<_>>().join(", ");
         let sql = format!("CREATE TEMP TABLE levada_stage_{} ({columns}) ON COMMIT DELETE ROWS", self.stages.count);
         self.session.run("a staging table can't be created", &sql).await?;
@@ -303,17 +301,17 @@ impl Writer<'_> {
         Ok(name)
     }
 
-    async fn copy(&mut self, shape: &Shape<'_>, group: &[usize], sql: &str) -> Result<()> {
+    async fn copy(&mut self, layout: &StatementLayout<'_>, group: &[usize], sql: &str) -> Result<()> {
         let mut rows = group.iter();
         let next = || {
             let mut piece = BytesMut::with_capacity(PIECE + PIECE / 4);
             while piece.len() < PIECE {
                 let Some(row) = rows.next() else { break };
-                line(shape, *row, &mut piece);
+                line(layout, *row, &mut piece);
             }
             Ok(if piece.is_empty() { None } else { Some(piece.freeze()) })
         };
-        self.session.copy_in(&action(shape.rows), sql, next).await.map(drop)
+        self.session.copy_in(&action(layout.rows), sql, next).await.map(drop)
     }
 }
 
@@ -321,13 +319,13 @@ fn action(rows: &Rows) -> String {
     format!("table {} rejects rows", rows.table.name)
 }
 
-/// A row as COPY's text format has it.
-fn line(shape: &Shape<'_>, row: usize, out: &mut BytesMut) {
-    for (index, column) in shape.columns.iter().enumerate() {
+/// Appends a row in COPY's text format.
+fn line(layout: &StatementLayout<'_>, row: usize, out: &mut BytesMut) {
+    for (index, column) in layout.columns.iter().enumerate() {
         if index > 0 {
             out.put_u8(b'\t');
         }
-        match shape.rows.cell(row, *column) {
+        match layout.rows.cell(row, *column) {
             CellText::Text(text) => escaped(text, out),
             _ => out.put_slice(b"\\N"),
         }
@@ -353,15 +351,15 @@ fn escaped(text: &[u8], out: &mut BytesMut) {
     out.put_slice(rest);
 }
 
-/// The statement for a few rows of which `rows` has one: what a preview shows.
+/// The statement that a preview shows for the first row.
 pub(super) fn example(rows: &Rows, mode: InsertMode) -> String {
     let groups = rows.groups(&[0]);
     let (columns, verb) = match groups.first() {
-        Some((columns, _)) if rows.fate(0) != Fate::Delete => (columns.as_slice(), verb(rows, mode, columns)),
+        Some((columns, _)) if rows.action(0) != RowAction::Delete => (columns.as_slice(), verb(rows, mode, columns)),
         _ => (&*rows.keys, Verb::Delete),
     };
-    let shape = Shape { rows, columns };
-    shape.statements(verb, &shape.unnest(), false).join(";\n")
+    let layout = StatementLayout { rows, columns };
+    layout.statements(verb, &layout.unnest(), false).join(";\n")
 }
 
 #[cfg(test)]
@@ -369,14 +367,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn copy_escapes_what_ends_fields_and_rows() {
+    fn copy_escapes_field_and_row_separators() {
         let mut out = BytesMut::new();
         escaped(b"a\tb\nc\rd\\e", &mut out);
         assert_eq!(&out[..], b"a\\tb\\nc\\rd\\\\e");
     }
 
     #[test]
-    fn only_plain_texts_go_without_quotes() {
+    fn only_numbers_and_times_are_unquoted() {
         for bare in ["1", "-1.5", "2024-02-29", "10:00:00+00", "1e300"] {
             assert!(is_bare(bare.as_bytes()), "{bare}");
         }

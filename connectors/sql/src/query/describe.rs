@@ -55,7 +55,7 @@ async fn of_sqlite_query(connection: &mut Connection, target: &Target) -> Result
 async fn of_mysql_query(connection: &mut Connection, target: &Target) -> Result<Vec<Column>> {
     let (backend, action) = (connection.backend, target.action());
     let described = connection.prepare(&action, format!("SELECT * FROM {} AS _q", target.from)).await?;
-    // sqlx does not tell a column's character set or scale. A row of nulls does, without running the query.
+    // sqlx does not expose a column's character set or scale. A row of nulls reveals them without running the query.
     let probes = described.iter().map(|(name, kind)| match (kind.name(), backend.quote(name)) {
         ("DECIMAL", name) => format!("'', CAST(COALESCE(_q.{name}, 0) AS CHAR)"),
         (_, name) => format!("CHARSET(_q.{name}), ''"),

@@ -17,7 +17,7 @@ use levada_connector_kit::jdbc::{
     query::{self, Finding, Job, Pending, Position, QueryDriver, ReaderInput, Sample, Settings, Target, Upper},
 };
 
-/// The most tables that validation examines. What is wrong with the others shows when they are read.
+/// The maximum number of tables that validation examines. Problems with the others appear when they are read.
 const MAX_EXAMINED: usize = 200;
 
 impl QueryDriver for SqlDriver {
@@ -90,8 +90,8 @@ async fn examine_target(connection: &mut Connection, settings: &Settings, target
 
 async fn first_rows(connection: &mut Connection, settings: &Settings, jobs: &[Job], sample: &mut Sample) -> Result<()> {
     for Job { target, position, .. } in jobs {
-        let room = sample.room();
-        if room == 0 {
+        let remaining_rows = sample.remaining_rows();
+        if remaining_rows == 0 {
             break;
         }
         let columns = describe::columns(connection, settings, target).await?;
@@ -100,9 +100,9 @@ async fn first_rows(connection: &mut Connection, settings: &Settings, jobs: &[Jo
         // MariaDB ignores the order of a subquery without a limit, so there is one only where the suffix may have a limit.
         let has_limit = settings.suffix.to_ascii_uppercase().contains("LIMIT");
         let sql = if has_limit {
-            format!("SELECT * FROM ({sql}\n) AS _p LIMIT {room}")
+            format!("SELECT * FROM ({sql}\n) AS _p LIMIT {remaining_rows}")
         } else {
-            format!("{sql}\nLIMIT {room}")
+            format!("{sql}\nLIMIT {remaining_rows}")
         };
         let action = target.action();
         let mut rows = connection.query(&action, sql);

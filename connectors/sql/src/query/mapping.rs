@@ -1,4 +1,4 @@
-//! The schemas and values of columns, as Confluent's connector has them.
+//! Maps columns to the schemas and values of Confluent's connector.
 
 use crate::{
     catalog::Column,
@@ -184,7 +184,7 @@ fn float(cell: Cell<'_>) -> Option<f64> {
     }
 }
 
-/// Microseconds since 1970 of a time on the clocks of `zone`. SQLite's Java driver stores milliseconds since 1970.
+/// Converts a local time in `zone` to microseconds since 1970. SQLite's Java driver stores milliseconds since 1970.
 fn instant(cell: Cell<'_>, zone: &Zone) -> Option<i64> {
     if let Cell::Integer(millis) = cell {
         return millis.checked_mul(1000);

@@ -10,7 +10,7 @@ use levada_connector_kit::jdbc::query::{Batch, Gathering, Instant, Job, Position
 use std::mem;
 use tokio::time;
 
-/// The most missing tables that the task's health names.
+/// The maximum number of missing tables in the task's health.
 const MAX_PROBLEMS: usize = 20;
 
 /// Reads until something fails.
@@ -48,7 +48,7 @@ pub(super) async fn run(mut input: ReaderInput) -> Result<()> {
         }
         *due = time::Instant::now() + input.settings.poll_interval;
         input.problems.set("connection", Vec::new());
-        // A dropped table ends with the next division of the work; the others continue.
+        // The next task reconfiguration removes a dropped table. The other tables continue.
         let missing = jobs.iter().filter(|(.., is_missing)| *is_missing).take(MAX_PROBLEMS);
         input.problems.set(
             "tables",
@@ -84,7 +84,7 @@ async fn read(input: &ReaderInput, connection: &mut Connection, index: usize, jo
     let settings = &*input.settings;
     let now = if settings.mode.uses_timestamp() { Some(source::clock(connection).await?) } else { None };
     if job.begin(settings) {
-        // Stored at once: a restart before the first row must not begin at another time.
+        // Stored immediately, so that a restart before the first row does not start at a later time.
         let start = Position { timestamp: now.map(|now| Instant::of_micros(now.micros() - 1)), ..job.position };
         send(
             input,
@@ -111,7 +111,7 @@ async fn read(input: &ReaderInput, connection: &mut Connection, index: usize, jo
     send(input, position, gathering.end()).map(|()| true)
 }
 
-/// Waits for room. The thread has nothing else to do meanwhile, and the wait ends with the task.
+/// Blocks until the channel has capacity or the task ends. The thread has no other work.
 fn send(input: &ReaderInput, position: &mut Position, batch: Option<Batch>) -> Result<()> {
     let Some(batch) = batch else { return Ok(()) };
     if let Some((_, reached)) = batch.checkpoint {

@@ -28,12 +28,12 @@ pub(super) struct Select<'a> {
     fields: Vec<Field>,
     schema: Arc<Schema>,
     zone: Zone,
-    /// The expression for a row's time, and the zone whose clock it shows.
+    /// The expression for a row's timestamp, and its time zone.
     time: Option<(String, Zone)>,
     incrementing: Option<String>,
 }
 
-/// The columns that identify new rows, or all that is wrong with them.
+/// The columns that identify new rows, or all findings about them.
 pub(super) fn keys(settings: &Settings, target: &Target, columns: &[Column]) -> Result<Keys, Vec<Finding>> {
     let is_sqlite = settings.url.backend == Backend::Sqlite;
     let times = settings.timestamps.of(target.table.as_ref()).unwrap_or_default();
@@ -102,7 +102,7 @@ impl<'a> Select<'a> {
         ))
     }
 
-    /// A query for one of the first rows whose time SQLite cannot parse, and which would so never be read.
+    /// A query for one of the first rows whose timestamp SQLite cannot parse. Such a row would never be read.
     pub(super) fn unreadable_time(&self) -> Option<String> {
         let (compared, (time, _)) = self.compared_time().zip(self.time.as_ref()).filter(|_| self.is_sqlite())?;
         Some(format!(
@@ -116,7 +116,7 @@ impl<'a> Select<'a> {
         let (backend, compared) = (self.settings.url.backend, self.compared_time());
         let fields = self.fields.iter().zip(self.columns).map(|(field, of)| field.select(column(backend, &of.name)));
         let list: Vec<_> = fields.chain(compared.clone()).chain(self.incrementing.clone()).collect();
-        // With aliases of their own, so that a preview can select from the result.
+        // Each item gets an alias, so that a preview can select from the result.
         let list: Vec<_> = list.iter().enumerate().map(|(index, item)| format!("{item} AS _c{index}")).collect();
         let literal = |instant: Instant| {
             let local =

@@ -1,4 +1,4 @@
-//! A connection that reads, and the tables that it sees.
+//! Opens a read-only connection and lists its tables.
 
 use crate::{
     connection::Connection,
@@ -32,7 +32,7 @@ pub(super) async fn connect(settings: &Settings, problems: Option<&Arc<Problems>
     Ok(connection)
 }
 
-/// The zone of columns without one.
+/// The time zone for columns that have none.
 pub(super) fn zone(settings: &Settings) -> Result<Zone> {
     if settings.utc {
         return Ok(Zone::utc());

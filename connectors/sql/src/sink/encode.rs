@@ -31,10 +31,10 @@ const JSON: JsonStyle = JsonStyle {
     ..JsonStyle::PLAIN
 };
 
-/// What a field's values mean.
+/// The logical type of a field's values.
 #[derive(Clone, Debug)]
 enum Form {
-    /// What their base type says.
+    /// The base type alone.
     Plain,
     Decimal(i32),
     VariableDecimal,
@@ -44,7 +44,7 @@ enum Form {
     Moment(Unit),
     /// ISO 8601, which is an instant if it has an offset.
     Iso,
-    /// ISO 8601 with a `Z` that means nothing.
+    /// A local time in ISO 8601, whose `Z` is ignored.
     IsoLocal,
     Structured,
     /// Bytes with the lowest bit first.
@@ -63,7 +63,7 @@ pub(super) struct Encoder {
     is_number: bool,
     /// The length to which the column pads bytes with zeros: that of MySQL's `BINARY`, else 0.
     padded_bytes: usize,
-    /// The zone whose clock the column shows for an instant; `None` if nothing is shifted.
+    /// The time zone to which instants are converted, or `None` if they are not converted.
     zone: Option<Zone>,
     /// `None` if the column holds every value of the field, or rounding is allowed.
     exact: Option<Exact>,
@@ -322,7 +322,7 @@ impl Encoder {
 fn form(schema: &Arc<Schema>, column: &ColumnType, dialect: Dialect) -> (Form, bool) {
     let name = schema.name.as_deref().unwrap_or_default();
     let unit = |names: &[(&str, Unit)]| names.iter().find(|(known, _)| *known == name).map(|(_, unit)| *unit);
-    // Debezium's sink writes Connect's timestamps as their clock in UTC.
+    // Debezium's sink writes Connect's timestamps in UTC.
     let shifts_connect = dialect != Dialect::Debezium;
     let has_date = matches!(column.kind, Kind::DateTime | Kind::Timestamp);
     let form = match (name, name.strip_prefix(DEBEZIUM_TIME).unwrap_or_default()) {
@@ -336,7 +336,7 @@ fn form(schema: &Arc<Schema>, column: &ColumnType, dialect: Dialect) -> (Form, b
         _ if matches!(schema.kind, SchemaType::Array | SchemaType::Map | SchemaType::Struct) => {
             Form::Json(Arc::clone(schema))
         }
-        // A date or time in a numeric column is the number that it is.
+        // A date or time is written to a numeric column as its underlying number.
         _ if column.is_number() => Form::Plain,
         (logical::DATE, _) | (_, "Date") => Form::Days,
         (logical::TIME, _) | (_, "Time") => Form::Clock(Unit::Millis),
@@ -360,7 +360,7 @@ fn form(schema: &Arc<Schema>, column: &ColumnType, dialect: Dialect) -> (Form, b
     (form, false)
 }
 
-/// What even a strict `sql_mode` lets the server round or drop.
+/// The check for values that the server rounds or truncates even with a strict `sql_mode`.
 fn mysql_check(form: &Form, schema: &Schema, column: &ColumnType) -> Option<Exact> {
     use SchemaType::{Boolean, Float32, Float64, Int8, Int16, Int32, Int64};
     let scale = match (form, schema.kind) {
@@ -368,7 +368,7 @@ fn mysql_check(form: &Form, schema: &Schema, column: &ColumnType) -> Option<Exac
         (Form::Bits, _) | (Form::Plain, Boolean | Int8 | Int16 | Int32 | Int64) => Some(0),
         _ => None,
     };
-    let within = |most: i32| scale.is_none_or(|scale| scale > most).then_some(Exact::Scale(most));
+    let within = |max: i32| scale.is_none_or(|scale| scale > max).then_some(Exact::Scale(max));
     let digits = column.length.unwrap_or(0);
     match (column.kind, form) {
         (Kind::Float | Kind::Double, _) if column.scale.is_some() && schema.kind != Float32 => {

@@ -2,7 +2,10 @@
 //!
 //! Keeping the order needs no index of keys, and satisfies every constraint that the source's changes satisfied.
 
-use super::{plan::Plan, statement::Values};
+use super::{
+    schema::{Plan, has_loose_key, may_collide},
+    statement::Values,
+};
 use crate::{
     catalog::Table,
     error::{Error, Result},
@@ -12,7 +15,7 @@ use std::{mem, sync::Arc};
 
 /// Rows of one `DELETE`. SQLite limits the depth of an expression.
 const MAX_DELETES: usize = 200;
-/// Room for the protocol's header.
+/// The space reserved for the protocol's header.
 const PACKET_MARGIN: usize = 64;
 
 /// One exchange with the database.
@@ -116,10 +119,10 @@ impl Script {
             open.rows += 1;
             return Ok(());
         }
-        // SQLite's upsert would overwrite a row whose key only the collation takes for equal.
-        let is_loose = self.backend == Backend::Sqlite && plan.columns.iter().any(|column| column.key && column.loose);
-        // The database asks for the required columns before it looks whether the row exists.
-        if verb == Verb::Upsert && (is_loose || isolated && plan.may_collide || values.is_partial(plan)) {
+        // SQLite's upsert would overwrite a row whose key is equal only under the collation.
+        let is_loose = self.backend == Backend::Sqlite && has_loose_key(plan);
+        // The database checks required columns before it checks whether the row exists.
+        if verb == Verb::Upsert && (is_loose || isolated && may_collide(plan) || values.is_partial(plan)) {
             let (mut update, insert) = (Vec::new(), [values.insert_head(plan).as_bytes(), &self.piece].concat());
             values.update(self.backend, plan, &mut update);
             self.check_size(update.len().max(insert.len()))?;

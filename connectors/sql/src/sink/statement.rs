@@ -1,7 +1,7 @@
 //! The literals of one record, and the SQL around them.
 
 use super::{
-    plan::{Plan, PlanColumn},
+    schema::{ColumnWriter, Plan, PlanColumn, may_collide},
     target::Target,
 };
 use crate::error::{Error, Result};
@@ -23,7 +23,7 @@ pub(super) struct Values {
 }
 
 impl Values {
-    /// Encodes a record; only its key if it is a deletion. A column whose value the source was not sent is left out.
+    /// Encodes a record, or only its key for a deletion. Columns whose values the source did not receive are omitted.
     pub(super) fn encode(
         &mut self,
         target: &Target,
@@ -38,7 +38,7 @@ impl Values {
         self.columns.clear();
         self.literals.clear();
         self.ends.clear();
-        let count = if matches!(change, Change::Delete) { plan.key_count } else { plan.columns.len() };
+        let count = if matches!(change, Change::Delete) { plan.keys.len() } else { plan.columns.len() };
         let (unsent, mut own) = (unsent(record), Value::Null);
         for (index, column) in plan.columns.iter().enumerate().take(count) {
             let value = match column.source.read(record, row, &mut own) {
@@ -52,9 +52,11 @@ impl Values {
             match value {
                 Value::Null if column.key => return Err(Error::Record(format!("key {} has no value", place()))),
                 Value::Null => self.literals.extend_from_slice(b"NULL"),
-                value => column.encoder.write(value, &mut self.scratch, &mut self.literals).map_err(|reason| {
-                    Error::Record(format!("the value for {} cannot be written: {reason}", place()))
-                })?,
+                value => {
+                    column.encoder.values.write(value, &mut self.scratch, &mut self.literals).map_err(|reason| {
+                        Error::Record(format!("the value for {} cannot be written: {reason}", place()))
+                    })?;
+                }
             }
             self.ends.push(self.literals.len());
             self.literals.push(b',');
@@ -93,12 +95,12 @@ impl Values {
 
     /// Appends the condition for the row with exactly this key.
     pub(super) fn condition(&self, backend: Backend, plan: &Plan, out: &mut Vec<u8>) {
-        for (index, (column, literal)) in self.cells(plan).take(plan.key_count).enumerate() {
-            let name = column.quoted.as_bytes();
+        for (index, (column, literal)) in self.cells(plan).take(plan.keys.len()).enumerate() {
+            let name = column.encoder.quoted.as_bytes();
             append(out, &[if index == 0 { b"" } else { b" AND " }, name, b"=", literal]);
-            if column.loose && backend == Backend::Sqlite {
+            if column.encoder.loose && backend == Backend::Sqlite {
                 append(out, &[b" AND ", name, b"=", literal, b" COLLATE BINARY"]);
-            } else if column.loose {
+            } else if column.encoder.loose {
                 append(
                     out,
                     &[b" AND CAST(CONVERT(", name, b" USING utf8mb4) AS BINARY)=CAST(", literal, b" AS BINARY)"],
@@ -110,10 +112,10 @@ impl Values {
     /// Appends an `UPDATE` of the row.
     pub(super) fn update(&self, backend: Backend, plan: &Plan, out: &mut Vec<u8>) {
         append(out, &[b"UPDATE ", plan.table.sql.as_bytes(), b" SET "]);
-        // A row of key columns only assigns its key, which still tells whether it exists.
-        let skipped = if self.columns.len() > plan.key_count { plan.key_count } else { 0 };
+        // A row with only key columns assigns its key, which still shows whether the row exists.
+        let skipped = if self.columns.len() > plan.keys.len() { plan.keys.len() } else { 0 };
         for (index, (column, literal)) in self.cells(plan).skip(skipped).enumerate() {
-            append(out, &[if index == 0 { b"" } else { b", " }, column.quoted.as_bytes(), b"=", literal]);
+            append(out, &[if index == 0 { b"" } else { b", " }, column.encoder.quoted.as_bytes(), b"=", literal]);
         }
         out.extend_from_slice(b" WHERE ");
         self.condition(backend, plan, out);
@@ -121,26 +123,28 @@ impl Values {
 
     /// `INSERT` up to its first row.
     pub(super) fn insert_head(&self, plan: &Plan) -> String {
-        let names: Vec<_> = self.cells(plan).map(|(column, _)| column.quoted.as_str()).collect();
+        let names: Vec<_> = self.cells(plan).map(|(column, _)| column.encoder.quoted.as_str()).collect();
         format!("INSERT INTO {} ({}) VALUES ", plan.table.sql, names.join(", "))
     }
 
     /// What follows the rows of an upsert. It keeps the columns that the record lacks, which `INSERT OR REPLACE` would reset.
     pub(super) fn upsert_tail(&self, backend: Backend, plan: &Plan) -> String {
-        let keys = &plan.columns[..plan.key_count];
-        let others = self.cells(plan).skip(plan.key_count).map(|(column, _)| &column.quoted);
+        let keys = &plan.columns[..plan.keys.len()];
+        let others = self.cells(plan).skip(plan.keys.len()).map(|(column, _)| &column.encoder.quoted);
         if backend == Backend::Sqlite {
-            let keys: Vec<_> = keys.iter().map(|key| key.quoted.as_str()).collect();
+            let keys: Vec<_> = keys.iter().map(|key| key.encoder.quoted.as_str()).collect();
             let set: Vec<_> = others.map(|name| format!("{name}=excluded.{name}")).collect();
             let action = if set.is_empty() { "NOTHING".to_owned() } else { format!("UPDATE SET {}", set.join(", ")) };
             return format!(" ON CONFLICT ({}) DO {action}", keys.join(", "));
         }
         let mut set: Vec<_> = others.map(|name| format!("{name}=VALUES({name})")).collect();
-        let first = keys.first().map_or("", |key| &key.quoted);
-        if plan.may_collide {
-            // The clause fires on any unique index, and on keys that only the collation takes for equal. If it has hit another
-            // row, an integer overflow fails the statement, and the writer retries that record with an UPDATE and an INSERT.
-            let same = |PlanColumn { quoted, loose, .. }: &PlanColumn| {
+        let first = keys.first().map_or("", |key| &key.encoder.quoted);
+        if may_collide(plan) {
+            // The clause fires on any unique index, and on keys that are equal only under the collation. If it has hit
+            // another row, an integer overflow fails the statement, and the writer retries that record with an UPDATE
+            // and an INSERT.
+            let same = |key: &PlanColumn| {
+                let ColumnWriter { quoted, loose, .. } = &key.encoder;
                 if *loose {
                     format!("CAST({quoted} AS BINARY)=CAST(VALUES({quoted}) AS BINARY)")
                 } else {

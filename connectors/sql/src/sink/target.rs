@@ -1,14 +1,30 @@
-//! The sink's settings, with what this crate derives from them.
+//! The sink's target database: its settings, connections and errors.
 
 use crate::{
+    connection::Connection,
     endpoint::{Access, Endpoint},
-    error::{Error, Result},
+    error::{Class, Error, Result},
 };
-use levada_connector_api::Config;
+use levada_connector_api::{Config, ConnectorError, Problem, SinkTaskContext};
 use levada_connector_kit::{
     Zone,
-    jdbc::sink::{Dialect, Settings, event::Placeholder},
+    jdbc::sink::{
+        Dialect, EntryPoints, KeyNames, Settings,
+        database::{Database, RetryEvent, SinkError},
+        event::Placeholder,
+        naming::TableName,
+        retry::ErrorClass,
+    },
+    problems::Problems,
 };
+use std::{fmt::Display, sync::Arc};
+
+/// MySQL's error for the victim of a deadlock.
+const DEADLOCK: u32 = 1213;
+
+pub(crate) fn entry_points() -> EntryPoints {
+    EntryPoints::of::<Target>()
+}
 
 pub(super) struct Target {
     pub settings: Settings,
@@ -18,7 +34,20 @@ pub(super) struct Target {
 }
 
 impl Target {
-    pub(super) fn read(dialect: Dialect, config: &Config) -> Result<Self> {
+    pub(super) fn endpoint(&self) -> Endpoint<'_> {
+        let Settings { url, user, password, keys, .. } = &self.settings;
+        Endpoint { url, user: user.as_deref(), user_key: keys.user, password: password.as_ref() }
+    }
+}
+
+impl Database for Target {
+    type Error = Error;
+    type Dialer = Arc<Problems>;
+    type Connection = Connection;
+
+    const RETRY_UNIT: &'static str = "times";
+
+    fn new(dialect: Dialect, config: &Config) -> Result<Self> {
         let settings = Settings::read(dialect, config)?;
         let key = if dialect == Dialect::Debezium { "use.time.zone" } else { "db.timezone" };
         let zone = (!settings.utc).then(|| Zone::named(&settings.zone)).transpose();
@@ -26,12 +55,63 @@ impl Target {
         Ok(Self { zone, placeholder: Placeholder::new(&settings.placeholder), settings })
     }
 
-    pub(super) fn endpoint(&self) -> Endpoint<'_> {
-        let Settings { url, user, password, keys, .. } = &self.settings;
-        Endpoint { url, user: user.as_deref(), user_key: keys.user, password: password.as_ref() }
+    fn settings(&self) -> &Settings {
+        &self.settings
     }
 
-    pub(super) fn access(&self) -> Access {
-        if self.settings.create { Access::Create } else { Access::Write }
+    fn dialer(&self, problems: Arc<Problems>) -> Result<Arc<Problems>> {
+        Ok(problems)
+    }
+
+    async fn connect(&self, problems: &Arc<Problems>) -> Result<Connection> {
+        let access = if self.settings.create { Access::Create } else { Access::Write };
+        self.endpoint().connect(access, Some(problems)).await
+    }
+
+    fn retries_connect(problems: &Arc<Problems>, error: &Error, _context: &dyn SinkTaskContext) -> bool {
+        problems.set("batch", vec![Problem::stalled(format!("{error}. The task retries"))]);
+        true
+    }
+
+    fn log_retry(event: RetryEvent, error: &dyn Display) {
+        if event == RetryEvent::Claim {
+            tracing::warn!(%error, "partitions cannot be claimed yet");
+        }
+    }
+
+    async fn close(connection: Connection) {
+        connection.close().await;
+    }
+}
+
+impl SinkError for Error {
+    fn setup(key: &'static str, message: String) -> Self {
+        Self::Setup { key, message }
+    }
+
+    fn table_vanished(table: &TableName) -> Self {
+        Self::Altered(table.to_string())
+    }
+
+    fn classify(&self) -> ErrorClass {
+        match (self, self.class()) {
+            (Self::Record(_), _) => ErrorClass::Mismatch,
+            (Self::Altered(_), _) => ErrorClass::Altered,
+            (Self::Connection { .. }, _) => ErrorClass::Disconnected,
+            (Self::Database { code: DEADLOCK, .. }, Class::Transient) => ErrorClass::Conflict,
+            (_, Class::Transient) => ErrorClass::Transient,
+            (_, Class::Row) => ErrorClass::Row,
+            (_, Class::Schema) => ErrorClass::Schema,
+            (_, Class::Denied | Class::Permanent) => ErrorClass::Permanent,
+        }
+    }
+
+    /// After an error a transaction may be open. Dropping the connection rolls it back.
+    fn keeps_connection(&self) -> bool {
+        false
+    }
+
+    fn into_connector_error(self, _keys: KeyNames) -> ConnectorError {
+        self.into()
     }
 }

@@ -1,49 +1,50 @@
-//! Gathers the rows of one read into batches, with the position that each reaches.
+//! Collects the rows of one poll into batches, each with the position that it reaches.
 
 use super::{Mode, Position, Settings, Target};
 use levada_connector_api::{SourceRecord, Value};
 
-/// Bytes of rows that a batch holds, about; one row always fits.
+/// The approximate size limit of a batch. A batch always holds at least one row.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Records, and how far they go.
+/// Records, and the position that they reach.
 #[derive(Debug, Default)]
 pub struct Batch {
-    /// Which of the task's targets.
+    /// The index of the task's target.
     pub target: usize,
     /// Records in order.
     pub records: Vec<SourceRecord>,
-    /// "Behind so many of the records, this is the position".
+    /// A number of records, and the position that is reached after them.
     pub checkpoint: Option<(usize, Position)>,
 }
 
-/// Gathers rows into batches.
+/// Collects rows into batches.
 pub struct Gathering<'a> {
     target: &'a Target,
     mode: Mode,
     index: usize,
-    most: usize,
+    max: usize,
     batch: Batch,
     bytes: usize,
-    /// Of the last row: it stands only when a row of another follows, or none.
+    /// The position of the last row. It becomes a checkpoint only when a row with another position follows, or the
+    /// result ends.
     last: Option<Position>,
 }
 
 impl<'a> Gathering<'a> {
-    /// Of target `index`.
+    /// Starts an empty batch for the target with this index.
     pub fn new(target: &'a Target, settings: &Settings, index: usize) -> Self {
         let batch = Batch { target: index, ..Batch::default() };
-        Self { target, mode: settings.mode, index, most: settings.batch_rows, batch, bytes: 0, last: None }
+        Self { target, mode: settings.mode, index, max: settings.batch_rows, batch, bytes: 0, last: None }
     }
 
-    /// Takes a row of about `bytes` bytes. Returns the batch before it when that is full.
+    /// Adds a row of about `bytes` bytes. Returns the previous batch if it was full.
     pub fn push(&mut self, value: Value, position: Position, bytes: usize) -> Option<Batch> {
-        // Rows that share a position come whole before it: behind a part of them it would leave out the rest.
+        // A checkpoint must follow all rows that share its position. Otherwise a restart would skip the remaining ones.
         if let Some(last) = self.last.filter(|last| *last != position) {
             self.stand(last);
         }
-        // Only now, so that its last row's position goes with it.
-        let full = self.batch.records.len() >= self.most || self.bytes >= BATCH_BYTES;
+        // Checked only now, so that a full batch includes the position of its last row.
+        let full = self.batch.records.len() >= self.max || self.bytes >= BATCH_BYTES;
         let batch = full.then(|| self.take());
         self.last = Some(position);
         self.batch.records.push(self.target.record(value));
@@ -62,7 +63,7 @@ impl<'a> Gathering<'a> {
         std::mem::replace(&mut self.batch, Batch { target: self.index, ..Batch::default() })
     }
 
-    /// The rest, when there are no more rows.
+    /// Returns the final batch when there are no more rows.
     pub fn end(mut self) -> Option<Batch> {
         if let Some(last) = self.last {
             self.stand(last);

@@ -4,8 +4,8 @@ use super::{Finding, Settings, tables};
 use crate::jdbc::{Backend, TableId};
 use levada_connector_api::{Config, config::KeyError};
 
-/// The most findings reported; a thousand tables may all have the same.
-const MOST: usize = 20;
+/// The maximum number of findings to report, since a thousand tables may all have the same one.
+const MAX_FINDINGS: usize = 20;
 
 /// The key to blame when a table or the query cannot be read.
 pub fn target_key(settings: &Settings, config: &Config) -> &'static str {
@@ -16,7 +16,7 @@ pub fn target_key(settings: &Settings, config: &Config) -> &'static str {
     }
 }
 
-/// What is wrong with the choice of tables, of which the database has `tables`.
+/// Checks the configured selection of tables against `tables`, the list from the database.
 pub fn check_tables(settings: &Settings, config: &Config, tables: &[TableId]) -> Vec<Finding> {
     let (key, database, mut findings) = (settings.tables.key(), settings.database(), Vec::new());
     let missing = settings.tables.missing(database, tables);
@@ -34,16 +34,19 @@ pub fn check_tables(settings: &Settings, config: &Config, tables: &[TableId]) ->
             format!("no table of database {database} is chosen; check {scope}.pattern and table.types too"),
         ));
     }
-    let rejected = [tables::refuse_twins(settings, tables), tables::refuse_names(settings, config, tables)];
+    let rejected = [
+        tables::reject_duplicate_table_names(settings, tables),
+        tables::reject_invalid_topic_names(settings, config, tables),
+    ];
     findings.extend(rejected.into_iter().filter_map(Result::err).map(|error| (key, error.to_string())));
     findings
 }
 
-/// Findings as validation reports them.
+/// Converts findings to validation errors.
 pub(super) fn reported(settings: &Settings, mut findings: Vec<Finding>) -> Vec<KeyError> {
-    if findings.len() > MOST {
-        let more = findings.len() - MOST;
-        findings.truncate(MOST);
+    if findings.len() > MAX_FINDINGS {
+        let more = findings.len() - MAX_FINDINGS;
+        findings.truncate(MAX_FINDINGS);
         findings.push((if settings.query.is_some() { "query" } else { settings.tables.key() }, format!("{more} more")));
     }
     findings.into_iter().map(|(key, message)| KeyError { key: key.to_owned(), message }).collect()

@@ -3,10 +3,10 @@
 use super::{ColumnNames, Keys, Settings, Target, TimeColumn};
 use crate::jdbc::Backend;
 
-/// A key of the configuration, and what is wrong with it.
+/// A configuration key and the problem with it.
 pub type Finding = (&'static str, String);
 
-/// What a column's type can serve as.
+/// The role that a column's type allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// A timestamp column.
@@ -27,15 +27,15 @@ pub struct Candidate {
     pub name: String,
     /// Its type, for messages.
     pub type_name: String,
-    /// What it can serve as.
+    /// The role that its type allows.
     pub role: Role,
     /// Whether it is NOT NULL.
     pub not_null: bool,
-    /// Whether the database numbers it.
+    /// Whether the database generates its values from a sequence or counter.
     pub numbered: bool,
 }
 
-/// The column of a name; one of another case will do where there is no other.
+/// Finds a column by its exact name, or else ignoring case.
 fn find<'a>(columns: &'a [Candidate], name: &str) -> Option<&'a Candidate> {
     columns.iter().find(|column| column.name == name).or_else(|| {
         let mut others = columns.iter().filter(|column| column.name.to_lowercase() == name.to_lowercase());
@@ -43,7 +43,7 @@ fn find<'a>(columns: &'a [Candidate], name: &str) -> Option<&'a Candidate> {
     })
 }
 
-/// The columns that tell of new rows, or all that is wrong with them.
+/// The columns that identify new rows, or all findings about them.
 pub fn keys(settings: &Settings, target: &Target, columns: &[Candidate]) -> Result<Keys, Vec<Finding>> {
     let (mut keys, mut findings) = (Keys::default(), Vec::new());
     let is_postgres = settings.url.backend == Backend::Postgres;

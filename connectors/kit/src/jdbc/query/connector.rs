@@ -1,15 +1,15 @@
-//! The query source's connector: one for each dialect; divides the tables over tasks.
+//! The query source connector in each dialect. It assigns tables to tasks.
 
 use super::{
-    Dialect, Job, Position, Sample, Settings, Target, check,
-    driver::ask,
+    Dialect, Job, Position, QueryDriver, Sample, Settings, Target, check,
+    driver::run_blocking,
     monitor::{Known, Monitor},
     offset, tables,
     task::{QuerySourceTask, TABLES},
 };
 use crate::jdbc::{
     TableId,
-    drivers::{DriverList, VERSION, select, unavailable},
+    selector::{Selector, VERSION, unavailable},
 };
 use levada_connector_api::{
     Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, OffsetChange, PreviewLimits, Result,
@@ -26,18 +26,17 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(20);
 /// A source with the keys of one of the JDBC source connectors.
 pub(crate) struct QuerySource {
     dialect: Dialect,
-    drivers: DriverList,
+    select: Selector<&'static dyn QueryDriver>,
     config: Config,
     settings: Option<Settings>,
-    /// The tables of the last division.
+    /// The tables of the latest task assignment.
     known: Known,
     monitor: Option<Monitor>,
 }
 
 impl QuerySource {
-    /// Not started yet.
-    pub(crate) fn new(dialect: Dialect, drivers: DriverList) -> Self {
-        Self { dialect, drivers, config: Config::new(), settings: None, known: Known::default(), monitor: None }
+    pub(crate) fn new(dialect: Dialect, select: Selector<&'static dyn QueryDriver>) -> Self {
+        Self { dialect, select, config: Config::new(), settings: None, known: Known::default(), monitor: None }
     }
 }
 
@@ -50,12 +49,15 @@ impl SourceConnector for QuerySource {
             ),
             Dialect::Aiven => ("io.aiven.connect.jdbc.JdbcSourceConnector", &["levada.AivenJdbcSource"]),
         };
-        // Only validation asks the server: the definition that tasks parse by does not have this rule.
+        // Only validation contacts the server. The definition that tasks parse with does not have this rule.
         let mut config_def = self.dialect.config_def();
-        let (dialect, drivers) = (self.dialect, self.drivers);
+        let (dialect, select) = (self.dialect, self.select);
         config_def.rules.push(Rule::new(move |config| {
-            let Ok(driver) = select(drivers, config) else { return unavailable(drivers, config) };
-            // What is wrong with the configuration alone is reported by its own rules.
+            let driver = match select(config) {
+                Ok(driver) => driver,
+                Err(error) => return unavailable(error),
+            };
+            // Errors in the configuration alone are reported by its own rules.
             let Ok(settings) = Settings::read(dialect, config) else { return Vec::new() };
             check::reported(&settings, driver.check_source(&settings, config))
         }));
@@ -70,7 +72,7 @@ impl SourceConnector for QuerySource {
 
     fn start(&mut self, context: ConnectorContext, config: Config) -> Result<()> {
         let settings = Settings::read(self.dialect, &config)?;
-        let driver = select(self.drivers, &config)?;
+        let driver = (self.select)(&config)?;
         if settings.query.is_none() && context.can_request_task_reconfiguration() {
             let monitor = Monitor::start(driver, context, settings.clone(), Arc::clone(&self.known));
             let failed = |error| ConnectorError::retriable(format!("no thread to watch the tables: {error}"));
@@ -85,10 +87,10 @@ impl SourceConnector for QuerySource {
         if settings.query.is_some() {
             return Ok(vec![self.config.clone()]);
         }
-        let tables = ask(LIST_TIMEOUT, select(self.drivers, &self.config)?.tables(settings))?;
+        let tables = run_blocking(LIST_TIMEOUT, (self.select)(&self.config)?.tables(settings))?;
         *self.known.lock().unwrap_or_else(PoisonError::into_inner) = Some(tables.clone());
-        tables::refuse_twins(settings, &tables)?;
-        tables::refuse_names(settings, &self.config, &tables)?;
+        tables::reject_duplicate_table_names(settings, &tables)?;
+        tables::reject_invalid_topic_names(settings, &self.config, &tables)?;
         let config = |tables: &[TableId]| {
             let pairs: Vec<_> = tables.iter().map(|table| [table.schema.as_str(), table.name.as_str()]).collect();
             let mut config = self.config.clone();
@@ -103,28 +105,28 @@ impl SourceConnector for QuerySource {
     }
 
     fn task(&self) -> Box<dyn SourceTask> {
-        Box::new(QuerySourceTask::new(self.dialect, self.drivers))
+        Box::new(QuerySourceTask::new(self.dialect, self.select))
     }
 
     fn alter_offsets(&self, _config: &Config, changes: &[OffsetChange]) -> Result<bool> {
         for (partition, offset) in changes {
             let Some(offset) = offset else { continue };
-            let refused = |reason: &str| {
+            let rejected = |reason: &str| {
                 let shown = serde_json::Value::Object(partition.clone());
                 ConnectorError::config(format!("the offset of partition {shown} can't be used: {reason}"))
             };
             if !offset::is_known(partition) {
-                return Err(refused("its partition has neither `table` nor `query`"));
+                return Err(rejected("its partition has neither `table` nor `query`"));
             }
-            Position::from_offset(offset).map_err(|reason| refused(&reason))?;
+            Position::from_offset(offset).map_err(|reason| rejected(&reason))?;
         }
         Ok(true)
     }
 
     fn preview(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
-        let (settings, driver) = (Settings::read(self.dialect, config)?, select(self.drivers, config)?);
+        let (settings, driver) = (Settings::read(self.dialect, config)?, (self.select)(config)?);
         let mut sample = Sample::new(limits);
-        let read = ask(limits.timeout, async {
+        let read = run_blocking(limits.timeout, async {
             let targets = match &settings.query {
                 Some(query) => vec![Target::query(&settings, query)],
                 None => {

@@ -1,4 +1,4 @@
-//! What a database contributes to the query source.
+//! The trait that a database implements for the query source.
 
 use super::{Batch, Finding, Job, Settings, Target};
 use crate::{
@@ -17,7 +17,7 @@ pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + 'a>>;
 
 /// The part of the query source that depends on the database.
 pub trait QueryDriver: Sync {
-    /// Asks the database what is wrong with a configuration, within bounded time.
+    /// Validates a configuration against the database, with a time limit.
     fn check_source(&self, settings: &Settings, config: &Config) -> Vec<Finding>;
 
     /// The tables that the settings select, ordered by name.
@@ -30,17 +30,17 @@ pub trait QueryDriver: Sync {
     fn sample<'a>(&self, settings: &'a Settings, jobs: &'a [Job], sample: &'a mut Sample) -> Pending<'a, ()>;
 }
 
-/// What a reader works with.
+/// The input of a reader.
 pub struct ReaderInput {
     /// The settings.
     pub settings: Arc<Settings>,
-    /// The runtime's side of the task.
+    /// The task's context.
     pub context: Arc<dyn SourceTaskContext>,
     /// The task's health.
     pub problems: Arc<Problems>,
     /// What to read. A batch names its job by the index.
     pub jobs: Vec<Job>,
-    /// Holds few batches, and so slows the reader down. Closed when the task stops.
+    /// A small channel, which applies backpressure to the reader. It is closed when the task stops.
     pub out: SyncSender<Batch>,
 }
 
@@ -57,14 +57,14 @@ impl Sample {
         Self { records: Vec::new(), max_records: limits.records, bytes_left: limits.bytes }
     }
 
-    /// How many more rows it takes.
-    pub fn room(&self) -> usize {
+    /// How many more rows it can hold.
+    pub fn remaining_rows(&self) -> usize {
         if self.bytes_left == 0 { 0 } else { self.max_records - self.records.len() }
     }
 
     /// Adds a row of about `bytes` bytes, unless it is full.
     pub fn push(&mut self, target: &Target, row: Value, bytes: usize) {
-        if self.room() > 0 {
+        if self.remaining_rows() > 0 {
             self.records.push(target.record(row));
             self.bytes_left = self.bytes_left.saturating_sub(bytes);
         }
@@ -72,7 +72,7 @@ impl Sample {
 }
 
 /// Runs a driver's work from a thread without a runtime.
-pub(super) fn ask<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
+pub(super) fn run_blocking<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = runtime()?;
     let done = runtime.block_on(async { tokio::time::timeout(limit, work).await });
     runtime.shutdown_timeout(Duration::from_millis(100));

@@ -1,4 +1,4 @@
-//! A point in time with microseconds, as the server has it.
+//! A point in time with microsecond precision, like the server's timestamps.
 
 use levada_java::calendar::civil;
 use std::fmt::Write;
@@ -11,7 +11,7 @@ const INFINITY: i64 = 9_223_372_036_825_200_000;
 const MINUS_INFINITY: i64 = -9_223_372_036_832_400_000;
 
 impl Instant {
-    /// Of microseconds since 1970.
+    /// Creates an instant from microseconds since 1970.
     pub const fn of_micros(micros: i64) -> Self {
         Self(micros)
     }
@@ -21,7 +21,7 @@ impl Instant {
         self.0
     }
 
-    /// Of milliseconds, and the nanoseconds of the second where they are known.
+    /// Creates an instant from milliseconds and, if they are known, the nanoseconds of the second.
     pub fn of_parts(millis: i64, nanos: Option<i64>) -> Self {
         let micros = match nanos {
             Some(nanos) => millis.div_euclid(1000).saturating_mul(1_000_000).saturating_add(nanos / 1000),
@@ -40,12 +40,12 @@ impl Instant {
         self.0.rem_euclid(1_000_000) * 1000
     }
 
-    /// The same point less some time.
+    /// Subtracts a duration.
     pub fn minus(self, time: std::time::Duration) -> Self {
         Self(self.0.saturating_sub(i64::try_from(time.as_micros()).unwrap_or(i64::MAX)))
     }
 
-    /// As the server reads a `timestamp`: `2024-02-29 10:34:56.123456`, in UTC.
+    /// Formats it as a `timestamp` in UTC: `2024-02-29 10:34:56.123456`.
     pub fn text(self) -> String {
         if self.0 >= INFINITY {
             return "infinity".to_owned();
@@ -66,7 +66,8 @@ impl Instant {
         text
     }
 
-    /// `2024-02-29T10:34:56.123456`; the infinities stay words, and years before 1 have a sign as in Java.
+    /// Formats it as `2024-02-29T10:34:56.123456`. Infinities are written as words, and years before 1 have a sign as
+    /// in Java.
     pub fn iso(self, digits: usize) -> String {
         let text = self.text();
         let Some((day, time)) = text.split_once(' ') else { return text };

@@ -1,14 +1,14 @@
-//! What a task reads, and how far it has come.
+//! A target of a task, with its current position.
 
 use super::{Instant, Position, Settings, Target};
 
-/// Something to read, and how far it has come.
+/// A target and its current position.
 pub struct Job {
-    /// What.
+    /// The table or query.
     pub target: Target,
-    /// Behind which row.
+    /// The position of the last row read.
     pub position: Position,
-    /// Whether the position is that of a stored offset or of rows that were read.
+    /// Whether the position comes from a stored offset or from rows that were read.
     pub begun: bool,
 }
 

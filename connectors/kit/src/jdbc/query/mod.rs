@@ -1,9 +1,11 @@
 //! The query source, without a database: its keys in two dialects, its modes, offsets and tasks.
 //!
-//! The connector divides the tables over tasks and watches for new ones. A task hands over what a [`QueryDriver`] reads.
+//! The connector assigns tables to tasks and watches for new tables. A task delivers the rows that a [`QueryDriver`]
+//! reads.
 //!
-//! Invariants: an offset stands for no row that was not handed over before it (rows of one timestamp come whole before it);
-//! partitions and offsets are those of the Java connectors, byte for byte; memory does not grow with a table.
+//! Invariants: an offset covers only rows that were delivered before it, including all rows with its timestamp;
+//! partitions and offsets match those of the Java connectors byte for byte; memory use does not grow with a table's
+//! size.
 
 mod batch;
 mod check;

@@ -1,4 +1,4 @@
-//! Watches for tables that appear or go, and asks the runtime to divide the work anew.
+//! Watches for new and dropped tables, and requests a task reconfiguration.
 
 use super::{QueryDriver, Settings};
 use crate::jdbc::TableId;
@@ -10,13 +10,13 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// Longest time that one look at the server takes.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// The time limit for listing the tables.
+const LIST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The tables of the last division.
+/// The tables of the latest task assignment.
 pub(super) type Known = Arc<Mutex<Option<Vec<TableId>>>>;
 
-/// The watching thread.
+/// The monitoring thread.
 #[derive(Debug)]
 pub(super) struct Monitor {
     stop: watch::Sender<bool>,
@@ -24,7 +24,6 @@ pub(super) struct Monitor {
 }
 
 impl Monitor {
-    /// Starts it.
     pub(super) fn start(
         driver: &'static dyn QueryDriver,
         context: ConnectorContext,
@@ -63,7 +62,7 @@ fn run(
         let watching = async {
             loop {
                 tokio::time::sleep(settings.table_poll_interval).await;
-                look(driver, context, settings, known).await;
+                check_tables(driver, context, settings, known).await;
             }
         };
         tokio::select! {
@@ -74,15 +73,15 @@ fn run(
     runtime.shutdown_timeout(Duration::from_millis(100));
 }
 
-async fn look(driver: &dyn QueryDriver, context: &ConnectorContext, settings: &Settings, known: &Known) {
-    match tokio::time::timeout(PATIENCE, driver.tables(settings)).await {
+async fn check_tables(driver: &dyn QueryDriver, context: &ConnectorContext, settings: &Settings, known: &Known) {
+    match tokio::time::timeout(LIST_TIMEOUT, driver.tables(settings)).await {
         Ok(Ok(tables)) => {
             let changed = known.lock().unwrap_or_else(PoisonError::into_inner).as_ref() != Some(&tables);
             if changed {
                 context.request_task_reconfiguration();
             }
         }
-        // The tasks tell of a server that is away; here the next look will do.
+        // The tasks report an unavailable server. The monitor just tries again at the next check.
         Ok(Err(error)) => tracing::debug!(connector = context.name, %error, "tables could not be listed"),
         Err(_) => tracing::debug!(connector = context.name, "tables could not be listed in time"),
     }

@@ -1,11 +1,11 @@
-//! Source partitions and offsets in the form of the Java connectors, so that stored ones go on either way.
+//! Source partitions and offsets in the format of the Java connectors, so that users can migrate in either direction.
 
 use super::instant::Instant;
 use crate::jdbc::TableId;
 use levada_connector_api::{SourceOffset, SourcePartition};
 use serde_json::{Value, json};
 
-/// Behind which row a table is read.
+/// The last row that was read from a table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Position {
     /// Time of the last row.
@@ -15,7 +15,7 @@ pub struct Position {
 }
 
 impl Position {
-    /// Of a stored offset. Milliseconds alone are an older form.
+    /// Parses a stored offset. An older format has only milliseconds.
     pub(super) fn from_offset(offset: &SourceOffset) -> Result<Self, String> {
         let number = |key: &str| match offset.get(key) {
             None | Some(Value::Null) => Ok(None),
@@ -26,7 +26,7 @@ impl Position {
         Ok(Self { timestamp, incrementing: number("incrementing")? })
     }
 
-    /// As it is stored; the keys are in the order in which Java's map writes them.
+    /// The offset to store. Its keys are in the order in which Java's map writes them.
     pub(super) fn to_offset(self) -> SourceOffset {
         let mut offset = SourceOffset::new();
         if let Some(timestamp) = self.timestamp {
@@ -49,8 +49,8 @@ fn of_table(name: &str) -> SourcePartition {
     partition
 }
 
-/// Partitions that a table's offset may be stored under, the one for new offsets first. Drivers since 42.7.5 told the
-/// database too, and connectors of before 2018 the bare name alone.
+/// The partitions under which a table's offset may be stored, starting with the one for new offsets. JDBC drivers since
+/// 42.7.5 include the database, and connectors from before 2018 used only the bare name.
 pub(super) fn partitions(database: &str, table: &TableId, qualify: bool) -> Vec<SourcePartition> {
     let mut old = SourcePartition::new();
     old.insert("table".to_owned(), json!(table.name));
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offsets_have_the_bytes_of_java() {
+    fn offsets_match_the_java_connectors() {
         let position = Position {
             timestamp: Some(Instant::of_parts(1_709_202_896_123, Some(123_456_000))),
             incrementing: Some(42),
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_have_the_bytes_of_java() {
+    fn partitions_match_the_java_connectors() {
         let table = TableId { schema: "public".to_owned(), name: "t".to_owned() };
         let texts: Vec<_> =
             partitions("d", &table, true).into_iter().map(|one| Value::Object(one).to_string()).collect();

@@ -2,14 +2,14 @@
 
 use super::{Instant, Mode, Position};
 
-/// Up to where is read.
+/// The upper bound of a poll.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Upper {
-    /// Everything.
+    /// No bound.
     Open,
     /// Before this time.
     Time(Instant),
-    /// Up to and with this number.
+    /// Up to and including this id.
     Id(i64),
     /// Nothing: there are no rows yet.
     Nothing,
@@ -24,16 +24,16 @@ pub struct TimeColumn {
     pub zoned: bool,
 }
 
-/// The columns that tell of new rows.
+/// The columns that identify new rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Keys {
-    /// The first that is not null counts.
+    /// The timestamp columns. The first that is not null is used.
     pub times: Vec<TimeColumn>,
-    /// The growing one.
+    /// The incrementing column.
     pub incrementing: Option<String>,
 }
 
-/// `WHERE` and `ORDER BY` of what comes behind `position` up to `upper`.
+/// The `WHERE` and `ORDER BY` clauses for the rows after `position` and up to `upper`.
 ///
 /// `time` is the expression for a row's time, `literal` writes an instant to compare it with, and `incrementing` is the column.
 pub fn conditions(
@@ -63,7 +63,7 @@ pub fn conditions(
         }
         Mode::TimestampIncrementing => {
             if let Some(last) = position.timestamp.map(literal) {
-                // Said first, since an index serves it.
+                // This condition is stated separately, so that an index can be used.
                 all.push(format!("{time} >= {last}"));
                 all.extend(position.incrementing.map(|id| format!("({time} > {last} OR {incrementing} > {id})")));
             }

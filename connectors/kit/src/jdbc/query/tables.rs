@@ -1,20 +1,20 @@
-//! What there is to read, tables or the query, and its division over tasks.
+//! The tables or the query to read, and their assignment to tasks.
 
 use super::{Settings, offset};
 use crate::jdbc::TableId;
 use levada_connector_api::{Config, ConnectorError, Result, SourcePartition, SourceRecord, Value};
 use std::{fmt, sync::Arc};
 
-/// Something that is read.
+/// A table or query to read.
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// The table; `None` is the query.
+    /// The table, or `None` for the query.
     pub table: Option<TableId>,
-    /// What stands behind FROM.
+    /// The expression that follows `FROM`.
     pub from: String,
     /// Topic of its records.
     pub topic: Arc<str>,
-    /// Partitions that its offset may be under; the first is the one for new ones.
+    /// The partitions under which its offset may be stored. New offsets use the first.
     pub partitions: Vec<SourcePartition>,
 }
 
@@ -28,7 +28,7 @@ impl fmt::Display for Target {
 }
 
 impl Target {
-    /// A table.
+    /// The target for a table.
     pub fn table(settings: &Settings, table: TableId) -> Self {
         Self {
             from: table.quoted_for(settings.url.backend),
@@ -38,10 +38,10 @@ impl Target {
         }
     }
 
-    /// The query.
+    /// The target for the query.
     pub fn query(settings: &Settings, query: &str) -> Self {
         Self {
-            // On lines of its own, since it may end with a comment.
+            // The query gets its own lines, because it may end with a comment.
             from: format!("(\n{query}\n)"),
             topic: Arc::from(settings.prefix.as_str()),
             partitions: vec![offset::of_query()],
@@ -57,7 +57,7 @@ impl Target {
         record
     }
 
-    /// What is tried, for error texts.
+    /// Describes a failed read in error messages.
     pub fn action(&self) -> String {
         match &self.table {
             Some(table) => format!("table {table} can't be read"),
@@ -66,12 +66,12 @@ impl Target {
     }
 }
 
-/// Refuses tables of one name in several schemas: their rows would be mixed in one topic.
-pub(super) fn refuse_twins(settings: &Settings, tables: &[TableId]) -> Result<()> {
-    let twin = |(index, table): (usize, &TableId)| {
+/// Rejects tables with the same name in different schemas, because their rows would be mixed in one topic.
+pub(super) fn reject_duplicate_table_names(settings: &Settings, tables: &[TableId]) -> Result<()> {
+    let duplicate = |(index, table): (usize, &TableId)| {
         tables.get(..index)?.iter().find(|other| other.name == table.name).map(|other| (other.clone(), table.clone()))
     };
-    match tables.iter().enumerate().find_map(twin) {
+    match tables.iter().enumerate().find_map(duplicate) {
         None => Ok(()),
         Some((one, other)) => Err(ConnectorError::config(format!(
             "{}: {one} and {other} would share the topic {}{}; choose one of them, by schema.pattern or with its schema",
@@ -82,9 +82,9 @@ pub(super) fn refuse_twins(settings: &Settings, tables: &[TableId]) -> Result<()
     }
 }
 
-/// The first table whose topic's name no topic may have. A transform may give its records another, so none is looked for
-/// behind transforms.
-pub(super) fn refuse_names(settings: &Settings, config: &Config, tables: &[TableId]) -> Result<()> {
+/// Rejects the first table whose topic name is invalid. The check is skipped if there are transforms, which may rename
+/// the topic.
+pub(super) fn reject_invalid_topic_names(settings: &Settings, config: &Config, tables: &[TableId]) -> Result<()> {
     if config.get("transforms").is_some_and(|names| !names.trim().is_empty()) {
         return Ok(());
     }
@@ -104,7 +104,7 @@ pub(super) fn refuse_names(settings: &Settings, config: &Config, tables: &[Table
     }
 }
 
-/// Parts of the tables for so many tasks, each of neighbours, none empty.
+/// Splits the tables into at most `tasks` contiguous, non-empty groups.
 pub(super) fn divided(tables: &[TableId], tasks: usize) -> Vec<&[TableId]> {
     let tasks = tasks.min(tables.len()).max(1);
     let (size, larger) = (tables.len() / tasks, tables.len() % tasks);

@@ -1,10 +1,10 @@
-//! The task: hands over what the reader has read, and starts another one when that ends.
+//! The query source's task. It delivers the reader's batches, and starts a new reader when one ends.
 
 use super::{Batch, Dialect, Job, Position, QueryDriver, ReaderInput, Settings, Target, config::without_effect};
 use crate::{
     jdbc::{
         TableId,
-        drivers::{DriverList, VERSION, select},
+        selector::{Selector, VERSION},
     },
     problems::Problems,
 };
@@ -24,26 +24,24 @@ use tokio::sync::watch;
 
 /// Key of a task's configuration with its tables, as JSON pairs of schema and name.
 pub(super) const TABLES: &str = "tables";
-/// Longest sleep without looking whether the task shall stop.
-const NAP: Duration = Duration::from_millis(100);
-/// Batches between the reader and the task; each is bounded by rows and bytes.
+/// The longest sleep between checks for a request to stop.
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The capacity of the channel from the reader to the task. Each batch is bounded in rows and bytes.
 const BATCHES: usize = 2;
 
-/// The task.
 pub(super) struct QuerySourceTask {
     dialect: Dialect,
-    drivers: DriverList,
+    select: Selector<&'static dyn QueryDriver>,
     running: Option<Running>,
 }
 
 impl QuerySourceTask {
-    /// Not started yet.
-    pub(super) fn new(dialect: Dialect, drivers: DriverList) -> Self {
-        Self { dialect, drivers, running: None }
+    pub(super) fn new(dialect: Dialect, select: Selector<&'static dyn QueryDriver>) -> Self {
+        Self { dialect, select, running: None }
     }
 }
 
-/// How far a target was handed over.
+/// The position up to which a target's rows were delivered.
 struct Progress {
     target: Target,
     partition: Arc<SourcePartition>,
@@ -60,7 +58,7 @@ struct Running {
     reading: Option<Reading>,
 }
 
-/// A reader on a thread of its own.
+/// A reader that runs on its own thread.
 struct Reading {
     batches: Option<Receiver<Batch>>,
     stop: watch::Sender<bool>,
@@ -68,7 +66,7 @@ struct Reading {
 }
 
 impl Reading {
-    /// How it ended, once its batches have.
+    /// The reader's result, after its last batch.
     fn end(mut self) -> Result<()> {
         match self.thread.take().map(JoinHandle::join) {
             Some(Ok(Err(error))) if error.kind == ErrorKind::Cancelled => Ok(()),
@@ -81,7 +79,7 @@ impl Reading {
 
 impl Drop for Reading {
     fn drop(&mut self) {
-        // First, since the reader may wait for room in it.
+        // Dropped first, because the reader may be blocked on the full channel.
         self.batches = None;
         self.stop.send_replace(true);
         if let Some(thread) = self.thread.take() {
@@ -106,7 +104,7 @@ fn read(driver: &dyn QueryDriver, input: ReaderInput, mut stopped: watch::Receiv
 impl SourceTask for QuerySourceTask {
     fn start(&mut self, context: Arc<dyn SourceTaskContext>, config: Config) -> Result<()> {
         let settings = Settings::read(self.dialect, &config)?;
-        let driver = select(self.drivers, &config)?;
+        let driver = (self.select)(&config)?;
         for (key, reason) in without_effect(&config) {
             context.warn(&format!("{key}: {reason}"));
         }
@@ -150,7 +148,7 @@ impl SourceTask for QuerySourceTask {
 }
 
 impl Progress {
-    /// With the stored offset.
+    /// Loads the target's stored offset.
     fn load(target: Target, context: &dyn SourceTaskContext) -> Result<Self> {
         let stored = context.offsets(&target.partitions)?.into_iter().flatten().find(|offset| !offset.is_empty());
         let position = stored.as_ref().map(Position::from_offset).transpose().map_err(|reason| {
@@ -171,16 +169,16 @@ impl Running {
             if self.context.cancelled() {
                 return Ok(SourceBatch::default());
             }
-            let nap = left.min(NAP);
-            match self.next(nap)? {
+            let pause = left.min(STOP_POLL_INTERVAL);
+            match self.next(pause)? {
                 Some(batch) => return Ok(self.handed_over(batch)),
-                None if left <= nap => return Ok(SourceBatch::default()),
-                None => left -= nap,
+                None if left <= pause => return Ok(SourceBatch::default()),
+                None => left -= pause,
             }
         }
     }
 
-    /// The next batch, if one comes in time.
+    /// The next batch, if one arrives in time.
     fn next(&mut self, wait: Duration) -> Result<Option<Batch>> {
         let reading = match self.reading.take() {
             Some(reading) => reading,
@@ -196,7 +194,7 @@ impl Running {
                 self.reading = Some(reading);
                 Ok(None)
             }
-            // It has ended; the next poll starts another one, when the runtime tries again.
+            // The reader has ended. The next poll starts a new one when the runtime retries.
             Some(Err(RecvTimeoutError::Disconnected)) | None => reading.end().map(|()| None),
         }
     }

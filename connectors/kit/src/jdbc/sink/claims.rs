@@ -1,17 +1,16 @@
-//! What a task knows of its rows in the table of offsets (`exactly.once.mode=transaction`), without the SQL.
+//! A task's view of its rows in the offset table, without any I/O.
 //!
-//! A row belongs to the task that last raised its epoch, and a transaction moves only the offsets of its own epoch (invariant 8).
-//! A restore of the target can keep the epoch, so a transaction also requires the offset that the task last wrote or read.
+//! The fencing protocol is described in [`super::ledger`].
 
 use super::naming::TableName;
 use levada_connector_api::{Committed, ConnectorError, OffsetChange, SinkRecord, TopicPartition};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// What a task adds to its epoch for another session: more than there are takeovers by others, who add 1, so that none
-/// of them comes to the same number.
-pub const SESSION_STEP: i64 = 1 << 20;
+/// The amount by which a task raises its epoch after a reconnect. A takeover by another task adds only 1, so it never
+/// reaches the same value.
+pub(super) const SESSION_STEP: i64 = 1 << 20;
 
-/// What is known of a partition.
+/// A partition's row in the offset table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claim {
     /// The first offset that is not written.
@@ -22,18 +21,18 @@ pub struct Claim {
 
 /// The claims of one task.
 #[derive(Debug, Default)]
-pub struct Claims {
-    /// The partitions that it holds.
+pub(super) struct Claims {
+    /// The partitions that the task has claimed.
     pub held: BTreeMap<TopicPartition, Claim>,
-    /// Partitions that came and are not claimed yet, each with what the consumer group has committed.
+    /// Assigned partitions that are not claimed yet, with the consumer group's committed offsets.
     pub unclaimed: Vec<Committed>,
-    /// Whether the claims are to be read again: the session that made them ended, maybe within a commit.
+    /// Whether the claims must be read again, because their session ended, possibly during a commit.
     pub stale: bool,
 }
 
 impl Claims {
-    /// Partitions that now belong to the task.
-    pub fn opened(&mut self, added: &[Committed]) {
+    /// Records newly assigned partitions.
+    pub(super) fn opened(&mut self, added: &[Committed]) {
         for committed in added {
             self.held.remove(&committed.partition);
             self.unclaimed.retain(|known| known.partition != committed.partition);
@@ -41,36 +40,35 @@ impl Claims {
         }
     }
 
-    /// Partitions that went.
-    pub fn closed(&mut self, partitions: &[TopicPartition]) {
+    /// Forgets revoked partitions.
+    pub(super) fn closed(&mut self, partitions: &[TopicPartition]) {
         self.held.retain(|partition, _| !partitions.contains(partition));
         self.unclaimed.retain(|known| !partitions.contains(&known.partition));
     }
 
-    /// The session ended: what of its last transaction was committed is not known.
-    pub fn session_ended(&mut self) {
+    /// Records that the outcome of the session's last transaction is unknown.
+    pub(super) fn session_ended(&mut self) {
         self.stale = true;
     }
 
     /// Whether a record is written already.
-    pub fn has(&self, topic: &Arc<str>, partition: i32, offset: i64) -> bool {
-        // No clone of the topic's text, only of its pointer.
+    pub(super) fn has(&self, topic: &Arc<str>, partition: i32, offset: i64) -> bool {
         let partition = TopicPartition { topic: Arc::clone(topic), partition };
         self.held.get(&partition).is_some_and(|claim| offset < claim.next)
     }
 
     /// Records the claim of the last unclaimed partition. Returns where to seek, if the table decides that.
-    pub fn claimed(&mut self, claim: Claim) -> Option<(TopicPartition, i64)> {
+    pub(super) fn claimed(&mut self, claim: Claim) -> Option<(TopicPartition, i64)> {
         let committed = self.unclaimed.pop()?;
         self.held.insert(committed.partition.clone(), claim);
-        // Also where the group agrees with the table: the runtime insists only on an offset that it was given. A row at 0 says
-        // that nothing was written, not where to begin.
+        // Seek even if the group agrees with the table, because the runtime enforces only an offset that it was given.
+        // A row at 0 means that nothing was written, and is not a start position.
         let seeks = claim.next > 0 || committed.offset.is_some_and(|offset| offset != claim.next);
         seeks.then_some((committed.partition, claim.next))
     }
 
-    /// The transaction of these is committed.
-    pub fn advanced(&mut self, offsets: &[(TopicPartition, i64)]) {
+    /// Records that these offsets were committed.
+    pub(super) fn advanced(&mut self, offsets: &[(TopicPartition, i64)]) {
         for (partition, next) in offsets {
             if let Some(claim) = self.held.get_mut(partition) {
                 claim.next = claim.next.max(*next);
@@ -78,8 +76,9 @@ impl Claims {
         }
     }
 
-    /// Of offsets that were consumed those that the table does not have: records that ended elsewhere, or were none.
-    pub fn behind(&self, consumed: &[(TopicPartition, i64)]) -> Vec<(TopicPartition, i64)> {
+    /// The consumed offsets that are ahead of the table, because records were filtered, skipped or sent to the dead
+    /// letter queue.
+    pub(super) fn behind(&self, consumed: &[(TopicPartition, i64)]) -> Vec<(TopicPartition, i64)> {
         let behind = |(partition, next): &&(TopicPartition, i64)| {
             self.held.get(partition).is_some_and(|claim| claim.next < *next)
         };
@@ -87,7 +86,7 @@ impl Claims {
     }
 
     /// The error for an update that did not match all of its rows. `rows` is what the table has for them now.
-    pub fn conflict(&self, table: &TableName, rows: &[(&TopicPartition, Option<Claim>)]) -> ConnectorError {
+    pub(super) fn conflict(&self, table: &TableName, rows: &[(&TopicPartition, Option<Claim>)]) -> ConnectorError {
         let (mut taken, mut lost, mut rewound) = (0, None, None);
         for &(partition, stored) in rows {
             match (self.held.get(partition), stored) {
@@ -132,7 +131,7 @@ impl Claims {
 }
 
 /// The next offset of each partition after these records.
-pub fn offsets_after(records: &[SinkRecord]) -> Vec<(TopicPartition, i64)> {
+pub(super) fn offsets_after(records: &[SinkRecord]) -> Vec<(TopicPartition, i64)> {
     let same = |a: &SinkRecord, b: &SinkRecord| a.partition == b.partition && a.original_topic() == b.original_topic();
     let next = |last: &SinkRecord| {
         (TopicPartition { topic: Arc::clone(last.original_topic()), partition: last.partition }, last.offset + 1)
@@ -143,7 +142,7 @@ pub fn offsets_after(records: &[SinkRecord]) -> Vec<(TopicPartition, i64)> {
 }
 
 /// The topic, partition and new offset of a requested change. No offset removes the row.
-pub fn change((partition, offset): &OffsetChange) -> (&str, i64, Option<i64>) {
+pub(super) fn change((partition, offset): &OffsetChange) -> (&str, i64, Option<i64>) {
     let whole = |value: &serde_json::Value| value.as_i64().or_else(|| value.as_str()?.trim().parse().ok());
     let topic = partition.get("kafka_topic").and_then(|topic| topic.as_str()).unwrap_or_default();
     let number = partition.get("kafka_partition").and_then(whole).unwrap_or(-1);
@@ -160,7 +159,7 @@ fn fenced(table: &TableName, count: usize) -> String {
 }
 
 /// The message for an offset that belongs to a deleted topic of the same name.
-pub fn recreated(table: &TableName, partition: &TopicPartition, next: i64, connector: &str) -> String {
+pub(super) fn recreated(table: &TableName, partition: &TopicPartition, next: i64, connector: &str) -> String {
     let TopicPartition { topic, partition } = partition;
     format!(
         "topic {topic} was deleted and recreated: offset {next} of partition {partition} in table {table} is of the \

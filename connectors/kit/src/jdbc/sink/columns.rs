@@ -1,17 +1,17 @@
-//! Matches a record's fields with a table's columns, and says what is missing.
+//! Matches a record's fields with a table's columns, and describes what is missing.
 
 use super::{Settings, field_selection::FieldSelection, naming::TableName};
 
-/// Why a name stands for no column.
+/// Why a name matches no column.
 #[derive(Debug, PartialEq, Eq)]
 pub enum NoColumn {
-    /// There is none of that name.
+    /// No column has this name.
     Missing,
-    /// Several differ from it in case only.
+    /// Several columns differ from it only in case.
     Ambiguous(Vec<String>),
 }
 
-/// A name that is there: the very one, else the only one that differs in case.
+/// Finds the exact name, or else the only one that differs in case.
 pub fn find_name<'a>(names: impl Iterator<Item = &'a str> + Clone, name: &str) -> Result<usize, NoColumn> {
     if let Some(exact) = names.clone().position(|known| known == name) {
         return Ok(exact);

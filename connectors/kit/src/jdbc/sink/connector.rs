@@ -1,10 +1,15 @@
-//! The sink connector: one for each dialect, and what each says of itself.
+//! The sink connector in each dialect. It selects a driver by the configuration.
 
 use super::{
     Dialect, Settings,
+    batch::WritePath,
+    check::{self, Checks, Level},
     config::{config_def, ignored, native_types_advice, rounding_advice, unsupported},
+    ledger,
+    preview::{self, Preview},
+    task,
 };
-use crate::jdbc::drivers::{DriverList, VERSION, select, unavailable};
+use crate::jdbc::selector::{Selector, VERSION, unavailable};
 use levada_connector_api::{
     Committed, Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, OffsetChange, PlannedWrite,
     PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
@@ -14,34 +19,43 @@ use std::{sync::Arc, time::Duration};
 
 /// The part of the sink that depends on the database.
 pub trait SinkDriver: Sync {
-    /// Asks the database for errors that waiting will not fix.
-    fn check_sink(&self, dialect: Dialect, config: &Config) -> Vec<KeyError>;
+    /// The sink, instantiated for the driver's database.
+    fn sink(&self) -> EntryPoints;
+}
 
-    /// Asks the database for problems that may be transient or affect only some records.
-    fn advise_sink(&self, dialect: Dialect, config: &Config) -> Vec<KeyError>;
+type StartTask = fn(Dialect, &Config, Arc<dyn SinkTaskContext>) -> Result<Box<dyn SinkTask>>;
 
-    /// A task that is not started yet. It commits what it accepts in `put`, and keeps no thread-local state.
-    fn sink_task(&self, dialect: Dialect) -> Box<dyn SinkTask>;
+/// The sink's functions for one database. Everything below them is statically dispatched.
+#[derive(Clone, Copy, Debug)]
+pub struct EntryPoints {
+    findings: fn(Dialect, &Config, Level) -> Vec<KeyError>,
+    start_task: StartTask,
+    alter_offsets: fn(Dialect, &Config, &str, &[OffsetChange]) -> Result<()>,
+    preview: fn(Dialect, &Config, &[SinkRecord]) -> Result<Vec<PlannedWrite>>,
+}
 
-    /// Changes the table of offsets.
-    fn alter_offsets(&self, dialect: Dialect, config: &Config, connector: &str, changes: &[OffsetChange])
-    -> Result<()>;
-
-    /// Describes the writes of `records` without contacting the database.
-    fn preview_sink(&self, dialect: Dialect, config: &Config, records: &[SinkRecord]) -> Result<Vec<PlannedWrite>>;
+impl EntryPoints {
+    /// Instantiates the sink for `D`.
+    pub fn of<D: WritePath + Checks + Preview>() -> Self {
+        Self {
+            findings: check::findings::<D>,
+            start_task: task::start::<D>,
+            alter_offsets: ledger::alter::<D>,
+            preview: preview::writes::<D>,
+        }
+    }
 }
 
 /// A sink with the keys of one of the JDBC sink connectors.
 pub(crate) struct JdbcSink {
     dialect: Dialect,
-    drivers: DriverList,
+    select: Selector<EntryPoints>,
     config: Config,
 }
 
 impl JdbcSink {
-    /// Not started yet.
-    pub(crate) fn new(dialect: Dialect, drivers: DriverList) -> Self {
-        Self { dialect, drivers, config: Config::new() }
+    pub(crate) fn new(dialect: Dialect, select: Selector<EntryPoints>) -> Self {
+        Self { dialect, select, config: Config::new() }
     }
 }
 
@@ -55,18 +69,17 @@ impl SinkConnector for JdbcSink {
             Dialect::Confluent => ("io.confluent.connect.jdbc.JdbcSinkConnector", &["levada.ConfluentJdbcSink"]),
             Dialect::Aiven => ("io.aiven.connect.jdbc.JdbcSinkConnector", &["levada.AivenJdbcSink"]),
         };
-        // Only validation asks the server: the definition that tasks parse by does not have these rules.
-        let (dialect, drivers) = (self.dialect, self.drivers);
+        // Only validation contacts the server. The definition that tasks parse with does not have these rules.
+        let (dialect, select) = (self.dialect, self.select);
         let mut config_def = config_def(dialect);
         config_def.rules.push(Rule::new(move |config| unsupported(dialect, config)));
         config_def.advice.push(Rule::new(move |config| native_types_advice(dialect, config)));
         config_def.advice.push(Rule::new(rounding_advice));
         config_def.rules.push(Rule::new(move |config| {
-            select(drivers, config)
-                .map_or_else(|_| unavailable(drivers, config), |driver| driver.check_sink(dialect, config))
+            select(config).map_or_else(unavailable, |sink| (sink.findings)(dialect, config, Level::Error))
         }));
         config_def.advice.push(Rule::new(move |config| {
-            select(drivers, config).map(|driver| driver.advise_sink(dialect, config)).unwrap_or_default()
+            select(config).map(|sink| (sink.findings)(dialect, config, Level::Advice)).unwrap_or_default()
         }));
         ConnectorInfo {
             class: class.to_owned(),
@@ -79,25 +92,25 @@ impl SinkConnector for JdbcSink {
 
     fn start(&mut self, _context: ConnectorContext, config: Config) -> Result<()> {
         Settings::read(self.dialect, &config)?;
-        select(self.drivers, &config)?;
+        (self.select)(&config)?;
         self.config = config;
         Ok(())
     }
 
-    /// Tasks share the topics' partitions: a key's records stay in order, since they are of one partition.
+    /// Tasks share the topics' partitions. A key's records stay in order, because they are in one partition.
     fn task_configs(&self, max_tasks: usize) -> Result<Vec<Config>> {
         Ok(vec![self.config.clone(); max_tasks.max(1)])
     }
 
     fn task(&self) -> Box<dyn SinkTask> {
-        Box::new(RoutedTask { dialect: self.dialect, drivers: self.drivers, task: None })
+        Box::new(RoutedTask { dialect: self.dialect, select: self.select, task: None })
     }
 
     fn alter_offsets(&self, config: &Config, changes: &[OffsetChange]) -> Result<bool> {
         let settings = Settings::read(self.dialect, config)?;
         if settings.offsets_table.is_some() {
             let name = config.get("name").map_or("", |name| name.trim());
-            select(self.drivers, config)?.alter_offsets(self.dialect, config, name, changes)?;
+            ((self.select)(config)?.alter_offsets)(self.dialect, config, name, changes)?;
         }
         Ok(true)
     }
@@ -108,14 +121,14 @@ impl SinkConnector for JdbcSink {
         records: &[SinkRecord],
         _limits: &PreviewLimits,
     ) -> Result<Option<Vec<PlannedWrite>>> {
-        select(self.drivers, config)?.preview_sink(self.dialect, config, records).map(Some)
+        ((self.select)(config)?.preview)(self.dialect, config, records).map(Some)
     }
 }
 
-/// Becomes the task of a driver when it starts, since only its configuration names the database.
+/// Delegates to a task for the configured database, which is known only at the start.
 struct RoutedTask {
     dialect: Dialect,
-    drivers: DriverList,
+    select: Selector<EntryPoints>,
     task: Option<Box<dyn SinkTask>>,
 }
 
@@ -127,11 +140,12 @@ impl RoutedTask {
 
 impl SinkTask for RoutedTask {
     fn start(&mut self, context: Arc<dyn SinkTaskContext>, config: Config) -> Result<()> {
-        let task = select(self.drivers, &config)?.sink_task(self.dialect);
+        let sink = (self.select)(&config)?;
         for found in ignored(self.dialect, &config_def(self.dialect), &config) {
             context.warn(&format!("{}: {}", found.key, found.reason));
         }
-        self.task.insert(task).start(context, config)
+        self.task = Some((sink.start_task)(self.dialect, &config, context)?);
+        Ok(())
     }
 
     fn open(&mut self, added: &[Committed], owned: &[TopicPartition]) -> Result<()> {
@@ -164,7 +178,7 @@ impl SinkTask for RoutedTask {
     }
 
     fn stop(&mut self) {
-        if let Some(task) = &mut self.task {
+        if let Some(mut task) = self.task.take() {
             task.stop();
         }
     }

@@ -1,32 +1,32 @@
 //! The key dialects of JDBC sinks (Debezium, Confluent, Aiven), and the key names that error messages use in each.
 
-/// Whose keys a configuration has.
+/// The connector whose configuration keys are used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
     /// Debezium's JDBC sink.
     Debezium,
-    /// Confluent's.
+    /// Confluent's JDBC sink.
     Confluent,
-    /// Aiven's.
+    /// Aiven's JDBC sink.
     Aiven,
 }
 
-/// Names of keys, for error texts.
+/// A dialect's key names, for error messages.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyNames {
-    /// Where key columns come from.
+    /// The key that selects the source of key columns.
     pub pk_mode: &'static str,
-    /// Which they are.
+    /// The key that lists the key fields.
     pub pk_fields: &'static str,
-    /// What makes tables.
+    /// The key that enables creating tables.
     pub create: &'static str,
-    /// What adds columns.
+    /// The key that enables adding columns.
     pub evolve: &'static str,
-    /// What names tables.
+    /// The key that names tables.
     pub table: &'static str,
-    /// How often is tried again.
+    /// The key that limits retries.
     pub max_retries: &'static str,
-    /// The user.
+    /// The key for the user.
     pub user: &'static str,
 }
 
@@ -50,7 +50,7 @@ const DEBEZIUM: KeyNames = KeyNames {
 };
 
 impl Dialect {
-    /// How its keys are called.
+    /// The names of its keys.
     pub fn key_names(self) -> KeyNames {
         match self {
             Self::Debezium => DEBEZIUM,

@@ -1,4 +1,4 @@
-//! What a record asks for: a row, a deletion, a truncation, or nothing.
+//! Classifies a record as a row, a deletion, a truncation, or nothing to write.
 
 use super::{Dialect, Settings};
 use crate::debezium::{is_about_capture, is_envelope};
@@ -7,22 +7,22 @@ use std::sync::Arc;
 
 pub use crate::debezium::{Placeholder, UNSENT, unsent};
 
-/// What a record asks for.
+/// The change that a record represents.
 #[derive(Debug)]
 pub enum Change<'a> {
-    /// A row of these fields.
+    /// A row with these fields.
     Row(&'a Struct),
-    /// A text alone, for the column that such texts go to.
+    /// A string value, which goes to the configured column.
     Text,
-    /// The row of the record's key is gone.
+    /// The deletion of the row with the record's key.
     Delete,
-    /// All rows are gone.
+    /// The deletion of all rows.
     Truncate,
-    /// Nothing.
+    /// Nothing to write.
     Skip,
 }
 
-/// Whether it is the envelope of CloudEvents, by the attributes that each must have.
+/// Whether it is a CloudEvents envelope, judging by the required attributes.
 fn is_cloud_event(schema: &Schema) -> bool {
     ["specversion", "id", "source", "type"].iter().all(|name| schema.field(name).is_some())
 }
@@ -31,7 +31,7 @@ fn field<'a>(value: &'a Struct, name: &str) -> Option<&'a Value> {
     value.schema.field(name).and_then(|(at, _)| value.values.get(at))
 }
 
-/// The schema of the rows that a value schema brings: the fields of `after`, for events.
+/// The row schema within a value schema. For change events it is the schema of `after`.
 pub fn row_schema(schema: &Arc<Schema>) -> &Arc<Schema> {
     if is_envelope(schema)
         && let Some((_, after)) = schema.field("after")
@@ -41,10 +41,10 @@ pub fn row_schema(schema: &Arc<Schema>) -> &Arc<Schema> {
     schema
 }
 
-/// What the record asks for, or why it asks for nothing sensible.
+/// The change that a record represents, or the reason to reject the record.
 pub fn change<'a>(record: &'a SinkRecord, settings: &Settings) -> Result<Change<'a>, String> {
     match (&record.value, record.value_schema.as_deref()) {
-        // It does not say whose it is; the event of the deletion before it did, and was of the same row.
+        // A tombstone does not identify its table. The preceding delete event did, and has deleted the same row.
         (Value::Null, _) if settings.naming.by_record() => Ok(Change::Skip),
         (Value::Null, _) => deletion(settings, "a null value"),
         (_, Some(schema)) if is_about_capture(schema) => Ok(Change::Skip),
@@ -69,7 +69,7 @@ fn deletion<'a>(settings: &Settings, what: &str) -> Result<Change<'a>, String> {
     if settings.delete {
         return Ok(Change::Delete);
     }
-    // As Debezium's own sink; the others refuse, since what they were not told to do is not done silently.
+    // Debezium's sink skips the record. The other dialects reject it, so that a deletion is not silently ignored.
     if settings.dialect == Dialect::Debezium {
         return Ok(Change::Skip);
     }

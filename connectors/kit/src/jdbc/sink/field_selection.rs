@@ -39,7 +39,7 @@ impl Source {
         row.and_then(|row| row.schema.fields.get(*at)).is_some_and(|field| names.contains(&field.name.as_str()))
     }
 
-    /// The value in a record and its row. `scratch` holds one that the record has no `Value` for.
+    /// Reads the value from a record and its row. `scratch` holds a value that the record does not store as a `Value`.
     #[inline]
     pub fn read<'a>(&self, record: &'a SinkRecord, row: Option<&'a Struct>, scratch: &'a mut Value) -> &'a Value {
         let found = match self {
@@ -66,14 +66,14 @@ fn stored(scratch: &mut Value, value: Value) -> &Value {
     scratch
 }
 
-/// A field on its way to a column.
+/// A field that is written to a column.
 #[derive(Debug)]
 pub struct FieldSelection {
     /// Name of its column.
     pub name: String,
     /// Schema of its values.
     pub schema: Arc<Schema>,
-    /// Where they come from.
+    /// Where its values come from.
     pub source: Source,
     /// Whether it is part of the key.
     pub key: bool,
@@ -189,7 +189,7 @@ fn keys(settings: &Settings, record: &SinkRecord, row: Option<&Arc<Schema>>) -> 
     }
 }
 
-/// The schema of a field of the value, which may be a timestamp because a list says so.
+/// The schema of a value field, with a timestamp type if `timestamp.fields.list` names it.
 fn timestamp(settings: &Settings, field: &Field) -> Result<Arc<Schema>, String> {
     if !settings.timestamps.contains(&field.name) {
         return Ok(Arc::clone(&field.schema));
@@ -199,7 +199,7 @@ fn timestamp(settings: &Settings, field: &Field) -> Result<Arc<Schema>, String> 
             let (name, _) = LISTED_TIME[usize::from(settings.timestamp_nanos)];
             Ok(Arc::new(Schema { name: Some(name.into()), ..(*field.schema).clone() }))
         }
-        // It says itself what it is.
+        // The field already has a logical type.
         (_, Some(_)) => Ok(Arc::clone(&field.schema)),
         (kind, None) => Err(format!(
             "field {} is of type {kind:?}, and timestamp.fields.list takes int64 and string; leave it out of the list",

@@ -1,22 +1,47 @@
-//! The sink, without a database: its keys in three dialects, and what a record means for a table.
+//! The JDBC sink, for any database that provides a driver.
 //!
-//! [`event`] says what a record asks for, [`naming`] which table it goes to, [`field_selection`] and [`columns`] which columns it
-//! fills, and [`encode`] writes values as text. A [`SinkDriver`] adds types, SQL and errors.
+//! [`event`] classifies a record, [`naming`] selects its table, and [`plan`] maps its fields to columns and evolves the table.
+//! [`batch`] writes the records in transactions, together with the offsets of [`ledger`]. The task retries according to [`retry`].
+//!
+//! A driver implements one trait for each part that needs SQL:
+//!
+//! | Trait | Provides |
+//! |---|---|
+//! | [`database::Database`] | Connections and error classification |
+//! | [`plan::Catalog`] | Table descriptions, DDL and value encoders |
+//! | [`batch::WritePath`] | The statements of one transaction |
+//! | [`ledger::OffsetStore`] | The statements on the offset table |
+//! | [`check::Checks`] | Privilege checks for validation |
+//! | [`preview::Preview`] | Example statements |
+//!
+//! Invariants: what `put` has accepted is committed (invariant 7); an invalid record affects no other record; with
+//! `exactly.once.mode=transaction`, a record's rows and its offset are committed atomically; no transaction commits, and no record
+//! is rejected, based on an outdated table description.
 
-pub mod claims;
+#![expect(async_fn_in_trait, reason = "the futures run on the task's own thread, so they need not be Send")]
+
+pub mod batch;
+pub mod check;
+mod claims;
 pub mod columns;
 mod config;
 mod connector;
+pub mod database;
 mod dialect;
 pub mod encode;
 pub mod event;
 pub mod field_selection;
+pub mod ledger;
 pub mod naming;
 pub mod native;
+pub mod plan;
+mod plan_cache;
 pub mod preview;
-pub mod typing;
+pub mod retry;
+mod task;
+mod typing;
 
 pub use config::{FieldFilter, InsertMode, PkMode, Settings};
 pub(super) use connector::JdbcSink;
-pub use connector::SinkDriver;
+pub use connector::{EntryPoints, SinkDriver};
 pub use dialect::{Dialect, KeyNames};

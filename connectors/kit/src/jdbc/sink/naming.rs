@@ -9,20 +9,20 @@ use std::borrow::Cow;
 pub struct NameRules {
     /// Whether names are converted to lower case.
     pub fold: bool,
-    /// The length beyond which the server silently truncates a name, which could then be another's.
+    /// The length at which the server silently truncates a name, which could then collide with another.
     pub max_bytes: usize,
 }
 
 impl NameRules {
-    /// For names without quotes. Only PostgreSQL folds and truncates them.
+    /// The rules for unquoted names. Only PostgreSQL folds and truncates them.
     pub(super) fn of(backend: Backend) -> Self {
         let fold = backend == Backend::Postgres;
         Self { fold, max_bytes: if fold { 63 } else { usize::MAX } }
     }
 }
 
-/// What stand for `.` and `"` of a value that is put into a name, so that they do not take the name apart. They are no
-/// characters, so no name has them.
+/// Substitutes for `.` and `"` in a value that is inserted into a name, so that they do not split the name. They are
+/// Unicode noncharacters, so no name contains them.
 const DOT: char = '\u{FDD0}';
 const QUOTE: char = '\u{FDD1}';
 
@@ -38,7 +38,7 @@ fn as_given(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// The first `${...}` of a format that stands for nothing.
+/// The first unknown `${...}` variable in a format.
 pub(super) fn unknown_variable(format: &str) -> Option<&str> {
     let mut rest = format;
     while let Some(start) = rest.find("${") {
@@ -54,7 +54,7 @@ pub(super) fn unknown_variable(format: &str) -> Option<&str> {
     None
 }
 
-/// A table's name, in no quotes.
+/// A table's unquoted name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TableName {
     /// Schema; without one the connection's search path decides.
@@ -89,12 +89,12 @@ enum Replaced {
 }
 
 impl Naming {
-    /// Debezium's: dots of a topic become `_`, and the source block has a say.
+    /// Debezium's naming: dots in a topic become `_`, and the format can use fields of the source block.
     pub(super) fn debezium(format: String) -> Self {
         Self { format, mapping: Vec::new(), replaced: Replaced::Dots }
     }
 
-    /// Confluent's and Aiven's.
+    /// Confluent's and Aiven's naming.
     pub(super) fn jdbc(format: String, mapping: Vec<(String, String)>, normalize: bool) -> Self {
         Self { format, mapping, replaced: if normalize { Replaced::NonWords } else { Replaced::None } }
     }
@@ -104,12 +104,13 @@ impl Naming {
         self.format.contains("${source.")
     }
 
-    /// The text of the one table that every record goes to, where it is one.
+    /// The unparsed table name, if all records go to the same table.
     pub fn only_table(&self) -> Option<&str> {
         (self.mapping.is_empty() && !self.format.contains("${")).then_some(self.format.as_str())
     }
 
-    /// The text that names the table of a record, for [`Settings::table_name`](super::Settings::table_name): values of the source block are in it whole.
+    /// The unparsed name of a record's table, for [`Settings::table_name`](super::Settings::table_name). Values from
+    /// the source block are protected from splitting.
     pub fn text(&self, record: &SinkRecord) -> Result<String, String> {
         if let Some((_, table)) = self.mapping.iter().find(|(topic, _)| **topic == *record.topic) {
             return Ok(table.clone());
@@ -149,9 +150,9 @@ fn of_source(record: &SinkRecord, field: &str) -> Option<String> {
     }
 }
 
-/// An identifier as it is used: in lower case where names are not quoted, and never one that the server would cut.
+/// Folds an identifier to lower case if names are unquoted, and rejects one that the server would truncate.
 pub(super) fn identifier(text: &str, rules: NameRules, what: &str) -> Result<String, String> {
-    // The server folds ASCII letters only, in a database of UTF-8.
+    // In a UTF-8 database, the server folds only ASCII letters.
     let text = &*as_given(text);
     let NameRules { fold, max_bytes } = rules;
     let name = if fold { text.to_ascii_lowercase() } else { text.to_owned() };
@@ -168,7 +169,7 @@ pub(super) fn identifier(text: &str, rules: NameRules, what: &str) -> Result<Str
     Ok(name)
 }
 
-/// Takes a text apart at its dots; parts in double quotes are taken as they are.
+/// Splits a name at its dots. Parts in double quotes are taken literally.
 pub(super) fn parse(text: &str, rules: NameRules, database: &str, key: &str) -> Result<TableName, String> {
     let mut parts = Vec::new();
     let mut rest = text;
@@ -235,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_taken_apart() {
+    fn splits_qualified_names() {
         let named = |schema: Option<&str>, name: &str| Ok((schema.map(str::to_owned), name.to_owned()));
         assert_eq!(table("t", false), named(None, "t"));
         assert_eq!(table("S.Tä", true), named(Some("s"), "tä"));
@@ -250,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_name_tables() {
+    fn derives_table_names_from_topics() {
         let record = levada_record("p.public.t");
         assert_eq!(Naming::debezium("x_${topic}".into()).text(&record).unwrap(), "x_p_public_t");
         assert_eq!(Naming::jdbc("s.${topic}".into(), Vec::new(), false).text(&record).unwrap(), "s.p.public.t");
@@ -261,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_not_taken_apart() {
+    fn does_not_split_substituted_values() {
         let text = format!("s.x_{}", kept_whole("A.\"b"));
         assert_eq!(table(&text, false), Ok((Some("s".to_owned()), "x_A.\"b".to_owned())));
         assert_eq!(table(&text, true), Ok((Some("s".to_owned()), "x_a.\"b".to_owned())));
@@ -270,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_are_known_or_not() {
+    fn detects_unknown_variables() {
         for known in ["t", "${topic}", "s_${source.schema}.${source.table}x", "$topic", "{}"] {
             assert_eq!(unknown_variable(known), None, "{known}");
         }

@@ -1,56 +1,78 @@
 //! The sink's preview. It does not contact the database, so it describes each table as the sink would create it.
 
 use super::{
-    Settings,
+    Dialect,
+    columns::Mismatch,
+    database::{DriverResult, SinkError},
     event::{self, Change},
+    field_selection::{FieldSelection, wanted},
     naming::TableName,
+    plan::{Catalog, Plan, table_name},
     typing::Typings,
 };
-use levada_connector_api::{PlannedWrite, Result, SinkRecord};
+use levada_connector_api::{Config, PlannedWrite, Result, SinkRecord};
+use std::{collections::HashMap, sync::Arc};
 
-/// The SQL for one record.
-#[derive(Debug, Default)]
-pub struct Statements {
-    /// The `CREATE TABLE` for its fields; `None` if it has none or the settings create no tables.
-    pub create: Option<String>,
-    /// The statement, with placeholders for the values.
-    pub write: String,
+/// The SQL that a driver shows in a preview.
+pub trait Preview: Catalog {
+    /// The statement that deletes all rows of a table.
+    fn truncate_sql(&self, name: &TableName) -> DriverResult<String, Self>;
+
+    /// The table that the sink would create for `fields`, and its `CREATE TABLE` statement.
+    fn new_table(&self, name: &TableName, fields: &[FieldSelection]) -> DriverResult<(Self::Table, String), Self>;
+
+    /// The statement that writes a record, with placeholders for the values.
+    fn write_sql(&self, plan: &Arc<Plan<Self>>, record: &SinkRecord, change: &Change<'_>)
+    -> DriverResult<String, Self>;
 }
 
-/// Groups records by table and statement. `describe` returns the SQL for a record, or the reason to reject it.
-pub fn plan<E: std::fmt::Display>(
-    settings: &Settings,
+/// Describes the writes of `records`, grouped by table and statement.
+pub(super) fn writes<D: Preview>(
+    dialect: Dialect,
+    config: &Config,
     records: &[SinkRecord],
-    describe: impl Fn(&TableName, &SinkRecord, &Change<'_>) -> Result<Statements, E>,
 ) -> Result<Vec<PlannedWrite>> {
-    let (records, mut untyped) = match Typings::new(&settings.typing)? {
+    let database = D::new(dialect, config).map_err(|error| error.into_connector_error(dialect.key_names()))?;
+    let (records, mut untyped) = match Typings::new(&database.settings().typing)? {
         Some(mut typings) => {
             typings.rule.check_applies(records)?;
             typings.apply(records)
         }
-        None => (records.to_vec(), std::collections::HashMap::new()),
+        None => (records.to_vec(), HashMap::new()),
     };
     let mut writes: Vec<PlannedWrite> = Vec::new();
-    for (at, record) in records.iter().enumerate() {
-        let described = untyped.remove(&at).map_or_else(|| event::change(record, settings), Err).and_then(|change| {
-            if matches!(change, Change::Skip) {
-                return Ok((String::new(), "-- The record is skipped.".to_owned()));
-            }
-            let table = settings.table_name(&settings.naming.text(record)?, settings.keys.table)?;
-            let Statements { create, write } = describe(&table, record, &change).map_err(|error| error.to_string())?;
-            let create =
-                create.map(|create| format!("-- If the table does not exist:\n{create};\n")).unwrap_or_default();
-            Ok((table.to_string(), format!("{create}{write}")))
-        });
-        match described {
+    for (index, record) in records.iter().enumerate() {
+        match untyped.remove(&index).map_or_else(|| describe(&database, record), |reason| Err(Mismatch(reason).into()))
+        {
             Ok((target, detail)) => {
                 match writes.iter_mut().find(|known| known.target == target && known.detail == detail) {
-                    Some(known) => known.records.push(at),
-                    None => writes.push(PlannedWrite::new(vec![at], target, detail)),
+                    Some(known) => known.records.push(index),
+                    None => writes.push(PlannedWrite::new(vec![index], target, detail)),
                 }
             }
-            Err(reason) => writes.push(PlannedWrite::rejected(at, reason)),
+            Err(error) => writes.push(PlannedWrite::rejected(index, error.to_string())),
         }
     }
     Ok(writes)
+}
+
+/// A record's table and SQL.
+fn describe<D: Preview>(database: &D, record: &SinkRecord) -> DriverResult<(String, String), D> {
+    let settings = database.settings();
+    let change = event::change(record, settings).map_err(Mismatch)?;
+    if matches!(change, Change::Skip) {
+        return Ok((String::new(), "-- The record is skipped.".to_owned()));
+    }
+    let name = table_name(settings, record)?;
+    if matches!(change, Change::Truncate) {
+        return Ok((name.to_string(), database.truncate_sql(&name)?));
+    }
+    let fields = wanted(settings, record).map_err(Mismatch)?;
+    let (table, create) = database.new_table(&name, &fields)?;
+    let plan = Arc::new(Plan::new(database, None, Arc::new(table), fields, record)?);
+    let mut sql = database.write_sql(&plan, record, &change)?;
+    if settings.create && record.value_schema.is_some() {
+        sql = format!("-- If the table does not exist:\n{create};\n{sql}");
+    }
+    Ok((name.to_string(), sql))
 }

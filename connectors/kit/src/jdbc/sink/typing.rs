@@ -1,12 +1,12 @@
-//! Schemas for plain JSON, given before anything else looks at a record.
+//! Gives schemas to plain JSON records, before any other processing.
 
 use crate::TypingRule;
 use levada_connector_api::{Schema, SchemaType, SinkRecord, Value};
 use levada_formats::Typing;
 use std::{collections::HashMap, sync::Arc};
 
-/// Gives records a schema that have none.
-pub struct Typings {
+/// Gives schemas to records that have none.
+pub(super) struct Typings {
     /// Where the schemas come from.
     pub rule: TypingRule,
     values: Typing,
@@ -15,27 +15,27 @@ pub struct Typings {
     single: Option<Arc<Schema>>,
 }
 
-/// Records of a batch with their schemas, and why some could get none, by their places.
-pub type Typed = (Vec<SinkRecord>, HashMap<usize, String>);
+/// The records of a batch with their schemas and, by index, the reasons why some could not get one.
+pub(super) type Typed = (Vec<SinkRecord>, HashMap<usize, String>);
 
 impl Typings {
-    /// As the configuration says; `None` where records stay as they are.
-    pub fn new(rule: &TypingRule) -> levada_connector_api::Result<Option<Self>> {
+    /// Returns `None` if the configuration leaves records unchanged.
+    pub(super) fn new(rule: &TypingRule) -> levada_connector_api::Result<Option<Self>> {
         let values = rule.typing()?;
         Ok(values.map(|values| Self { rule: rule.clone(), values, keys: Typing::inferred(), single: None }))
     }
 
     /// The records with schemas.
-    pub fn apply(&mut self, records: &[SinkRecord]) -> Typed {
-        let mut refused = HashMap::new();
+    pub(super) fn apply(&mut self, records: &[SinkRecord]) -> Typed {
+        let mut rejected = HashMap::new();
         let typed = records.iter().enumerate().map(|(at, record)| {
             let mut typed = record.clone();
             if let Err(reason) = self.record(&mut typed) {
-                refused.insert(at, reason);
+                rejected.insert(at, reason);
             }
             typed
         });
-        (typed.collect(), refused)
+        (typed.collect(), rejected)
     }
 
     fn record(&mut self, record: &mut SinkRecord) -> Result<(), String> {

@@ -1,4 +1,4 @@
-//! Which text a field's values get: by its schema and the type of its column.
+//! Chooses a field's encoding from its schema and its column's type.
 
 use super::{
     ColumnType, Encode, Form, Unit,
@@ -8,15 +8,15 @@ use super::{
 use levada_connector_api::{Schema, SchemaType, logical};
 use std::sync::Arc;
 
-/// Columns that take numbers: a date in one of them is the number that it is.
+/// Numeric column types. A date is written to them as its underlying number.
 const NUMBERS: [&str; 7] = ["int2", "int4", "int8", "float4", "float8", "numeric", "oid"];
 
-/// Which instants get the clock of a zone other than UTC in columns without a zone.
+/// Which instants are converted to the session's time zone for columns without a time zone.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Local {
-    /// Those that come with their zone.
+    /// Values that include a time zone.
     pub zoned: bool,
-    /// Connect's timestamps: Confluent's and Aiven's sinks turn them, Debezium's writes the clock that they have in UTC.
+    /// Connect's timestamps. Confluent's and Aiven's sinks convert them, and Debezium's writes them in UTC.
     pub connect: bool,
 }
 
@@ -29,12 +29,13 @@ pub(crate) struct Encoding {
     pub exact: bool,
     /// Whether that includes nanoseconds, which no time type of PostgreSQL holds.
     pub exact_nanos: bool,
-    /// Whether the sink widens columns. A record from before the source's change then gets the value that the source has now.
+    /// Whether the sink widens columns. A record from before the source's type change then gets the value that the
+    /// source has now.
     pub widen: bool,
 }
 
 impl Encode {
-    /// Of a field and its column.
+    /// The encoding of a field for its column.
     pub(crate) fn of(schema: &Arc<Schema>, column: &ColumnType, encoding: Encoding) -> Result<Self, String> {
         let mut encode = Self::unchecked(schema, column, encoding)?;
         if encoding.exact_nanos
@@ -89,7 +90,8 @@ impl Encode {
 }
 
 fn bytes(column: &ColumnType) -> Encode {
-    // What is neither bytes nor text can only be the text of a type that the source had no form for.
+    // For a column that is neither `bytea` nor a string, the bytes must be the text of a type that the source did not
+    // support.
     if column.is(&["bytea", "text", "varchar", "bpchar"]) { Encode::Hex } else { Encode::Opaque }
 }
 
@@ -112,7 +114,7 @@ fn named(schema: &Arc<Schema>, name: &str, column: &ColumnType, local: Local) ->
         logical::DATE | logical::TIME | logical::TIMESTAMP if number => Some(Encode::Plain),
         logical::DATE => Some(Encode::Days),
         logical::TIME => Some(Encode::Clock(Unit::Millis)),
-        // An instant: the column's zone, or the session's, says what it is there.
+        // An instant, which is interpreted in the column's or the session's time zone.
         logical::TIMESTAMP => Some(Encode::Moment(Unit::Millis, zoned || local.connect)),
         name if name.starts_with(DEBEZIUM_TIME) => {
             Some(debezium_time(name.trim_start_matches(DEBEZIUM_TIME), column, number, local))
@@ -149,7 +151,7 @@ fn debezium_time(name: &str, column: &ColumnType, number: bool, local: Local) ->
         "Time" => Encode::Clock(Unit::Millis),
         "MicroTime" => Encode::Clock(Unit::Micros),
         "NanoTime" => Encode::Clock(Unit::Nanos),
-        // Without a zone in the source: the same clock in the column.
+        // The source has no time zone, so the column gets the same local time.
         "Timestamp" => Encode::Moment(Unit::Millis, zoned),
         "MicroTimestamp" => Encode::Moment(Unit::Micros, zoned),
         "NanoTimestamp" => Encode::Moment(Unit::Nanos, zoned),
@@ -159,7 +161,7 @@ fn debezium_time(name: &str, column: &ColumnType, number: bool, local: Local) ->
         "IsoTime" => Encode::IsoClock,
         "MicroDuration" if column.is(&["interval"]) => Encode::Duration,
         name if name.starts_with("Structured") => Encode::Struct(Form::Structured),
-        // `ZonedTime` and `Interval` are texts that the server reads.
+        // The server parses the strings of `ZonedTime` and `Interval`.
         _ => Encode::Plain,
     }
 }

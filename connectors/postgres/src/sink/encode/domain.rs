@@ -28,7 +28,7 @@ pub(in crate::sink) enum Domain {
     /// Strings of at most this many characters.
     Text(Option<i32>),
     Date,
-    /// The following have this many digits of a second.
+    /// This variant and the following ones have this many fractional digits of a second.
     Time(i32),
     Timestamp(i32),
     TimestampTz(i32),
@@ -38,7 +38,7 @@ pub(in crate::sink) enum Domain {
 const ANY_NUMERIC: Domain = Domain::Numeric { whole: None, scale: None };
 
 impl Domain {
-    /// Of a column that is not an array.
+    /// The domain of a column that is not an array.
     pub(in crate::sink) fn of_column(column: &ColumnType) -> Self {
         let (length, scale) = length_and_scale(&column.name, column.modifier);
         match column.name.as_str() {
@@ -57,7 +57,7 @@ impl Domain {
         }
     }
 
-    /// Of a field that is not an array.
+    /// The domain of a field that is not an array.
     pub(in crate::sink) fn of_field(schema: &Schema) -> Self {
         let number = |name: &str| schema.parameters.get(name).and_then(|text| text.parse::<i32>().ok());
         let is_among = |names: &[(&str, _)], name: &str| names.iter().any(|(known, _)| *known == name);

@@ -11,21 +11,21 @@ use levada_connector_api::Schema;
 pub(super) fn of(schema: &Schema, column: &ColumnType) -> Option<Exact> {
     use Domain::{Date, Double, Integer, Numeric, Real, Text, Time, Timestamp, TimestampTz};
     let field = Domain::of_field(schema);
-    let scale = |most: i32| match field {
-        Integer(_) if most >= 0 => None,
-        Numeric { scale: Some(scale), .. } if scale <= most => None,
-        _ => Some(Exact::Scale(most)),
+    let scale = |max: i32| match field {
+        Integer(_) if max >= 0 => None,
+        Numeric { scale: Some(scale), .. } if scale <= max => None,
+        _ => Some(Exact::Scale(max)),
     };
     let fraction = |digits: i32| (digits < MICROS).then_some(Exact::Fraction(digits));
     match (Domain::of_column(column), field) {
         (Real, Real | Integer(2)) | (Double, Real | Double | Integer(2 | 4)) | (Date, Date) => None,
         (Real, _) => Some(Exact::Real),
         (Double, _) => Some(Exact::Double),
-        (Numeric { scale: Some(most), .. }, _) => scale(most),
+        (Numeric { scale: Some(max), .. }, _) => scale(max),
         (Date, _) => Some(Exact::Midnight),
         (Time(_), Timestamp(_) | TimestampTz(_)) => Some(Exact::Dateless),
-        (Time(most) | Timestamp(most) | TimestampTz(most), Time(digits) | Timestamp(digits)) if digits <= most => None,
-        (Time(most) | Timestamp(most) | TimestampTz(most), _) => fraction(most),
+        (Time(max) | Timestamp(max) | TimestampTz(max), Time(digits) | Timestamp(digits)) if digits <= max => None,
+        (Time(max) | Timestamp(max) | TimestampTz(max), _) => fraction(max),
         (Text(Some(length)), _) => usize::try_from(length).ok().map(Exact::Characters),
         _ => match column.name.as_str() {
             "money" => scale(2),

@@ -5,7 +5,7 @@ use super::{
     time::{era, padded, without_zone},
 };
 
-/// ISO 8601 as the server reads it: a year of a sign or before 1 is written its way.
+/// Converts ISO 8601 for the server, which has its own notation for signed years and years before 1.
 pub(super) fn iso(text: &str, zone: bool, out: &mut Vec<u8>) -> Result<(), EncodeError> {
     let shown = if zone { text } else { without_zone(text) };
     let (sign, rest) = match shown.as_bytes().first() {
@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn iso_texts_are_made_readable() {
+    fn converts_iso_strings_for_the_server() {
         let iso = |text: &str, zone| {
             let mut out = Vec::new();
             iso(text, zone, &mut out).unwrap();

@@ -1,6 +1,6 @@
-//! From a value to the text that the input function of its column's type reads.
+//! Encodes values in the text format that their column type's input function parses.
 //!
-//! How is worked out once for a field and its column ([`Encode::of`]); a value then costs one pass.
+//! The encoding is chosen once for each field and column ([`Encode::of`]), so each value takes a single pass.
 
 mod choose;
 pub(super) mod domain;
@@ -23,10 +23,10 @@ use levada_connector_kit::jdbc::sink::encode::{
 };
 use std::sync::Arc;
 
-/// Longest text of a value: the server takes no more in one field.
+/// The server's size limit for one field.
 pub(crate) const MAX_TEXT: usize = (1 << 30) - 1;
 
-/// The type of a column, beneath its domain.
+/// The base type of a column, with domains resolved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ColumnType {
     /// Name of the type in the catalog: `int4`, `bpchar`, `mood`.
@@ -35,29 +35,29 @@ pub(super) struct ColumnType {
     pub sql: String,
     /// Type of the elements, for an array.
     pub element: Option<Box<ColumnType>>,
-    /// Length or the like; -1 when there is none.
+    /// The type modifier, such as a length, or -1.
     pub modifier: i32,
-    /// Whether it is made of columns itself.
+    /// Whether it is a composite type.
     pub composite: bool,
 }
 
 impl ColumnType {
-    /// Whether it is one of these.
+    /// Whether it is one of these non-array types.
     pub(super) fn is(&self, names: &[&str]) -> bool {
         self.element.is_none() && names.contains(&self.name.as_str())
     }
 }
 
-/// Structs with a form of their own.
+/// Structs that have a special encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
     /// `io.debezium.data.VariableScaleDecimal`.
     VariableDecimal,
     /// `io.debezium.data.geometry.Point` into `point`.
     Point,
-    /// PostGIS' types by their binary form, into themselves.
+    /// A PostGIS value in binary form, for a PostGIS column.
     Geometry,
-    /// The same into `bytea`.
+    /// A PostGIS value for a `bytea` column.
     GeometryBytes,
     /// `io.debezium.data.SparseDoubleVector`.
     Sparse,
@@ -68,27 +68,27 @@ pub(super) enum Form {
 /// How a field's values become text.
 #[derive(Clone, Debug)]
 pub(super) enum Encode {
-    /// As the value itself says.
+    /// By the value's own type.
     Plain,
-    /// A truth value as a bit.
+    /// A boolean as a bit.
     Bit,
     /// Bytes into `bytea`.
     Hex,
-    /// Bytes that are the text of their type.
+    /// Bytes that already hold the type's text format.
     Opaque,
-    /// Bits, so many of them, or as few as there are.
+    /// A bit string of this width, or of the minimal width.
     Bits(Option<usize>),
     /// Unscaled bytes.
     Decimal(i32),
-    /// Text of a number, or the name of one that is none.
+    /// A number as a string, which may be NaN or infinite.
     NumberText,
     /// Days since 1970.
     Days,
     /// Time of day.
     Clock(Unit),
-    /// Time since 1970; with an offset of UTC where the column or the session minds zones.
+    /// A count since 1970, with a UTC offset if the column or the session uses time zones.
     Moment(Unit, bool),
-    /// The same as a number or a text of digits, or ISO 8601.
+    /// An instant given as a number, a string of digits, or ISO 8601.
     Instant(Unit, bool),
     /// ISO 8601 of a date or timestamp; with or without the zone.
     Iso(bool),
@@ -96,7 +96,7 @@ pub(super) enum Encode {
     IsoClock,
     /// Microseconds of an interval.
     Duration,
-    /// Numbers as pgvector has them.
+    /// Numbers in pgvector's format.
     Vector,
     /// A map into `hstore`.
     Hstore,
@@ -106,7 +106,7 @@ pub(super) enum Encode {
     Json(Arc<Schema>),
     /// An array.
     Array(Box<Encode>),
-    /// A struct with a form of its own.
+    /// A struct that has a special encoding.
     Struct(Form),
     /// A 32-bit float with the digits that it has as a 64-bit one, which is how `ALTER TABLE` converts it.
     Widened,
@@ -168,7 +168,7 @@ impl Encode {
     }
 }
 
-/// A value by its own type.
+/// Encodes a value by its own type.
 fn plain(value: &Value, out: &mut Vec<u8>) -> Result<(), EncodeError> {
     match value {
         Value::Boolean(value) => out.push(if *value { b't' } else { b'f' }),
@@ -185,7 +185,7 @@ fn plain(value: &Value, out: &mut Vec<u8>) -> Result<(), EncodeError> {
     Ok(())
 }
 
-/// Text, which the server takes no zero characters in.
+/// Appends a string. The server does not accept NUL characters.
 fn checked(text: &str, out: &mut Vec<u8>) -> Result<(), EncodeError> {
     if memchr::memchr(0, text.as_bytes()).is_some() {
         return Err(EncodeError::new(
@@ -205,7 +205,7 @@ fn hex(bytes: &[u8], out: &mut Vec<u8>) {
     out.extend(bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(*byte)]));
 }
 
-/// What `write` writes.
+/// The output of `write`.
 #[cfg(test)]
 fn written(write: impl Fn(&mut Vec<u8>) -> Result<(), EncodeError>) -> String {
     let mut out = Vec::new();

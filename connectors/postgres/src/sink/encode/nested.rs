@@ -1,4 +1,4 @@
-//! Values made of others: arrays, vectors, `hstore`, JSON.
+//! Encodes nested values: arrays, vectors, `hstore` and JSON.
 
 use super::{Encode, EncodeError, number, plain};
 use levada_connector_api::{Schema, SchemaType, Value};
@@ -14,7 +14,7 @@ const JSON_STYLE: JsonStyle = JsonStyle {
     ..JsonStyle::PLAIN
 };
 
-/// Appends `text` within quotes, `"` and `\` marked by `\`.
+/// Appends `text` in double quotes, and escapes `"` and `\`.
 pub(crate) fn quote(text: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
     let mut rest = text;
@@ -125,7 +125,7 @@ fn key_text(key: &Value) -> Result<String, JsonError> {
     Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
-/// Whether values of a schema are made of others, so that only JSON has a place for them.
+/// Whether the schema's values are nested so that only a JSON column can hold them.
 pub(crate) fn is_nested(schema: &Schema) -> bool {
     matches!(schema.kind, SchemaType::Map | SchemaType::Struct)
         || schema.value_schema.as_ref().is_some_and(|items| items.kind == SchemaType::Array || is_nested(items))
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn stores_and_json_are_written() {
+    fn encodes_hstore_and_json() {
         let entries = [(Value::string("a\""), Value::string("1")), (Value::string("b"), Value::Null)];
         assert_eq!(text(|out| hstore(&entries, out)), r#""a\""=>"1","b"=>NULL"#);
         assert_eq!(text(|out| hstore_of_json(r#"{"k":"v","n":null}"#, out)), r#""k"=>"v","n"=>NULL"#);

@@ -1,4 +1,4 @@
-//! Structs with a form of their own: decimals, points, geometries, structured times.
+//! Encodes structs that have a special format: decimals, points, geometries and structured times.
 
 use super::{EncodeError, Form, hex, plain};
 use levada_connector_api::{Struct, Value};
@@ -34,7 +34,7 @@ pub(super) fn write(form: Form, value: &Struct, out: &mut Vec<u8>) -> Result<(),
     }
 }
 
-/// Well-known binary with its reference system in it.
+/// Embeds the spatial reference id in well-known binary.
 fn with_srid(wkb: &[u8], srid: &Value) -> Vec<u8> {
     const HAS_SRID: u32 = 0x2000_0000;
     let Value::Int32(srid) = srid else { return wkb.to_vec() };

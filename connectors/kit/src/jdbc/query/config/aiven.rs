@@ -21,7 +21,7 @@ pub(crate) struct AivenQueryConfig {
     /// Where to begin without a stored offset, in milliseconds since 1970. Without it everything is read.
     #[config(key = "timestamp.initial.ms", group = "Mode")]
     pub timestamp_initial: Option<i64>,
-    /// Value of the incrementing column behind which to begin without a stored offset. Without it everything is read.
+    /// Value of the incrementing column after which to begin without a stored offset. Without it everything is read.
     #[config(key = "incrementing.initial", group = "Mode")]
     pub incrementing_initial: Option<i64>,
     /// Most rows of one poll.

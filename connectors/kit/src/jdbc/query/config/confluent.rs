@@ -90,7 +90,7 @@ pub(crate) struct ConfluentQueryConfig {
     /// Has no effect: at most two batches wait.
     #[config(key = "max.buffer.size", default = "0", importance = "low", group = "Connector")]
     pub buffer: i32,
-    /// Has no effect: a batch goes on as soon as it is there.
+    /// Has no effect: a batch is delivered as soon as it is ready.
     #[config(key = "poll.linger.ms", default = "5000", importance = "low", group = "Connector")]
     pub linger: Duration,
     /// Has no effect: rows are streamed.

@@ -1,4 +1,4 @@
-//! Which tables are read, and which columns tell of new rows.
+//! Selects the tables to read, and the columns that identify new rows.
 
 use crate::jdbc::TableId;
 use levada_java::regex::{JavaRegex, Options, split_list};
@@ -42,21 +42,21 @@ fn mapping(entry: &str) -> Result<(JavaRegex, Vec<String>), String> {
 /// Which tables are read.
 #[derive(Clone, Debug)]
 pub enum TableChoice {
-    /// All but these names.
+    /// All tables except these.
     Except(Vec<String>),
-    /// These names.
+    /// Only these tables.
     Named(Vec<String>),
-    /// By patterns: those of the first, without those of the second.
+    /// The tables that match one of the first patterns and none of the second.
     Patterns(Vec<JavaRegex>, Vec<JavaRegex>),
 }
 
 impl TableChoice {
-    /// By name.
+    /// Selects tables by name.
     pub(super) fn of_names(whitelist: &[String], blacklist: &[String]) -> Self {
         if whitelist.is_empty() { Self::Except(blacklist.to_vec()) } else { Self::Named(whitelist.to_vec()) }
     }
 
-    /// By patterns that `check_patterns` has accepted.
+    /// Selects tables by patterns that `check_patterns` has accepted.
     pub(super) fn of_patterns(include: &[String], exclude: &[String]) -> Self {
         let patterns = |texts: &[String]| texts.iter().filter_map(|text| pattern(text).ok()).collect();
         Self::Patterns(patterns(include), patterns(exclude))
@@ -81,7 +81,7 @@ impl TableChoice {
         }
     }
 
-    /// The key that narrows it most, for error texts.
+    /// The most restrictive key, for error messages.
     pub fn key(&self) -> &'static str {
         match self {
             Self::Except(_) => "table.blacklist",
@@ -90,7 +90,7 @@ impl TableChoice {
         }
     }
 
-    /// Names that none of `tables` has.
+    /// The configured names that match none of `tables`.
     pub fn missing(&self, database: &str, tables: &[TableId]) -> Vec<String> {
         let Self::Named(names) = self else { return Vec::new() };
         let found = |name: &&String| {
@@ -101,29 +101,30 @@ impl TableChoice {
     }
 }
 
-/// Names of columns: the same for all tables, or by table.
+/// Column names, either for all tables or for each table.
 #[derive(Clone, Debug)]
 pub struct ColumnNames {
     common: Vec<String>,
     by_table: Vec<(JavaRegex, Vec<String>)>,
-    /// The key they come from.
+    /// The key that configures them.
     pub key: &'static str,
 }
 
 impl ColumnNames {
-    /// Of a key with names and one with a mapping that `check_mapping` has accepted.
+    /// Combines a key that lists names with a mapping that `check_mapping` has accepted.
     pub(super) fn new(common: &[String], by_table: &[String], keys: [&'static str; 2]) -> Self {
         let by_table: Vec<_> = by_table.iter().filter_map(|entry| mapping(entry).ok()).collect();
         let common = common.iter().filter(|name| !name.is_empty()).cloned().collect();
         Self { common, key: if by_table.is_empty() { keys[0] } else { keys[1] }, by_table }
     }
 
-    /// Whether none is named.
+    /// Whether no column is configured.
     pub fn is_empty(&self) -> bool {
         self.common.is_empty() && self.by_table.is_empty()
     }
 
-    /// Those of a table, or of the query where it is none. With a mapping each table must have exactly one entry.
+    /// The columns for a table, or for the query if `table` is `None`. With a mapping, each table must match exactly
+    /// one entry.
     pub fn of(&self, table: Option<&TableId>) -> Result<&[String], String> {
         if self.by_table.is_empty() {
             return Ok(&self.common);
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_come_by_table() {
+    fn maps_columns_by_table() {
         let keys = ["timestamp.column.name", "timestamp.columns.mapping"];
         let names = ColumnNames::new(&[], &texts(&["public\\.a.*:[x|y]", "public\\.b:z"]), keys);
         assert_eq!(names.of(Some(&table("public", "ab"))).unwrap(), ["x", "y"]);

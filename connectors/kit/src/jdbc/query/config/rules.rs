@@ -40,12 +40,12 @@ fn common(config: &Config, query: &[&str], lists: &[&str]) -> Vec<KeyError> {
     errors
 }
 
-/// Of Confluent's keys.
+/// Validates Confluent's keys.
 pub(super) fn confluent(config: &Config) -> Vec<KeyError> {
     let lists = ["table.whitelist", "table.blacklist", "table.include.list", "table.exclude.list"];
     let mut errors = common(config, &["query", "query.masked"], &lists);
     let given = |key: &str| !value(config, key).is_empty();
-    let refuse = |key: &str, reason: &str| KeyError::invalid(key, value(config, key), reason);
+    let reject = |key: &str, reason: &str| KeyError::invalid(key, value(config, key), reason);
     if given("query") && given("query.masked") {
         errors.push(KeyError {
             key: "query".to_owned(),
@@ -54,7 +54,7 @@ pub(super) fn confluent(config: &Config) -> Vec<KeyError> {
     }
     for old in ["table.whitelist", "table.blacklist"].into_iter().filter(|old| given(old)) {
         if given("table.include.list") || given("table.exclude.list") {
-            errors.push(refuse(old, "table.include.list or table.exclude.list is given too; use names or patterns"));
+            errors.push(reject(old, "table.include.list or table.exclude.list is given too; use names or patterns"));
         }
     }
     let suffix = value(config, "query.suffix").to_ascii_uppercase();
@@ -62,10 +62,10 @@ pub(super) fn confluent(config: &Config) -> Vec<KeyError> {
     if cuts && value(config, "mode") == "timestamp" {
         let reason = "it may cut rows of one timestamp apart, and the rest would be missed; batch.max.rows bounds \
                       batches, or use mode=timestamp+incrementing";
-        errors.push(refuse("query.suffix", reason));
+        errors.push(reject("query.suffix", reason));
     }
     if given("table.exclude.list") && !given("table.include.list") {
-        errors.push(refuse(
+        errors.push(reject(
             "table.exclude.list",
             "it only excludes tables from table.include.list; set that to .* for all",
         ));
@@ -75,21 +75,21 @@ pub(super) fn confluent(config: &Config) -> Vec<KeyError> {
         ("incrementing.column.name", "incrementing.column.mapping"),
     ] {
         if given(names) && given(mapping) {
-            errors.push(refuse(mapping, &format!("{names} is given too; use one of the two")));
+            errors.push(reject(mapping, &format!("{names} is given too; use one of the two")));
         }
         if given(mapping) && (given("query") || given("query.masked")) {
-            errors.push(refuse(mapping, &format!("a query is not a table; use {names}")));
+            errors.push(reject(mapping, &format!("a query is not a table; use {names}")));
         }
     }
     errors
 }
 
-/// Of Aiven's keys.
+/// Validates Aiven's keys.
 pub(super) fn aiven(config: &Config) -> Vec<KeyError> {
     common(config, &["query"], &["table.whitelist", "table.blacklist"])
 }
 
-/// Keys, the values that are fine, and what follows from others.
+/// Each entry has a key, its supported values, and the consequence of any other value.
 const LIMITS: &[(&str, &[&str], &str)] = &[
     ("catalog.pattern", &[""], "a connection sees one database, that of connection.url"),
     ("query.retry.attempts", &["-1"], "transient errors are retried, and other errors fail the task"),
@@ -97,7 +97,7 @@ const LIMITS: &[(&str, &[&str], &str)] = &[
     ("jdbc.credentials.provider.class", &[""], "it is a Java class and is not run"),
 ];
 
-/// What of `config` has no effect, told at the start of a task: keys and reasons.
+/// The keys in `config` that have no effect, with the reasons. A task reports them when it starts.
 pub(crate) fn without_effect(config: &Config) -> Vec<(String, &'static str)> {
     let limited = LIMITS.iter().filter(|(key, fine, _)| !fine.contains(&value(config, key)));
     let backend = Backend::of_url(value(config, "connection.url"));

@@ -1,4 +1,4 @@
-//! What a task works by, whatever dialect its keys are in.
+//! A task's settings, independent of the dialect of its keys.
 
 use super::{
     AivenQueryConfig, ColumnNames, ConfluentQueryConfig, Granularity, Isolation, Mode, NumericMapping, Other,
@@ -8,17 +8,17 @@ use crate::jdbc::JdbcUrl;
 use levada_connector_api::{Config, ConfigDef, ConnectorConfig, ConnectorError, Result, config::Secret};
 use std::time::Duration;
 
-/// Whose keys a configuration has.
+/// The connector whose configuration keys are used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
-    /// Confluent's.
+    /// Confluent's JDBC source.
     Confluent,
-    /// Aiven's.
+    /// Aiven's JDBC source.
     Aiven,
 }
 
 impl Dialect {
-    /// The keys.
+    /// The definition of the dialect's keys.
     pub(crate) fn config_def(self) -> ConfigDef {
         match self {
             Self::Confluent => ConfluentQueryConfig::config_def(),
@@ -30,15 +30,15 @@ impl Dialect {
 /// Where to begin without a stored offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Initial {
-    /// Milliseconds since 1970; -1 is the time of the first start where `now` says so.
+    /// Milliseconds since 1970. If `now` is set, -1 means the time of the first start.
     pub timestamp: Option<i64>,
     /// Value of the incrementing column.
     pub incrementing: Option<i64>,
-    /// Whether -1 is now.
+    /// Whether a timestamp of -1 means the current time.
     pub now: bool,
 }
 
-/// What a task works by.
+/// A task's settings.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The URL, for its parameters.
@@ -47,35 +47,35 @@ pub struct Settings {
     pub user: Option<String>,
     /// The value of `connection.password`.
     pub password: Option<Secret>,
-    /// How often a connection is tried, and the time between.
+    /// The number of connection attempts, and the back-off between them.
     pub attempts: (u32, Duration),
-    /// The query, where it is not tables that are read.
+    /// The query to read instead of tables.
     pub query: Option<String>,
-    /// Which tables.
+    /// The tables to read.
     pub tables: TableChoice,
-    /// Their databases, in MySQL.
+    /// The pattern for their databases, in MySQL.
     pub catalog_pattern: Option<String>,
-    /// Their schemas.
+    /// The pattern for their schemas.
     pub schema_pattern: Option<String>,
-    /// Their kinds.
+    /// The table types to include.
     pub table_types: Vec<String>,
-    /// Whether tables are meant with their schema.
+    /// Whether table names are qualified with their schema.
     pub qualify: bool,
-    /// How new rows are told.
+    /// How new rows are detected.
     pub mode: Mode,
-    /// The growing column; none named is the identity or serial column.
+    /// The incrementing column. By default it is the identity or serial column.
     pub incrementing: ColumnNames,
     /// The columns with the time of the last change.
     pub timestamps: ColumnNames,
-    /// Refuse those that may be null.
+    /// Whether to reject nullable incrementing and timestamp columns.
     pub non_null: bool,
     /// Where to begin.
     pub initial: Initial,
-    /// How far behind the clock is read.
+    /// How far reading lags behind the database's clock.
     pub delay: Duration,
-    /// Wait for transactions in progress.
+    /// Whether to wait for transactions in progress.
     pub wait: bool,
-    /// Added to each query.
+    /// The SQL that is appended to each query.
     pub suffix: String,
     /// Isolation of the reading transaction.
     pub isolation: Isolation,
@@ -85,24 +85,24 @@ pub struct Settings {
     pub utc: bool,
     /// How `numeric` is represented.
     pub numeric: NumericMapping,
-    /// How `numeric` without precision is.
+    /// How `numeric` without a precision is represented.
     pub unbound: UnboundNumeric,
-    /// How types without a form are.
+    /// How unsupported types are represented.
     pub other: Other,
-    /// How timestamps are.
+    /// How timestamps are represented.
     pub granularity: Granularity,
-    /// Begins names of topics.
+    /// The prefix of topic names.
     pub prefix: String,
-    /// Most rows of a batch.
+    /// The maximum number of rows in a batch.
     pub batch_rows: usize,
-    /// Time between readings of a table.
+    /// The interval between polls of a table.
     pub poll_interval: Duration,
-    /// Time between looks for tables.
+    /// The interval between checks for new and dropped tables.
     pub table_poll_interval: Duration,
 }
 
 impl Settings {
-    /// Of a configuration in `dialect`.
+    /// Parses a configuration in `dialect`.
     pub fn read(dialect: Dialect, config: &Config) -> Result<Self> {
         match dialect {
             Dialect::Confluent => Self::confluent(ConfluentQueryConfig::parse(config)?),
@@ -187,7 +187,7 @@ impl Settings {
         })
     }
 
-    /// The database that the connection is to.
+    /// The name of the connected database.
     pub fn database(&self) -> &str {
         self.url.database_for(self.user.as_deref())
     }

@@ -1,30 +1,30 @@
-//! Keys that Confluent's source and Aiven's, which came from it, have both, and those of Levada's own.
+//! The keys that Confluent's source shares with its fork, Aiven's, and Levada's own keys.
 
 use crate::jdbc::url;
 use levada_connector_api::{ConfigEnum, ConnectorConfig, SchemaType, config::Secret};
 use std::time::Duration;
 
-/// How new rows are told from old ones.
+/// How new rows are detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub enum Mode {
-    /// They are not: everything is read each time.
+    /// Every poll reads all rows.
     Bulk,
-    /// By a column that grows with each new row.
+    /// By a column that increases with each new row.
     Incrementing,
     /// By columns with the time of the last change.
     Timestamp,
-    /// By both.
+    /// By both kinds of columns.
     #[config(name = "timestamp+incrementing")]
     TimestampIncrementing,
 }
 
 impl Mode {
-    /// Whether it reads a time.
+    /// Whether it uses timestamp columns.
     pub fn uses_timestamp(self) -> bool {
         matches!(self, Self::Timestamp | Self::TimestampIncrementing)
     }
 
-    /// Whether it reads a growing column.
+    /// Whether it uses an incrementing column.
     pub fn uses_incrementing(self) -> bool {
         matches!(self, Self::Incrementing | Self::TimestampIncrementing)
     }
@@ -39,10 +39,10 @@ pub enum NumericMapping {
     /// Whole numbers of at most 18 digits as integers.
     #[config(name = "precision_only")]
     PrecisionOnly,
-    /// The same, and fractions of at most 18 digits as doubles.
+    /// Like `PrecisionOnly`, and fractions of at most 18 digits as doubles.
     #[config(name = "best_fit")]
     BestFit,
-    /// The same, and all fractions as doubles.
+    /// Like `PrecisionOnly`, and all fractions as doubles.
     #[config(name = "best_fit_eager_double")]
     BestFitEagerDouble,
 }
@@ -61,9 +61,9 @@ pub enum NumericForm {
 impl NumericMapping {
     /// The form of a column with this precision and scale.
     pub fn form(self, precision: i32, scale: i32) -> NumericForm {
-        // With a negative scale the number has that many digits more.
+        // A negative scale adds that many digits.
         let digits = precision - scale.min(0);
-        // A 64-bit integer always has room for 18 digits.
+        // A 64-bit integer can hold any 18 digits.
         let is_short = digits <= 18;
         match self {
             Self::None => NumericForm::Decimal,
@@ -80,23 +80,23 @@ impl NumericMapping {
     }
 }
 
-/// `numeric` without precision and scale, which Connect's Decimal has no form for.
+/// How to represent a `numeric` without precision and scale, which Connect's Decimal cannot express.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub enum UnboundNumeric {
-    /// As a Decimal with 127 digits behind the point, as Confluent's connector has it.
+    /// As a Decimal of scale 127, like Confluent's connector.
     Decimal,
-    /// As a Decimal without digits behind the point; a value that has some is an error.
+    /// As a Decimal of scale 0. A value with a fraction is an error.
     Whole,
-    /// As text.
+    /// As a string.
     String,
     /// As a double.
     Double,
 }
 
-/// Values of types that the Java connectors leave out.
+/// How to represent types that the Java connectors omit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub enum Other {
-    /// Left out here too, with a warning.
+    /// Omit the column, with a warning.
     Skip,
     /// As the server's text.
     String,
@@ -123,7 +123,7 @@ pub enum Isolation {
 }
 
 impl Isolation {
-    /// What stands behind BEGIN.
+    /// The clause that follows `BEGIN`.
     pub fn sql(self) -> &'static str {
         match self {
             Self::Default => "",
@@ -135,7 +135,7 @@ impl Isolation {
     }
 }
 
-/// Keys of both.
+/// The keys of both dialects.
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct SharedKeys {
@@ -188,7 +188,7 @@ pub(crate) struct SharedKeys {
     /// Zone that columns of type `timestamp` are in.
     #[config(key = "db.timezone", default = "UTC", non_empty, group = "Database")]
     pub zone: String,
-    /// How new rows are told from old ones: `bulk`, `incrementing`, `timestamp`, `timestamp+incrementing`.
+    /// How new rows are detected: `bulk`, `incrementing`, `timestamp`, `timestamp+incrementing`.
     #[config(key = "mode", importance = "high", required, group = "Mode")]
     pub mode: Mode,
     /// Column that grows with each new row; when it is empty, the identity or serial column.
@@ -209,14 +209,14 @@ pub(crate) struct SharedKeys {
     /// Time from one reading of a table to the next.
     #[config(key = "poll.interval.ms", default = "5000", importance = "high", group = "Connector")]
     pub poll_interval: Duration,
-    /// Time from one look for new and dropped tables to the next.
+    /// Interval between checks for new and dropped tables.
     #[config(key = "table.poll.interval.ms", default = "60000", importance = "low", group = "Connector")]
     pub table_poll_interval: Duration,
     /// Begins the names of topics, before the table's; with `query` the whole name.
     #[config(key = "topic.prefix", importance = "high", required, group = "Connector")]
     pub prefix: String,
     /// Read only what no transaction in progress can still add to: no row is missed because it was committed later than
-    /// rows behind it. Rows come later while transactions that write stay open. PostgreSQL only.
+    /// the rows after it. Rows are delayed while transactions that write stay open. PostgreSQL only.
     #[config(key = "wait.for.transactions", default = "true", group = "Levada")]
     pub wait: bool,
     /// `numeric` without precision: `decimal` (a Decimal of scale 127), `whole` (a Decimal of scale 0, fractions are an error),

@@ -67,7 +67,8 @@ pub(crate) struct ConfluentConfig {
         group = "Data"
     )]
     pub calendar: String,
-    /// Fields of the value to take as timestamps, instants since 1970, though they are int64 or texts of a number or ISO 8601.
+    /// Fields of the value to treat as timestamps, instants since 1970, although they are int64 or strings with a
+    /// number or ISO 8601.
     #[config(key = "timestamp.fields.list", default = "", importance = "low", group = "Data")]
     pub timestamp_fields: Vec<String>,
     /// What the numbers of `timestamp.fields.list` count.
@@ -79,7 +80,7 @@ pub(crate) struct ConfluentConfig {
         group = "Data"
     )]
     pub timestamp_precision: String,
-    /// Column for values that are texts.
+    /// Column for values that are strings.
     #[config(key = "string.output.value.column.name", default = "record_value", importance = "low", group = "Data")]
     pub text_column: String,
     /// Whether a null is written as its schema's default, where it has one.

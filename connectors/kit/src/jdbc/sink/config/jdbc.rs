@@ -1,10 +1,10 @@
-//! Keys that Confluent's sink and Aiven's, which came from it, have both.
+//! The keys that Confluent's sink shares with its fork, Aiven's.
 
 use crate::jdbc::url;
 use levada_connector_api::{ConnectorConfig, config::Secret};
 use std::time::Duration;
 
-/// Where the rows go.
+/// The connection keys.
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct JdbcConnection {
@@ -29,7 +29,7 @@ pub(crate) struct JdbcConnection {
     pub dialect: String,
 }
 
-/// Which rows of which tables, and how often they are tried.
+/// The keys for tables, rows and retries.
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct JdbcRows {
@@ -51,7 +51,8 @@ pub(crate) struct JdbcRows {
         group = "Data"
     )]
     pub pk_mode: String,
-    /// Names of key columns: three for `kafka`, the column for a key that is no struct, a subset of the fields otherwise.
+    /// Names of key columns: three for `kafka`, the column for a key that is not a struct, a subset of the fields
+    /// otherwise.
     #[config(key = "pk.fields", default = "", group = "Data")]
     pub pk_fields: Vec<String>,
     /// Fields of the value to write; all when it is empty. Key columns stay.
@@ -60,7 +61,7 @@ pub(crate) struct JdbcRows {
     /// Zone of timestamps in columns without one.
     #[config(key = "db.timezone", default = "UTC", non_empty, group = "Data")]
     pub zone: String,
-    /// Make missing tables.
+    /// Create missing tables.
     #[config(key = "auto.create", default = "false", group = "Tables")]
     pub create: bool,
     /// Add missing columns.

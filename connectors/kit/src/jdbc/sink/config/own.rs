@@ -1,21 +1,21 @@
-//! Keys of Levada's own that all three classes have.
+//! Levada's own keys, which all three classes have.
 
 use levada_connector_api::{ConfigEnum, ConnectorConfig};
 use levada_formats::Typing;
 
-/// Whether a crash may double a record.
+/// Whether a crash can duplicate a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(crate) enum ExactlyOnceMode {
-    /// It may.
+    /// At-least-once delivery.
     None,
     /// Offsets are kept in a table, in the transaction of the rows.
     Transaction,
 }
 
-/// What becomes of maps and structs where a column has no place for them.
+/// How to handle maps and structs that have no column type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(crate) enum NestedValues {
-    /// The record is refused.
+    /// The record is rejected.
     Fail,
     /// New columns for them are `jsonb`.
     Jsonb,
@@ -28,7 +28,7 @@ pub(crate) struct OwnConfig {
     /// record is written twice, whatever crashes; `none` is at least once.
     #[config(key = "exactly.once.mode", default = "none", group = "Levada")]
     pub exactly_once: ExactlyOnceMode,
-    /// `exactly.once.mode=transaction`: the table, made when it is missing; may be `schema.table`.
+    /// `exactly.once.mode=transaction`: the table, created when it is missing; may be `schema.table`.
     #[config(key = "exactly.once.table", default = "connect_offsets", non_empty, importance = "low", group = "Levada")]
     pub offsets_table: String,
     /// What stands in a change event for a large value that the source was not sent: such columns are left alone.

@@ -4,16 +4,15 @@ use super::{Dialect, JdbcUrl};
 use crate::jdbc::{Backend, sink::naming::unknown_variable};
 use levada_connector_api::{Config, ConfigDef, config::KeyError};
 
-/// A key that is set to something without effect, and what follows.
+/// A key whose value has no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ignored {
-    /// Key.
     pub key: String,
-    /// What follows from that.
+    /// The consequence for the user.
     pub reason: &'static str,
 }
 
-/// Keys, the values that are fine, whether others are refused, and why.
+/// A key, its supported values, whether other values are rejected, and the reason.
 type Limit = (&'static str, &'static [&'static str], bool, &'static str);
 
 const VARIABLES: &str =
@@ -44,7 +43,7 @@ const LIMITS: &[Limit] = &[
     ("date.calendar.system", &["PROLEPTIC_GREGORIAN", "LEGACY"], false, "dates are those of the proleptic calendar"),
 ];
 
-/// Debezium's keys that would change what is written: the values that are fine, and why others are not.
+/// Debezium's keys that would change what is written, with their supported values and the reason for rejecting others.
 const UNSUPPORTED: &[(&str, &[&str], &str)] = &[
     (
         "keyed.message.batch.mode",
@@ -104,15 +103,15 @@ pub(crate) fn rounding_advice(config: &Config) -> Vec<KeyError> {
     vec![KeyError { key: "rounding.allowed".to_owned(), message: message.to_owned() }]
 }
 
-fn limited(known: &ConfigDef, config: &Config, refused: bool) -> impl Iterator<Item = (&'static str, &'static str)> {
-    LIMITS.iter().filter(move |limit| limit.2 == refused).filter_map(move |(key, fine, _, reason)| {
+fn limited(known: &ConfigDef, config: &Config, rejected: bool) -> impl Iterator<Item = (&'static str, &'static str)> {
+    LIMITS.iter().filter(move |limit| limit.2 == rejected).filter_map(move |(key, fine, _, reason)| {
         let value = config.get(*key)?.trim();
         let wrong = !fine.iter().any(|fine| fine.eq_ignore_ascii_case(value));
-        (wrong && (refused || known.key(key).is_some())).then_some((*key, *reason))
+        (wrong && (rejected || known.key(key).is_some())).then_some((*key, *reason))
     })
 }
 
-/// What of `config` has no effect, told at the start of a task. `known` has the keys of the dialect.
+/// The keys in `config` that have no effect, which a task reports when it starts. `known` defines the dialect's keys.
 pub(crate) fn ignored(dialect: Dialect, known: &ConfigDef, config: &Config) -> Vec<Ignored> {
     let mut found: Vec<_> = limited(known, config, false)
         .chain(unsupported_keys(dialect, config))
@@ -173,12 +172,12 @@ fn common(config: &Config, known: &ConfigDef, dialect: Dialect) -> Vec<KeyError>
     errors
 }
 
-/// Of Confluent's keys.
+/// Validates Confluent's keys.
 pub(super) fn confluent(config: &Config, known: &ConfigDef) -> Vec<KeyError> {
     common(config, known, Dialect::Confluent)
 }
 
-/// Of Aiven's keys.
+/// Validates Aiven's keys.
 pub(super) fn aiven(config: &Config, known: &ConfigDef) -> Vec<KeyError> {
     let mut errors = common(config, known, Dialect::Aiven);
     let mapping = shown(config, "topics.to.tables.mapping", "");
@@ -192,7 +191,7 @@ pub(super) fn aiven(config: &Config, known: &ConfigDef) -> Vec<KeyError> {
     errors
 }
 
-/// Of Debezium's keys.
+/// Validates Debezium's keys.
 pub(super) fn debezium(config: &Config, known: &ConfigDef) -> Vec<KeyError> {
     let mut errors = common(config, known, Dialect::Debezium);
     if !shown(config, "field.include.list", "").is_empty() && !shown(config, "field.exclude.list", "").is_empty() {

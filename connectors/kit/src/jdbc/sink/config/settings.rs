@@ -1,4 +1,4 @@
-//! What a task works by, whatever dialect its keys are in.
+//! A task's settings, independent of the dialect of its keys.
 
 use super::{
     AivenConfig, ConfluentConfig, DebeziumConfig, JdbcUrl, NestedValues, OwnConfig,
@@ -21,18 +21,18 @@ use std::time::Duration;
 /// How rows are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InsertMode {
-    /// As new rows.
+    /// Insert new rows.
     Insert,
-    /// As new rows, or over those of the same key.
+    /// Insert new rows, and update those whose key exists.
     Upsert,
-    /// Over rows of the same key only.
+    /// Only update rows whose key exists.
     Update,
 }
 
 /// Where key columns come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PkMode {
-    /// There are none.
+    /// There are no key columns.
     None,
     /// Topic, partition, offset.
     Kafka,
@@ -52,7 +52,7 @@ pub struct FieldFilter {
 }
 
 impl FieldFilter {
-    /// Of two lists of `field` or `topic:field`.
+    /// Each entry is `field` or `topic:field`.
     fn new(include: Vec<String>, exclude: Vec<String>) -> Self {
         Self { include, exclude }
     }
@@ -66,12 +66,12 @@ impl FieldFilter {
     }
 }
 
-/// What a task works by.
+/// A task's settings.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Whose keys.
+    /// The dialect of the keys.
     pub dialect: Dialect,
-    /// Names of keys, for error texts.
+    /// The dialect's key names, for error messages.
     pub keys: KeyNames,
     /// The URL, for its parameters.
     pub url: JdbcUrl,
@@ -79,25 +79,25 @@ pub struct Settings {
     pub user: Option<String>,
     /// The value of `connection.password`.
     pub password: Option<Secret>,
-    /// How often a connection is tried, and the time between.
+    /// The number of connection attempts, and the back-off between them.
     pub attempts: (u32, Duration),
     /// How rows are written.
     pub insert_mode: InsertMode,
     /// Where key columns come from.
     pub pk_mode: PkMode,
-    /// Which they are; empty is all.
+    /// The key fields. An empty list selects all.
     pub pk_fields: Vec<String>,
-    /// Whether deletions delete.
+    /// Whether tombstones and delete events delete rows.
     pub delete: bool,
-    /// Whether truncations truncate.
+    /// Whether truncate events empty the table.
     pub truncate: bool,
-    /// Make tables.
+    /// Whether to create missing tables.
     pub create: bool,
-    /// Add columns.
+    /// Whether to add missing columns.
     pub evolve: bool,
-    /// Names of tables.
+    /// How tables are named.
     pub naming: Naming,
-    /// What the database does with names.
+    /// The database's rules for identifiers.
     pub names: NameRules,
     /// Which fields are written.
     pub fields: FieldFilter,
@@ -105,21 +105,21 @@ pub struct Settings {
     pub zone: String,
     /// Whether the zone is UTC, so that nothing is shifted.
     pub utc: bool,
-    /// Column of values that are texts.
+    /// The column for records whose value is a string.
     pub text_column: Option<String>,
-    /// Fields that are timestamps whatever their schema says.
+    /// Fields that are treated as timestamps, regardless of their schema.
     pub timestamps: Vec<String>,
     /// Whether these are counted in nanoseconds instead of microseconds.
     pub timestamp_nanos: bool,
-    /// Nulls become defaults.
+    /// Whether a null is replaced by its schema's default.
     pub replace_null: bool,
-    /// Most failures in a row.
+    /// The maximum number of consecutive retries.
     pub max_retries: u32,
-    /// Time between tries.
+    /// The back-off between retries.
     pub retry_backoff: Duration,
     /// The table of offsets, with `exactly.once.mode=transaction`.
     pub offsets_table: Option<String>,
-    /// What stands for a value that was not sent.
+    /// The placeholder for a value that the source did not receive.
     pub placeholder: String,
     /// Maps and structs become `jsonb`.
     pub nested: bool,
@@ -127,17 +127,17 @@ pub struct Settings {
     pub native: bool,
     /// Scale of new columns for decimals without one; `None` leaves them unconstrained.
     pub decimal_scale: Option<i32>,
-    /// Columns are widened.
+    /// Whether to widen columns.
     pub widen: bool,
     /// The server may round and truncate values.
     pub rounding: bool,
     /// Deferrable constraints are checked at the end.
     pub defer: bool,
-    /// Where values without a schema get one from.
+    /// How values without a schema get one.
     pub typing: TypingRule,
 }
 
-/// Settings of all dialects that come from keys of other names.
+/// Settings that all dialects have, under different key names.
 struct Given {
     url: String,
     user: Option<String>,
@@ -173,7 +173,7 @@ impl Settings {
         self.offsets_table.as_ref().map(parse).transpose().map_err(ConnectorError::config)
     }
 
-    /// Of a configuration in `dialect`.
+    /// Parses a configuration in `dialect`.
     pub fn read(dialect: Dialect, config: &Config) -> Result<Self> {
         let mut settings = match dialect {
             Dialect::Debezium => Self::debezium(DebeziumConfig::parse(config)?),
@@ -192,7 +192,7 @@ impl Settings {
             insert_mode: config.insert_mode,
             pk_mode: config.pk_mode,
             pk_fields: config.pk_fields.unwrap_or_default(),
-            // Where both names are set the newer one counts.
+            // If both keys are set, the newer one takes precedence.
             zone: config
                 .zone_before
                 .filter(|zone| config.zone == "UTC" && !zone.trim().is_empty())
@@ -235,7 +235,7 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Of the keys that Confluent and Aiven have both.
+    /// Reads the keys that Confluent and Aiven share.
     fn jdbc(
         dialect: Dialect,
         connection: JdbcConnection,

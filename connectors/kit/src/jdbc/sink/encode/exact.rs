@@ -1,6 +1,6 @@
 //! Detects values that a database would round or truncate without an error when it stores them in their column.
 
-/// What the text of a value must satisfy. A text that the server rejects anyway passes.
+/// A condition on an encoded value. Values that the server rejects anyway pass it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exact {
     /// At most this many digits after the point.
@@ -22,12 +22,12 @@ pub enum Exact {
 }
 
 impl Exact {
-    /// What the column would lose of a value with this text, if anything.
+    /// Describes what the column would lose of this encoded value, if anything.
     pub fn loss(self, text: &[u8]) -> Option<String> {
         let text = std::str::from_utf8(text).ok()?;
         Some(match self {
-            Self::Scale(most) if Digits::of(text).is_some_and(|number| number.scale() > i64::from(most)) => {
-                format!("the column's scale of {most} would round it")
+            Self::Scale(max) if Digits::of(text).is_some_and(|number| number.scale() > i64::from(max)) => {
+                format!("the column's scale of {max} would round it")
             }
             Self::Real if !survives(text, |text| text.parse::<f32>().ok()) => "type real would round it".to_owned(),
             Self::Double if !survives(text, |text| text.parse::<f64>().ok()) => {
@@ -35,13 +35,13 @@ impl Exact {
             }
             Self::Midnight if has_time_of_day(text) => "type date would drop its time of day".to_owned(),
             Self::Dateless => "the column would drop its date".to_owned(),
-            Self::Fraction(most) if fraction_digits(text) > most.unsigned_abs() as usize => {
-                format!("the column keeps {most} digits of a second and would round it")
+            Self::Fraction(max) if fraction_digits(text) > max.unsigned_abs() as usize => {
+                format!("the column keeps {max} digits of a second and would round it")
             }
-            Self::Characters(most) if text.len() > most && ends_in_spaces(text, most) => {
-                format!("the column keeps {most} characters and would drop its trailing spaces")
+            Self::Characters(max) if text.len() > max && ends_in_spaces(text, max) => {
+                format!("the column keeps {max} characters and would drop its trailing spaces")
             }
-            Self::Bytes(most) if text.len() > most => format!("the column keeps {most} bytes and would truncate it"),
+            Self::Bytes(max) if text.len() > max => format!("the column keeps {max} bytes and would truncate it"),
             _ => return None,
         })
     }

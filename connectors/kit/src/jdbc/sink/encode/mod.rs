@@ -1,4 +1,4 @@
-//! Values as the text that SQL databases read, and the schema names that give a value its meaning.
+//! Encodes values in the text formats of SQL databases, and names the logical types.
 
 mod exact;
 pub mod number;
@@ -20,11 +20,11 @@ pub enum Unit {
     Nanos,
 }
 
-/// Prefix of the names of Debezium's types of time.
+/// The prefix of Debezium's temporal type names.
 pub const DEBEZIUM_TIME: &str = "io.debezium.time.";
 
-/// Name of the schema of a field that `timestamp.fields.list` makes a timestamp: counted in, or as a text that ISO 8601 or a
-/// count is.
+/// The schema names for fields in `timestamp.fields.list`, by unit. Such a field is a count, or a string with a count
+/// or ISO 8601.
 pub const LISTED_TIME: [(&str, Unit); 2] =
     [("levada.sink.MicroTimestamp", Unit::Micros), ("levada.sink.NanoTimestamp", Unit::Nanos)];
 
@@ -32,13 +32,13 @@ pub const LISTED_TIME: [(&str, Unit); 2] =
 pub const INSTANTS: [(&str, Unit); 2] =
     [("levada.sink.MicroInstant", Unit::Micros), ("levada.sink.NanoInstant", Unit::Nanos)];
 
-/// Why a value has no text. Never holds the value, which may be anybody's secret.
+/// Why a value cannot be encoded. It never contains the value, which may be a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct EncodeError(pub String);
 
 impl EncodeError {
-    /// With this reason.
+    /// Creates an error with this reason.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
@@ -56,7 +56,7 @@ pub fn whole(value: &Value) -> Result<i64, EncodeError> {
     }
 }
 
-/// A number's digits.
+/// Appends an integer.
 #[inline]
 pub fn integer(number: i64, out: &mut Vec<u8>) {
     if number < 0 {

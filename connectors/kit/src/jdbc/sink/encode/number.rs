@@ -3,12 +3,12 @@
 use super::{EncodeError, time::padded};
 use std::io::Write as _;
 
-/// Longest bytes of a decimal: beyond what PostgreSQL's `numeric` has digits for.
+/// The maximum size of a decimal. It exceeds what PostgreSQL's `numeric` can hold.
 const MAX_DECIMAL_BYTES: usize = 64 * 1024;
-/// Greatest scale of PostgreSQL's `numeric`, either way.
+/// The greatest absolute scale of PostgreSQL's `numeric`.
 const MAX_SCALE: i32 = 16_383;
 
-/// A floating-point number, by the shortest digits of its own width.
+/// Appends a floating-point number, with the fewest digits that identify it at its own width.
 pub fn float<T: std::fmt::Display + std::fmt::LowerExp>(number: f64, exact: T, out: &mut Vec<u8>) {
     if number.is_nan() {
         out.extend_from_slice(b"NaN");
@@ -22,7 +22,7 @@ pub fn float<T: std::fmt::Display + std::fmt::LowerExp>(number: f64, exact: T, o
     }
 }
 
-/// The name of a number that is none, in the server's words.
+/// The server's spelling of NaN and the infinities.
 pub fn special(text: &str) -> &str {
     match text {
         "NAN" => "NaN",
@@ -32,7 +32,7 @@ pub fn special(text: &str) -> &str {
     }
 }
 
-/// Big-endian two's complement with `scale` digits behind the point.
+/// Appends a decimal from its big-endian two's complement and its scale.
 pub fn decimal(bytes: &[u8], scale: i32, out: &mut Vec<u8>) -> Result<(), EncodeError> {
     if !(-MAX_SCALE..=MAX_SCALE).contains(&scale) || bytes.len() > MAX_DECIMAL_BYTES {
         return Err(EncodeError::new("the decimal has more digits than the database keeps"));
@@ -54,7 +54,7 @@ pub fn decimal(bytes: &[u8], scale: i32, out: &mut Vec<u8>) -> Result<(), Encode
     Ok(())
 }
 
-/// Bits from bytes, the lowest first: `width` of them, or from the highest that is set.
+/// Appends a bit string from little-endian bytes. It has `width` bits, or else starts at the highest set bit.
 pub fn bits(bytes: &[u8], width: Option<usize>, out: &mut Vec<u8>) -> Result<(), EncodeError> {
     let bit = |at: usize| bytes.get(at / 8).is_some_and(|byte| byte >> (at % 8) & 1 == 1);
     let used = (0..bytes.len() * 8).rev().find(|at| bit(*at)).map_or(0, |at| at + 1);
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn floats_come_back() {
+    fn floats_round_trip() {
         for number in [0.1, -1.5, 1e300, 5e-324, f64::MAX, 123_456_789.125, 1e15, 1e-5] {
             let shown = text(|out| {
                 float(number, number, out);
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn bits_are_read_from_the_lowest() {
+    fn reads_bits_in_little_endian_order() {
         assert_eq!(text(|out| bits(&[1, 2], Some(10), out)), "1000000001");
         assert_eq!(text(|out| bits(&[5], None, out)), "101");
         assert_eq!(text(|out| bits(&[], Some(3), out)), "000");

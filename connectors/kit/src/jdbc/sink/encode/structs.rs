@@ -1,4 +1,4 @@
-//! Debezium's structs that stand for one value: decimals with their own scale, and structured dates and times.
+//! Encodes Debezium's structs that represent one value: variable-scale decimals, and structured dates and times.
 
 use super::{EncodeError, number, time, whole};
 use levada_connector_api::{Struct, Value};
@@ -74,7 +74,7 @@ pub fn structured(value: &Struct, out: &mut Vec<u8>) -> Result<(), EncodeError> 
     Ok(())
 }
 
-/// Each part with its own sign, as ISO 8601 and the server have it.
+/// Appends an ISO 8601 duration in which each part has its own sign, as the server expects.
 fn duration(number: impl Fn(&str) -> Result<i64, EncodeError>, out: &mut Vec<u8>) -> Result<(), EncodeError> {
     let (seconds, micros) = (number("seconds")?, number("nanos")? / 1000);
     let total = i128::from(seconds) * 1_000_000 + i128::from(micros);

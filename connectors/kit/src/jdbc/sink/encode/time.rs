@@ -1,4 +1,4 @@
-//! Dates and times in SQL's ISO form, the years before Christ with their era.
+//! Encodes dates and times in SQL's ISO format, with the suffix BC for years before 1.
 
 use super::{EncodeError, Unit};
 use levada_connector_api::java_text::civil;
@@ -20,7 +20,7 @@ pub fn padded(number: u64, width: usize, out: &mut Vec<u8>) {
     }
 }
 
-/// The date without its era; true when that is BC.
+/// Appends a date without its era, and returns whether it is BC.
 fn date(days: i64, out: &mut Vec<u8>) -> bool {
     let (year, month, day) = civil(days);
     let bc = year <= 0;
@@ -51,7 +51,7 @@ pub fn era(bc: bool, out: &mut Vec<u8>) {
     }
 }
 
-/// Days since 1970; the ends of 32 bits are the infinities.
+/// Appends a date from days since 1970. The extremes of a 32-bit integer are the infinities.
 pub fn days(days: i64, out: &mut Vec<u8>) {
     match days {
         days if days == i64::from(i32::MAX) => out.extend_from_slice(b"infinity"),
@@ -77,7 +77,7 @@ pub fn clock(number: i64, unit: Unit, out: &mut Vec<u8>) -> Result<(), EncodeErr
     Ok(())
 }
 
-/// Time since 1970. The numbers that stand for the infinities are those of the Java driver.
+/// Appends a timestamp from a count since 1970. The infinities have the same numbers as in the Java driver.
 pub fn moment(number: i64, unit: Unit, zoned: bool, out: &mut Vec<u8>) {
     const INFINITY: i64 = 9_223_372_036_825_200_000;
     const MINUS_INFINITY: i64 = -9_223_372_036_832_400_000;
@@ -104,7 +104,8 @@ pub fn moment(number: i64, unit: Unit, zoned: bool, out: &mut Vec<u8>) {
     era(bc, out);
 }
 
-/// An interval of microseconds, in hours and less as the source counted them; the ends of what there is are the infinities.
+/// Appends an interval from microseconds, in hours and smaller units as the source counted them. The extreme values are
+/// the infinities.
 pub fn duration(micros: i64, out: &mut Vec<u8>) {
     if matches!(micros, i64::MIN | i64::MAX) {
         out.extend_from_slice(if micros < 0 { b"-infinity" } else { b"infinity" });
@@ -116,10 +117,10 @@ pub fn duration(micros: i64, out: &mut Vec<u8>) {
     hours(micros.unsigned_abs(), out);
 }
 
-/// A text without the `Z` or offset at its end.
+/// Removes a trailing `Z` or offset.
 pub fn without_zone(text: &str) -> &str {
     let text = text.strip_suffix(['Z', 'z']).unwrap_or(text);
-    // `10:00:00+02:00`, and never the dashes of a date.
+    // This matches the offset in `10:00:00+02:00`, but never the dashes of a date.
     match text.rfind(['+', '-']) {
         Some(at) if text.get(..at).is_some_and(|before| before.contains(':')) => text.get(..at).unwrap_or(text),
         _ => text,
@@ -137,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn dates_and_moments_are_the_servers() {
+    fn formats_dates_and_timestamps_for_the_server() {
         assert_eq!(text(|out| days(19_782, out)), "2024-02-29");
         assert_eq!(text(|out| days(-735_160, out)), "0044-03-15 BC");
         assert_eq!(text(|out| days(i64::from(i32::MAX), out)), "infinity");
@@ -153,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn clocks_end_with_the_day() {
+    fn rejects_times_beyond_one_day() {
         let clock = |number, unit| {
             let mut out = Vec::new();
             clock(number, unit, &mut out).map(|()| String::from_utf8(out).unwrap())

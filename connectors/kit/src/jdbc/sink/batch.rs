@@ -1,0 +1,217 @@
+//! Splits a batch into transactions, and tracks its progress across retries. If the database rejects a row, the transactions are
+//! halved until one holds only that row.
+
+use super::{
+    Settings, claims,
+    columns::Mismatch,
+    database::DriverResult,
+    event::{self, Change},
+    ledger::{Ledger, OffsetStore},
+    plan::{Catalog, Plan, Planner},
+};
+use levada_connector_api::{ConnectorError, Result, SinkRecord, SinkTaskContext, TopicPartition};
+use std::{
+    collections::{HashMap, HashSet},
+    ops::Range,
+    sync::Arc,
+};
+
+/// How a driver writes rows.
+pub trait WritePath: Catalog + OffsetStore {
+    /// Writes a non-empty prefix of `range` in one transaction, together with its [`Batch::offsets`].
+    ///
+    /// Before it commits or reports a record, the driver must verify that the table descriptions it used are current.
+    async fn write(
+        &self,
+        connection: &mut Self::Connection,
+        batch: &mut Batch<'_, '_, Self>,
+        range: Range<usize>,
+    ) -> DriverResult<Outcome, Self>;
+}
+
+/// How a transaction ended.
+#[derive(Debug)]
+pub enum Outcome {
+    /// Every record before `end` is committed or reported.
+    Committed {
+        /// The index after the last record.
+        end: usize,
+        /// The offsets that the transaction stored.
+        offsets: Vec<(TopicPartition, i64)>,
+    },
+    /// The database rejected a row, and the transaction was rolled back. A driver that isolates invalid rows within the
+    /// transaction never returns this.
+    Rejected {
+        /// The index after the last record.
+        end: usize,
+        /// The database's message.
+        reason: String,
+    },
+}
+
+/// The write that a record requires.
+pub enum Job<'r, D: Catalog> {
+    /// Writes or deletes a row.
+    Row(Change<'r>, Arc<Plan<D>>),
+    /// Deletes all rows of a table.
+    Truncate(Arc<D::Table>),
+}
+
+/// How far a batch has come. The runtime delivers the same records again after a retriable error.
+#[derive(Default)]
+struct Progress {
+    /// Identifies the batch by its first record and its length.
+    batch: Option<(Arc<str>, i32, i64, usize)>,
+    committed: usize,
+    reported: HashSet<usize>,
+}
+
+/// A task's state between batches.
+pub(super) struct Writer<D: Catalog> {
+    pub ledger: Option<Ledger>,
+    pub plans: Planner<D>,
+    context: Arc<dyn SinkTaskContext>,
+    progress: Progress,
+}
+
+impl<D: WritePath> Writer<D> {
+    pub(super) fn new(settings: &Settings, context: Arc<dyn SinkTaskContext>) -> Result<Self> {
+        let ledger = Ledger::new(settings, context.connector())?;
+        Ok(Self { ledger, plans: Planner::new(), context, progress: Progress::default() })
+    }
+
+    /// Invalidates what was read on the previous connection.
+    pub(super) fn connection_lost(&mut self) {
+        self.plans.clear();
+        if let Some(ledger) = &mut self.ledger {
+            ledger.claims.session_ended();
+        }
+    }
+
+    /// Claims new partitions, and stores the offsets of records that wrote nothing.
+    pub(super) async fn store(
+        &mut self,
+        connection: &mut D::Connection,
+        consumed: &[(TopicPartition, i64)],
+    ) -> DriverResult<(), D> {
+        let Some(ledger) = &mut self.ledger else { return Ok(()) };
+        ledger.claim::<D>(connection, &*self.context).await?;
+        ledger.store::<D>(connection, &*self.context, consumed).await
+    }
+
+    /// Writes a batch. A retry of the batch skips the records that are already committed or reported.
+    pub(super) async fn write(
+        &mut self,
+        database: &D,
+        connection: &mut D::Connection,
+        records: &[SinkRecord],
+        untyped: &HashMap<usize, String>,
+    ) -> DriverResult<(), D> {
+        let identity = records
+            .first()
+            .map(|first| (Arc::clone(first.original_topic()), first.partition, first.offset, records.len()));
+        if self.progress.batch != identity {
+            self.progress = Progress { batch: identity, ..Progress::default() };
+        }
+        self.store(connection, &[]).await?;
+        let mut window = records.len();
+        while self.progress.committed < records.len() {
+            let start = self.progress.committed;
+            let range = start..records.len().min(start + window);
+            let mut batch = Batch { database, records, untyped, writer: &mut *self };
+            match database.write(connection, &mut batch, range.clone()).await? {
+                Outcome::Committed { end, offsets } => {
+                    if let Some(ledger) = &mut self.ledger {
+                        ledger.claims.advanced(&offsets);
+                    }
+                    (self.progress.committed, window) = (end, records.len().min(window * 2));
+                }
+                Outcome::Rejected { end, reason } => {
+                    if range.len() == 1 {
+                        batch.report(start, &reason)?;
+                        self.progress.committed = end;
+                    }
+                    window = ((end - start) / 2).max(1);
+                }
+            }
+        }
+        self.progress = Progress::default();
+        Ok(())
+    }
+}
+
+/// The batch that a driver is writing. Records are identified by their index.
+pub struct Batch<'w, 'r, D: Catalog> {
+    database: &'w D,
+    records: &'r [SinkRecord],
+    untyped: &'w HashMap<usize, String>,
+    writer: &'w mut Writer<D>,
+}
+
+impl<'r, D: WritePath> Batch<'_, 'r, D> {
+    /// The record at `index`.
+    pub fn record(&self, index: usize) -> &'r SinkRecord {
+        &self.records[index]
+    }
+
+    /// Plans a record. Returns `None` if it requires no write, or is already stored or reported. This may run DDL, so no
+    /// transaction may be open.
+    pub async fn job(&mut self, connection: &mut D::Connection, index: usize) -> DriverResult<Option<Job<'r, D>>, D> {
+        let (database, record) = (self.database, self.record(index));
+        let Writer { ledger, plans, progress, .. } = &mut *self.writer;
+        let is_stored = |ledger: &Ledger| ledger.claims.has(record.original_topic(), record.partition, record.offset);
+        if progress.reported.contains(&index) || ledger.as_ref().is_some_and(is_stored) {
+            return Ok(None);
+        }
+        if let Some(reason) = self.untyped.get(&index) {
+            return Err(Mismatch(reason.clone()).into());
+        }
+        // The slow paths are boxed, so that the future for each record stays small.
+        Ok(match event::change(record, database.settings()).map_err(Mismatch)? {
+            Change::Skip => None,
+            Change::Truncate => Box::pin(plans.table_of(database, connection, record)).await?.map(Job::Truncate),
+            change => match plans.cached(database.settings(), record)? {
+                Some(plan) => Some(Job::Row(change, plan)),
+                None => Box::pin(plans.plan(database, connection, record)).await?.map(|plan| Job::Row(change, plan)),
+            },
+        })
+    }
+
+    /// Passes a record to the connector's error handling, at most once.
+    pub fn report(&mut self, index: usize, reason: &str) -> Result<()> {
+        let record = self.record(index);
+        if !self.writer.progress.reported.contains(&index) {
+            let position =
+                format!("topic {}, partition {}, offset {}", record.original_topic(), record.partition, record.offset);
+            self.writer.context.report(record, ConnectorError::data(format!("{reason} ({position})")))?;
+            self.writer.progress.reported.insert(index);
+        }
+        Ok(())
+    }
+
+    /// The offsets to store with these records. Empty without exactly-once delivery.
+    pub fn offsets(&self, range: Range<usize>) -> Vec<(TopicPartition, i64)> {
+        if self.writer.ledger.is_some() { claims::offsets_after(&self.records[range]) } else { Vec::new() }
+    }
+
+    /// Makes reported records durable in the dead letter queue. Call it before committing offsets, because a restart resumes
+    /// after them.
+    pub fn flush_reports(&self) -> Result<()> {
+        if self.writer.ledger.is_some() { self.writer.context.flush_reports() } else { Ok(()) }
+    }
+
+    /// Stores `offsets` in the open transaction. Fails if the task no longer owns one of their partitions.
+    pub async fn advance(
+        &self,
+        connection: &mut D::Connection,
+        offsets: &[(TopicPartition, i64)],
+    ) -> DriverResult<(), D> {
+        let Some(ledger) = &self.writer.ledger else { return Ok(()) };
+        ledger.advance::<D>(connection, offsets).await
+    }
+
+    /// Whether the task must stop.
+    pub fn is_cancelled(&self) -> bool {
+        self.writer.context.cancelled()
+    }
+}

@@ -1,0 +1,241 @@
+//! The offset table, which is written in the same transaction as the rows (`exactly.once.mode=transaction`).
+//!
+//! Claiming a partition raises the epoch of its row, and a transaction advances only offsets of its own epoch. So a task that has
+//! lost a partition writes nothing (invariant 8), and neither does a connection that its task has abandoned. An update also
+//! requires the offset that the task last wrote or read, which detects a restore of the target. The consumer group's committed
+//! offsets follow the table and are never ahead of it.
+
+use super::{
+    Dialect, Settings,
+    claims::{self, Claims, SESSION_STEP},
+    database::{Database, DriverResult, SinkError},
+    naming::TableName,
+};
+use crate::problems::Problems;
+use levada_connector_api::{Config, ConnectorError, OffsetChange, Result, SinkTaskContext, TopicPartition};
+use std::sync::Arc;
+
+pub use super::claims::Claim;
+
+/// Identifies a connector's rows in the offset table.
+#[derive(Debug)]
+pub struct OffsetTable {
+    /// The table.
+    pub name: TableName,
+    /// The connector's name.
+    pub connector: String,
+    /// Whether the table has the column `topic_id`, which tables of earlier releases lack.
+    pub has_topic_ids: bool,
+}
+
+/// A conditional update of one row.
+#[derive(Debug)]
+pub struct OffsetUpdate<'a> {
+    /// The row's partition.
+    pub partition: &'a TopicPartition,
+    /// The new offset. An update never lowers the stored offset.
+    pub next: i64,
+    /// The offset and epoch that the row must have.
+    pub expected: Claim,
+}
+
+/// The statements that a driver runs on the offset table.
+pub trait OffsetStore: Database {
+    /// The maximum number of updates in one call to [`Self::update_offsets`].
+    const MAX_UPDATES: usize;
+
+    /// Creates the table if it is missing, and returns whether it has the column `topic_id`.
+    async fn create_offset_table(connection: &mut Self::Connection, table: &OffsetTable) -> DriverResult<bool, Self>;
+
+    /// Raises the epoch of a partition's row, or inserts the row with offset `initial`. Stores `topic_id` if the row has none, or
+    /// its offset is 0. Returns the row and its topic id.
+    async fn claim(
+        connection: &mut Self::Connection,
+        table: &OffsetTable,
+        partition: &TopicPartition,
+        initial: i64,
+        topic_id: Option<&str>,
+    ) -> DriverResult<Option<(Claim, Option<String>)>, Self>;
+
+    /// Sets a row's epoch if the row has the epoch of `held` and at least its offset. Returns the row in either case.
+    async fn reclaim(
+        connection: &mut Self::Connection,
+        table: &OffsetTable,
+        partition: &TopicPartition,
+        held: Claim,
+        epoch: i64,
+    ) -> DriverResult<Option<Claim>, Self>;
+
+    /// Reads a partition's row.
+    async fn read_offset(
+        connection: &mut Self::Connection,
+        table: &OffsetTable,
+        partition: &TopicPartition,
+    ) -> DriverResult<Option<Claim>, Self>;
+
+    /// Runs updates in the open transaction, and returns how many rows matched.
+    async fn update_offsets(
+        connection: &mut Self::Connection,
+        table: &OffsetTable,
+        updates: &[OffsetUpdate<'_>],
+    ) -> DriverResult<u64, Self>;
+
+    /// Begins a transaction that only updates offsets.
+    async fn begin(connection: &mut Self::Connection) -> DriverResult<(), Self>;
+
+    /// Commits that transaction if `result` is a success, and otherwise makes sure that it is rolled back.
+    async fn finish(connection: &mut Self::Connection, result: DriverResult<(), Self>) -> DriverResult<(), Self>;
+
+    /// Sets the offsets of (topic, partition) pairs in one transaction. `None` deletes a row, and an empty list deletes all rows
+    /// of the connector. An offset that a user sets refers to the current topic of that name, so its topic id is cleared.
+    async fn alter_offsets(
+        connection: &mut Self::Connection,
+        table: &OffsetTable,
+        changes: &[(&str, i64, Option<i64>)],
+    ) -> DriverResult<(), Self>;
+
+    /// Adds context to the error of a seek to a stored offset.
+    fn seek_error(_partition: &TopicPartition, _offset: i64, error: ConnectorError) -> ConnectorError {
+        error
+    }
+
+    /// Runs a user's change of offsets to completion on the calling thread.
+    fn run_alteration(&self, work: impl Future<Output = DriverResult<(), Self>>) -> Result<()>;
+}
+
+/// A task's rows in the offset table.
+#[derive(Debug)]
+pub(super) struct Ledger {
+    table: OffsetTable,
+    exists: bool,
+    pub claims: Claims,
+}
+
+impl Ledger {
+    /// Returns `None` without exactly-once delivery.
+    pub(super) fn new(settings: &Settings, connector: &str) -> Result<Option<Self>> {
+        Ok(settings.offsets_table_name()?.map(|name| Self {
+            table: OffsetTable { name, connector: connector.to_owned(), has_topic_ids: false },
+            exists: false,
+            claims: Claims::default(),
+        }))
+    }
+
+    /// Claims new partitions and seeks to their stored offsets. After a lost connection, also reads what its last commit did.
+    /// Fails if an offset belongs to a deleted topic of the same name.
+    pub(super) async fn claim<D: OffsetStore>(
+        &mut self,
+        connection: &mut D::Connection,
+        context: &dyn SinkTaskContext,
+    ) -> DriverResult<(), D> {
+        self.create::<D>(connection).await?;
+        if self.claims.stale {
+            self.reclaim::<D>(connection).await?;
+            self.claims.stale = false;
+        }
+        while let Some(committed) = self.claims.unclaimed.last() {
+            let (table, partition) = (&self.table, &committed.partition);
+            let id = context.topic_id(&partition.topic).filter(|_| table.has_topic_ids);
+            let row = D::claim(connection, table, partition, committed.offset.unwrap_or(0), id.as_deref()).await?;
+            let (claim, stored_id) = row.ok_or_else(|| {
+                ConnectorError::fatal(
+                    "the table of offsets has lost the row of a partition of this task; restart the task",
+                )
+            })?;
+            if id.zip(stored_id).is_some_and(|(id, stored)| id != stored) {
+                let text = claims::recreated(&table.name, partition, claim.next, &table.connector);
+                return Err(ConnectorError::fatal(text).into());
+            }
+            if let Some((partition, next)) = self.claims.claimed(claim) {
+                context.seek(&partition, next).map_err(|error| D::seek_error(&partition, next, error))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores the consumed offsets that are ahead of the table. One transaction holds them all, so that a conflict on one partition
+    /// advances no other.
+    pub(super) async fn store<D: OffsetStore>(
+        &mut self,
+        connection: &mut D::Connection,
+        context: &dyn SinkTaskContext,
+        consumed: &[(TopicPartition, i64)],
+    ) -> DriverResult<(), D> {
+        let offsets = self.claims.behind(consumed);
+        if offsets.is_empty() {
+            return Ok(());
+        }
+        context.flush_reports()?;
+        D::begin(connection).await?;
+        let result = self.advance::<D>(connection, &offsets).await;
+        D::finish(connection, result).await?;
+        self.claims.advanced(&offsets);
+        Ok(())
+    }
+
+    /// Advances offsets in the open transaction. Fails if a partition belongs to another task, or if its stored offset is not the
+    /// one that this task last wrote or read.
+    pub(super) async fn advance<D: OffsetStore>(
+        &self,
+        connection: &mut D::Connection,
+        offsets: &[(TopicPartition, i64)],
+    ) -> DriverResult<(), D> {
+        for offsets in offsets.chunks(D::MAX_UPDATES) {
+            let mut updates = Vec::with_capacity(offsets.len());
+            for (partition, next) in offsets {
+                let expected = self.claims.held.get(partition).copied().unwrap_or(Claim { next: -1, epoch: -1 });
+                updates.push(OffsetUpdate { partition, next: *next, expected });
+            }
+            if (D::update_offsets(connection, &self.table, &updates).await? as usize) < updates.len() {
+                let mut rows = Vec::new();
+                for (partition, _) in offsets {
+                    rows.push((partition, D::read_offset(connection, &self.table, partition).await?));
+                }
+                return Err(self.claims.conflict(&self.table.name, &rows).into());
+            }
+        }
+        Ok(())
+    }
+
+    async fn create<D: OffsetStore>(&mut self, connection: &mut D::Connection) -> DriverResult<(), D> {
+        if !self.exists {
+            self.table.has_topic_ids = D::create_offset_table(connection, &self.table).await?;
+            self.exists = true;
+        }
+        Ok(())
+    }
+
+    /// The update waits for a transaction of the former connection, and then fences it. It asks for the same epoch until a
+    /// response arrives, so that a lost response does not look like another task's claim. The stored offset is ahead if a commit
+    /// with an unknown outcome succeeded, and behind only if the target has lost commits.
+    async fn reclaim<D: OffsetStore>(&mut self, connection: &mut D::Connection) -> DriverResult<(), D> {
+        for (partition, held) in self.claims.held.clone() {
+            let epoch = held.epoch + SESSION_STEP;
+            let stored = D::reclaim(connection, &self.table, &partition, held, epoch).await?;
+            let Some(claim) = stored.filter(|claim| claim.epoch == epoch && claim.next >= held.next) else {
+                return Err(self.claims.conflict(&self.table.name, &[(&partition, stored)]).into());
+            };
+            self.claims.held.insert(partition, claim);
+        }
+        Ok(())
+    }
+}
+
+/// Changes stored offsets while no task runs.
+pub(super) fn alter<D: OffsetStore>(
+    dialect: Dialect,
+    config: &Config,
+    connector: &str,
+    changes: &[OffsetChange],
+) -> Result<()> {
+    let database = D::new(dialect, config).map_err(|error| error.into_connector_error(dialect.key_names()))?;
+    let Some(mut ledger) = Ledger::new(database.settings(), connector)? else { return Ok(()) };
+    let changes: Vec<_> = changes.iter().map(claims::change).collect();
+    database.run_alteration(async {
+        let mut connection = database.connect(&database.dialer(Arc::new(Problems::new(drop)))?).await?;
+        ledger.create::<D>(&mut connection).await?;
+        D::alter_offsets(&mut connection, &ledger.table, &changes).await?;
+        D::close(connection).await;
+        Ok(())
+    })
+}

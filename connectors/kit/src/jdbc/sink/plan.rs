@@ -1,0 +1,318 @@
+//! Maps a record's fields to the columns of its table, and creates or alters the table where the settings allow it.
+
+use super::{
+    Settings,
+    columns::{self, Columns, Mismatch},
+    database::{Database, DriverResult, SinkError},
+    event,
+    field_selection::{FieldSelection, Source, wanted},
+    naming::TableName,
+    native,
+    plan_cache::PlanCache,
+    retry::ErrorClass,
+};
+use levada_connector_api::{Schema, SinkRecord, Value};
+use std::{collections::HashMap, sync::Arc};
+
+/// The maximum number of cached tables and destinations (invariant 9).
+const MAX_TABLES: usize = 4096;
+
+/// A table as a driver has read it from the catalog. Columns are identified by their index.
+pub trait TableDescription: Send + Sync {
+    /// The names of the table and its columns.
+    fn names(&self) -> Columns<'_>;
+
+    /// A value that changes whenever the table is altered.
+    fn version(&self) -> &str;
+
+    /// Whether the sink ignores a field for this column, because the database computes it.
+    fn ignores(&self, column: usize, is_key: bool) -> bool;
+
+    /// Whether the column holds dates, times or timestamps.
+    fn is_temporal(&self, column: usize) -> bool;
+}
+
+/// When a cached table description is compared with the catalog during planning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refresh {
+    /// Before each new plan, through [`Catalog::is_current`].
+    BeforePlanning,
+    /// Only if a record does not fit it.
+    OnMismatch,
+}
+
+/// DDL that the sink asks a driver to run.
+pub enum SchemaChange<'a, D: Catalog> {
+    /// Creates a table with one column for each field.
+    Create(&'a TableName, &'a [FieldSelection], &'a [D::NewColumn]),
+    /// Adds columns.
+    AddColumns(&'a D::Table, &'a [D::NewColumn]),
+}
+
+/// How a driver reads and changes table definitions, and encodes values for their columns.
+pub trait Catalog: Database {
+    /// The description of a table.
+    type Table: TableDescription;
+    /// The definition of a column that does not exist yet.
+    type NewColumn;
+    /// Encodes the values of one field for one column.
+    type Encoder: Send + Sync;
+
+    /// When cached descriptions are refreshed.
+    const REFRESH: Refresh;
+
+    /// Describes a table. Returns `None` if it does not exist.
+    async fn load_table(
+        &self,
+        connection: &mut Self::Connection,
+        name: &TableName,
+    ) -> DriverResult<Option<Self::Table>, Self>;
+
+    /// Whether a cached description may be used for a new plan.
+    async fn is_current(_connection: &mut Self::Connection, _table: &Self::Table) -> DriverResult<bool, Self> {
+        Ok(true)
+    }
+
+    /// Defines a column for each of `fields`, which are a subset of the record's fields, `all`.
+    async fn define_columns(
+        &self,
+        connection: &mut Self::Connection,
+        fields: &[&FieldSelection],
+        all: &[FieldSelection],
+    ) -> DriverResult<Vec<Self::NewColumn>, Self>;
+
+    /// Whether a column is `NOT NULL` without a default.
+    fn is_required(column: &Self::NewColumn) -> bool;
+
+    /// Runs DDL. Another task may make the same change concurrently.
+    async fn apply(&self, connection: &mut Self::Connection, change: SchemaChange<'_, Self>) -> DriverResult<(), Self>;
+
+    /// Widens the columns that are too narrow for `fields`, and returns whether there were any.
+    async fn widen(
+        &self,
+        _connection: &mut Self::Connection,
+        _table: &Arc<Self::Table>,
+        _fields: &[FieldSelection],
+    ) -> DriverResult<bool, Self> {
+        Ok(false)
+    }
+
+    /// The encoder for a column, or the reason why the column cannot hold values of `schema`. `connection` is `None` in a preview.
+    fn encoder(
+        &self,
+        connection: Option<&Self::Connection>,
+        table: &Self::Table,
+        column: usize,
+        schema: &Arc<Schema>,
+    ) -> Result<Self::Encoder, Mismatch>;
+
+    /// Rejects a plan that the database would execute incorrectly.
+    fn check_plan(&self, _plan: &Plan<Self>) -> DriverResult<(), Self> {
+        Ok(())
+    }
+}
+
+/// A column that a record fills.
+#[derive(Debug)]
+pub struct PlanColumn<E> {
+    /// Its index in the table.
+    pub target: usize,
+    /// Where its value comes from.
+    pub source: Source,
+    /// How its value is encoded.
+    pub encoder: E,
+    /// The value that replaces null.
+    pub default: Option<Value>,
+    /// Whether it is part of the key.
+    pub key: bool,
+}
+
+/// How records with one destination and one pair of schemas are written.
+pub struct Plan<D: Catalog> {
+    /// The description on which the plan is based.
+    pub table: Arc<D::Table>,
+    /// The columns, key columns first.
+    pub columns: Vec<PlanColumn<D::Encoder>>,
+    /// The indexes of the key columns in the table.
+    pub keys: Arc<[usize]>,
+    /// The number of fields in the row's schema.
+    pub width: usize,
+}
+
+impl<D: Catalog> Plan<D> {
+    /// Plans a record for a table that has all its columns.
+    pub(super) fn new(
+        database: &D,
+        connection: Option<&D::Connection>,
+        table: Arc<D::Table>,
+        fields: Vec<FieldSelection>,
+        record: &SinkRecord,
+    ) -> DriverResult<Self, D> {
+        let names = table.names();
+        let mut columns: Vec<PlanColumn<D::Encoder>> = Vec::with_capacity(fields.len());
+        for field in fields {
+            let target = names.find(&field.name)?;
+            if table.ignores(target, field.key) {
+                continue;
+            }
+            if columns.iter().any(|other| other.target == target) {
+                let (column, table) = (names.names[target], names.table);
+                let text = format!("two fields of the record are for column {column} of table {table}");
+                return Err(Mismatch(text).into());
+            }
+            // A temporal column always takes the logical type, regardless of `native.types`.
+            let schema =
+                if table.is_temporal(target) { native::resolve(&field.schema) } else { Arc::clone(&field.schema) };
+            let encoder = database
+                .encoder(connection, &table, target, &schema)
+                .map_err(|reason| Mismatch(format!("field {} of table {}: {reason}", field.name, names.table)))?;
+            let default = field.schema.default.clone().filter(|_| database.settings().replace_null);
+            columns.push(PlanColumn { target, source: field.source, encoder, default, key: field.key });
+        }
+        if columns.is_empty() {
+            return Err(Mismatch(format!("the record has no field for a column of table {}", names.table)).into());
+        }
+        let keys = columns.iter().filter(|column| column.key).map(|column| column.target).collect();
+        let width = record.value_schema.as_ref().map_or(0, |schema| event::row_schema(schema).fields.len());
+        let plan = Self { table, columns, keys, width };
+        database.check_plan(&plan)?;
+        Ok(plan)
+    }
+}
+
+/// Creates plans, and caches them with the table descriptions on which they are based.
+pub(super) struct Planner<D: Catalog> {
+    plans: PlanCache<Arc<Plan<D>>>,
+    tables: HashMap<TableName, Arc<D::Table>>,
+}
+
+impl<D: Catalog> Planner<D> {
+    pub(super) fn new() -> Self {
+        Self { plans: PlanCache::new(), tables: HashMap::new() }
+    }
+
+    pub(super) fn clear(&mut self) {
+        *self = Self::new();
+    }
+
+    pub(super) fn cached(
+        &mut self,
+        settings: &Settings,
+        record: &SinkRecord,
+    ) -> Result<Option<Arc<Plan<D>>>, Mismatch> {
+        Ok(self.plans.get(record, dynamic_name(settings, record)?))
+    }
+
+    /// Creates and caches a record's plan. Returns `None` for a deletion from a missing table.
+    pub(super) async fn plan(
+        &mut self,
+        database: &D,
+        connection: &mut D::Connection,
+        record: &SinkRecord,
+    ) -> DriverResult<Option<Arc<Plan<D>>>, D> {
+        let name = table_name(database.settings(), record)?;
+        let cached = self.tables.get(&name).filter(|_| D::REFRESH == Refresh::OnMismatch).cloned();
+        let mut planned = self.evolve_and_plan(database, connection, &name, record).await;
+        if let Some(cached) = cached
+            && planned.as_ref().is_err_and(|error| error.classify() == ErrorClass::Mismatch)
+            && self.reload(database, connection, &name).await?.is_none_or(|table| table.version() != cached.version())
+        {
+            planned = self.evolve_and_plan(database, connection, &name, record).await;
+        }
+        let Some(plan) = planned?.map(Arc::new) else { return Ok(None) };
+        self.plans.insert(record, dynamic_name(database.settings(), record)?, Arc::clone(&plan));
+        Ok(Some(plan))
+    }
+
+    /// The table of a record, if it exists.
+    pub(super) async fn table_of(
+        &mut self,
+        database: &D,
+        connection: &mut D::Connection,
+        record: &SinkRecord,
+    ) -> DriverResult<Option<Arc<D::Table>>, D> {
+        self.table(database, connection, &table_name(database.settings(), record)?).await
+    }
+
+    async fn evolve_and_plan(
+        &mut self,
+        database: &D,
+        connection: &mut D::Connection,
+        name: &TableName,
+        record: &SinkRecord,
+    ) -> DriverResult<Option<Plan<D>>, D> {
+        let (settings, vanished) = (database.settings(), || D::Error::table_vanished(name));
+        let fields = wanted(settings, record).map_err(Mismatch)?;
+        let mut table = match self.table(database, connection, name).await? {
+            Some(table) => table,
+            None if record.value_schema.is_none() => return Ok(None),
+            None if settings.create => {
+                let columns = database.define_columns(connection, &Vec::from_iter(&fields), &fields).await?;
+                database.apply(connection, SchemaChange::Create(name, &fields, &columns)).await?;
+                self.table(database, connection, name).await?.ok_or_else(vanished)?
+            }
+            None => return Err(D::Error::setup(settings.keys.table, columns::no_table(settings, name))),
+        };
+        let missing = table.names().missing(settings, &fields)?;
+        if !missing.is_empty() {
+            let columns = database.define_columns(connection, &missing, &fields).await?;
+            if let Some((field, _)) = missing.iter().zip(&columns).find(|(_, column)| D::is_required(column)) {
+                return Err(Mismatch(columns::cannot_add(table.names().table, &field.name)).into());
+            }
+            database.apply(connection, SchemaChange::<D>::AddColumns(&table, &columns)).await?;
+            table = self.reload(database, connection, name).await?.ok_or_else(vanished)?;
+        }
+        if database.widen(connection, &table, &fields).await? {
+            table = self.reload(database, connection, name).await?.ok_or_else(vanished)?;
+        }
+        Plan::new(database, Some(connection), table, fields, record).map(Some)
+    }
+
+    async fn table(
+        &mut self,
+        database: &D,
+        connection: &mut D::Connection,
+        name: &TableName,
+    ) -> DriverResult<Option<Arc<D::Table>>, D> {
+        if self.tables.len().max(self.plans.destinations()) >= MAX_TABLES {
+            self.clear();
+        }
+        if let Some(cached) = self.tables.get(name).cloned() {
+            if D::is_current(connection, &cached).await? {
+                return Ok(Some(cached));
+            }
+            self.clear();
+        }
+        let loaded = database.load_table(connection, name).await?.map(Arc::new);
+        self.tables.extend(loaded.clone().map(|table| (name.clone(), table)));
+        Ok(loaded)
+    }
+
+    /// Refreshes a description, and drops the plans that are based on an older one. A batch that has used such a plan fails its
+    /// version check and is replanned.
+    async fn reload(
+        &mut self,
+        database: &D,
+        connection: &mut D::Connection,
+        name: &TableName,
+    ) -> DriverResult<Option<Arc<D::Table>>, D> {
+        if D::REFRESH == Refresh::OnMismatch {
+            self.tables.remove(name);
+        }
+        let table = self.table(database, connection, name).await?;
+        if let Some(table) = &table {
+            let name = table.names().table;
+            self.plans.retain(|plan| plan.table.version() == table.version() || plan.table.names().table != name);
+        }
+        Ok(table)
+    }
+}
+
+/// The table's name if it depends on the record, and not only on its topic.
+fn dynamic_name(settings: &Settings, record: &SinkRecord) -> Result<Option<String>, Mismatch> {
+    settings.naming.by_record().then(|| settings.naming.text(record)).transpose().map_err(Mismatch)
+}
+
+pub(super) fn table_name(settings: &Settings, record: &SinkRecord) -> Result<TableName, Mismatch> {
+    settings.naming.text(record).and_then(|text| settings.table_name(&text, settings.keys.table)).map_err(Mismatch)
+}

@@ -1,0 +1,143 @@
+//! Reads and alters tables for the sink's planner, and chooses the encoders for their columns.
+
+use super::{
+    config::Settings,
+    database::{Connection, Postgres},
+    encode::{
+        ColumnType, Encode,
+        domain::{Domain, MAX_PRECISION},
+    },
+    failure::Failure,
+    fields::{Extensions, NewColumn},
+    schema::{self, Column, Table},
+};
+use levada_connector_api::{Schema, SchemaType};
+use levada_connector_kit::jdbc::sink::{
+    columns::{Columns, Mismatch},
+    field_selection::FieldSelection,
+    naming::TableName,
+    plan::{self, Catalog, Refresh, SchemaChange, TableDescription},
+};
+use std::sync::Arc;
+
+pub(super) type Plan = plan::Plan<Postgres>;
+pub(super) type PlanColumn = plan::PlanColumn<Encode>;
+
+impl TableDescription for Table {
+    fn names(&self) -> Columns<'_> {
+        Columns { table: &self.name, names: self.columns.iter().map(|column| column.name.as_str()).collect() }
+    }
+
+    fn version(&self) -> &str {
+        &self.version
+    }
+
+    fn ignores(&self, column: usize, _is_key: bool) -> bool {
+        self.columns[column].generated
+    }
+
+    fn is_temporal(&self, column: usize) -> bool {
+        scalar(&self.columns[column].kind).is(&["date", "time", "timetz", "timestamp", "timestamptz"])
+    }
+}
+
+impl Catalog for Postgres {
+    type Table = Table;
+    type NewColumn = NewColumn;
+    type Encoder = Encode;
+
+    const REFRESH: Refresh = Refresh::OnMismatch;
+
+    async fn load_table(&self, connection: &mut Connection, name: &TableName) -> Result<Option<Table>, Failure> {
+        Ok(schema::load(&connection.session, name).await?)
+    }
+
+    async fn define_columns(
+        &self,
+        connection: &mut Connection,
+        fields: &[&FieldSelection],
+        _all: &[FieldSelection],
+    ) -> Result<Vec<NewColumn>, Failure> {
+        let extensions = schema::extensions(&connection.session).await?;
+        fields.iter().map(|field| Ok(new_column(field, &self.settings, &extensions)?)).collect()
+    }
+
+    fn is_required(column: &NewColumn) -> bool {
+        column.not_null && column.default.is_none()
+    }
+
+    async fn apply(&self, connection: &mut Connection, change: SchemaChange<'_, Self>) -> Result<(), Failure> {
+        let session = &connection.session;
+        Ok(match change {
+            SchemaChange::Create(name, fields, columns) => schema::create(session, name, columns, fields).await,
+            SchemaChange::AddColumns(table, columns) => schema::add_columns(session, table, columns).await,
+        }?)
+    }
+
+    async fn widen(
+        &self,
+        connection: &mut Connection,
+        table: &Arc<Table>,
+        fields: &[FieldSelection],
+    ) -> Result<bool, Failure> {
+        let narrow = too_narrow(&self.settings, table, fields);
+        if !narrow.is_empty() {
+            schema::widen(&connection.session, table, &narrow).await?;
+        }
+        Ok(!narrow.is_empty())
+    }
+
+    fn encoder(
+        &self,
+        _connection: Option<&Connection>,
+        table: &Table,
+        column: usize,
+        schema: &Arc<Schema>,
+    ) -> Result<Encode, Mismatch> {
+        let column = &table.columns[column];
+        let mut encode = Encode::of(schema, &column.kind, self.settings.encoding()).map_err(Mismatch)?;
+        if column.is_domain || !table.copies {
+            encode.omit_widen_hint();
+        }
+        Ok(encode)
+    }
+}
+
+/// The type of a column's values, or of their elements.
+fn scalar(kind: &ColumnType) -> &ColumnType {
+    kind.element.as_deref().unwrap_or(kind)
+}
+
+/// The columns that `widen.columns` alters, each with its new type.
+fn too_narrow<'a>(settings: &Settings, table: &'a Table, wanted: &[FieldSelection]) -> Vec<(&'a Column, String)> {
+    if !settings.widen || !table.copies {
+        return Vec::new();
+    }
+    let wider = |field: &FieldSelection| {
+        let column = table.columns.get(table.names().find(&field.name).ok()?)?;
+        let (schema, brackets) = match (field.schema.kind, &column.kind.element) {
+            _ if column.is_domain || column.generated => return None,
+            (SchemaType::Array, Some(_)) => (field.schema.value_schema.as_ref()?, "[]"),
+            (_, Some(_)) => return None,
+            (_, None) => (&field.schema, ""),
+        };
+        let needed = match (Domain::of_field(schema), settings.decimal_scale) {
+            (Domain::Numeric { scale: None, .. }, Some(scale)) => {
+                Domain::Numeric { whole: Some(MAX_PRECISION - scale), scale: Some(scale) }
+            }
+            (needed, _) => needed,
+        };
+        Some((column, Domain::of_column(scalar(&column.kind)).widened(needed)? + brackets))
+    };
+    wanted.iter().filter_map(wider).collect()
+}
+
+/// The column that a field would get.
+pub(super) fn new_column(
+    field: &FieldSelection,
+    settings: &Settings,
+    extensions: &Extensions,
+) -> Result<NewColumn, Mismatch> {
+    NewColumn::of(&field.name, &field.schema, field.key, settings, extensions)
+        .map_err(|reason| Mismatch(format!("field {}: {reason}", field.name)))
+}

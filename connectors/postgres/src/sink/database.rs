@@ -1,0 +1,136 @@
+//! Opens and supervises the sink's sessions.
+
+use super::{
+    config::{Dialect, Settings},
+    failure::Failure,
+    session::{self, Session},
+    write::Stages,
+};
+use crate::{
+    error::Error,
+    net::Dialer,
+    problems::Problems,
+    stall_probe::{self, Asked},
+};
+use levada_connector_api::{Config, SinkTaskContext};
+use levada_connector_kit::jdbc::sink::{
+    self, EntryPoints,
+    database::{Database, RetryEvent},
+    event::Placeholder,
+};
+use std::{
+    cell::RefCell,
+    fmt::Display,
+    io,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+use tokio::time::timeout;
+use tokio_postgres::CancelToken;
+
+/// The time limit for cancelling the statement of an interrupted batch.
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The JDBC sink, instantiated for PostgreSQL.
+pub(crate) fn entry_points() -> EntryPoints {
+    EntryPoints::of::<Postgres>()
+}
+
+/// The sink's target database.
+pub(super) struct Postgres {
+    pub settings: Settings,
+    pub placeholder: Placeholder,
+}
+
+/// A session and its staging tables.
+pub(super) struct Connection {
+    /// Shared, so that requests can be pipelined.
+    pub session: Arc<Session>,
+    pub stages: Stages,
+}
+
+/// Opens a task's sessions, and can diagnose or cancel the current one from a second session.
+pub(super) struct Supervisor {
+    probe: Asked,
+    problems: Arc<Problems>,
+    cancel_token: RefCell<Option<CancelToken>>,
+}
+
+impl Database for Postgres {
+    type Error = Failure;
+    type Dialer = Supervisor;
+    type Connection = Connection;
+
+    const RETRY_UNIT: &'static str = "times in a row";
+
+    fn new(dialect: Dialect, config: &Config) -> Result<Self, Failure> {
+        let settings = Settings::read(dialect, config)?;
+        Ok(Self { placeholder: Placeholder::new(&settings.placeholder), settings })
+    }
+
+    fn settings(&self) -> &sink::Settings {
+        &self.settings
+    }
+
+    fn dialer(&self, problems: Arc<Problems>) -> Result<Supervisor, Failure> {
+        let probe = Asked {
+            dialer: Dialer::new(&self.settings.connection)?,
+            login: self.settings.login.clone(),
+            server: self.settings.connection.hostname.clone(),
+            pid: Arc::default(),
+        };
+        Ok(Supervisor { probe, problems, cancel_token: RefCell::default() })
+    }
+
+    async fn connect(&self, supervisor: &Supervisor) -> Result<Connection, Failure> {
+        supervisor.cancel_token.take();
+        let session = Session::connect(&self.settings, &supervisor.probe.dialer).await?;
+        supervisor.probe.pid.store(session.pid(), Ordering::Relaxed);
+        supervisor.cancel_token.replace(Some(session.cancel_token()));
+        Ok(Connection { session: Arc::new(session), stages: Stages::default() })
+    }
+
+    fn retries_connect(_supervisor: &Supervisor, _error: &Failure, context: &dyn SinkTaskContext) -> bool {
+        !context.cancelled()
+    }
+
+    fn log_retry(event: RetryEvent, error: &dyn Display) {
+        match event {
+            RetryEvent::Claim => tracing::warn!(%error, "partitions can't be claimed yet"),
+            RetryEvent::Replan => tracing::debug!(%error, "the batch is planned again"),
+            RetryEvent::Immediate => tracing::debug!(%error, "a batch is retried at once"),
+        }
+    }
+
+    async fn supervise(
+        &self,
+        supervisor: &Supervisor,
+        work: impl Future<Output = Option<Result<(), Failure>>>,
+    ) -> Option<Result<(), Failure>> {
+        let Supervisor { probe, problems, cancel_token } = supervisor;
+        let limit = self.settings.batch_limit();
+        let interruption = match timeout(limit, Box::pin(stall_probe::watched(probe, problems, work))).await {
+            Ok(Some(result)) => return Some(result),
+            Ok(None) => None,
+            Err(_) => {
+                let text = format!("no end of a batch after {} s", limit.as_secs());
+                Some(Err(Error::Broken(io::Error::new(io::ErrorKind::TimedOut, text)).into()))
+            }
+        };
+        // Otherwise the server would keep running the interrupted statement, and hold its locks.
+        if let Some(token) = cancel_token.take() {
+            let cancelled = timeout(CANCEL_TIMEOUT, Box::pin(session::cancel(&token, &probe.dialer))).await;
+            tracing::debug!(done = matches!(cancelled, Ok(Ok(()))), "a batch without an end is cancelled");
+        }
+        interruption
+    }
+
+    fn is_closed(connection: &Connection) -> bool {
+        connection.session.is_closed()
+    }
+
+    fn reset(connection: &mut Connection) {
+        connection.session.forget_statements();
+        connection.stages.forget();
+    }
+}

@@ -1,0 +1,147 @@
+//! Reads and alters tables for the sink's planner, and binds fields to their columns.
+
+use super::{
+    ddl::{self, NewColumn},
+    encode::Encoder,
+    target::Target,
+};
+use crate::{
+    catalog::{self, Table, UniqueKey},
+    connection::Connection,
+    error::{Error, Result},
+};
+use levada_connector_api::Schema;
+use levada_connector_kit::jdbc::sink::{
+    InsertMode,
+    columns::{Columns, Mismatch},
+    field_selection::FieldSelection,
+    naming::TableName,
+    plan::{self, Catalog, Refresh, SchemaChange, TableDescription},
+};
+use std::sync::Arc;
+
+pub(super) type Plan = plan::Plan<Target>;
+pub(super) type PlanColumn = plan::PlanColumn<ColumnWriter>;
+
+/// Writes a column's name and values into statements.
+pub(super) struct ColumnWriter {
+    pub quoted: String,
+    pub values: Encoder,
+    /// Whether the column's collation treats different strings as equal.
+    pub loose: bool,
+}
+
+impl TableDescription for Table {
+    fn names(&self) -> Columns<'_> {
+        Columns { table: &self.name, names: self.columns.iter().map(|column| column.name.as_str()).collect() }
+    }
+
+    fn version(&self) -> &str {
+        &self.version
+    }
+
+    fn ignores(&self, column: usize, is_key: bool) -> bool {
+        self.columns[column].generated && !is_key
+    }
+
+    fn is_temporal(&self, column: usize) -> bool {
+        self.columns[column].kind.is_temporal()
+    }
+}
+
+impl Catalog for Target {
+    type Table = Table;
+    type NewColumn = NewColumn;
+    type Encoder = ColumnWriter;
+
+    const REFRESH: Refresh = Refresh::BeforePlanning;
+
+    async fn load_table(&self, connection: &mut Connection, name: &TableName) -> Result<Option<Table>> {
+        catalog::load(connection, name, self.settings.keys.table).await
+    }
+
+    async fn is_current(connection: &mut Connection, table: &Table) -> Result<bool> {
+        match table.verify(connection).await {
+            Err(Error::Altered(_)) => Ok(false),
+            verified => verified.map(|()| true),
+        }
+    }
+
+    async fn define_columns(
+        &self,
+        connection: &mut Connection,
+        fields: &[&FieldSelection],
+        all: &[FieldSelection],
+    ) -> Result<Vec<NewColumn>> {
+        fields.iter().map(|field| ddl::column(connection.backend, self, field, all)).collect()
+    }
+
+    fn is_required(new: &NewColumn) -> bool {
+        new.column.is_required()
+    }
+
+    async fn apply(&self, connection: &mut Connection, change: SchemaChange<'_, Self>) -> Result<()> {
+        match change {
+            SchemaChange::Create(name, fields, columns) => {
+                let sql =
+                    ddl::table_for(connection.backend, &catalog::quoted(connection.backend, name), fields, columns);
+                connection.run(&format!("table {name} cannot be created"), sql).await?;
+            }
+            // SQLite can add only one column in a statement.
+            SchemaChange::AddColumns(table, columns) => {
+                for new in columns {
+                    let action = format!("table {} cannot get column {}", table.name, new.column.name);
+                    let sql = format!("ALTER TABLE {} ADD COLUMN {}", table.sql, new.definition);
+                    if let Err(error) = connection.run(&action, sql).await {
+                        // Another task may have added it first.
+                        table.verify(connection).await?;
+                        return Err(error);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn encoder(
+        &self,
+        connection: Option<&Connection>,
+        table: &Table,
+        column: usize,
+        schema: &Arc<Schema>,
+    ) -> Result<ColumnWriter, Mismatch> {
+        let backend = connection.map_or(self.settings.url.backend, |connection| connection.backend);
+        let column = &table.columns[column];
+        let values = Encoder::new(backend, self, schema, &column.kind).map_err(|error| Mismatch(error.to_string()))?;
+        Ok(ColumnWriter { quoted: backend.quote(&column.name), values, loose: column.loose })
+    }
+
+    /// Without a unique index on the key, MySQL's upsert would silently insert a second row.
+    fn check_plan(&self, plan: &Plan) -> Result<()> {
+        let table = &plan.table;
+        if self.settings.insert_mode != InsertMode::Upsert || table.unique_keys.iter().any(|index| is_key(plan, index))
+        {
+            return Ok(());
+        }
+        let keys = plan.keys.iter().map(|key| table.columns[*key].name.as_str()).collect::<Vec<_>>().join(", ");
+        let message =
+            format!("upsert needs a primary key or unique index on ({keys}) of table {}; create one", table.name);
+        Err(Error::setup("insert.mode", message))
+    }
+}
+
+/// Whether an index has exactly the plan's key columns.
+fn is_key(plan: &Plan, index: &UniqueKey) -> bool {
+    let is_key_column = |name: &String| plan.keys.iter().any(|key| plan.table.columns[*key].name == *name);
+    index.columns.len() == plan.keys.len() && index.columns.iter().all(is_key_column)
+}
+
+/// Whether a key column's collation treats different strings as equal.
+pub(super) fn has_loose_key(plan: &Plan) -> bool {
+    plan.columns.iter().any(|column| column.key && column.encoder.loose)
+}
+
+/// Whether MySQL's upsert could update a row that has another key.
+pub(super) fn may_collide(plan: &Plan) -> bool {
+    plan.table.unique_keys.iter().any(|index| index.is_prefix || !is_key(plan, index)) || has_loose_key(plan)
+}
