@@ -5,7 +5,7 @@ use levada_connector_api::{Bytes, Schema, SchemaType, SinkRecord, Str, Value};
 use levada_java::decimal::unscaled_from_i128;
 use md5::{Digest as _, Md5};
 
-/// The header that names the fields which the CDC source was not sent.
+/// The header that names the fields whose values the CDC source did not receive.
 pub const UNSENT: &str = "__levada.unavailable";
 
 /// Whether values of a schema are Debezium's change events.
@@ -16,19 +16,19 @@ pub fn is_envelope(schema: &Schema) -> bool {
         && (named || (schema.field("after").is_some() && schema.field("source").is_some()))
 }
 
-/// Records of Debezium's that are about the capture, not about rows.
+/// Whether a schema belongs to Debezium's records about the capture itself, which hold no rows.
 pub fn is_about_capture(schema: &Schema) -> bool {
     let Some(name) = schema.name.as_deref() else { return false };
     let known = ["Heartbeat", "TransactionMetadataValue", "SchemaChangeValue", "MessageValue"];
     known.iter().any(|known| name.ends_with(known)) && name.contains("io.debezium")
 }
 
-/// The forms of what stands for a value that the source was not sent.
+/// The forms of the placeholder for a value that the source did not receive.
 #[derive(Clone, Debug)]
 pub struct Placeholder {
     /// As a string.
     pub text: Str,
-    /// As bytes; as numbers they are Java's, from -128 to 127.
+    /// As bytes. In a numeric array they are Java's signed bytes, from -128 to 127.
     pub bytes: Bytes,
     /// As a JSON object with one entry, whose key and value are the string.
     pub object: Str,
@@ -38,8 +38,8 @@ pub struct Placeholder {
     base64: Str,
 }
 
-/// Names of fields that the source was not sent, where nothing in their places tells so: of the header that our source
-/// adds, as a converter of headers may give it.
+/// The fields that the source did not receive and that hold no placeholder. They come from the header that Levada's
+/// source adds, in any form that a header converter may give it.
 pub fn unsent(record: &SinkRecord) -> Vec<&str> {
     let Some(header) = record.headers.iter().find(|header| header.key == *UNSENT) else { return Vec::new() };
     match &header.value {
@@ -53,7 +53,7 @@ pub fn unsent(record: &SinkRecord) -> Vec<&str> {
 }
 
 impl Placeholder {
-    /// Of `unavailable.value.placeholder`.
+    /// Parses `unavailable.value.placeholder`.
     pub fn new(configured: &str) -> Self {
         let bytes = configured.strip_prefix("hex:").and_then(|digits| hex::decode(digits).ok());
         let bytes = Bytes::from(bytes.unwrap_or_else(|| configured.as_bytes().to_vec()));
@@ -64,7 +64,7 @@ impl Placeholder {
         Self { object: format!("{{{quoted}:{quoted}}}").into(), text, bytes, uuid, base64 }
     }
 
-    /// Whether it is what stands there: as text, as bytes, or in the list or map that its schema asks for.
+    /// Whether a value is the placeholder: as a string, as bytes, or in the array or map that its schema requires.
     #[inline]
     pub fn is(&self, value: &Value) -> bool {
         match value {
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn placeholders_are_told_in_every_form() {
+    fn recognizes_every_form_of_the_placeholder() {
         let placeholder = Placeholder::new("ab");
         let list = |items: Vec<Value>| placeholder.is(&Value::Array(items));
         assert!(placeholder.is(&Value::string("ab")) && !placeholder.is(&Value::string("abc")));

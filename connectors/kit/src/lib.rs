@@ -17,6 +17,8 @@ pub mod export;
 pub mod jdbc;
 pub mod local_files;
 #[cfg(feature = "storage")]
+mod name_range;
+#[cfg(feature = "storage")]
 pub mod native;
 #[cfg(feature = "storage")]
 pub mod partition;

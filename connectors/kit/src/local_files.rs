@@ -37,7 +37,7 @@ pub fn install(policy: FilePolicy) {
     *POLICY.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(policy));
 }
 
-/// A library and a plugin process have no policy of their own, and get the node's.
+/// A library or plugin process has no policy of its own, and uses the node's.
 fn installed() -> Option<Arc<FilePolicy>> {
     let own = POLICY.read().unwrap_or_else(PoisonError::into_inner).clone();
     own.or_else(|| {
@@ -61,7 +61,7 @@ pub fn check(path: &Path) -> io::Result<()> {
 /// Opens `path` if [`check`] allows it. `options` must not truncate.
 ///
 /// # Errors
-/// Those of [`check`] and of [`OpenOptions::open`].
+/// The errors of [`check`] and of [`OpenOptions::open`].
 pub fn open(path: &Path, options: &OpenOptions) -> io::Result<File> {
     let Some(policy) = installed() else { return options.open(path) };
     policy.check(path)?;

@@ -133,7 +133,8 @@ impl SourceTaskContext for Context {
         self.cancelled()
     }
 
-    /// With a waker a task waits through [`Self::wait`], which is how its idleness is noticed. Waits are too short to need ending.
+    /// With a waker, a task waits through [`Self::wait`], which detects that it is idle. Waits are so short that waking
+    /// does nothing.
     fn waker(&self) -> Option<Arc<dyn Fn() + Send + Sync>> {
         Some(Arc::new(|| ()))
     }
@@ -143,7 +144,7 @@ impl SourceTaskContext for Context {
     }
 }
 
-/// Text as it is, and only the size of binary data.
+/// Returns text unchanged, and describes binary data by its size.
 pub fn text_or_size(bytes: &[u8]) -> String {
     match str::from_utf8(bytes) {
         Ok(text) if !text.contains(|c: char| c.is_control() && !c.is_ascii_whitespace()) => text.to_owned(),

@@ -1,5 +1,5 @@
-//! What keeps a task from its work although none of its calls fails, put together from all parts of the task that find such
-//! things: the runtime takes one list.
+//! Collects the problems that block a task although none of its calls fails. Several parts of a task report them, and
+//! the runtime takes one list.
 
 use levada_connector_api::Problem;
 use std::{
@@ -8,13 +8,13 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-/// Takes the whole list each time that it has changed.
+/// Receives the whole list whenever it changes.
 type Report = Box<dyn Fn(Vec<Problem>) + Send + Sync>;
 
 /// The problems of a task.
 pub struct Problems {
     report: Report,
-    /// By the part that found them.
+    /// The problems, by the part that reported them.
     found: Mutex<BTreeMap<&'static str, Vec<Problem>>>,
 }
 
@@ -25,18 +25,18 @@ impl fmt::Debug for Problems {
 }
 
 impl Problems {
-    /// None yet. `report` hands the list to the runtime.
+    /// Creates an empty set. `report` passes the list to the runtime.
     pub fn new(report: impl Fn(Vec<Problem>) + Send + Sync + 'static) -> Self {
         Self { report: Box::new(report), found: Mutex::default() }
     }
 
-    /// Whether `part` has found any.
+    /// Whether `part` has any problems.
     pub fn any(&self, part: &'static str) -> bool {
         let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
         found.get(part).is_some_and(|problems| !problems.is_empty())
     }
 
-    /// Replaces what `part` has found; an empty list says that all is well there.
+    /// Replaces the problems of `part`. An empty list clears them.
     pub fn set(&self, part: &'static str, problems: Vec<Problem>) {
         let mut found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
         let before = found.get(part).map_or(&[][..], Vec::as_slice);
@@ -44,7 +44,7 @@ impl Problems {
             return;
         }
         found.insert(part, problems);
-        // Under the lock, so that the last list is the one that stands.
+        // Reported under the lock, so that the runtime ends up with the latest list.
         (self.report)(found.values().flatten().cloned().collect());
     }
 }

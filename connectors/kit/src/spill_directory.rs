@@ -1,7 +1,7 @@
-//! Where connectors keep what does not fit into memory, unless a key of theirs names a directory.
+//! The directory to which connectors spill data, unless their configuration names another.
 //!
-//! The node names its data directory once, at its start. The system's temporary directory is the last resort: it is often
-//! small, or made of memory.
+//! The node sets its data directory once, at startup. The system's temporary directory is the last resort, because it
+//! is often small or in memory.
 
 use levada_connector_api::NodeSettings;
 use std::{
@@ -14,7 +14,7 @@ use std::{
 
 static DATA_DIRECTORY: OnceLock<PathBuf> = OnceLock::new();
 
-/// Names the data directory of this process. The first call counts.
+/// Sets the data directory of this process. Only the first call has an effect.
 pub fn use_data_directory(directory: PathBuf) {
     DATA_DIRECTORY.get_or_init(|| directory);
 }
@@ -32,10 +32,11 @@ pub fn spill_directory() -> PathBuf {
         .unwrap_or_else(std::env::temp_dir)
 }
 
-/// A file in `directory` that only this process can see, gone when it is closed. `purpose` is in the name that it has for a moment.
+/// Creates an anonymous file in `directory`, which is deleted when it is closed. `purpose` is part of its short-lived
+/// name.
 ///
 /// # Errors
-/// If the file can't be made, or its name can't be removed.
+/// If the file cannot be created or unlinked.
 pub fn nameless_file(directory: &Path, purpose: &str) -> io::Result<File> {
     let path = directory.join(format!("levada-{purpose}-{}", uuid::Uuid::new_v4()));
     let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;

@@ -1,8 +1,9 @@
-//! Names of files out of templates, with the rules of Aiven's connectors: `{{topic}}-{{partition}}-{{start_offset}}`.
+//! Builds file names from templates such as `{{topic}}-{{partition}}-{{start_offset}}`, by the rules of Aiven's
+//! connectors.
 
 use crate::{
+    name_range::{NameRange, Piece},
     partition::DatePattern,
-    sink::{NameRange, Piece},
 };
 use levada_connector_api::{SinkRecord, TopicPartition, Value};
 use levada_formats::{FormatError, Result};
@@ -24,18 +25,18 @@ enum Part {
     Key,
 }
 
-/// What a file's name is made of.
+/// The values for a template's variables.
 #[derive(Clone, Debug)]
 pub struct NameValues<'a> {
     /// A record of the file.
     pub record: &'a SinkRecord,
     /// Offset of the file's first record.
     pub start_offset: i64,
-    /// Time of `{{timestamp}}` in milliseconds since 1970 on the clocks of the configured zone.
+    /// The time for `{{timestamp}}`, as local milliseconds since 1970 in the configured zone.
     pub local_ms: i64,
-    /// What the clock says, in milliseconds since 1970 in UTC.
+    /// The wall-clock time, in milliseconds since 1970 in UTC.
     pub clock_ms: i64,
-    /// What the clock says, in milliseconds since 1970 on the clocks of the configured zone.
+    /// The wall-clock time, as local milliseconds since 1970 in the configured zone.
     pub local_clock_ms: i64,
 }
 
@@ -43,7 +44,7 @@ const KNOWN: &str = "{{topic}}, {{partition}}, {{start_offset}}, {{timestamp:uni
                      {{local_date}} and {{key}}";
 
 impl NameTemplate {
-    /// Reads a template.
+    /// Parses a template.
     pub fn parse(template: &str) -> Result<Self> {
         let mut parts = Vec::new();
         let mut rest = template;
@@ -60,25 +61,25 @@ impl NameTemplate {
         Ok(Self(parts))
     }
 
-    /// This template with another one behind it.
+    /// Appends another template.
     #[must_use]
     pub fn join(mut self, behind: Self) -> Self {
         self.0.extend(behind.0);
         self
     }
 
-    /// Whether files are of one topic partition each.
+    /// Whether each file belongs to one topic partition.
     pub fn has_partition(&self) -> bool {
         let has = |wanted: fn(&Part) -> bool| self.0.iter().any(wanted);
         has(|part| matches!(part, Part::Topic)) && has(|part| matches!(part, Part::Partition { .. }))
     }
 
-    /// Whether each file's name is its own, by the offset of its first record.
+    /// Whether names are unique because they contain the first record's offset.
     pub fn has_offset(&self) -> bool {
         self.0.iter().any(|part| matches!(part, Part::StartOffset { .. }))
     }
 
-    /// Whether files are of one key each.
+    /// Whether each file belongs to one key.
     pub fn has_key(&self) -> bool {
         self.0.iter().any(|part| matches!(part, Part::Key))
     }
@@ -88,17 +89,18 @@ impl NameTemplate {
         matches!(self.0.first(), Some(Part::Text(_)))
     }
 
-    /// Whether names say when their records are of.
+    /// Whether names contain the records' timestamp.
     pub(crate) fn has_timestamp(&self) -> bool {
         self.0.iter().any(|part| matches!(part, Part::Timestamp(_)))
     }
 
-    /// Whether names say on which day their files are written.
+    /// Whether names contain the date on which the file is written.
     pub(crate) fn has_date(&self) -> bool {
         self.0.iter().any(|part| matches!(part, Part::UtcDate(_) | Part::LocalDate(_)))
     }
 
-    /// The names of a topic partition's files. `None` where a name does not tell its partition: a key can be any text.
+    /// The possible names of a topic partition's files. Returns `None` if a name does not identify its partition,
+    /// because a key can be any string.
     pub(crate) fn name_range(&self, place: &TopicPartition) -> Option<NameRange> {
         if !self.has_partition() {
             return None;
@@ -112,7 +114,7 @@ impl NameTemplate {
                 Part::Partition { padding: false } => pieces.push(Piece::Text(place.partition.to_string())),
                 Part::StartOffset { padding: true } => pieces.resize(pieces.len() + 20, Piece::Digit),
                 Part::StartOffset { padding: false } => pieces.extend([Piece::Digit, Piece::Digits]),
-                // All times have their digits at the same places.
+                // Every formatted time has its digits in the same positions.
                 Part::Timestamp(pattern) | Part::UtcDate(pattern) | Part::LocalDate(pattern) => {
                     let piece =
                         |letter: char| if letter.is_ascii_digit() { Piece::Digit } else { Piece::Text(letter.into()) };
@@ -128,7 +130,7 @@ impl NameTemplate {
     pub(crate) fn name(&self, values: &NameValues<'_>) -> String {
         let mut name = String::new();
         for part in &self.0 {
-            // Writing to a text can't fail.
+            // Writing to a String cannot fail.
             let _ = match part {
                 Part::Text(text) => name.write_str(text),
                 Part::Topic => name.write_str(&values.record.topic),
@@ -207,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_made_of_their_variables() {
+    fn substitutes_variables_in_names() {
         let record = SinkRecord {
             topic: "orders".into(),
             partition: 3,

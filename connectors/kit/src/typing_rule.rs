@@ -6,7 +6,7 @@ use levada_connector_api::{
 };
 use levada_formats::Typing;
 
-/// Where values without a schema get one from.
+/// How values without a schema get one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TypingRule {
     /// They get none.
@@ -15,12 +15,12 @@ pub enum TypingRule {
     File(String),
     /// A file with a JSON Schema, which also validates each value.
     ValidatedFile(String),
-    /// The records.
+    /// It is inferred from the records.
     Infer,
 }
 
 impl TypingRule {
-    /// Of the keys `schemaless.schema.file` and `schemaless.schema.infer`.
+    /// Reads `schemaless.schema.file` and `schemaless.schema.infer`.
     pub fn of_keys(file: Option<&str>, infer: bool) -> Self {
         match file.filter(|file| !file.is_empty()) {
             Some(file) => Self::File(file.to_owned()),
@@ -50,7 +50,7 @@ impl TypingRule {
         Ok(())
     }
 
-    /// What gives values a schema, if anything does.
+    /// Creates the component that assigns schemas, if one is configured.
     pub fn typing(&self) -> Result<Option<Typing>, ConfigErrors> {
         match self {
             Self::None => Ok(None),

@@ -33,7 +33,8 @@ impl Zone {
         TimeZone::get(name).map(Self).map_err(unknown)
     }
 
-    /// Milliseconds that the zone's clocks are ahead of UTC when they show `local_millis`. Of two such moments, the first.
+    /// The zone's offset from UTC in milliseconds at a local time. If that time is ambiguous, the earlier instant is
+    /// used.
     pub fn offset_at_local_ms(&self, local_millis: i64) -> i64 {
         if self.0 == TimeZone::UTC {
             return 0;
@@ -42,7 +43,7 @@ impl Zone {
         shown.and_then(|shown| self.0.to_timestamp(shown)).map_or(0, |time| local_millis - time.as_millisecond())
     }
 
-    /// Milliseconds that the zone's clocks are ahead of UTC at `millis` since the epoch.
+    /// The zone's offset from UTC in milliseconds at an instant.
     pub fn offset_ms(&self, millis: i64) -> i64 {
         if self.0 == TimeZone::UTC {
             return 0;

@@ -1,7 +1,7 @@
-//! Measures the sink alone: rows of eight columns by insert and upsert, in batches of several sizes.
+//! Benchmarks the sink alone: it inserts and upserts rows of eight columns, in batches of several sizes.
 //!
-//! `cargo run --release -p levada-connector-postgres --example sink [ROWS]` starts a server of its own and prints rows per
-//! second and this process's CPU time, beside COPY and multi-row upserts of the same rows by psql.
+//! `cargo run --release -p levada-connector-postgres --example sink [ROWS]` starts its own server, and prints rows per
+//! second and this process's CPU time. For comparison, psql writes the same rows with COPY and with multi-row upserts.
 
 mod measure;
 #[path = "../tests/it/server.rs"]
@@ -63,7 +63,7 @@ fn by_psql(server: &Server, rows: usize) {
     server.sql(&format!("COPY t FROM '{file}'"));
     report("COPY by psql", rows, started.elapsed(), 0.0);
     server.sql("TRUNCATE t");
-    // What a JDBC sink sends with rewritten batches.
+    // These are the statements that a JDBC sink sends when it rewrites batches.
     let mut script = String::new();
     for first in (0..rows.min(50_000)).step_by(1000) {
         let row = |i: usize| {

@@ -66,7 +66,7 @@ pub fn split_port(host: &str) -> Option<(&str, &str)> {
     host.rsplit_once(':').filter(|(name, _)| !name.contains(':') || name.ends_with(']'))
 }
 
-/// A URL, taken apart. Holds secrets: its `Debug` says nothing of the parameters' values (invariant 12).
+/// A parsed URL. It holds secrets, so its `Debug` output omits the parameters' values (invariant 12).
 #[derive(Clone, Default)]
 pub struct JdbcUrl {
     /// The kind of database.
@@ -135,7 +135,7 @@ const KNOWN_MYSQL: [&str; 26] = [
 const KNOWN_SQLITE: [&str; 4] = ["busy_timeout", "journal_mode", "synchronous", "foreign_keys"];
 
 impl JdbcUrl {
-    /// Reads one; the error never repeats the text.
+    /// Parses a URL. The error never contains it.
     pub fn parse(text: &str) -> Result<Self, String> {
         let Some((backend, rest)) = split_scheme(text) else {
             return Err("it must begin with jdbc:postgresql:, jdbc:mysql:, jdbc:mariadb: or jdbc:sqlite:".into());
@@ -206,7 +206,7 @@ impl JdbcUrl {
         self.parameters.iter().rev().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
-    /// PostgreSQL's mode of TLS; `ssl=true` is the driver's older word for checking everything.
+    /// PostgreSQL's TLS mode. `ssl=true` is the Java driver's older spelling of full verification.
     pub fn sslmode(&self) -> &str {
         let older = || if self.get("ssl").is_some_and(|ssl| ssl != "false") { "verify-full" } else { "prefer" };
         self.get("sslmode").unwrap_or_else(older)
@@ -223,7 +223,7 @@ impl JdbcUrl {
     }
 }
 
-/// The check of a key that holds a URL.
+/// Validates a key that holds a URL.
 pub(super) fn check(text: &str) -> Result<(), String> {
     JdbcUrl::parse(text).map(drop)
 }
@@ -250,7 +250,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_are_taken_apart() {
+    fn parses_urls() {
         let url = JdbcUrl::parse("jdbc:postgresql://a:1,[::1]:2/d%20b?user=u&password=p%26q&sslmode=require").unwrap();
         assert_eq!((url.hosts.as_str(), url.database.as_str()), ("a:1,[::1]:2", "d b"));
         assert_eq!((url.get("password"), url.sslmode()), (Some("p&q"), "require"));
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_without_the_text() {
+    fn errors_do_not_contain_the_url() {
         for (wrong, reason) in [
             ("jdbc:oracle:thin:u/secret@h", "jdbc:sqlite:"),
             ("jdbc:mysql:loadbalance://h/d", "expected jdbc:mysql://"),

@@ -4,7 +4,7 @@ use super::error::Unfit;
 use levada_connector_api::{Schema, SchemaType, Value, java_text, logical};
 use levada_java::decimal::{rescale, write_plain};
 
-/// Digits of a decimal column in Parquet, and the most that common readers accept.
+/// The precision of a decimal column in Parquet, which is the maximum that common readers accept.
 pub(super) const DIGITS: i32 = 38;
 /// Longer numbers are rejected, because their conversion takes quadratic time (invariant 9). About 10,000 digits.
 const MAX_BYTES: usize = 4152;

@@ -1,4 +1,4 @@
-//! Works out once for a schema what it becomes in a file format, and how its values are converted.
+//! Determines once for each schema its form in a file format, and how its values are converted.
 
 use super::{
     decimal::{DIGITS, DecimalField},
@@ -24,7 +24,7 @@ pub(super) enum Target {
     Text,
 }
 
-/// What plans are made for.
+/// The settings for which plans are created.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Planner {
     pub target: Target,

@@ -1,7 +1,6 @@
 //! Applies plans to the parts of a record that a file holds.
 
 use super::plan::{Plan, Planner, Target};
-use crate::sink::{Content, Field, FileKind};
 use levada_connector_api::{Schema, SinkRecord, Value};
 use levada_formats::{Format, Result};
 use std::sync::Arc;
@@ -29,17 +28,16 @@ struct Part {
 }
 
 impl Rewriter {
-    /// `None` for files that have no types to convert.
-    pub(crate) fn new(settings: NativeTypes, kind: &FileKind) -> Option<Self> {
-        let target = match (&kind.format, &kind.content) {
-            (Format::Parquet(_), _) => Target::Parquet,
-            (Format::Avro(_), _) => Target::Avro,
-            (Format::Bytes { .. }, Content::Key | Content::Value) => return None,
+    /// Rewrites keys, values or both for a file format. Returns `None` if there is nothing to rewrite.
+    pub(crate) fn new(settings: NativeTypes, format: &Format, keys: bool, values: bool) -> Option<Self> {
+        let target = match format {
+            Format::Parquet(_) => Target::Parquet,
+            Format::Avro(_) => Target::Avro,
             _ => Target::Text,
         };
         let planner = Planner { target, decimal_scale: settings.decimal_scale };
-        let part = |field| kind.content.has(field).then_some(Part { planner, last: None });
-        let (key, value) = (part(Field::Key), part(Field::Value));
+        let part = |enabled: bool| enabled.then_some(Part { planner, last: None });
+        let (key, value) = (part(keys), part(values));
         (key.is_some() || value.is_some()).then_some(Self { key, value })
     }
 

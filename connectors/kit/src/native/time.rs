@@ -132,8 +132,8 @@ impl TimeField {
 }
 
 impl Moment {
-    /// The number that stands for it in a column of type `native`. With `infinite`, infinity is the type's largest number and
-    /// its negation, as DuckDB reads and writes it.
+    /// The number that represents it in a column of type `native`. With `infinite`, infinity is the type's largest
+    /// number and its negation, as DuckDB reads and writes it.
     pub fn number(self, native: NativeType, infinite: bool) -> Result<Value, Unfit> {
         let narrow = native.kind() == SchemaType::Int32;
         let largest = if narrow { i32::MAX.into() } else { i64::MAX };

@@ -1,4 +1,4 @@
-//! Which time a record has for partitioning and rotation.
+//! Extracts a record's time for partitioning and rotation.
 
 use super::FieldPath;
 use crate::native::{Moment, TimeField, parse_iso};
@@ -31,7 +31,7 @@ pub struct RecordTime {
 }
 
 impl TimestampExtractor {
-    /// The time of a record; `now` is what the clock says.
+    /// The time of a record. `now` is the wall-clock time.
     pub fn extract(&self, record: &SinkRecord, now: i64) -> Result<RecordTime> {
         match self {
             Self::Wallclock => Ok(instant(now)),

@@ -1,14 +1,14 @@
-//! Fields inside of values, by their names.
+//! Finds nested fields by name.
 
 use levada_connector_api::{Schema, SchemaType, SinkRecord, Value};
 use std::sync::Arc;
 
-/// A field's name, or a way through nested ones as `order.customer.id`.
+/// A field's name, or a path through nested fields such as `order.customer.id`.
 #[derive(Clone, Debug)]
 pub struct FieldPath(String);
 
 impl FieldPath {
-    /// Of this name.
+    /// Creates a path.
     pub fn new(name: impl Into<String>) -> Self {
         Self(name.into())
     }
@@ -32,7 +32,7 @@ fn find<'a>(
     if let Some(found) = child(path, schema, value) {
         return Some(found);
     }
-    // A name may itself have dots in it.
+    // A field's name may itself contain dots.
     path.match_indices('.').find_map(|(dot, _)| {
         let (schema, value) = child(path.get(..dot)?, schema, value)?;
         find(path.get(dot + 1..)?, schema, value)
@@ -62,7 +62,7 @@ fn child<'a>(
     }
 }
 
-/// The text of a number, boolean, string or null; `None` for other values.
+/// Formats a number, boolean, string or null. Returns `None` for other values.
 pub(crate) fn field_text(value: &Value) -> Option<String> {
     match value {
         Value::Null

@@ -1,4 +1,4 @@
-//! From records to encoded partitions.
+//! Maps records to encoded partitions.
 
 use super::{DatePattern, FieldPath, RecordTime, TimestampExtractor, Zone, field_text};
 use crate::native::{TimeField, decimal_text};
@@ -11,7 +11,7 @@ use std::sync::Arc;
 pub enum Partitioner {
     /// `partition=N`, with the number and the path of the previous record.
     Topic(Option<(i32, Arc<str>)>),
-    /// `field=value`, for each of some fields.
+    /// `field=value` for each configured field.
     Fields(FieldRule),
     /// By time.
     Time(Box<TimeRule>),
@@ -22,7 +22,7 @@ pub enum Partitioner {
 pub struct FieldRule {
     /// The fields, outermost directory first.
     pub fields: Vec<FieldPath>,
-    /// Between two of them.
+    /// The separator between two fields.
     pub delimiter: String,
     /// Whether dates and times are written in ISO 8601, instead of as the record holds them.
     pub iso_times: bool,
@@ -35,12 +35,12 @@ pub struct TimeRule {
     duration_ms: i64,
     zone: Zone,
     extractor: TimestampExtractor,
-    /// The last partition, by the beginning of its time: most records are in the same one as the record before.
+    /// The latest partition and its time range. Most records are in the same partition as the previous record.
     last: Option<(i64, i64, Arc<str>)>,
 }
 
 impl TimeRule {
-    /// Times are floored to whole durations on the clocks of the zone and written by the pattern.
+    /// Times are rounded down to whole durations in the zone's local time, and formatted with the pattern.
     pub fn new(pattern: DatePattern, duration_ms: i64, zone: Zone, extractor: TimestampExtractor) -> Self {
         Self { pattern, duration_ms: duration_ms.max(1), zone, extractor, last: None }
     }
@@ -65,12 +65,12 @@ impl TimeRule {
 pub struct Partitioned {
     /// The encoded partition, such as `year=2024/month=02`.
     pub path: Arc<str>,
-    /// The record's time in milliseconds since the epoch, where the partitioner is one of time.
+    /// The record's time in milliseconds since the epoch, if the partitioner is time-based.
     pub time: Option<i64>,
 }
 
 impl Partitioner {
-    /// The encoded partition of a record; `now` is what the clock says, in milliseconds since the epoch.
+    /// The encoded partition of a record. `now` is the wall-clock time in milliseconds since the epoch.
     pub fn partition(&mut self, record: &SinkRecord, now: i64) -> Result<Partitioned> {
         let (path, time) = match self {
             Self::Topic(last) => {
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn records_go_where_their_partitioner_says() {
+    fn each_partitioner_builds_its_path() {
         let value = Value::Map(vec![
             (Value::string("country"), Value::string("FR")),
             (Value::string("order"), Value::Map(vec![(Value::string("paid"), Value::Boolean(true))])),
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_floored_on_the_clocks_of_the_zone() {
+    fn rounds_times_down_in_local_time() {
         let rule = |zone, duration| {
             let pattern = DatePattern::parse("'d'=YYYY-MM-dd/'h'=HH").unwrap();
             let rule = TimeRule::new(pattern, duration, Zone::named(zone).unwrap(), TimestampExtractor::Record);

@@ -1,4 +1,4 @@
-//! The records of a file that wait to be written: in memory, the older ones on disk.
+//! Buffers the records of a file: the newer ones in memory, and the older ones on disk.
 
 use super::spill::{Extent, Spill};
 use levada_connector_api::{Bytes, ConnectorError, Result, SinkRecord, Value, abi::batch};
@@ -13,7 +13,7 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    /// Adds a record and tells how much memory it takes.
+    /// Adds a record and returns its memory use.
     pub(super) fn push(&mut self, record: SinkRecord) -> usize {
         let bytes = weight(&record);
         self.bytes += bytes;
@@ -26,14 +26,15 @@ impl Batch {
         self.bytes
     }
 
-    /// Leaves out all records but the next.
+    /// Discards all buffered records, and returns the memory that this frees.
     pub(super) fn clear(&mut self) -> usize {
         self.records.clear();
         self.spilled.clear();
         mem::take(&mut self.bytes)
     }
 
-    /// Moves what is in memory to disk and tells how much memory that frees; `None` when there is no room.
+    /// Moves the records in memory to disk, and returns the memory that this frees. Returns `None` if the spill limit
+    /// is reached.
     pub(super) fn spill(&mut self, spill: &mut Spill) -> Result<Option<usize>> {
         if self.records.is_empty() {
             return Ok(Some(0));
@@ -48,7 +49,7 @@ impl Batch {
         Ok(Some(mem::take(&mut self.bytes)))
     }
 
-    /// Hands the records over in order, a piece at a time.
+    /// Passes the records to `take` in order, one chunk at a time.
     pub(super) fn each(self, mut take: impl FnMut(Vec<SinkRecord>) -> Result<()>) -> Result<()> {
         for extent in self.spilled {
             let bytes = extent.read().map_err(|cause| {
@@ -60,7 +61,7 @@ impl Batch {
     }
 }
 
-/// About how much memory a record takes.
+/// The approximate memory use of a record.
 fn weight(record: &SinkRecord) -> usize {
     let headers: usize = record.headers.iter().map(|header| 100 + header.key.len() + heap(&header.value)).sum();
     size_of::<SinkRecord>() + heap(&record.key) + heap(&record.value) + headers
@@ -86,7 +87,7 @@ mod tests {
     use levada_connector_api::testkit::record;
 
     #[test]
-    fn records_come_back_in_order_from_disk_and_memory() {
+    fn keeps_record_order_across_disk_and_memory() {
         let home = tempfile::tempdir().unwrap();
         let mut spill = Spill::new(home.path().to_owned(), 1 << 20);
         let mut batch = Batch::default();

@@ -1,32 +1,33 @@
-//! Boundaries as the text that is committed beside an offset.
+//! Encodes file boundaries as the metadata of a committed offset.
 
 use std::fmt::Write;
 
-/// Where the files of a topic partition are closed together.
+/// The offset at which all open files of a topic partition are closed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Boundary {
-    /// Offset behind the last record.
+    /// The offset after the last record.
     pub end: i64,
-    /// What the clock said: from an offset on, in milliseconds since the epoch. Only where names depend on it.
+    /// Pairs of an offset and the wall-clock time from that offset on, in milliseconds since the epoch. Empty unless
+    /// names depend on the clock.
     pub clock: Vec<(i64, i64)>,
 }
 
-/// What the text begins with. A text that begins otherwise is somebody else's.
+/// The prefix of the metadata. Metadata without it was written by another application.
 const VERSION: &str = "levada-files/1";
-/// Longest text that may be committed.
-const MOST: usize = 4096;
+/// The maximum size of offset metadata.
+const MAX_METADATA_BYTES: usize = 4096;
 
-/// The text of the first boundaries, and how many of them have their place in it.
+/// Encodes the first boundaries, and returns how many of them fit.
 pub(super) fn write<'a>(boundaries: impl IntoIterator<Item = &'a Boundary>) -> (String, usize) {
     let (mut text, mut count) = (VERSION.to_owned(), 0);
     for boundary in boundaries {
         let before = text.len();
-        // Writing to a text can't fail.
+        // Writing to a String cannot fail.
         let _ = write!(text, " {}", boundary.end);
         for (offset, time) in &boundary.clock {
             let _ = write!(text, "@{offset}:{time}");
         }
-        if text.len() > MOST {
+        if text.len() > MAX_METADATA_BYTES {
             text.truncate(before);
             break;
         }
@@ -35,7 +36,7 @@ pub(super) fn write<'a>(boundaries: impl IntoIterator<Item = &'a Boundary>) -> (
     if count == 0 { (String::new(), 0) } else { (text, count) }
 }
 
-/// The boundaries of a text; none of one that is not ours.
+/// Decodes boundaries. Foreign metadata has none.
 pub(super) fn read(text: &str) -> Vec<Boundary> {
     let mut words = text.split(' ');
     if words.next() != Some(VERSION) {
@@ -59,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn boundaries_come_back_as_they_were_written() {
+    fn boundaries_round_trip() {
         let boundaries = [
             Boundary { end: 7, clock: vec![(0, 1_700_000_000_000), (5, 1_700_000_003_600)] },
             Boundary { end: 9, clock: vec![] },
@@ -72,10 +73,10 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_never_too_long() {
+    fn metadata_never_exceeds_its_limit() {
         let boundaries: Vec<_> = (0..1000).map(|end| Boundary { end: i64::MAX - 1000 + end, clock: vec![] }).collect();
         let (text, count) = write(&boundaries);
-        assert!(text.len() <= MOST && count > 200);
+        assert!(text.len() <= MAX_METADATA_BYTES && count > 200);
         assert_eq!(read(&text), boundaries[..count]);
     }
 }

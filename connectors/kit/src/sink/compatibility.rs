@@ -1,4 +1,4 @@
-//! What becomes of records whose schema is not that of the open file.
+//! Handles records whose schema differs from that of the open file.
 
 use levada_connector_api::{Field, Schema, SchemaType, SinkRecord, Value};
 use std::{cmp::Ordering, sync::Arc};
@@ -8,11 +8,11 @@ use std::{cmp::Ordering, sync::Arc};
 pub enum Compatibility {
     /// The file is closed.
     None,
-    /// Records of older schemas are written by the schema of the file.
+    /// Records with older schemas are projected to the file's schema.
     Backward,
-    /// Records of newer schemas are.
+    /// Records with newer schemas are projected to the file's schema.
     Forward,
-    /// Records of older schemas are, and those of newer ones that lose no field by it.
+    /// Like `Backward`, and records with newer schemas are projected if they lose no field.
     Full,
 }
 
@@ -52,8 +52,8 @@ impl Compatibility {
     }
 }
 
-/// Whether the parts that both schemas have mean the same in both. The same bytes are another decimal at another scale, and
-/// the same number is another time in another unit.
+/// Whether the parts that both schemas share have the same meaning. At another scale the same bytes are a different
+/// decimal, and in another unit the same number is a different time.
 fn means_the_same(file: &Schema, given: &Schema, rule: Compatibility) -> bool {
     let inner = |file: &Option<Arc<Schema>>, given: &Option<Arc<Schema>>| match (file, given) {
         (Some(file), Some(given)) => means_the_same(file, given, rule),
@@ -91,7 +91,7 @@ fn lists_symbols(schema: &Schema, parameter: &str) -> bool {
         || (debezium && parameter == "allowed")
 }
 
-/// Whether no field of the given schema is missing in the file's.
+/// Whether the file's schema has every field of the given schema.
 fn has_fields_of(file: &Schema, given: &Schema) -> bool {
     let inner = |file: &Option<Arc<Schema>>, given: &Option<Arc<Schema>>| match (file, given) {
         (Some(file), Some(given)) => has_fields_of(file, given),
@@ -102,7 +102,8 @@ fn has_fields_of(file: &Schema, given: &Schema) -> bool {
     given.fields.iter().all(known) && inner(&file.value_schema, &given.value_schema)
 }
 
-/// A value as one of `schema`: fields by their names, numbers widened, what is missing by its default or null.
+/// Projects a value to `schema`. Fields are matched by name, numbers are widened, and missing fields get their default
+/// or null.
 fn project(schema: &Arc<Schema>, value: &Value) -> Option<Value> {
     Some(match (schema.kind, value) {
         (_, Value::Null) if schema.optional => Value::Null,
@@ -175,7 +176,7 @@ mod tests {
         Arc::new(schema)
     }
 
-    /// A row of version 1 with these fields, as change events have it before and after a change of their table.
+    /// A row schema of version 1. Change events keep that version when their table is altered.
     fn row(fields: &[(&str, &Schema)]) -> Arc<Schema> {
         let fields = fields.iter().map(|(name, schema)| (*name, Arc::new((*schema).clone())));
         Arc::new(Schema { version: Some(1), ..Schema::structure(fields) })
@@ -272,7 +273,7 @@ mod tests {
         assert!(matches!(Compatibility::Forward.fit(Some(&new), &given), Fit::Other));
         let Fit::Projected(value) = Compatibility::Backward.fit(Some(&new), &given) else { panic!("it fits") };
         assert_eq!(value, Value::structure(Arc::clone(&new), vec![Value::Int64(7), Value::Null]));
-        // The other way round an int64 has no place in an int32.
+        // In the other direction, an int64 does not fit an int32.
         let mut given = record("t", 0, 0, value);
         given.value_schema = Some(Arc::clone(&new));
         assert!(matches!(Compatibility::Full.fit(Some(&old), &given), Fit::Other));

@@ -9,7 +9,7 @@ const MAX_BYTES: usize = 990;
 /// The bytes of a longer name that are kept: the prefix at its start, and the topic and offset at its end.
 const KEPT_START: usize = 600;
 const KEPT_END: usize = 350;
-/// Stands for the last part of a name if that is empty. Such a name would address the bucket or a directory.
+/// Replaces an empty last part of a name, which would otherwise address the bucket or a directory.
 const EMPTY: &str = "__empty__";
 
 /// Escapes a name. `configured_start` is whether its first character comes from the configuration, and so may be a slash.

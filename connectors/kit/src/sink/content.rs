@@ -1,4 +1,4 @@
-//! What of a record a file has.
+//! The parts of a record that a file holds.
 
 use super::headers::{header_text, stored_headers};
 use crate::partition::DatePattern;
@@ -42,7 +42,7 @@ impl Field {
     }
 }
 
-/// What of a record a file has.
+/// The parts of a record that a file holds.
 #[derive(Clone, Debug)]
 pub enum Content {
     /// The value.
@@ -53,33 +53,33 @@ pub enum Content {
     Headers,
     /// The timestamp, in milliseconds since the epoch.
     Timestamp,
-    /// Fields as a line of comma-separated texts.
+    /// Fields as one comma-separated line.
     Line {
-        /// Which.
+        /// The fields to include.
         fields: Vec<Field>,
         /// Whether values are in base64.
         base64: bool,
     },
-    /// Fields as an object of JSON; a single one may stand for itself.
+    /// Fields as a JSON object. A single field may be written without the object.
     Document {
-        /// Which.
+        /// The fields to include.
         fields: Vec<Field>,
-        /// Whether there is an object around them.
+        /// Whether they are wrapped in an object.
         envelope: bool,
     },
     /// Fields as a struct, whose schema is that of the record's parts.
     Row {
-        /// Which.
+        /// The fields to include.
         fields: Vec<Field>,
-        /// Whether there is a struct around them.
+        /// Whether they are wrapped in a struct.
         envelope: bool,
     },
 }
 
-/// Schemas of a key and a value, and of the row that they make.
+/// The schemas of a key and a value, and the row schema that is built from them.
 type Row = (Option<Arc<Schema>>, Option<Arc<Schema>>, Arc<Schema>);
 
-/// Schemas of rows are made once for records that share theirs.
+/// Caches the row schema for records that share their schemas.
 #[derive(Debug, Default)]
 pub struct Rows {
     last: Option<Row>,
@@ -99,7 +99,7 @@ impl Content {
         }
     }
 
-    /// The record's part.
+    /// Extracts this content from a record.
     pub fn of(&self, record: &SinkRecord, rows: &mut Rows) -> Result<Datum> {
         Ok(match self {
             Self::Value => (record.value_schema.clone(), record.value.clone()),
@@ -121,7 +121,7 @@ impl Content {
     }
 }
 
-/// A part of a record as a document has it: timestamps by ISO 8601, headers as a list.
+/// A part of a record for a document, with timestamps in ISO 8601 and headers as a list.
 fn part(field: Field, record: &SinkRecord) -> Value {
     match field {
         Field::Key => record.key.clone(),
@@ -138,7 +138,7 @@ fn part(field: Field, record: &SinkRecord) -> Value {
     }
 }
 
-/// `2020-01-01T00:00:01Z`, with milliseconds where there are some.
+/// Formats `2020-01-01T00:00:01Z`, with milliseconds if they are not zero.
 fn instant(millis: i64) -> String {
     static PATTERNS: LazyLock<[Option<DatePattern>; 2]> = LazyLock::new(|| {
         ["yyyy-MM-dd'T'HH:mm:ss'Z'", "yyyy-MM-dd'T'HH:mm:ss.SSS'Z'"].map(|text| DatePattern::parse(text).ok())
@@ -174,7 +174,7 @@ fn line(fields: &[Field], base64: bool, record: &SinkRecord) -> Result<Bytes> {
     Ok(line.into())
 }
 
-/// Bytes and texts as they are, other values as JSON.
+/// Appends bytes and strings unchanged, and other values as JSON.
 fn encoded(schema: Option<&Schema>, value: &Value, base64: bool, line: &mut Vec<u8>) -> Result<()> {
     let mut json = Vec::new();
     let bytes: &[u8] = match value {

@@ -1,4 +1,4 @@
-//! Headers in files, as `{"headers":[{"key":..,"value":..}]}` with string values, and back.
+//! Writes and reads headers in files, as `{"headers":[{"key":..,"value":..}]}` with string values.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use levada_connector_api::{Header, Headers, Schema, SchemaType, Str, Value, logical};

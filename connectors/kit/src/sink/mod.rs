@@ -1,16 +1,18 @@
-//! The task of sinks that write files: records into files, exactly once, whatever holds the files.
+//! The task of sinks that write records to files exactly once, for any kind of storage.
 //!
-//! A connector brings a [`Target`], an object store or a directory, and [`Settings`] out of its own keys and the shared ones
-//! ([`keys`]). Records of a topic partition wait in files ([`partition`]), one for each encoded partition, and in memory or on
-//! disk ([`batch`], [`spill`]) until the files are closed together at an offset, the *boundary*. Then, in this order:
+//! A connector provides a [`Target`], such as an object store or a directory, and [`Settings`] from its own keys and
+//! the shared [`keys`]. A topic partition has one open file for each encoded partition ([`partition`]). Their records
+//! are buffered in memory or on disk ([`batch`], [`spill`]) until all these files are closed at one offset, the
+//! *boundary*. Then, in this order:
 //!
-//! 1. the boundary is committed as the metadata ([`boundary`]) of the offset that the partition has committed already;
+//! 1. the boundary is committed as metadata ([`boundary`]) of the partition's current committed offset;
 //! 2. the files are written to the target ([`writers`]) and completed;
 //! 3. the offset moves to the boundary.
 //!
-//! After a crash between 1 and 3 the same records come again and are cut at the same boundary, so that they give the same
-//! files, whatever closed them: a count, the records' time or the clock. Before 1 no file is complete. A task that has lost
-//! its partitions can't do 1, and so never completes what another task does not know of.
+//! After a crash between steps 1 and 3, the records are delivered again and cut at the same boundary. They therefore
+//! produce the same files, whether a count, the records' time or the clock closed them. No file is completed before
+//! step 1. A task that has lost its partitions cannot do step 1, so it never completes a file that the new owner does
+//! not know about.
 //!
 //! Invariants: an offset is committed only after all files before it are complete (invariant 7); memory and disk are bounded
 //! whatever the number of open files (invariant 9).
@@ -22,7 +24,6 @@ mod confine;
 mod content;
 mod headers;
 pub mod keys;
-mod name_range;
 mod naming;
 mod partition;
 mod pool;
@@ -33,12 +34,10 @@ mod target;
 mod task;
 mod writers;
 
-pub use crate::native::NativeTypes;
+pub use crate::{name_range::NameRange, native::NativeTypes};
 pub use compatibility::Compatibility;
 pub use content::{Content, Field};
 pub use headers::restored_headers;
-pub use name_range::NameRange;
-pub(crate) use name_range::Piece;
 pub use record_keys::restored_key;
 pub use settings::{FileKind, Layout, Nulls, Rotation, SchemaAffix, Settings};
 pub use target::{Origin, Output, Patience, Range, Target};

@@ -1,6 +1,7 @@
-//! Which file a record belongs to, and what it is called.
+//! Assigns records to files, and names the files.
 
-use super::{Layout, NameRange, Piece, SchemaAffix, confine::confine};
+use super::{Layout, NameRange, SchemaAffix, confine::confine};
+use crate::name_range::Piece;
 use crate::template::NameValues;
 use levada_connector_api::{SinkRecord, TopicPartition};
 use levada_formats::Result;
@@ -9,9 +10,9 @@ use std::sync::Arc;
 /// Where a record belongs.
 #[derive(Clone, Debug)]
 pub struct Placed {
-    /// Records with the same text are of one file, until it is closed.
+    /// Records with the same path go to the same file until it is closed.
     pub path: Arc<str>,
-    /// The record's time in milliseconds since the epoch, where files are by time.
+    /// The record's time in milliseconds since the epoch, if the layout is time-based.
     pub time: Option<i64>,
 }
 
@@ -26,7 +27,7 @@ impl Layout {
         }
     }
 
-    /// The names that the files of a topic partition have. `None` where names do not tell.
+    /// The possible names of a topic partition's files. Returns `None` if names do not identify the partition.
     pub(crate) fn name_range(&self, place: &TopicPartition) -> Option<NameRange> {
         match self {
             Self::Directories { topics_dir, directory_delimiter: delimiter, file_delimiter, .. } => {
@@ -40,12 +41,12 @@ impl Layout {
         }
     }
 
-    /// Whether the names of all files have the offset at which the files of their partition begin.
+    /// Whether every file name contains the offset at which its topic partition's open files begin.
     pub(crate) fn names_partition_start(&self) -> bool {
         matches!(self, Self::Template { template, .. } if !template.has_key())
     }
 
-    /// The file of a record; `now` is what the clock says.
+    /// Assigns a record to a file. `now` is the wall-clock time.
     pub fn place(&mut self, record: &SinkRecord, now: i64) -> Result<Placed> {
         match self {
             Self::Directories { partitioner, schema_affix, directory_delimiter: delimiter, .. } => {
@@ -62,8 +63,7 @@ impl Layout {
         }
     }
 
-    /// The name of the file whose first record this is, without its extension. `start` is the offset that it has in its
-    /// name.
+    /// The name, without its extension, of the file that starts with this record. `start` is the offset in the name.
     pub fn name(&self, record: &SinkRecord, path: &str, start: i64, now: i64) -> Arc<str> {
         match self {
             Self::Directories { topics_dir, directory_delimiter: delimiter, file_delimiter, pad_width, .. } => {

@@ -1,4 +1,4 @@
-//! The files of one topic partition: which are open, which are closed, and what is committed. No I/O.
+//! Tracks the open and closed files and the committed offset of one topic partition, without any I/O.
 
 use super::{
     Content, Field, Layout, Rotation, Settings,
@@ -19,17 +19,17 @@ use std::{
     },
 };
 
-/// Changes of the clock that a boundary may have beside it.
-const MOST_CLOCKS: usize = 32;
+/// The maximum number of wall-clock changes that are stored with a boundary.
+const MAX_CLOCKS: usize = 32;
 
-/// A file that takes records.
+/// A file that accepts records.
 #[derive(Debug)]
 pub(super) struct OpenFile {
-    /// Number of the file, one for each in a task.
+    /// The file's id, which is unique within the task.
     pub id: u64,
     /// Its name, without the extension.
     pub name: Arc<str>,
-    /// Whether it is of null values.
+    /// Whether it holds tombstones.
     pub tombstones: bool,
     /// Offset of its first record.
     pub start: i64,
@@ -39,9 +39,9 @@ pub(super) struct OpenFile {
     pub last: i64,
     /// How many records were put into it.
     pub count: u64,
-    /// Records that wait.
+    /// The buffered records.
     pub batch: Batch,
-    /// Whether a part of it is on its way already.
+    /// Whether part of it was already passed to a writer thread.
     pub streaming: bool,
     /// Whether its file of keys admits null keys.
     pub nullable_keys: bool,
@@ -64,11 +64,11 @@ struct Closed {
 enum Stage {
     /// The boundary is not committed.
     Decided,
-    /// It is, and so many files are not complete.
+    /// The boundary is committed, and this many files are still incomplete.
     Released(Arc<AtomicUsize>),
 }
 
-/// Files that may be completed; whoever completes one counts down.
+/// Files that may be completed. The thread that completes one decrements the counter.
 #[derive(Debug)]
 pub(super) struct Release {
     /// The files.
@@ -85,46 +85,46 @@ type Position = (i64, String);
 pub(super) struct Partition {
     place: TopicPartition,
     layout: Layout,
-    /// Where the oldest record is that is in no complete file.
+    /// The offset of the oldest record that is not in a complete file.
     base: Option<i64>,
     committed: Option<Position>,
-    /// What `pre_commit` has answered last, and how many of the closed files' boundaries are in it.
+    /// What `pre_commit` last returned, and how many boundaries of closed files it contains.
     offered: Option<(Position, usize)>,
-    /// Boundaries that an earlier task has committed and this one has not come to.
+    /// Boundaries that an earlier task has committed and this one has not reached yet.
     plan: VecDeque<Boundary>,
     closed: VecDeque<Closed>,
     open: Open,
 }
 
-/// What is open.
+/// The open files.
 #[derive(Debug, Default)]
 struct Open {
     files: HashMap<(Arc<str>, u32), OpenFile>,
-    /// The key in `files` of each file's number.
+    /// Maps each file's id to its key in `files`.
     keys: HashMap<u64, (Arc<str>, u32)>,
-    /// Generation of the files of each path: one more for each schema that did not fit inside of a planned boundary.
+    /// The generation of each path's file. It increases whenever a schema does not fit before a planned boundary.
     generations: HashMap<Arc<str>, u32>,
     records: u64,
     start: i64,
-    /// Offset behind the last record.
+    /// The offset after the last record.
     end: i64,
-    /// Time of the first record, as the layout has it.
+    /// The time of the first record, according to the layout.
     first_time: Option<i64>,
-    /// When the first record came, by the clock.
+    /// The wall-clock time at which the first record arrived.
     began: i64,
     path: Option<Arc<str>>,
     clock: Vec<(i64, i64)>,
 }
 
-/// Where a record went.
+/// The result of adding a record.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Taken {
-    /// Bytes of memory that it takes; negative when others were given up for it.
+    /// The change in memory use. It is negative if the record replaced larger ones.
     pub bytes: isize,
 }
 
 impl Partition {
-    /// A partition as its group has it.
+    /// Restores a partition from the group's committed offset and metadata.
     pub(super) fn new(committed: &Committed, layout: Layout) -> Self {
         Self {
             place: committed.partition.clone(),
@@ -148,7 +148,7 @@ impl Partition {
         self.open.files.values_mut()
     }
 
-    /// The file of that number, unless it is on its way.
+    /// The file with this id, unless it was passed to a writer thread.
     pub(super) fn file(&mut self, id: u64) -> Option<&mut OpenFile> {
         match self.open.keys.get(&id) {
             Some(key) => self.open.files.get_mut(key),
@@ -156,18 +156,18 @@ impl Partition {
         }
     }
 
-    /// Files that are closed and not on their way yet.
+    /// Closed files that were not passed to a writer thread yet.
     pub(crate) fn closed_files(&mut self) -> impl Iterator<Item = &mut OpenFile> {
         self.closed.iter_mut().flat_map(|closed| &mut closed.files)
     }
 
-    /// All files that a task lets go of.
+    /// All remaining files, when the task gives up the partition.
     pub(crate) fn into_files(self) -> impl Iterator<Item = OpenFile> {
         self.closed.into_iter().flat_map(|closed| closed.files).chain(self.open.files.into_values())
     }
 
-    /// Takes a record. `now` is what the clock says, in milliseconds since the epoch; `tombstone` is the path of a null value
-    /// that is written by its key.
+    /// Adds a record. `now` is the wall-clock time in milliseconds since the epoch. `tombstone` is the path for a null
+    /// value whose key is written.
     pub(super) fn put(
         &mut self,
         settings: &Settings,
@@ -200,7 +200,7 @@ impl Partition {
                     self.close_open(offset);
                     generation = 0;
                 }
-                // What is written for a planned boundary is cut nowhere else.
+                // While a planned boundary is pending, files must not be closed anywhere else.
                 Fit::Other => {
                     generation += 1;
                     self.open.generations.insert(Arc::clone(&placed.path), generation);
@@ -208,7 +208,7 @@ impl Partition {
             }
         }
         let bytes = self.add(settings, record, &placed, generation, (clock, now), tombstone.is_some(), id);
-        if self.plan.is_empty() && settings.rotation.records.is_some_and(|most| self.open.records >= most) {
+        if self.plan.is_empty() && settings.rotation.records.is_some_and(|max| self.open.records >= max) {
             self.close_open(offset + 1);
         }
         Ok(Taken { bytes })
@@ -272,13 +272,13 @@ impl Partition {
         file.batch.push(record) as isize - freed as isize
     }
 
-    /// The clock's time for a record: that of the task which has committed the boundary, where there is one.
+    /// The wall-clock time for a record. Before a planned boundary, it is the time that the earlier task stored.
     fn clock_of(&self, offset: i64, now: i64) -> i64 {
         let planned = self.plan.front().and_then(|boundary| boundary.clock.iter().rfind(|(from, _)| *from <= offset));
         planned.map_or(now, |(_, time)| *time)
     }
 
-    /// Whether the open files are closed before a record.
+    /// Whether the open files must be closed before this record.
     fn closes(&self, rotation: &Rotation, placed: &Placed) -> bool {
         let open = &self.open;
         if open.records == 0 {
@@ -286,8 +286,8 @@ impl Partition {
         }
         let changed = open.path.as_ref() != Some(&placed.path);
         let is_new = || !open.files.contains_key(&(Arc::clone(&placed.path), 0));
-        let full = rotation.max_open.is_some_and(|most| open.files.len() >= most && is_new());
-        let clocks = changed && self.layout.uses_clock() && open.clock.len() >= MOST_CLOCKS;
+        let full = rotation.max_open.is_some_and(|max| open.files.len() >= max && is_new());
+        let clocks = changed && self.layout.uses_clock() && open.clock.len() >= MAX_CLOCKS;
         let by_time = match (rotation.interval_ms, placed.time, open.first_time) {
             (Some(interval), Some(time), Some(first)) => {
                 time.saturating_sub(first) >= interval || (changed && rotation.on_change && !rotation.append_late)
@@ -297,7 +297,7 @@ impl Partition {
         full || clocks || by_time
     }
 
-    /// Closes what the clock closes. `scheduled` says whether a time of the schedule has passed.
+    /// Applies wall-clock rotation. `scheduled` says whether a scheduled time has passed.
     pub(crate) fn tick(&mut self, rotation: &Rotation, now: i64, scheduled: bool) {
         if self.open.records == 0 || !self.plan.is_empty() {
             return;
@@ -312,7 +312,8 @@ impl Partition {
         }
     }
 
-    /// Closes the open files early, since they take too much room; false when a planned boundary forbids it.
+    /// Closes the open files early, because they exceed the buffer limits. Returns false if a planned boundary forbids
+    /// it.
     pub(crate) fn close_early(&mut self) -> bool {
         let may = self.open.records > 0 && self.plan.is_empty();
         if may {
@@ -321,7 +322,7 @@ impl Partition {
         may
     }
 
-    /// Records up to `offset` (exclusive) have come, or never will: planned boundaries up to there are reached.
+    /// Applies the planned boundaries up to `offset`. All records before it have arrived, or never will.
     pub(super) fn reach(&mut self, offset: i64) {
         while let Some(boundary) = self.plan.front().filter(|boundary| boundary.end <= offset).cloned() {
             self.plan.pop_front();
@@ -339,14 +340,14 @@ impl Partition {
         self.closed.push_back(Closed { boundary, files, stage: Stage::Decided });
     }
 
-    /// Whether a boundary waits for a commit, or files are complete that no commit counts yet.
+    /// Whether a boundary or a complete file is waiting for a commit.
     pub(crate) fn wants_commit(&self) -> bool {
         let done =
             |closed: &Closed| matches!(&closed.stage, Stage::Released(left) if left.load(Ordering::Acquire) == 0);
         self.closed.front().is_some_and(done) || self.closed.iter().any(|closed| matches!(closed.stage, Stage::Decided))
     }
 
-    /// What to commit, where that is not committed already. `consumed` is the next offset after the last put.
+    /// The position to commit, unless it is already committed. `consumed` is the next offset after the last put.
     pub(super) fn pre_commit(&mut self, consumed: i64) -> Option<Position> {
         self.reach(consumed);
         while let Some(Closed { boundary, stage: Stage::Released(left), .. }) = self.closed.front()
@@ -367,7 +368,7 @@ impl Partition {
         (!known).then_some(position)
     }
 
-    /// What was offered is committed: files whose boundary is may be completed.
+    /// Records that the offered position is committed. The files whose boundaries it contains may now be completed.
     pub(super) fn committed(&mut self) {
         let Some((position, count)) = self.offered.take() else { return };
         self.committed = Some(position);
@@ -391,7 +392,7 @@ impl Partition {
 }
 
 fn fit(settings: &Settings, file: &OpenFile, record: &SinkRecord) -> Fit {
-    // Transforms may send records of one partition to several topics, whose directories are others.
+    // Transforms may route records of one partition to several topics, which have different directories.
     if file.topic != record.topic && matches!(settings.layout, Layout::Directories { .. }) {
         return Fit::Other;
     }

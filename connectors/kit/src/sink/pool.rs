@@ -1,34 +1,34 @@
-//! Memory for records, shared by the files of a task and the threads that write files.
+//! Accounts for the memory of records that a task has passed to its writer threads.
 
 use std::{
     sync::{Condvar, Mutex, PoisonError},
     time::Duration,
 };
 
-/// Counts the bytes that are on their way.
+/// Counts the bytes in flight.
 #[derive(Debug, Default)]
 pub(super) struct Pool {
-    flying: Mutex<usize>,
+    in_flight: Mutex<usize>,
     freed: Condvar,
 }
 
 impl Pool {
-    /// These bytes are on their way.
+    /// Adds bytes in flight.
     pub(super) fn take(&self, bytes: usize) {
-        *self.flying.lock().unwrap_or_else(PoisonError::into_inner) += bytes;
+        *self.in_flight.lock().unwrap_or_else(PoisonError::into_inner) += bytes;
     }
 
-    /// These are no longer.
+    /// Releases bytes.
     pub(super) fn give(&self, bytes: usize) {
-        let mut flying = self.flying.lock().unwrap_or_else(PoisonError::into_inner);
-        *flying = flying.saturating_sub(bytes);
+        let mut in_flight = self.in_flight.lock().unwrap_or_else(PoisonError::into_inner);
+        *in_flight = in_flight.saturating_sub(bytes);
         self.freed.notify_all();
     }
 
-    /// Waits until at most `most` bytes are on their way; false when they are not after `patience`.
-    pub(crate) fn wait_below(&self, most: usize, patience: Duration) -> bool {
-        let flying = self.flying.lock().unwrap_or_else(PoisonError::into_inner);
-        let waited = self.freed.wait_timeout_while(flying, patience, |flying| *flying > most);
+    /// Waits until at most `max` bytes are in flight. Returns false on a timeout.
+    pub(crate) fn wait_below(&self, max: usize, timeout: Duration) -> bool {
+        let in_flight = self.in_flight.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = self.freed.wait_timeout_while(in_flight, timeout, |in_flight| *in_flight > max);
         !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
     }
 }

@@ -1,4 +1,4 @@
-//! What a sink does, whatever the names of its keys and whatever holds its files.
+//! A storage sink's settings, independent of its key names and its target.
 
 use super::{Compatibility, Content, NativeTypes};
 use crate::{
@@ -10,16 +10,16 @@ use levada_connector_api::ConfigEnum;
 use levada_formats::{Compression, Format};
 use std::{path::PathBuf, time::Duration};
 
-/// What becomes of null values.
+/// How null values are handled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Nulls {
     /// They are errors.
     Fail,
-    /// They are left out; with `true` the dead letter queue gets them.
+    /// They are skipped, and with `true` also sent to the dead letter queue.
     Ignore(bool),
     /// Their keys are written to this encoded partition.
     Write(String),
-    /// They are values as others.
+    /// They are written like other values.
     Keep,
 }
 
@@ -37,16 +37,16 @@ pub enum SchemaAffix {
     Suffix,
 }
 
-/// How files are named and records put into them.
+/// How files are named, and how records are assigned to them.
 #[derive(Clone, Debug)]
 pub enum Layout {
     /// `DIR/TOPIC/ENCODED/TOPIC+PARTITION+OFFSET`.
     Directories {
         /// First directory.
         topics_dir: String,
-        /// Between directories.
+        /// The separator between directories.
         directory_delimiter: String,
-        /// Between the parts of a name.
+        /// The separator between the parts of a name.
         file_delimiter: String,
         /// Digits of an offset.
         pad_width: usize,
@@ -59,9 +59,9 @@ pub enum Layout {
     Template {
         /// The template.
         template: NameTemplate,
-        /// Zone of its times.
+        /// The time zone of its timestamps.
         zone: Zone,
-        /// Whether times are those of the records.
+        /// Whether timestamps come from the records.
         event_time: bool,
     },
 }
@@ -69,68 +69,68 @@ pub enum Layout {
 /// When the files of a topic partition are closed.
 #[derive(Clone, Debug)]
 pub struct Rotation {
-    /// After so many records.
+    /// After this many records.
     pub records: Option<u64>,
-    /// When records are so much later than the first, in milliseconds.
+    /// When a record is this many milliseconds later than the first.
     pub interval_ms: Option<i64>,
-    /// At these times by the clock, counted from midnight, in milliseconds.
+    /// At this wall-clock interval in milliseconds, counted from midnight.
     pub schedule_ms: Option<i64>,
-    /// Zone of midnight.
+    /// The time zone that defines midnight.
     pub zone: Zone,
     /// With `interval_ms`: when a record belongs to another encoded partition.
     pub on_change: bool,
-    /// With `interval_ms`: late records close nothing.
+    /// With `interval_ms`: whether late records are appended without closing files.
     pub append_late: bool,
-    /// When so many are open.
+    /// When this many files are open.
     pub max_open: Option<usize>,
-    /// So long after their first record came, by the clock, in milliseconds.
+    /// This many wall-clock milliseconds after their first record arrived.
     pub age_ms: Option<i64>,
 }
 
-/// One of the files that a file of records becomes: its values, keys or headers.
+/// One of the files that are written for the same records: their values, keys or headers.
 #[derive(Clone, Debug)]
 pub struct FileKind {
-    /// What its name ends with.
+    /// The file name's extension.
     pub extension: String,
     /// Its format.
     pub format: Format,
     /// How it is compressed as a whole.
     pub compression: Compression,
-    /// Level of that.
+    /// The compression level.
     pub level: Option<i32>,
-    /// What of a record it has.
+    /// The parts of a record that it holds.
     pub content: Content,
 }
 
-/// What a sink does.
+/// A storage sink's settings.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The kinds of files: values first.
     pub kinds: Vec<FileKind>,
-    /// Names.
+    /// How files are named.
     pub layout: Layout,
     /// When files are closed.
     pub rotation: Rotation,
-    /// Where values without a schema get one from.
+    /// How values without a schema get one.
     pub typing: TypingRule,
     /// Set if logical types become those of the file format.
     pub native_types: Option<NativeTypes>,
-    /// What becomes of null values.
+    /// How null values are handled.
     pub nulls: Nulls,
-    /// What becomes of records with another schema.
+    /// How records with another schema are handled.
     pub compatibility: Compatibility,
     /// Whether records of another schema close files, by `compatibility`.
     pub closes_by_schema: bool,
-    /// Whether a file has only the last record of its name.
+    /// Whether a file keeps only its latest record.
     pub latest_only: bool,
-    /// Wait before something is written again that could not be written.
+    /// The back-off before a failed write is retried.
     pub retry_backoff: Duration,
-    /// Memory for records, of one task, in bytes.
+    /// The task's memory for buffered records, in bytes.
     pub memory: usize,
-    /// Bytes that may wait in files, of one task.
+    /// The task's limit for spilled records, in bytes.
     pub spill: u64,
-    /// Directory of these files.
+    /// The directory of the spill files.
     pub spill_directory: PathBuf,
-    /// Files written at the same time.
+    /// The number of writer threads.
     pub threads: usize,
 }

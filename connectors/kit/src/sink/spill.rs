@@ -1,7 +1,7 @@
-//! Records that wait on disk, in files that nobody else sees.
+//! Spills buffered records to anonymous temporary files.
 //!
-//! The files have no name from the moment they are open, so that a crash leaves nothing behind: the records are still in
-//! their topic and come again. A file is gone once none of its records waits any more.
+//! The files are unlinked as soon as they are open, so a crash leaves nothing behind. The records are still in their
+//! topic and are delivered again. A file is released once all its records are written.
 
 use crate::spill_directory::nameless_file;
 use std::{
@@ -15,7 +15,7 @@ use std::{
     },
 };
 
-/// Bytes after which another file is begun, so that room is given back in pieces.
+/// The size at which a new file is started, so that disk space is released incrementally.
 const SEGMENT: u64 = 64 * 1024 * 1024;
 
 /// Keeps bytes on disk, up to a limit.
@@ -40,7 +40,7 @@ impl Drop for Segment {
     }
 }
 
-/// Bytes on disk; they are given up when it is dropped.
+/// Bytes on disk, which are released on drop.
 #[derive(Debug)]
 pub(super) struct Extent {
     segment: Arc<Segment>,
@@ -49,7 +49,7 @@ pub(super) struct Extent {
 }
 
 impl Spill {
-    /// Files in `directory` of at most `limit` bytes together.
+    /// Uses files in `directory` with at most `limit` bytes in total.
     pub(super) fn new(directory: PathBuf, limit: u64) -> Self {
         Self { directory, limit, used: Arc::default(), last: None }
     }
@@ -59,7 +59,7 @@ impl Spill {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// Keeps bytes; `None` when they are past the limit.
+    /// Stores bytes. Returns `None` if they would exceed the limit.
     pub(super) fn keep(&mut self, bytes: &[u8]) -> io::Result<Option<Extent>> {
         if self.used() + bytes.len() as u64 > self.limit {
             return Ok(None);
@@ -79,14 +79,14 @@ impl Spill {
         Ok(Some(Extent { segment, start, length: bytes.len() }))
     }
 
-    /// Gives up the last file too, where nothing of it waits any more.
-    pub(super) fn rest(&mut self) {
+    /// Releases the last file too, if it holds no live records.
+    pub(super) fn release_idle_file(&mut self) {
         self.last = self.last.take().filter(|last| Arc::strong_count(last) > 1);
     }
 }
 
 impl Extent {
-    /// The bytes.
+    /// Reads the bytes.
     pub(super) fn read(&self) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; self.length];
         self.segment.file.read_exact_at(&mut bytes, self.start)?;
@@ -100,7 +100,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn bytes_come_back_and_their_room_is_given_back() {
+    fn reads_back_bytes_and_releases_their_space() {
         let home = tempfile::tempdir().unwrap();
         let mut spill = Spill::new(home.path().to_owned(), 100 << 20);
         let large = vec![7; 50 << 20];
@@ -112,7 +112,7 @@ mod tests {
         drop(second);
         assert!(spill.used() > 50 << 20, "the first bytes are in the same file");
         drop(first);
-        spill.rest();
+        spill.release_idle_file();
         assert_eq!(spill.used(), 0);
     }
 }

@@ -1,10 +1,10 @@
-//! What holds the files: an object store, a directory.
+//! The interface to the storage that holds the files, such as an object store or a directory.
 
-use super::{NameRange, writers::Shared};
+use super::{NameRange, writers::WriterContext};
 use levada_connector_api::Result;
 use std::{sync::atomic::Ordering, thread, time::Duration};
 
-/// Where the records of a file come from; kept with the file, to know it again.
+/// Identifies a file's first record. It is stored with the file, so that the file can be recognized later.
 #[derive(Clone, Copy, Debug)]
 pub struct Origin {
     /// Offset of the first record.
@@ -13,53 +13,56 @@ pub struct Origin {
     pub start_time: i64,
 }
 
-/// What a file says of the records in it.
+/// Describes the records in a complete file.
 #[derive(Clone, Copy, Debug)]
 pub struct Range {
     /// Offset of the last record.
     pub last: i64,
-    /// How many there are.
+    /// The number of records.
     pub count: u64,
 }
 
-/// What holds the files. Its errors fail the task: what may pass is tried again inside, with [`Patience`].
+/// The storage that holds the files. Its errors fail the task, so it retries transient errors itself, with
+/// [`Patience`].
 pub trait Target: Send + Sync {
-    /// Begins a file. Nobody sees anything of it before it is finished.
+    /// Starts a file, which is invisible until it is finished.
     fn begin(&self, name: String, origin: Origin) -> Box<dyn Output>;
 
-    /// Gives up what earlier tasks have left unfinished. Files with these names are surely of this task's partitions.
+    /// Aborts files that earlier tasks left unfinished. Files with these names certainly belong to this task's
+    /// partitions.
     fn clear(&self, names: &[NameRange]);
 }
 
-/// A file on its way.
+/// A file that is being written.
 pub trait Output: Send {
-    /// Takes what is ready from the front of `bytes`. The rest comes again, with more behind it.
-    fn write(&mut self, bytes: &mut Vec<u8>, patience: &Patience<'_>) -> Result<()>;
+    /// Consumes what it can from the front of `bytes`. The rest is passed again, with more appended.
+    fn write(&mut self, bytes: &mut Vec<u8>, retry_policy: &Patience<'_>) -> Result<()>;
 
-    /// Takes the last bytes and makes the file visible, whole and durable. The same file may be there already, from before a
-    /// crash.
-    fn finish(self: Box<Self>, last: Vec<u8>, range: Range, patience: &Patience<'_>) -> Result<()>;
+    /// Writes the last bytes, and makes the file visible, complete and durable. The same file may already exist from
+    /// before a crash.
+    fn finish(self: Box<Self>, last: Vec<u8>, range: Range, retry_policy: &Patience<'_>) -> Result<()>;
 
-    /// Gives the file up.
+    /// Aborts the file.
     fn abort(self: Box<Self>) -> Result<()>;
 }
 
-/// How long something is tried that the target refuses now and may take later: until the task stops.
+/// The retry policy for a target's transient errors. It retries until the task stops.
 pub struct Patience<'a> {
-    pub(super) shared: &'a Shared,
-    /// Number of the thread that waits.
+    pub(super) shared: &'a WriterContext,
+    /// The index of the writer thread.
     pub(super) thread: usize,
 }
 
 impl Patience<'_> {
-    /// Waits before another try, with the trouble standing in the connector's health. False when the task stops.
-    pub fn again(&self, trouble: String) -> bool {
+    /// Reports the error in the connector's health, and waits before the next attempt. Returns false if the task is
+    /// stopping.
+    pub fn again(&self, transient_error: String) -> bool {
         let stops = || self.shared.stop.load(Ordering::Relaxed);
         if stops() {
             return false;
         }
-        tracing::warn!(trouble, "a file is written later");
-        self.shared.set_trouble(self.thread, Some(trouble));
+        tracing::warn!("trouble" = transient_error, "a file is written later");
+        self.shared.set_transient_error(self.thread, Some(transient_error));
         let step = Duration::from_millis(50);
         let mut left = self.shared.settings.retry_backoff.max(step);
         while !left.is_zero() && !stops() {
@@ -71,11 +74,11 @@ impl Patience<'_> {
 
     /// Reports that the target has not responded for a while, without waiting. [`Patience::is_well`] withdraws the report.
     pub fn stalled(&self, cause: String) {
-        self.shared.set_trouble(self.thread, Some(cause));
+        self.shared.set_transient_error(self.thread, Some(cause));
     }
 
-    /// The target has answered: there is no trouble.
+    /// Withdraws the report, because the target has responded.
     pub fn is_well(&self) {
-        self.shared.set_trouble(self.thread, None);
+        self.shared.set_transient_error(self.thread, None);
     }
 }

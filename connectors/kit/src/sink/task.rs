@@ -1,4 +1,4 @@
-//! The sink's task: records into files, files to the threads that write them, offsets back.
+//! The storage sink's task. It assigns records to files, passes files to the writer threads, and commits offsets.
 
 pub(super) mod preview;
 
@@ -6,7 +6,7 @@ use super::{
     Nulls, Settings, Target,
     partition::Partition,
     spill::Spill,
-    writers::{Shared, Writers},
+    writers::{WriterContext, Writers},
 };
 use levada_connector_api::{
     Committed, Config, ConnectorError, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
@@ -22,12 +22,12 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-/// Longest wait for memory in one call.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// Longest wait for files when the task stops: what is not complete by then is written again.
+/// The longest wait for memory in one call.
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest wait for files when the task stops. Files that are still incomplete are written again later.
 const LAST_WAIT: Duration = Duration::from_secs(10);
 
-/// Reads a configuration, and opens what holds the files. The flag is set when the task stops: waits end then.
+/// Parses a configuration and opens the target. The flag is set when the task stops, which must end all waits.
 pub(crate) type Begin = Box<dyn Fn(&Config, Arc<AtomicBool>) -> Result<(Settings, Box<dyn Target>)> + Send>;
 
 /// Writes the records of its partitions into files.
@@ -40,7 +40,7 @@ pub struct FilesTask {
 struct Running {
     settings: Arc<Settings>,
     context: Arc<dyn SinkTaskContext>,
-    shared: Arc<Shared>,
+    shared: Arc<WriterContext>,
     writers: Writers,
     partitions: HashMap<TopicPartition, Partition>,
     spill: Spill,
@@ -48,16 +48,16 @@ struct Running {
     typing: Option<Typing>,
     /// Bytes of records in open and closed files.
     held: usize,
-    /// Number of the last file.
+    /// The id of the latest file.
     last_file: u64,
-    /// Next time of the schedule, in milliseconds since the epoch.
+    /// The next scheduled rotation, in milliseconds since the epoch.
     next_tick: Option<i64>,
-    /// Whether people know that files are closed early.
+    /// Whether the warning about closing files early was issued.
     crowded: bool,
 }
 
 impl FilesTask {
-    /// Not started yet; `version` is that of the connector.
+    /// Creates a task that is not started yet. `version` is the connector's version.
     pub fn new(version: &'static str, begin: Begin) -> Self {
         Self { begin, version, running: None }
     }
@@ -74,7 +74,7 @@ impl SinkTask for FilesTask {
         let stop = Arc::new(AtomicBool::new(false));
         let (settings, target) = (self.begin)(&config, Arc::clone(&stop))?;
         let settings = Arc::new(settings);
-        let shared = Arc::new(Shared::new(target, Arc::clone(&settings), Arc::clone(&context), stop));
+        let shared = Arc::new(WriterContext::new(target, Arc::clone(&settings), Arc::clone(&context), stop));
         self.running = Some(Running {
             writers: Writers::start(Arc::clone(&shared))?,
             spill: Spill::new(settings.spill_directory.clone(), settings.spill),
@@ -108,15 +108,15 @@ impl SinkTask for FilesTask {
         let running = self.running()?;
         running.shared.failure()?;
         running.wait_for_memory()?;
-        // What may be tried again comes before the first record is taken: the runtime then puts all of them again.
-        running.make_room()?;
+        // Retriable steps run before any record is accepted, because the runtime then delivers all records again.
+        running.enforce_memory_limit()?;
         let now = now();
         running.tick(now);
         for record in records {
             running.take(record, now)?;
         }
-        // These records are taken; what fails here fails again before the next ones are.
-        let _ = running.make_room();
+        // These records are accepted. An error here occurs again before the next records are accepted.
+        let _ = running.enforce_memory_limit();
         running.release();
         Ok(())
     }
@@ -125,22 +125,22 @@ impl SinkTask for FilesTask {
         let running = self.running()?;
         running.shared.failure()?;
         running.tick(now());
-        let answer = running.positions(consumed);
+        let positions = running.positions(consumed);
         // The files of a boundary from before a crash need no new commit, so `committed` may not follow.
         running.hand_over();
-        // A task that stops is asked once more: what is on its way is worth a wait.
+        // A stopping task gets one last commit, so it waits for the files in flight.
         if running.context.cancelled() && running.shared.is_busy() {
             running.release();
             running.shared.wait_idle(LAST_WAIT);
             return Ok(running.positions(consumed));
         }
-        Ok(answer)
+        Ok(positions)
     }
 
     fn committed(&mut self) -> Result<()> {
         let running = self.running()?;
         running.partitions.values_mut().for_each(Partition::committed);
-        running.spill.rest();
+        running.spill.release_idle_file();
         running.release();
         Ok(())
     }
@@ -194,7 +194,7 @@ impl Running {
                 Nulls::Write(path) => tombstone = Some(path.as_str()),
                 Nulls::Ignore(reported) => {
                     if *reported {
-                        // Without tolerance or a dead letter queue the record is left out all the same.
+                        // The record is skipped even without error tolerance or a dead letter queue.
                         let _ = self.context.report(record, ConnectorError::data("the record has a null value"));
                     }
                     return Ok(());
@@ -241,17 +241,17 @@ impl Running {
     }
 
     fn positions(&mut self, consumed: &[(TopicPartition, i64)]) -> Vec<(TopicPartition, i64, String)> {
-        let mut answer = Vec::new();
+        let mut positions = Vec::new();
         for (place, next) in consumed {
             let Some(partition) = self.partitions.get_mut(place) else { continue };
             if let Some((offset, metadata)) = partition.pre_commit(*next) {
-                answer.push((place.clone(), offset, metadata));
+                positions.push((place.clone(), offset, metadata));
             }
         }
-        answer
+        positions
     }
 
-    /// Hands files whose boundary is committed to the threads, and asks for a commit where one is due.
+    /// Passes files whose boundary is committed to the writer threads, and requests a commit if one is due.
     fn release(&mut self) {
         self.hand_over();
         if self.partitions.values().any(Partition::wants_commit) {
@@ -277,20 +277,20 @@ impl Running {
         }
     }
 
-    /// Back-pressure: no record is taken while too many are on their way.
+    /// Applies backpressure: no record is accepted while too many bytes are in flight.
     fn wait_for_memory(&self) -> Result<()> {
-        if self.shared.pool.wait_below(self.settings.memory / 4, PATIENCE) {
+        if self.shared.pool.wait_below(self.settings.memory / 4, MEMORY_TIMEOUT) {
             return Ok(());
         }
-        let trouble = self.shared.trouble().unwrap_or_else(|| "they are written too slowly".to_owned());
-        Err(ConnectorError::retriable(format!("records wait to be written: {trouble}")))
+        let transient_error = self.shared.transient_error().unwrap_or_else(|| "they are written too slowly".to_owned());
+        Err(ConnectorError::retriable(format!("records wait to be written: {transient_error}")))
     }
 
-    /// Keeps the records of files within a quarter of the memory. Another quarter is for those on their way, the rest for what
-    /// formats gather before they write.
-    fn make_room(&mut self) -> Result<()> {
-        let most = self.settings.memory / 4;
-        if self.held <= most {
+    /// Keeps buffered records within a quarter of the memory. Another quarter is for records in flight, and the rest is
+    /// for the encoders' buffers.
+    fn enforce_memory_limit(&mut self) -> Result<()> {
+        let max = self.settings.memory / 4;
+        if self.held <= max {
             return Ok(());
         }
         let streams =
@@ -305,7 +305,7 @@ impl Running {
         }
         files.sort_unstable_by_key(|(bytes, ..)| Reverse(*bytes));
         for (bytes, place, id) in files {
-            if self.held <= most / 2 || bytes == 0 {
+            if self.held <= max / 2 || bytes == 0 {
                 break;
             }
             let Some(partition) = self.partitions.get_mut(&place) else { continue };
@@ -330,7 +330,7 @@ impl Running {
     }
 }
 
-/// A record with another value; the one that it had may be large, and is not copied.
+/// A record with another value. The original value may be large, and is not copied.
 fn with_value(record: &SinkRecord, (value_schema, value): Datum) -> SinkRecord {
     SinkRecord {
         topic: Arc::clone(&record.topic),
@@ -351,7 +351,7 @@ fn now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
 
-/// The next time of the schedule, counted from midnight in the configured zone.
+/// The next scheduled rotation, counted from midnight in the configured zone.
 fn next_tick(settings: &Settings, now: i64) -> Option<i64> {
     const DAY: i64 = 86_400_000;
     let interval = settings.rotation.schedule_ms?;

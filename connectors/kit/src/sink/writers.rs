@@ -1,11 +1,11 @@
 //! The threads that write files.
 //!
-//! Each name has one thread, so that records stay in order, and so do files that are written again under their name. What the
-//! target may take later is tried again until the task stops; meanwhile the trouble stands in the connector's health.
+//! Each name is assigned to one thread, which keeps the order of records, and of files that are rewritten under the
+//! same name. Transient errors are retried until the task stops, and are reported in the connector's health meanwhile.
 
 use super::{
-    Content, FileKind, NameRange, Origin, Output, Patience, Range, Settings, Target, batch::Batch, content::Rows,
-    partition::OpenFile, pool::Pool, record_keys::KeyWriter,
+    Content, Field, FileKind, NameRange, NativeTypes, Origin, Output, Patience, Range, Settings, Target, batch::Batch,
+    content::Rows, partition::OpenFile, pool::Pool, record_keys::KeyWriter,
 };
 use crate::native::Rewriter;
 use levada_connector_api::{ConnectorError, Problem, Result, SinkRecord, SinkTaskContext};
@@ -22,25 +22,22 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// What all threads share.
-pub(super) struct Shared {
-    /// What holds the files.
+/// The state that the writer threads share.
+pub(super) struct WriterContext {
     pub target: Box<dyn Target>,
-    /// What to do.
     pub settings: Arc<Settings>,
-    /// The runtime's side.
     pub context: Arc<dyn SinkTaskContext>,
-    /// Memory on its way.
+    /// The memory in flight.
     pub pool: Pool,
     /// Set when the task stops.
     pub stop: Arc<AtomicBool>,
-    /// Jobs that are not done.
+    /// The number of unfinished jobs.
     jobs: AtomicUsize,
     failure: Mutex<Option<ConnectorError>>,
-    troubles: Mutex<BTreeMap<usize, String>>,
+    transient_errors: Mutex<BTreeMap<usize, String>>,
 }
 
-/// A piece of a file, or its end.
+/// A chunk of a file, or its end.
 struct Job {
     id: u64,
     name: Arc<str>,
@@ -54,61 +51,69 @@ struct Job {
 enum Message {
     Write(Box<Job>),
     Drop(u64),
-    /// Gives up what an earlier task has left behind under these names.
+    /// Aborts the unfinished files of an earlier task that have these names.
     Clear(Vec<NameRange>),
 }
 
 /// The threads.
 pub(super) struct Writers {
-    shared: Arc<Shared>,
+    shared: Arc<WriterContext>,
     threads: Vec<(Sender<Message>, JoinHandle<()>)>,
 }
 
-impl Shared {
-    /// What a task's threads share.
+impl WriterContext {
     pub(super) fn new(
         target: Box<dyn Target>,
         settings: Arc<Settings>,
         context: Arc<dyn SinkTaskContext>,
         stop: Arc<AtomicBool>,
     ) -> Self {
-        let (failure, troubles) = (Mutex::default(), Mutex::default());
-        Self { target, settings, context, pool: Pool::default(), stop, jobs: AtomicUsize::new(0), failure, troubles }
+        let (failure, transient_errors) = (Mutex::default(), Mutex::default());
+        Self {
+            target,
+            settings,
+            context,
+            pool: Pool::default(),
+            stop,
+            jobs: AtomicUsize::new(0),
+            failure,
+            transient_errors,
+        }
     }
 
-    /// Why no more files are written, once.
+    /// Returns the error that stopped the writing, only once.
     pub(super) fn failure(&self) -> Result<()> {
         let failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner).take();
         failure.map_or(Ok(()), Err)
     }
 
-    /// What the target does not take at the moment.
-    pub(super) fn trouble(&self) -> Option<String> {
-        self.troubles.lock().unwrap_or_else(PoisonError::into_inner).values().next().cloned()
+    /// A current transient error of the target.
+    pub(super) fn transient_error(&self) -> Option<String> {
+        self.transient_errors.lock().unwrap_or_else(PoisonError::into_inner).values().next().cloned()
     }
 
-    /// Whether files are on their way.
+    /// Whether any file is in flight.
     pub(super) fn is_busy(&self) -> bool {
         self.jobs.load(Ordering::Acquire) > 0
     }
 
-    /// Waits until no file is on its way, or `patience` is over.
-    pub(crate) fn wait_idle(&self, patience: Duration) {
-        let end = Instant::now() + patience;
-        while self.is_busy() && Instant::now() < end && self.trouble().is_none() {
+    /// Waits until no file is in flight, or the timeout expires.
+    pub(crate) fn wait_idle(&self, timeout: Duration) {
+        let end = Instant::now() + timeout;
+        while self.is_busy() && Instant::now() < end && self.transient_error().is_none() {
             thread::sleep(Duration::from_millis(5));
         }
     }
 
-    /// Notes what the target does not take from a thread at the moment.
-    pub(crate) fn set_trouble(&self, thread: usize, trouble: Option<String>) {
-        let mut troubles = self.troubles.lock().unwrap_or_else(PoisonError::into_inner);
-        let changed = match trouble {
-            Some(text) => troubles.insert(thread, text.clone()).as_ref() != Some(&text),
-            None => troubles.remove(&thread).is_some(),
+    /// Sets or clears a thread's transient error.
+    pub(crate) fn set_transient_error(&self, thread: usize, transient_error: Option<String>) {
+        let mut transient_errors = self.transient_errors.lock().unwrap_or_else(PoisonError::into_inner);
+        let changed = match transient_error {
+            Some(text) => transient_errors.insert(thread, text.clone()).as_ref() != Some(&text),
+            None => transient_errors.remove(&thread).is_some(),
         };
         if changed {
-            let mut texts: Vec<_> = troubles.values().cloned().collect();
+            let mut texts: Vec<_> = transient_errors.values().cloned().collect();
             texts.dedup();
             self.context.set_problems(texts.into_iter().map(Problem::stalled).collect());
         }
@@ -122,13 +127,13 @@ impl Shared {
 
 impl Writers {
     /// Starts the threads.
-    pub(super) fn start(shared: Arc<Shared>) -> Result<Self> {
+    pub(super) fn start(shared: Arc<WriterContext>) -> Result<Self> {
         let mut writers = Self { shared, threads: Vec::new() };
         writers.resume()?;
         Ok(writers)
     }
 
-    /// Starts the threads that do not run.
+    /// Starts the threads that are not running.
     pub(super) fn resume(&mut self) -> Result<()> {
         for number in self.threads.len()..self.shared.settings.threads {
             let (sender, jobs) = mpsc::channel();
@@ -157,28 +162,28 @@ impl Writers {
         }
     }
 
-    /// Writes what a file has so far; more will come.
+    /// Writes the records that an open file has buffered so far.
     pub(super) fn stream(&self, file: &mut OpenFile) {
         file.streaming = true;
         let batch = std::mem::take(&mut file.batch);
         self.send(file, batch, None);
     }
 
-    /// Writes the rest of a file and completes it; then `left` is one less.
+    /// Writes the rest of a file, completes it, and decrements `left`.
     pub(super) fn finish(&self, mut file: OpenFile, left: Arc<AtomicUsize>) {
         let range = Range { last: file.last, count: file.count };
         let batch = std::mem::take(&mut file.batch);
         self.send(&file, batch, Some((range, left)));
     }
 
-    /// Gives up what earlier tasks have left of files of these names.
+    /// Aborts the unfinished files of earlier tasks that have these names.
     pub(super) fn clear(&self, names: Vec<NameRange>) {
         if !names.is_empty() {
             self.post("", Message::Clear(names));
         }
     }
 
-    /// Gives up a file.
+    /// Aborts a file.
     pub(crate) fn abandon(&self, file: &OpenFile) {
         if file.streaming {
             self.post(&file.name, Message::Drop(file.id));
@@ -204,7 +209,7 @@ impl Writers {
         name.hash(&mut hasher);
         if let Some((sender, _)) = self.threads.get(hasher.finish() as usize % self.threads.len().max(1)) {
             self.shared.jobs.fetch_add(1, Ordering::AcqRel);
-            // A thread that has ended has said why.
+            // A thread that has ended has already reported its error.
             let _ = sender.send(message);
         }
     }
@@ -217,7 +222,7 @@ impl Drop for Writers {
 }
 
 struct Worker {
-    shared: Arc<Shared>,
+    shared: Arc<WriterContext>,
     number: usize,
     /// Files that are not complete.
     files: HashMap<u64, Vec<Written>>,
@@ -226,10 +231,18 @@ struct Worker {
     rows: Rows,
 }
 
-/// A file that is encoded as its records come.
+/// The rewriter for a kind of file. Files of raw keys or values have no types to convert.
+fn rewriter(settings: NativeTypes, FileKind { format, content, .. }: &FileKind) -> Option<Rewriter> {
+    if matches!((format, content), (Format::Bytes { .. }, Content::Key | Content::Value)) {
+        return None;
+    }
+    Rewriter::new(settings, format, content.has(Field::Key), content.has(Field::Value))
+}
+
+/// A file that is encoded as its records arrive.
 struct Written {
     encoder: FileEncoder,
-    /// What the target has not taken yet.
+    /// The bytes that the target has not consumed yet.
     bytes: Vec<u8>,
     output: Box<dyn Output>,
     rewriter: Option<Rewriter>,
@@ -238,7 +251,7 @@ struct Written {
 }
 
 impl Written {
-    /// What the file holds of a record.
+    /// The part of a record that the file holds.
     fn content(&mut self, kind: &FileKind, record: &SinkRecord, rows: &mut Rows) -> levada_formats::Result<Datum> {
         if record.key.is_null() && matches!((&kind.content, &kind.format), (Content::Key, Format::Bytes { .. })) {
             return Err(FormatError::record(
@@ -258,8 +271,8 @@ impl Written {
         }
     }
 
-    /// A file without records is none.
-    fn finish(mut self, range: Range, patience: &Patience<'_>) -> Result<()> {
+    /// A file without records is not created.
+    fn finish(mut self, range: Range, retry_policy: &Patience<'_>) -> Result<()> {
         if let Some(keys) = &mut self.keys {
             keys.finish(&mut self.encoder, &mut self.bytes)?;
         }
@@ -270,7 +283,7 @@ impl Written {
             return Ok(());
         }
         self.encoder.finish(&mut self.bytes)?;
-        self.output.finish(self.bytes, range, patience)
+        self.output.finish(self.bytes, range, retry_policy)
     }
 }
 
@@ -294,7 +307,7 @@ impl Worker {
             }
             self.shared.jobs.fetch_sub(1, Ordering::AcqRel);
         }
-        // Parts of what was not completed take room in the target.
+        // The parts of incomplete files would use space in the target.
         let ids: Vec<_> = self.files.keys().copied().collect();
         for id in ids {
             if let Err(error) = self.abandon(id) {
@@ -320,19 +333,19 @@ impl Worker {
     fn write(&mut self, job: Job) -> Result<()> {
         let shared = Arc::clone(&self.shared);
         let settings = &shared.settings;
-        // Of a null value only key and headers are written.
+        // For a tombstone, only the key and the headers are written.
         let kinds = if job.tombstones { settings.kinds.get(1..).unwrap_or_default() } else { &settings.kinds };
         let mut files = match self.files.remove(&job.id) {
             Some(files) => files,
             None => kinds.iter().map(|kind| self.begin(kind, &job)).collect::<Result<_>>()?,
         };
-        let patience = Patience { shared: &shared, thread: self.number };
+        let retry_policy = Patience { shared: &shared, thread: self.number };
         let bytes = job.batch.bytes();
         let written = job.batch.each(|records| {
             for record in &records {
                 self.add(kinds, &mut files, record)?;
             }
-            files.iter_mut().try_for_each(|file| file.output.write(&mut file.bytes, &patience))
+            files.iter_mut().try_for_each(|file| file.output.write(&mut file.bytes, &retry_policy))
         });
         shared.pool.give(bytes);
         if let Err(error) = written {
@@ -344,7 +357,7 @@ impl Worker {
             return Ok(());
         };
         // The values come last: a source that finds them must also find their keys, headers and timestamps.
-        files.into_iter().rev().try_for_each(|file| file.finish(range, &patience))?;
+        files.into_iter().rev().try_for_each(|file| file.finish(range, &retry_policy))?;
         if left.fetch_sub(1, Ordering::AcqRel) == 1 {
             shared.context.request_commit();
         }
@@ -354,7 +367,7 @@ impl Worker {
     fn begin(&self, kind: &FileKind, job: &Job) -> Result<Written> {
         let typed_keys = matches!(kind.content, Content::Key) && kind.format.has_one_schema();
         Ok(Written {
-            rewriter: self.shared.settings.native_types.and_then(|native| Rewriter::new(native, kind)),
+            rewriter: self.shared.settings.native_types.and_then(|native| rewriter(native, kind)),
             keys: typed_keys.then(|| KeyWriter::new(&kind.format, job.nullable_keys)),
             encoder: FileEncoder::new(&kind.format, kind.compression, kind.level)?,
             bytes: Vec::new(),

@@ -1,4 +1,4 @@
-//! An invalid record costs only itself.
+//! An invalid record does not affect other records.
 
 use crate::{database::Database, records::*};
 use levada_connector_api::ErrorKind;

@@ -1,4 +1,4 @@
-//! A database of a test's own, and a client for it.
+//! A private database for each test, and a client for it.
 
 use levada_connector_api::Config;
 use sqlx::{
@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 const MARIADB: &str = "/usr/sbin/mariadbd";
-/// Small and quick. The server is not strict and not in UTC, so that the connectors have to ask for both.
+/// Options for a small, fast server. It is neither strict nor in UTC, so the connectors must set both.
 const OPTIONS: [&str; 7] = [
     "--bind-address=127.0.0.1",
     "--innodb-buffer-pool-size=16M",

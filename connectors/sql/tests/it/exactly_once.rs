@@ -1,4 +1,4 @@
-//! Offsets in the transaction of the rows.
+//! Offsets that are stored in the same transaction as the rows.
 
 use crate::{database::Database, records::*};
 use levada_connector_api::{ConnectorError, ErrorKind, OffsetMap, testkit::GroupOffsets};
@@ -9,7 +9,7 @@ scenarios!(
     writes_redelivered_records_once,
     fences_a_former_task,
     resumes_from_a_restored_target,
-    keeps_offsets_behind_lost_dead_letters,
+    does_not_store_offsets_past_lost_dead_letters,
     rejects_a_recreated_topic
 );
 
@@ -68,7 +68,7 @@ fn resumes_from_a_restored_target(database: &Database) {
     assert!(error.message.contains("has lost the row") && error.source.is_none(), "{error}");
 }
 
-fn keeps_offsets_behind_lost_dead_letters(database: &Database) {
+fn does_not_store_offsets_past_lost_dead_letters(database: &Database) {
     let mut sink = database.sink(&KEYS);
     sink.context.lose_reports(true);
     sink.put(&[record(0, &[], &[]), row(1, 0, "a")]).unwrap_err();

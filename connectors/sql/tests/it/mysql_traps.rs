@@ -1,4 +1,4 @@
-//! What MySQL and MariaDB would silently get wrong.
+//! Cases in which MySQL and MariaDB would silently store wrong data.
 
 use crate::{
     database::{Database, wait_for},

@@ -65,7 +65,7 @@ fn resumes_within_one_timestamp(database: &Database) {
     run.expect_nothing();
 }
 
-/// A column of whole seconds gives rows that are written after a poll the same time as those before it.
+/// In a column of whole seconds, rows written just after a poll have the same timestamp as those before it.
 fn reads_a_row_of_the_current_second_once(database: &Database) {
     database.sql("CREATE TABLE t (id INT, at TIMESTAMP NOT NULL DEFAULT CURRENT_TIMESTAMP)");
     let keys = [("mode", "timestamp"), ("timestamp.column.name", "at"), ("timestamp.delay.interval.ms", "500")];

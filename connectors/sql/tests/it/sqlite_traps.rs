@@ -1,4 +1,4 @@
-//! What SQLite would silently get wrong, and its files.
+//! Cases in which SQLite would silently store wrong data, and the handling of its files.
 
 use crate::{database::Database, records::*};
 use levada_connector_api::{SchemaType, Value, testkit::Offsets};

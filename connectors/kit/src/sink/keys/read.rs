@@ -1,4 +1,4 @@
-//! From the shared keys to the settings of a sink.
+//! Builds a sink's settings from the shared keys.
 
 use super::{ContentKeys, LayoutKeys, OwnKeys, rules::simple};
 use crate::{
@@ -13,45 +13,45 @@ use levada_connector_api::{
 use levada_formats::{Compression, CsvOptions, Format, JsonOptions, ParquetOptions, avro::AvroOptions};
 use std::{path::PathBuf, time::Duration};
 
-/// Task configurations say by this key how many tasks share the connector's memory.
+/// The key in a task's configuration that holds the number of tasks that share the connector's memory.
 pub const TASKS: &str = "levada.tasks";
 
 /// Higher levels of zstd take several hundred megabytes for each open file (invariant 9).
 const MAX_LEVEL: i32 = 19;
 
-/// How files are compressed whose format does not do so itself.
+/// The compression of files whose format has none of its own.
 #[derive(Clone, Copy, Debug)]
 pub struct Packing {
-    /// By what.
+    /// The codec.
     pub compression: Compression,
     /// Its level; `None` for its default.
     pub level: Option<i32>,
 }
 
-/// Errors of keys as they are found.
+/// Collects configuration errors.
 pub struct Errors<'a> {
     config: &'a Config,
     found: Vec<KeyError>,
 }
 
 impl<'a> Errors<'a> {
-    /// None so far.
+    /// Creates an empty list.
     pub fn new(config: &'a Config) -> Self {
         Self { config, found: Vec::new() }
     }
 
-    /// Notes what is wrong with a key's value.
+    /// Records an invalid value.
     pub fn add(&mut self, key: &str, reason: &str) {
         let given = self.config.get(key).map_or("", |value| value.trim());
         self.found.push(KeyError::invalid(key, given, reason));
     }
 
-    /// Notes that a key is missing.
+    /// Records a missing key.
     pub fn missing(&mut self, key: &str) {
         self.found.push(KeyError::missing(key));
     }
 
-    /// What was made of a key's value, if it could be.
+    /// Returns the value that was parsed from a key, or records the error.
     pub fn take<T>(&mut self, key: &str, result: levada_formats::Result<T>) -> Option<T> {
         result.map_err(|error| self.add(key, &error.to_string())).ok()
     }
@@ -62,12 +62,12 @@ impl<'a> Errors<'a> {
     }
 }
 
-/// What the keys say. `retry_backoff` is not among them.
+/// Builds the settings from the shared keys, which do not include `retry_backoff`.
 pub fn settings(
     content: &ContentKeys,
     layout: &LayoutKeys,
     own: &OwnKeys,
-    packing: Packing,
+    compression_settings: Packing,
     config: &Config,
 ) -> Result<Settings, ConfigErrors> {
     let mut errors = Errors::new(config);
@@ -90,7 +90,7 @@ pub fn settings(
     errors.check()?;
     let by_time = matches!(partitioner, Some(Partitioner::Time(_)));
     let settings = Settings {
-        kinds: kinds(content, packing),
+        kinds: kinds(content, compression_settings),
         layout: Layout::Directories {
             topics_dir: layout.topics_dir.clone(),
             directory_delimiter: layout.directory_delimiter.clone(),
@@ -106,7 +106,7 @@ pub fn settings(
             zone,
             on_change: layout.on_change,
             append_late: layout.append_late,
-            max_open: usize::try_from(layout.max_open).ok().filter(|most| *most > 0),
+            max_open: usize::try_from(layout.max_open).ok().filter(|max| *max > 0),
             age_ms: None,
         },
         nulls,
@@ -130,7 +130,7 @@ pub fn settings(
 }
 
 impl Settings {
-    /// With what Levada's own keys say, for one of the tasks that share it.
+    /// Applies Levada's own keys, and divides their limits by the number of tasks.
     pub fn sized(mut self, own: &OwnKeys, config: &Config) -> Self {
         let tasks = config.get(TASKS).and_then(|tasks| tasks.parse().ok()).unwrap_or(1).max(1);
         self.memory = (own.memory.max(0) as usize / tasks).max(16 * 1024 * 1024);
@@ -171,7 +171,7 @@ fn partitioner(layout: &LayoutKeys, iso_times: bool, errors: &mut Errors<'_>) ->
     if duration <= 0 {
         errors.add("partition.duration.ms", "TimeBasedPartitioner needs the time that a partition spans");
     }
-    // The patterns of daily and hourly partitions have the delimiter that is configured.
+    // The patterns of daily and hourly partitions use the configured delimiter.
     let own = class != "TimeBasedPartitioner";
     let format = if own { format.replace('/', &layout.directory_delimiter) } else { format.to_owned() };
     let pattern = errors.take("path.format", DatePattern::parse(&format))?;
@@ -189,7 +189,7 @@ fn partitioner(layout: &LayoutKeys, iso_times: bool, errors: &mut Errors<'_>) ->
     Some(Partitioner::Time(Box::new(TimeRule::new(pattern, duration, zone, extractor))))
 }
 
-fn kinds(content: &ContentKeys, packing: Packing) -> Vec<FileKind> {
+fn kinds(content: &ContentKeys, compression_settings: Packing) -> Vec<FileKind> {
     let kind = |class: &str, middle: &str, part: Content| {
         let json = JsonOptions { decimals: content.decimals, array: false };
         let parquet = ParquetOptions { codec: content.parquet_codec, ..ParquetOptions::default() };
@@ -201,14 +201,14 @@ fn kinds(content: &ContentKeys, packing: Packing) -> Vec<FileKind> {
             "ByteArrayFormat" => Format::Bytes { separator: Bytes::from(separator) },
             _ => Format::Json(json),
         };
-        let compression = if format.compresses() { Compression::None } else { packing.compression };
+        let compression = if format.compresses() { Compression::None } else { compression_settings.compression };
         let own = if matches!(format, Format::Bytes { .. }) { &content.bytes_extension } else { format.extension() };
         let extension = format!("{middle}{own}{}", compression.extension());
         FileKind {
             extension,
             format,
             compression,
-            level: packing.level.map(|level| level.min(MAX_LEVEL)),
+            level: compression_settings.level.map(|level| level.min(MAX_LEVEL)),
             content: part,
         }
     };

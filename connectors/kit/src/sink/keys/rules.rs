@@ -1,4 +1,4 @@
-//! What values of the shared keys must be, beyond their type.
+//! Validates the values of the shared keys beyond their type.
 
 use crate::partition::Zone;
 

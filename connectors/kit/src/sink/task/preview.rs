@@ -1,4 +1,4 @@
-//! The files that some records would become: the task's own code, over a target in memory.
+//! Previews the files for some records, by running the task's own code on an in-memory target.
 
 use super::{FilesTask, now};
 use crate::{
@@ -136,12 +136,12 @@ struct MemoryFile {
 }
 
 impl Output for MemoryFile {
-    /// Takes nothing, so that `finish` gets all bytes.
-    fn write(&mut self, _bytes: &mut Vec<u8>, _patience: &Patience<'_>) -> Result<()> {
+    /// Consumes nothing, so that `finish` gets all bytes.
+    fn write(&mut self, _bytes: &mut Vec<u8>, _retry_policy: &Patience<'_>) -> Result<()> {
         Ok(())
     }
 
-    fn finish(self: Box<Self>, content: Vec<u8>, range: Range, _patience: &Patience<'_>) -> Result<()> {
+    fn finish(self: Box<Self>, content: Vec<u8>, range: Range, _retry_policy: &Patience<'_>) -> Result<()> {
         self.recorder.recorded().files.push(((self.name, range.last), content));
         Ok(())
     }

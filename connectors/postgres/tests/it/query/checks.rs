@@ -1,9 +1,9 @@
-//! What validation finds, all at once.
+//! Validation reports all findings together.
 
 use super::world::{AIVEN, CONFLUENT, connector};
 use crate::server::Server;
 
-/// Keys and texts of the errors.
+/// The key and message of each error.
 fn errors(server: &Server, class: &str, keys: &[(&str, &str)]) -> Vec<(String, String)> {
     match connector(class).info().config_def.check(&server.query_config(keys)) {
         Ok(()) => Vec::new(),
@@ -12,7 +12,7 @@ fn errors(server: &Server, class: &str, keys: &[(&str, &str)]) -> Vec<(String, S
 }
 
 #[test]
-fn every_finding_is_told_at_its_key() {
+fn reports_every_finding_under_its_key() {
     let server = Server::start();
     server.sql(
         "CREATE SCHEMA s; CREATE TABLE t (id int, at timestamp, day date NOT NULL, name text NOT NULL);
@@ -77,7 +77,7 @@ fn every_finding_is_told_at_its_key() {
 }
 
 #[test]
-fn a_server_that_can_not_be_asked_is_told_at_the_key_to_mend() {
+fn reports_connection_errors_under_the_key_to_fix() {
     let server = Server::start();
     let url = |rest: &str| format!("jdbc:postgresql://127.0.0.1:{}/{rest}", server.port());
     for (rest, key) in [("nowhere?user=postgres", "connection.url"), ("d?user=nobody", "connection.user")] {

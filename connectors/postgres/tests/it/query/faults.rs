@@ -1,4 +1,4 @@
-//! Transactions that end late, servers that die, tables that go.
+//! Late commits, server crashes and dropped tables.
 
 use super::world::{ids, row};
 use crate::server::Server;
@@ -22,7 +22,7 @@ fn rows_of_transactions_that_end_late_are_not_missed() {
         assert_eq!(ids(&run.take(1).unwrap()), [1]);
         let open = server.transaction("INSERT INTO t DEFAULT VALUES");
         server.sql("INSERT INTO t DEFAULT VALUES");
-        // Its rows would be read now, and the open transaction's, which are before them, never.
+        // Reading these rows now would permanently skip the earlier rows of the open transaction.
         run.expect_nothing();
         open.commit();
         assert_eq!(ids(&run.take(2).unwrap()), [2, 3], "{keys:?}");
@@ -40,7 +40,7 @@ fn rows_of_transactions_that_end_late_are_not_missed() {
 }
 
 #[test]
-fn a_server_that_dies_in_the_midst_is_waited_for_and_nothing_is_missing() {
+fn loses_no_rows_when_the_server_crashes_during_a_poll() {
     let mut server = Server::start();
     server.sql("CREATE TABLE t (id serial PRIMARY KEY, text text)");
     server.sql("INSERT INTO t (text) SELECT repeat('x', 1000) FROM generate_series(1, 20000)");
@@ -59,7 +59,7 @@ fn a_server_that_dies_in_the_midst_is_waited_for_and_nothing_is_missing() {
     assert_eq!(error.kind, ErrorKind::Retriable, "{error}");
     run.commit().unwrap();
     server.launch();
-    // The same task goes on.
+    // The same task resumes.
     while seen.len() < 20_000 {
         seen.extend(run.poll().unwrap_or_default());
     }
@@ -68,7 +68,7 @@ fn a_server_that_dies_in_the_midst_is_waited_for_and_nothing_is_missing() {
 }
 
 #[test]
-fn a_connection_that_is_cut_goes_on_behind_the_last_batch() {
+fn resumes_after_the_last_batch_when_the_connection_breaks() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id serial PRIMARY KEY, text text)");
     server.sql("INSERT INTO t (text) SELECT repeat('x', 1000) FROM generate_series(1, 20000)");
@@ -103,22 +103,22 @@ fn a_dropped_table_does_not_hold_up_the_others_and_columns_may_change() {
     server.sql("INSERT INTO b DEFAULT VALUES");
     let records = run.take(1).unwrap();
     assert_eq!(row(&records[0]), serde_json::json!({"id": 2, "more": "m"}));
-    let told = |run: &SourceRun| {
+    let warnings = |run: &SourceRun| {
         let warnings = run.context.warnings();
         warnings.iter().filter(|text| text.contains("table public.a is skipped")).count()
     };
-    run.poll_until(|run| told(run) == 1);
-    // Some polls on it is not told again; a table that has come again and is gone again is.
+    run.poll_until(|run| warnings(run) == 1);
+    // Later polls do not repeat the report. A table that is recreated and dropped again is reported again.
     for id in 3..6 {
         server.sql("INSERT INTO b DEFAULT VALUES");
         assert_eq!(row(&run.take(1).unwrap()[0])["id"], id);
     }
-    assert_eq!(told(&run), 1, "{:?}", run.context.warnings());
+    assert_eq!(warnings(&run), 1, "{:?}", run.context.warnings());
     server
         .sql("CREATE TABLE a (id serial PRIMARY KEY); ALTER SEQUENCE a_id_seq RESTART 7; INSERT INTO a DEFAULT VALUES");
     assert_eq!(row(&run.take(1).unwrap()[0])["id"], 7);
     server.sql("DROP TABLE a");
-    run.poll_until(|run| told(run) == 2);
+    run.poll_until(|run| warnings(run) == 2);
     run.stop();
 }
 
@@ -130,14 +130,14 @@ fn a_table_that_is_locked_holds_up_neither_polls_nor_the_stop() {
         let mut run = server.query(&[("mode", mode), ("table.whitelist", "t")], &Offsets::default());
         let open = server.transaction("LOCK TABLE t IN ACCESS EXCLUSIVE MODE");
         run.expect_nothing();
-        // It waits for the reader's thread, and that for nothing.
+        // Stopping waits for the reader's thread, which is not blocked.
         run.stop();
         open.commit();
     }
 }
 
 #[test]
-fn a_refusal_that_only_the_user_can_mend_is_no_passing_failure() {
+fn does_not_retry_errors_that_only_the_user_can_fix() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id serial PRIMARY KEY); INSERT INTO t DEFAULT VALUES; CREATE ROLE poor LOGIN");
     let url = format!("jdbc:postgresql://127.0.0.1:{}/d?user=poor", server.port());
@@ -173,7 +173,7 @@ fn a_hot_standby_is_read_like_any_other_server() {
     ];
     let offsets = Offsets::default();
     let mut run = standby.query(&keys, &offsets);
-    // Its clock is that of the last commit that has arrived, and none has since its start.
+    // The standby's clock is the time of the last replayed commit, and there has been none since it started.
     primary.sql("CREATE TABLE moves ()");
     assert_eq!(ids(&run.take(2).unwrap()), [1, 2]);
     run.commit().unwrap();

@@ -1,4 +1,4 @@
-//! What holds rows up is in the task's problems within ten seconds, and goes from there when it passes.
+//! Whatever delays rows appears in the task's problems within ten seconds, and disappears once it is resolved.
 
 use super::world::{ids, row};
 use crate::server::{Server, session::Session, until};
@@ -9,7 +9,7 @@ use levada_connector_api::{
 
 const KEYS: [(&str, &str); 3] = [("mode", "incrementing"), ("table.whitelist", "t"), ("connection.backoff.ms", "100")];
 
-/// Polls until a problem has these words.
+/// Polls until a problem contains `words`.
 fn reported(run: &mut SourceRun, severity: Severity, words: &str) {
     let since = std::time::Instant::now();
     let has = |run: &SourceRun| {
@@ -21,7 +21,7 @@ fn reported(run: &mut SourceRun, severity: Severity, words: &str) {
     }
 }
 
-/// Polls until all is well.
+/// Polls until there are no problems.
 fn well(run: &mut SourceRun) {
     let since = std::time::Instant::now();
     while !run.context.problems().is_empty() {
@@ -31,7 +31,7 @@ fn well(run: &mut SourceRun) {
 }
 
 #[test]
-fn transactions_locks_and_tables_that_count_anew_are_reported() {
+fn reports_open_transactions_locks_and_restarted_sequences() {
     let server = Server::start();
     server.sql(
         "CREATE TABLE t (id serial PRIMARY KEY); INSERT INTO t SELECT nextval('t_id_seq') FROM generate_series(1, 9)",
@@ -74,7 +74,7 @@ fn a_server_that_is_frozen_down_or_full_is_reported() {
     server.launch();
     well(&mut run);
     run.stop();
-    // A refused session takes no place, and one that has just ended may still have its place.
+    // A rejected session uses no connection slot, and one that has just ended may still use one.
     let mut holders = Vec::new();
     until("the server is full", || {
         holders.extend(Session::open(server.port(), "d"));

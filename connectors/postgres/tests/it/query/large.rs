@@ -1,4 +1,4 @@
-//! Large tables, in little memory.
+//! Reading large tables with bounded memory.
 
 use crate::{
     large::{alone, resident_megabytes},
@@ -20,19 +20,19 @@ fn a_million_rows_take_little_memory_however_slow_the_log_is() {
         let keys = [("mode", mode), ("table.whitelist", "t"), ("timestamp.column.name", "at")];
         let before = resident_megabytes();
         let mut run = server.query(&keys, &Offsets::default());
-        let (mut seen, mut most, since) = (0, 0, Instant::now());
+        let (mut seen, mut max, since) = (0, 0, Instant::now());
         while seen < 1_000_000 {
             seen += run.poll().unwrap().len();
             run.commit().unwrap();
             if seen == 10_000 {
-                // What is not taken must not pile up.
+                // Rows that are not polled must not accumulate.
                 std::thread::sleep(Duration::from_secs(2));
             }
-            most = most.max(resident_megabytes());
+            max = max.max(resident_megabytes());
             assert!(since.elapsed() < Duration::from_secs(600), "{seen} of 1000000");
         }
-        println!("{mode}: {before} MB before, {most} MB at most, {} s", since.elapsed().as_secs());
-        assert!(most < 150, "{mode}: {before} MB before, {most} MB at most");
+        println!("{mode}: {before} MB before, {max} MB at most, {} s", since.elapsed().as_secs());
+        assert!(max < 150, "{mode}: {before} MB before, {max} MB at most");
         run.stop();
     }
 }

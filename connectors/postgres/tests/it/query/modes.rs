@@ -1,4 +1,4 @@
-//! The four modes, and what their offsets stand for.
+//! The four modes, and the meaning of their offsets.
 
 use super::world::{AIVEN, ids, row};
 use crate::server::Server;
@@ -17,7 +17,7 @@ const INCREMENTING: [(&str, &str); 2] = [("mode", "incrementing"), ("table.white
 const TIMESTAMP: [(&str, &str); 3] = [("mode", "timestamp"), ("table.whitelist", "t"), ("timestamp.column.name", "at")];
 
 #[test]
-fn bulk_reads_everything_again_and_again() {
+fn bulk_mode_reads_all_rows_in_every_poll() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int, name text); INSERT INTO t SELECT i, 'n' || i FROM generate_series(1, 30) i");
     let offsets = Offsets::default();
@@ -39,7 +39,7 @@ fn bulk_reads_everything_again_and_again() {
 }
 
 #[test]
-fn incrementing_goes_on_behind_the_last_row_over_restarts() {
+fn incrementing_mode_resumes_after_the_last_row() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id serial PRIMARY KEY, name text NOT NULL)");
     server.sql("INSERT INTO t VALUES (-5, 'below zero'); INSERT INTO t (name) SELECT 'x' FROM generate_series(1, 9)");
@@ -60,7 +60,7 @@ fn incrementing_goes_on_behind_the_last_row_over_restarts() {
 }
 
 #[test]
-fn rows_of_one_time_are_not_cut_apart() {
+fn an_offset_never_splits_rows_with_one_timestamp() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, at timestamp NOT NULL)");
     // Ten rows for each of three times, and batches of four.
@@ -69,7 +69,7 @@ fn rows_of_one_time_are_not_cut_apart() {
     let keys = [TIMESTAMP[0], TIMESTAMP[1], TIMESTAMP[2], ("batch.max.rows", "4")];
     let mut seen = std::collections::BTreeSet::new();
     for batches in (1..=4).cycle().take(40) {
-        // Each time a task that ends after some batches, wherever that is.
+        // Each task stops after a few batches, at an arbitrary position.
         let mut run = server.query(&keys, &offsets);
         let mut left = batches;
         while left > 0 {
@@ -81,7 +81,7 @@ fn rows_of_one_time_are_not_cut_apart() {
         run.stop();
         let offset = stored(&offsets, "public.t");
         let Some(nanos) = offset["timestamp_nanos"].as_i64() else { continue };
-        // Every row up to the offset was handed over: each time has ten.
+        // Every row up to the offset was delivered. Each timestamp has ten rows.
         assert!((0..10 * (nanos / 1000)).all(|id| seen.contains(&id)), "{offset} and {seen:?}");
         assert_eq!(offset["timestamp"], 1_709_200_800_000_i64);
         if nanos == 3000 {
@@ -92,7 +92,7 @@ fn rows_of_one_time_are_not_cut_apart() {
 }
 
 #[test]
-fn a_timestamp_of_many_rows_is_read_whole_over_a_restart() {
+fn reads_all_rows_of_a_timestamp_across_a_restart() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, at timestamptz NOT NULL)");
     server.sql("INSERT INTO t SELECT i, '2024-02-29 10:00+00' FROM generate_series(1, 25) i");
@@ -114,7 +114,7 @@ fn a_timestamp_of_many_rows_is_read_whole_over_a_restart() {
 }
 
 #[test]
-fn timestamps_see_new_and_changed_rows_and_the_first_that_is_not_null() {
+fn timestamp_mode_detects_changes_by_the_first_non_null_column() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, changed timestamp, created timestamp NOT NULL DEFAULT now())");
     server.sql("INSERT INTO t VALUES (1, NULL, '1969-12-31 23:00'), (2, '2024-01-01', '0044-03-15 BC'), (3, NULL, '-infinity')");
@@ -130,7 +130,7 @@ fn timestamps_see_new_and_changed_rows_and_the_first_that_is_not_null() {
 }
 
 #[test]
-fn both_columns_tell_rows_of_one_time_apart() {
+fn the_incrementing_column_distinguishes_rows_with_one_timestamp() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id bigserial PRIMARY KEY, at timestamptz NOT NULL)");
     server.sql("INSERT INTO t (at) SELECT '2024-02-29 10:00:00.123456+00' FROM generate_series(1, 25)");
@@ -157,7 +157,7 @@ fn both_columns_tell_rows_of_one_time_apart() {
 }
 
 #[test]
-fn stored_offsets_of_the_java_connectors_go_on() {
+fn resumes_from_offsets_of_the_java_connectors() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 5)");
     for old in [
@@ -176,7 +176,7 @@ fn stored_offsets_of_the_java_connectors_go_on() {
 }
 
 #[test]
-fn the_beginning_can_be_chosen_and_is_kept() {
+fn the_initial_position_is_configurable_and_stored() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, at timestamp NOT NULL)");
     server.sql("INSERT INTO t VALUES (1, '2024-01-01'), (2, '2024-01-03'), (3, '2024-01-05')");
@@ -185,7 +185,7 @@ fn the_beginning_can_be_chosen_and_is_kept() {
     let mut run = server.query(&[TIMESTAMP[0], TIMESTAMP[1], TIMESTAMP[2], initial], &offsets);
     assert_eq!(ids(&run.take(1).unwrap()), [3], "behind 2024-01-03");
     run.stop();
-    // Now is stored before any row, so that the next start does not begin at another now.
+    // The current time is stored before any row, so that a restart does not start at a later time.
     let offsets = Offsets::default();
     let keys = [TIMESTAMP[0], TIMESTAMP[1], TIMESTAMP[2], ("timestamp.initial", "-1")];
     let mut run = server.query(&keys, &offsets);
@@ -203,7 +203,7 @@ fn the_beginning_can_be_chosen_and_is_kept() {
 }
 
 #[test]
-fn times_without_a_zone_are_of_the_zone_that_is_given() {
+fn reads_local_timestamps_in_the_configured_zone() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, at timestamp NOT NULL, tz timestamptz)");
     server.sql("INSERT INTO t VALUES (1, '2024-02-29 10:34:56.789', '2024-02-29 10:34:56.789+00')");

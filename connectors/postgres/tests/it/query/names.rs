@@ -1,4 +1,4 @@
-//! Odd names, and which tables go to which task.
+//! Unusual names, and the assignment of tables to tasks.
 
 use super::world::{AIVEN, ids, row};
 use crate::server::Server;
@@ -6,7 +6,7 @@ use levada_connector_api::testkit::Offsets;
 use serde_json::json;
 
 #[test]
-fn names_may_be_anything() {
+fn reads_tables_with_unusual_names() {
     let server = Server::start();
     let long = "ü".repeat(31) + "x";
     for (table, column, time) in
@@ -26,7 +26,7 @@ fn names_may_be_anything() {
             ("incrementing.column.name", column),
             ("timestamp.column.name", time),
             ("db.timezone", "Europe/Rome"),
-            // A name that no topic may have is refused unless something renames it.
+            // An invalid topic name is rejected unless a transform renames it.
             ("transforms", "rename"),
         ];
         let offsets = Offsets::default();

@@ -1,4 +1,4 @@
-//! Queries of the user's own.
+//! Custom queries.
 
 use super::world::{ids, row};
 use crate::server::Server;
@@ -51,7 +51,7 @@ fn a_query_is_read_in_every_mode() {
 }
 
 #[test]
-fn rows_of_one_number_come_whole() {
+fn reads_all_rows_that_share_an_id() {
     let server = Server::start();
     prepare(&server);
     server.sql("CREATE TABLE i (o int, item text); INSERT INTO i SELECT 1, 'i' || n FROM generate_series(1, 25) n");

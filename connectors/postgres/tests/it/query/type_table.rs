@@ -1,4 +1,4 @@
-//! Types: schemas and values as the Java connectors make them on PostgreSQL.
+//! The schemas and values of each type match those of the Java connectors on PostgreSQL.
 
 use super::world::row;
 use crate::server::Server;
@@ -91,7 +91,7 @@ const KEYS: [(&str, &str); 3] =
     [("mode", "incrementing"), ("table.whitelist", "t"), ("incrementing.column.name", "id")];
 
 #[test]
-fn every_type_has_its_form_or_is_told_to_be_left_out() {
+fn maps_every_type_or_reports_it_as_omitted() {
     let server = Server::start();
     prepare(&server);
     let mut run = server.query(&[&KEYS[..], &WHOLE].concat(), &Offsets::default());
@@ -116,8 +116,8 @@ fn every_type_has_its_form_or_is_told_to_be_left_out() {
     let decimal = field("num").unwrap();
     assert_eq!(decimal.parameters["scale"], "2");
     assert_eq!(decimal.parameters["connect.decimal.precision"], "10");
-    let told = run.context.warnings().join("\n");
-    assert!(left_out.iter().all(|name| told.contains(&format!("{name} ("))), "{told}");
+    let warnings = run.context.warnings().join("\n");
+    assert!(left_out.iter().all(|name| warnings.contains(&format!("{name} ("))), "{warnings}");
     run.stop();
     let all = [KEYS[0], KEYS[1], KEYS[2], WHOLE[0], ("other.types.mapping", "string")];
     let mut run = server.query(&all, &Offsets::default());
@@ -155,7 +155,7 @@ fn numerics_follow_their_mapping() {
     let keys = [("numeric.mapping", "best_fit_eager_double"), ("numeric.unbound.mapping", "string")];
     assert_eq!(schema_of(&keys), eager);
     server.sql("UPDATE t SET free = 1.5");
-    // As Confluent's connector has it: 127 digits behind the point.
+    // Confluent's connector uses a scale of 127.
     let mut run = server.query(&KEYS, &Offsets::default());
     let record = run.take(1).unwrap().remove(0);
     let (place, field) = record.value_schema.as_ref().unwrap().field("free").unwrap();

@@ -8,7 +8,7 @@ use levada_connector_api::{
 use levada_connector_postgres::sources;
 use serde_json::Value as Json;
 
-/// The class that a configuration may name.
+/// The connector with this class name or alias.
 pub(super) fn connector(class: &str) -> Box<dyn SourceConnector> {
     let mut all = sources().into_iter().map(|make| make());
     all.find(|connector| connector.info().class == class).expect("a source of that class")
@@ -18,7 +18,7 @@ pub(super) const CONFLUENT: &str = "io.confluent.connect.jdbc.JdbcSourceConnecto
 pub(super) const AIVEN: &str = "io.aiven.connect.jdbc.JdbcSourceConnector";
 
 impl Server {
-    /// A configuration with further keys.
+    /// A configuration with additional keys.
     pub(crate) fn query_config(&self, keys: &[(&str, &str)]) -> Config {
         let url = format!("jdbc:postgresql://127.0.0.1:{}/d?user=postgres", self.port());
         let given = [
@@ -31,19 +31,19 @@ impl Server {
         given.iter().chain(keys).map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
     }
 
-    /// Starts the first task of a source, as the runtime does; its only one where there is one table.
+    /// Starts the source's first task as the runtime would. With one table, it is the only task.
     pub(crate) fn query(&self, keys: &[(&str, &str)], offsets: &Offsets) -> SourceRun {
         self.query_of(CONFLUENT, keys, offsets)
     }
 
-    /// The same under a class.
+    /// Starts the first task of the given class.
     pub(crate) fn query_of(&self, class: &str, keys: &[(&str, &str)], offsets: &Offsets) -> SourceRun {
         let mut connector = connector(class);
         let run = SourceRun::start(&mut *connector, self.query_config(keys), offsets);
         run.unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// The tables of each task, with so many tasks.
+    /// The tables of each task, for this number of tasks.
     pub(crate) fn divided(&self, keys: &[(&str, &str)], tasks: usize) -> Vec<String> {
         let mut connector = connector(CONFLUENT);
         connector.start(ConnectorContext::new("test"), self.query_config(keys)).unwrap();

@@ -23,7 +23,7 @@ fn string(value: &str) -> Given {
     field(Schema::new(SchemaType::String), Value::string(value))
 }
 
-/// 2024-02-29 and so many microseconds.
+/// 2024-02-29 plus `micros` microseconds.
 fn timestamp(micros: i64) -> Given {
     field(
         Schema::new(SchemaType::Int64).named("io.debezium.time.MicroTimestamp"),
@@ -114,7 +114,7 @@ fn a_value_that_its_column_would_change_is_rejected_with_the_column() {
         ("timestamptz(0)[]", array(timestamp(0)), array(timestamp(1000))),
         ("time", string("10:00"), timestamp(0)),
         ("varchar(2)", string("a "), string("ab ")),
-        // These the server rejects, without naming the column.
+        // The server rejects these without naming the column.
         ("varchar(2)", string("ab"), string("abc")),
         ("int", long(1), long(1 << 40)),
         ("numeric(3,1)", long(99), long(100)),

@@ -1,4 +1,4 @@
-//! Bad rows cost only themselves; what may work later is tried again.
+//! Invalid rows do not affect other rows, and transient errors are retried.
 
 use super::world::{Class, int, record, row, text, tombstone};
 use crate::{
@@ -20,7 +20,7 @@ fn state(server: &Server) -> String {
 }
 
 #[test]
-fn bad_rows_are_found_and_the_rest_goes_on() {
+fn isolates_bad_rows_and_writes_the_rest() {
     let server = Server::start();
     server.sql(
         "CREATE TABLE t (id int PRIMARY KEY CHECK (id <> 13), name varchar(5));
@@ -100,7 +100,7 @@ fn without_tolerance_the_first_bad_row_ends_the_batch() {
 }
 
 #[test]
-fn keys_that_only_the_server_takes_for_equal_are_written_in_order() {
+fn writes_keys_that_are_equal_only_on_the_server_in_order() {
     let server = Server::start();
     server.sql("CREATE EXTENSION citext; CREATE TABLE t (key citext PRIMARY KEY, n int)");
     let mut sink = server.sink(Class::Confluent, &UPSERT);
@@ -111,7 +111,7 @@ fn keys_that_only_the_server_takes_for_equal_are_written_in_order() {
 }
 
 #[test]
-fn checks_at_the_end_find_their_rows() {
+fn attributes_commit_time_violations_to_their_rows() {
     let server = Server::start();
     server.sql(
         "CREATE TABLE parent (id int PRIMARY KEY); INSERT INTO parent VALUES (1);
@@ -127,7 +127,7 @@ fn checks_at_the_end_find_their_rows() {
 }
 
 #[test]
-fn checks_deferred_to_the_end_find_their_rows() {
+fn attributes_deferred_violations_to_their_rows() {
     let server = Server::start();
     server.sql(
         "CREATE TABLE t (id int PRIMARY KEY, name text, parent int);
@@ -141,8 +141,8 @@ fn checks_deferred_to_the_end_find_their_rows() {
         let child = |offset: i64, id: i32, parent: i32, name: &str| {
             record(offset, &[int("id", id)], &[text("name", name), int("parent", parent)])
         };
-        // The last row refers to itself, most others to one that comes behind them, 40 to one that never comes, and 50
-        // is right in its second version only.
+        // The last row references itself, and most others reference a later row. Row 40 references a missing row, and
+        // only the second version of row 50 is valid.
         let mut batch: Vec<_> = (0..100).map(|id| child(i64::from(id), id, 99.min(id + 1), "a")).collect();
         batch[39] = child(39, 39, 41, "a");
         batch[40] = child(40, 40, 1000, "a");
@@ -164,7 +164,7 @@ fn checks_deferred_to_the_end_find_their_rows() {
 }
 
 #[test]
-fn what_may_work_later_is_tried_again_so_often() {
+fn retries_transient_errors_up_to_the_limit() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, name text)");
     let mut keys = UPSERT.to_vec();
@@ -196,7 +196,7 @@ fn what_may_work_later_is_tried_again_so_often() {
 }
 
 #[test]
-fn tables_that_change_underneath_are_looked_at_again() {
+fn reloads_tables_that_change_concurrently() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, name text)");
     let mut keys = UPSERT.to_vec();
@@ -261,7 +261,7 @@ fn unavailable_values_leave_their_columns_alone() {
         record(offset, &[int("id", id)], &[int("id", id), text("name", name), text("big", marker), bytes])
     };
     let full = record(1, &[int("id", 2)], &[int("id", 2), text("name", "x"), text("big", "new")]);
-    // A row that is not there can't be made without what it needs.
+    // A missing row cannot be created without its required columns.
     sink.put(&[change(0, 1, "b"), full, change(2, 2, "y"), change(3, 3, "nobody")]).unwrap();
     assert_eq!(server.sql("SELECT string_agg(t::text, ' ' ORDER BY id) FROM t"), "(1,b,large,\"\\\\x01\") (2,y,new,)");
     assert_eq!(reported(&sink), [3]);
@@ -270,7 +270,7 @@ fn unavailable_values_leave_their_columns_alone() {
 }
 
 #[test]
-fn a_server_that_says_nothing_is_given_up() {
+fn times_out_on_an_unresponsive_server() {
     let server = Server::start();
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = silent.local_addr().unwrap();
@@ -285,7 +285,7 @@ fn a_server_that_says_nothing_is_given_up() {
 }
 
 #[test]
-fn a_row_that_is_locked_is_waited_for_or_tried_again() {
+fn waits_or_retries_for_a_locked_row() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, name text); INSERT INTO t VALUES (1, 'old')");
     let url = format!("jdbc:postgresql://127.0.0.1:{}/d?user=postgres&options=-c%20lock_timeout%3D50", server.port());
@@ -303,16 +303,17 @@ fn a_row_that_is_locked_is_waited_for_or_tried_again() {
 }
 
 #[test]
-fn a_deadlock_is_tried_again() {
+fn retries_after_a_deadlock() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, name text); INSERT INTO t VALUES (1, 'old'), (2, 'old')");
-    // The sink is the one that waits last and notices.
+    // The sink starts waiting last, so it detects the deadlock.
     let url =
         format!("jdbc:postgresql://127.0.0.1:{}/d?user=postgres&options=-c%20deadlock_timeout%3D50", server.port());
     let mut keys = UPSERT.to_vec();
     keys.push(("connection.url", url.as_str()));
     let mut sink = server.sink(Class::Confluent, &keys);
-    // The sink holds row 1 when it comes to row 2, which the other holds; it goes on there once the other waits for row 1.
+    // The sink locks row 1 and then reaches row 2, which the other session has locked. It proceeds once that session
+    // waits for row 1.
     server.sql(
         "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
            IF NEW.name = 'new' AND NEW.id = 2 THEN
@@ -334,7 +335,7 @@ fn a_deadlock_is_tried_again() {
             )
         });
         server.wait_for("SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'");
-        // It may take row 1 again before the other wakes up, and then leaves the third try to the runtime.
+        // The sink may lock row 1 again before the other session wakes up. The runtime then makes the third attempt.
         while let Err(error) = sink.put(&[row(0, 1, "new"), row(1, 2, "new")]) {
             assert!(error.kind == ErrorKind::Retriable && error.message.contains("40P01"), "{error}");
         }
@@ -348,10 +349,10 @@ fn a_deadlock_is_tried_again() {
 #[test]
 fn a_full_disk_of_the_server_is_waited_for() {
     let server = Server::start();
-    // A session that is kept would keep the table's first file open.
+    // A persistent session would keep the table's original file open.
     server.psql("d", "CREATE TABLE t (id int, name text)");
     let file = server.data().join(server.sql("SELECT pg_relation_filepath('t')"));
-    // Where every write finds the disk full.
+    // Every write to this file fails with a full disk.
     std::fs::remove_file(&file).unwrap();
     std::os::unix::fs::symlink("/dev/full", &file).unwrap();
     let mut sink = server.sink(Class::Confluent, &[("retry.backoff.ms", "1")]);
@@ -366,7 +367,7 @@ fn a_full_disk_of_the_server_is_waited_for() {
     if let Some((uid, gid)) = other_user() {
         std::os::unix::fs::chown(&file, Some(uid), Some(gid)).unwrap();
     }
-    // Whoever has the full file open goes on with it.
+    // A session that has the full file open would keep using it.
     server.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'levada'");
     while let Err(error) = sink.put(&batch) {
         assert_eq!(error.kind, ErrorKind::Retriable, "{error}");

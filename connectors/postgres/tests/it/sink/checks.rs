@@ -1,10 +1,10 @@
-//! What validation tells of a sink's server: what no waiting mends is refused, the rest is only told.
+//! Validation against the server: permanent problems are errors, and the others are advice.
 
 use super::world::{Class, connector};
 use crate::server::Server;
 use levada_connector_api::{Config, config::KeyError};
 
-fn told(class: Class, config: &Config) -> (Vec<KeyError>, Vec<KeyError>) {
+fn findings(class: Class, config: &Config) -> (Vec<KeyError>, Vec<KeyError>) {
     let definition = connector(class).info().config_def;
     (definition.check(config).err().map_or_else(Vec::new, |errors| errors.0), definition.advice(config))
 }
@@ -16,7 +16,7 @@ fn the_one<'a>(found: &'a [KeyError], key: &str) -> &'a str {
 }
 
 #[test]
-fn a_server_is_asked_for_what_the_sink_needs() {
+fn validation_checks_the_connection_and_privileges() {
     let server = Server::start();
     server.sql(
         "CREATE USER reader; CREATE USER locked PASSWORD 'right'; CREATE TABLE t (id int); CREATE SCHEMA s;
@@ -28,23 +28,23 @@ fn a_server_is_asked_for_what_the_sink_needs() {
     server.reload();
     let at = |port: u16, database: &str| format!("jdbc:postgresql://127.0.0.1:{port}/{database}");
     let right = at(server.port(), "d");
-    let ask = |class, user_key: &str, url: &str, user: &str, more: &[(&str, &str)]| {
+    let validate = |class, user_key: &str, url: &str, user: &str, more: &[(&str, &str)]| {
         let mut keys = vec![("connection.url", url), (user_key, user)];
         keys.extend(more);
-        told(class, &server.sink_config(&keys))
+        findings(class, &server.sink_config(&keys))
     };
     let user = "connection.user";
     let debezium = "connection.username";
-    assert_eq!(ask(Class::Debezium, debezium, &right, "postgres", &[]), (Vec::new(), Vec::new()));
-    let (errors, advice) = ask(Class::Debezium, debezium, &right, "locked", &[("connection.password", "wrong")]);
+    assert_eq!(validate(Class::Debezium, debezium, &right, "postgres", &[]), (Vec::new(), Vec::new()));
+    let (errors, advice) = validate(Class::Debezium, debezium, &right, "locked", &[("connection.password", "wrong")]);
     assert!(the_one(&errors, "connection.password").contains("28P01") && advice.is_empty(), "{errors:?}");
-    let (errors, _) = ask(Class::Debezium, debezium, &right, "nobody", &[]);
+    let (errors, _) = validate(Class::Debezium, debezium, &right, "nobody", &[]);
     assert!(the_one(&errors, debezium).contains("nobody"));
-    let (errors, _) = ask(Class::Aiven, user, &right, "nobody", &[]);
+    let (errors, _) = validate(Class::Aiven, user, &right, "nobody", &[]);
     assert!(the_one(&errors, user).contains("nobody"));
-    let (errors, _) = ask(Class::Confluent, user, &at(server.port(), "nosuch"), "postgres", &[]);
+    let (errors, _) = validate(Class::Confluent, user, &at(server.port(), "nosuch"), "postgres", &[]);
     assert!(the_one(&errors, "connection.url").contains("nosuch"));
-    let (errors, advice) = ask(Class::Confluent, user, &at(1, "d"), "postgres", &[]);
+    let (errors, advice) = validate(Class::Confluent, user, &at(1, "d"), "postgres", &[]);
     assert_eq!(errors, [], "a server that is down is waited for");
     assert!(the_one(&advice, "connection.url").contains("127.0.0.1:1"));
     for (table, more, key, text) in [
@@ -54,7 +54,7 @@ fn a_server_is_asked_for_what_the_sink_needs() {
         ("${topic}", Some(("auto.create", "true")), "auto.create", "schema public"),
     ] {
         let more: Vec<_> = [("table.name.format", table)].into_iter().chain(more).collect();
-        let (errors, advice) = ask(Class::Confluent, user, &right, "reader", &more);
+        let (errors, advice) = validate(Class::Confluent, user, &right, "reader", &more);
         assert_eq!(errors, [], "{table}");
         assert!(the_one(&advice, key).contains(text), "{advice:?}");
     }

@@ -1,4 +1,4 @@
-//! What a session asks of the server, and what is left of one that was given up.
+//! Session settings, and the cleanup of an abandoned session.
 
 use super::world::{Class, row};
 use crate::server::Server;
@@ -9,7 +9,7 @@ fn url(server: &Server, parameters: &str) -> String {
 }
 
 #[test]
-fn a_session_without_its_client_ends_in_time() {
+fn an_abandoned_session_times_out() {
     let server = Server::start();
     server.sql(
         "CREATE TABLE t (id int, name text, told text DEFAULT concat_ws(' ', current_setting('lock_timeout'),
@@ -26,7 +26,7 @@ fn a_session_without_its_client_ends_in_time() {
 }
 
 #[test]
-fn a_batch_without_an_end_is_cancelled() {
+fn cancels_a_batch_that_times_out() {
     let server = Server::start();
     server.sql(
         "CREATE TABLE t (id int, name text);
@@ -44,14 +44,14 @@ fn a_batch_without_an_end_is_cancelled() {
 }
 
 #[test]
-fn a_pooler_between_transactions_is_left_no_statement() {
+fn leaves_no_prepared_statement_for_a_transaction_pooler() {
     let server = Server::start();
     server.sql(
         "CREATE FUNCTION prepared() RETURNS bigint LANGUAGE sql AS 'SELECT count(*) FROM pg_prepared_statements';
          CREATE TABLE t (id int, name text, prepared bigint DEFAULT prepared())",
     );
     let mut sink = server.sink(Class::Confluent, &[("connection.url", &url(&server, "prepareThreshold=0"))]);
-    // As many as would be copied.
+    // Enough rows that the sink would normally use COPY.
     sink.put(&(0..3000).map(|id| row(id, id as i32, "x")).collect::<Vec<_>>()).unwrap();
     sink.stop();
     assert_eq!(server.sql("SELECT count(*), max(prepared) FROM t"), "3000|0");

@@ -1,4 +1,4 @@
-//! `exactly.once.mode=transaction`: rows and offsets together, whatever ends when.
+//! With `exactly.once.mode=transaction`, rows and offsets stay consistent after any failure.
 
 use super::world::{Class, connector, partition, record, row};
 use crate::server::Server;
@@ -20,7 +20,7 @@ fn stored(server: &Server) -> String {
 }
 
 #[test]
-fn records_that_come_again_are_written_once() {
+fn writes_redelivered_records_once() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int, name text)");
     let mut group = GroupOffsets::new();
@@ -40,7 +40,7 @@ fn records_that_come_again_are_written_once() {
 }
 
 #[test]
-fn the_table_leads_also_where_the_group_has_nothing() {
+fn uses_the_stored_offset_when_the_group_has_none() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int, name text)");
     let none = GroupOffsets::new();
@@ -53,9 +53,9 @@ fn the_table_leads_also_where_the_group_has_nothing() {
     sink.stop();
 }
 
-/// The table's offset says nothing of another topic of that name: reading from it would pass over records in silence.
+/// The stored offset does not apply to a recreated topic. Reading from it would silently skip records.
 #[test]
-fn a_topic_that_was_made_again_is_not_read_from_the_former_ones_offset() {
+fn rejects_the_stored_offset_of_a_recreated_topic() {
     let server = Server::start();
     server.sql(
         "CREATE TABLE t (id int, name text);
@@ -82,7 +82,7 @@ fn a_topic_that_was_made_again_is_not_read_from_the_former_ones_offset() {
         assert!(error.to_string().contains(part), "{error}");
     }
     sink.stop();
-    // As asked for.
+    // This is the fix that the message suggests.
     connector(Class::Confluent).alter_offsets(&server.sink_config(&ONCE), &[]).unwrap();
     let mut sink = server.sink_of(Class::Confluent, &ONCE, &group).unwrap();
     open(&mut sink, "two").unwrap();
@@ -92,7 +92,7 @@ fn a_topic_that_was_made_again_is_not_read_from_the_former_ones_offset() {
 }
 
 #[test]
-fn a_connection_that_breaks_in_any_place_doubles_nothing() {
+fn a_broken_connection_duplicates_nothing() {
     let server = Server::start();
     server.sql(
         "CREATE TABLE t (id int, name text); CREATE TABLE cut (at int); INSERT INTO cut VALUES (0);
@@ -106,7 +106,7 @@ fn a_connection_that_breaks_in_any_place_doubles_nothing() {
         let batch: Vec<_> = (0..40).map(|at| row(round * 40 + at, (round * 40 + at) as i32, "fine")).collect();
         sink.put(&batch).unwrap();
         server.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'levada'");
-        // As if the answer to the commit was lost: the same comes again.
+        // The batch is delivered again, as if the response to the commit was lost.
         sink.put(&batch).unwrap();
     }
     assert_eq!(server.sql("SELECT count(*), count(DISTINCT id) FROM t"), "200|200");
@@ -131,7 +131,7 @@ fn a_connection_that_breaks_in_any_place_doubles_nothing() {
 }
 
 #[test]
-fn a_commit_that_is_still_under_way_is_waited_for() {
+fn waits_for_a_commit_in_progress() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int, name text)");
     let url = format!("jdbc:postgresql://127.0.0.1:{}/d?user=postgres&socketTimeout=2", server.port());
@@ -141,7 +141,7 @@ fn a_commit_that_is_still_under_way_is_waited_for() {
     let waiting = |of: &str| {
         server.wait_for(&format!("SELECT FROM pg_stat_activity WHERE application_name = 'levada' AND {of}"));
     };
-    // A standby that does not exist: a commit waits for it, and others don't see it yet.
+    // A commit waits for a synchronous standby that does not exist, so other sessions do not see it yet.
     server.hold_commits(true);
     let batch = [row(0, 0, "a"), row(1, 1, "b")];
     std::thread::scope(|scope| {
@@ -173,7 +173,7 @@ fn a_task_that_was_taken_over_writes_nothing() {
     assert_eq!(rows(&server), "0");
     owner.put(&[row(0, 0, "a"), row(1, 1, "b")]).unwrap();
     assert_eq!(rows(&server), "0 1");
-    // What goes away in order is not held against the task.
+    // A partition that is revoked gracefully does not fence the task.
     let kept = partition("t", 1);
     owner.task.close(&[partition("t", 0)], false).unwrap();
     let mut other = record(0, &[], &[super::world::int("id", 7)]);
@@ -230,7 +230,7 @@ fn bad_rows_move_the_offset_too() {
 }
 
 #[test]
-fn the_offset_does_not_pass_a_bad_row_that_the_queue_has_not() {
+fn the_offset_waits_until_a_dead_letter_is_durable() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int CHECK (id <> 1), name text)");
     for bad in [row(1, 1, "refused by the server"), row(1, 3, "refused before\0")] {
@@ -241,7 +241,7 @@ fn the_offset_does_not_pass_a_bad_row_that_the_queue_has_not() {
         assert!(error.message.contains("the dead letter queue rejects"), "{error}");
         assert_eq!(rows(&server), "");
         assert!(stored(&server).starts_with("t0:0/"), "{}", stored(&server));
-        // Nor by the offsets of records that came to nothing.
+        // Storing the offsets of records that wrote nothing fails too.
         sink.consumed.insert(partition("t", 0), 2);
         assert!(sink.pre_commit().is_err());
         assert!(stored(&server).starts_with("t0:0/"), "{}", stored(&server));
@@ -287,7 +287,7 @@ fn a_server_that_dies_at_any_time_gets_every_record_once() {
     let mut sink = server.sink_of(Class::Confluent, &keys, &group).unwrap();
     for round in 0..3_i64 {
         let batch: Vec<_> = (round * 1000..(round + 1) * 1000).map(|at| row(at, at as i32, "x")).collect();
-        // Killed between batches, and below while one is under way.
+        // The server is killed between batches here, and during a batch below.
         server.kill();
         let error = sink.put(&batch).unwrap_err();
         assert_eq!(error.kind, ErrorKind::Retriable, "{error}");
@@ -305,7 +305,7 @@ fn a_server_that_dies_at_any_time_gets_every_record_once() {
             killed.join().unwrap();
         });
         if round == 1 {
-            // The task dies too, before the group has its offsets.
+            // The task also dies, before it commits the group's offsets.
             drop(sink);
             sink = server.sink_of(Class::Confluent, &keys, &group).unwrap();
             sink.put(&batch).unwrap();

@@ -1,12 +1,12 @@
-//! What keeps a sink from writing is in the task's problems while it waits, and goes from there when it passes.
+//! Whatever blocks the sink appears in the task's problems while it waits, and disappears once it is resolved.
 
 use super::world::{Class, row};
 use crate::server::Server;
 use levada_connector_api::testkit::SinkRun;
 use std::time::{Duration, Instant};
 
-/// Puts a record, and waits meanwhile until a problem has these words; `mend` then lets the record be written.
-fn reported(sink: &mut SinkRun, id: i32, words: &str, mend: impl FnOnce()) {
+/// Puts a record, and waits concurrently until a problem contains `words`. `fix` then unblocks the write.
+fn reported(sink: &mut SinkRun, id: i32, words: &str, fix: impl FnOnce()) {
     let context = std::sync::Arc::clone(&sink.context);
     std::thread::scope(|scope| {
         let put = scope.spawn(|| {
@@ -21,7 +21,7 @@ fn reported(sink: &mut SinkRun, id: i32, words: &str, mend: impl FnOnce()) {
             assert!(since.elapsed() < Duration::from_secs(60), "{words}: {:?}", context.problems());
             std::thread::sleep(Duration::from_millis(20));
         }
-        mend();
+        fix();
         put.join().unwrap();
     });
     assert!(context.problems().is_empty(), "{:?}", context.problems());

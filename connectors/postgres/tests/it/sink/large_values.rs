@@ -1,5 +1,5 @@
-//! Large values that an update did not change, from a table through a topic into another: the sink leaves them alone, and
-//! where it can't, since the row is new by its changed key, the source reads them.
+//! Replicates large values that an update did not change. The sink leaves them untouched. If a key change creates a new
+//! row, the source reselects them.
 
 use super::world::{Class, consumed};
 use crate::{capture::wait_for_slot, server::Server};
@@ -12,7 +12,7 @@ const RESELECT: [(&str, &str); 3] = [
     ("again.reselect.null.values", "false"),
 ];
 
-/// A source of `v`, and `w` as its copy of three rows.
+/// Starts a source for table `v`, and replicates its three rows to `w`.
 fn prepare(server: &Server, keys: &[(&str, &str)]) -> SourceRun {
     for table in ["v", "w"] {
         server.sql(&format!("CREATE TABLE {table} ({COLUMNS})"));
@@ -56,7 +56,7 @@ fn an_update_leaves_what_did_not_change_in_every_mode_that_updates() {
 }
 
 #[test]
-fn a_row_with_a_changed_key_is_whole_when_its_values_are_read() {
+fn a_row_with_a_changed_key_is_complete_with_reselection() {
     for (keys, missing) in [(&[][..], "11"), (&RESELECT[..], "")] {
         let server = Server::start();
         let mut run = prepare(&server, keys);

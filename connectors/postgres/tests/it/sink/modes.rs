@@ -1,4 +1,4 @@
-//! How rows are written: every mode, by few rows and by many.
+//! Every insert mode, with small and large batches.
 
 use super::world::{Class, int, null, record, row, text, tombstone};
 use crate::server::Server;
@@ -15,7 +15,7 @@ fn digest(server: &Server) -> String {
 }
 
 #[test]
-fn inserts_updates_upserts_and_deletes_do_what_they_say() {
+fn applies_inserts_updates_upserts_and_deletes() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, name text, kept int DEFAULT 7)");
     let mut insert = server.sink(Class::Confluent, &[("pk.mode", "none")]);
@@ -37,7 +37,7 @@ fn inserts_updates_upserts_and_deletes_do_what_they_say() {
 }
 
 #[test]
-fn many_rows_give_what_few_give() {
+fn large_and_small_batches_give_the_same_rows() {
     let server = Server::start();
     let name = |id: i32| format!("tab\tline\nback\\slash \"quote\" {{brace}}, ü {id}");
     let all: Vec<SinkRecord> = (0..3000).map(|id| row(i64::from(id), id, &name(id))).collect();
@@ -80,7 +80,7 @@ fn many_rows_give_what_few_give() {
 }
 
 #[test]
-fn keys_come_from_where_the_mode_says() {
+fn takes_keys_from_the_configured_source() {
     let server = Server::start();
     server.sql(
         "CREATE TABLE k (__connect_topic text, __connect_partition int, __connect_offset bigint, id int, name text,
@@ -120,7 +120,7 @@ fn keys_come_from_where_the_mode_says() {
 }
 
 #[test]
-fn fields_are_chosen_and_texts_have_a_column() {
+fn filters_fields_and_writes_strings_to_their_column() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int, name text, record_value text)");
     let mut sink = server.sink(Class::Confluent, &[("fields.whitelist", "name")]);
@@ -137,7 +137,7 @@ fn fields_are_chosen_and_texts_have_a_column() {
 }
 
 #[test]
-fn what_is_not_asked_for_is_refused_with_the_mend() {
+fn rejects_unconfigured_changes_and_names_the_fix() {
     let server = Server::start();
     let wrong = |class, keys: &[(&str, &str)], expected: &str| {
         let error = server.sink_of(class, keys, &GroupOffsets::new()).err().expect(expected).to_string();
@@ -177,7 +177,7 @@ fn what_is_not_asked_for_is_refused_with_the_mend() {
 }
 
 #[test]
-fn values_of_a_fixed_set_are_taken_in_any_case() {
+fn enumerated_values_are_case_insensitive() {
     let server = Server::start();
     let keys =
         [("auto.create", "true"), ("insert.mode", "UPSERT"), ("pk.mode", "RECORD_KEY"), ("delete.enabled", "TRUE")];
@@ -238,7 +238,7 @@ fn listed_fields_are_timestamps_and_debeziums_default_names_are_taken() {
 }
 
 #[test]
-fn keys_that_only_the_server_takes_for_equal_stay_in_order() {
+fn keeps_the_order_of_keys_that_are_equal_only_on_the_server() {
     let server = Server::start();
     server.sql(
         "CREATE COLLATION loose (provider = icu, locale = 'und-u-ks-level2', deterministic = false);

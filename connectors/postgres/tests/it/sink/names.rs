@@ -1,4 +1,4 @@
-//! Weird identifiers: quotes, letters of every case and script, the longest there are.
+//! Unusual identifiers: quotes, mixed case, other scripts, and the maximum length.
 
 use super::world::{Class, int, record, structure};
 use crate::server::Server;
@@ -35,7 +35,7 @@ fn weird_names_are_quoted() {
 }
 
 #[test]
-fn names_that_would_be_cut_are_refused() {
+fn rejects_names_that_would_be_truncated() {
     let server = Server::start();
     let long: &'static str = Box::leak("x".repeat(64).into_boxed_str());
     let mut sink = server.sink(Class::Confluent, &[("auto.create", "true")]);
@@ -49,7 +49,7 @@ fn names_that_would_be_cut_are_refused() {
 }
 
 #[test]
-fn case_is_kept_or_folded_as_the_key_says() {
+fn keeps_or_folds_case_as_configured() {
     let server = Server::start();
     server.sql("CREATE TABLE \"Mixed\" (\"Id\" int PRIMARY KEY, name text, \"NAME\" text); CREATE TABLE folded (id int, name text)");
     let value = |fields: &[super::world::Given]| record(0, &[], fields);
@@ -88,7 +88,7 @@ fn the_source_block_names_tables_in_schemas() {
     let mut sink = server.sink(Class::Debezium, &[("collection.name.format", "${source.schema}.${source.table}")]);
     sink.put(&[event(0, "s1", "c.d")]).unwrap();
     assert_eq!(server.sql("SELECT count(*) FROM s1.\"c.d\""), "1", "a dot of a name is none between names");
-    // A tombstone does not say whose it is.
+    // A tombstone does not identify its table.
     let tombstone = record(4, &[int("id", 1)], &[]);
     sink.put(&[event(1, "s1", "a"), event(2, "s2", "b"), event(3, "s1", "a"), tombstone]).unwrap();
     sink.stop();
@@ -96,7 +96,7 @@ fn the_source_block_names_tables_in_schemas() {
 }
 
 #[test]
-fn a_variable_that_stands_for_nothing_is_refused() {
+fn rejects_an_unknown_variable() {
     let server = Server::start();
     for (class, key) in [(Class::Debezium, "collection.name.format"), (Class::Aiven, "table.name.format")] {
         let keys = [(key, "x_${nosuch}")];

@@ -50,7 +50,7 @@ fn logical_types_become_native_ones_only_on_request() {
     assert_eq!(server.sql("SELECT count(*), count(DISTINCT t) FROM t"), "2|1", "existing columns keep their numbers");
     server.sql("DROP TABLE t");
     write(&native, &fields(1000, 1)).unwrap();
-    // The table's own types count without the key too.
+    // The types of an existing table apply even without the key.
     write(&[], &fields(1000, 1)).unwrap();
     assert_eq!(
         server.sql("SELECT DISTINCT * FROM t"),

@@ -1,10 +1,10 @@
-//! From a table through a topic into another: every value of the type table stays what it is, compared in SQL.
+//! Replicates a table through a topic, and compares in SQL that every value of every type is preserved.
 
 use super::world::{Class, consumed};
 use crate::server::Server;
 use levada_connector_api::{SinkRecord, testkit::Offsets};
 
-/// Column, type, and values: a common one, and one at the edge.
+/// Column, type, a typical value and an edge case.
 const TYPES: &[(&str, &str, &str, &str)] = &[
     ("b", "boolean", "true", "false"),
     ("bit1", "bit(1)", "B'1'", "B'0'"),
@@ -88,7 +88,7 @@ fn prepare(server: &Server, columns: &[&(&str, &str, &str, &str)]) {
     server.sql("INSERT INTO v (id) VALUES (3)");
 }
 
-/// What the source makes of the table.
+/// The source's records for the table.
 fn records(server: &Server, modes: &[(&str, &str)], count: usize) -> Vec<SinkRecord> {
     let slot = format!("s{}", server.sql("SELECT count(*) FROM pg_replication_slots"));
     let mut keys =
@@ -100,7 +100,7 @@ fn records(server: &Server, modes: &[(&str, &str)], count: usize) -> Vec<SinkRec
     consumed(records, "t")
 }
 
-/// Rows whose text differs, which holds every column's own text.
+/// The rows that differ in the text of any column.
 fn differences(server: &Server) -> String {
     server.sql(
         "SELECT coalesce(string_agg(coalesce(v::text, 'missing') || ' became ' || coalesce(w::text, 'missing'), E'\\n'), '')
@@ -120,7 +120,7 @@ fn without(names: &[&str]) -> Vec<&'static (&'static str, &'static str, &'static
 }
 
 #[test]
-fn every_value_keeps_what_it_is() {
+fn preserves_every_value() {
     let server = Server::start();
     let columns = without(&[]);
     prepare(&server, &columns);
@@ -139,7 +139,7 @@ fn every_value_keeps_what_it_is() {
         ],
     ] {
         if modes.contains(&("time.precision.mode", "isostring")) {
-            // Java's texts have no 24:00.
+            // Java's time strings cannot represent 24:00.
             server.sql("UPDATE v SET ti = '23:59:59.5' WHERE ti = '24:00'");
         }
         server.sql(&table("w", &columns));
@@ -153,7 +153,7 @@ fn every_value_keeps_what_it_is() {
 }
 
 #[test]
-fn large_values_that_did_not_change_stay_what_they_are() {
+fn preserves_unchanged_large_values() {
     let server = Server::start();
     server.sql("CREATE EXTENSION hstore");
     let columns = [
@@ -195,7 +195,7 @@ fn large_values_that_did_not_change_stay_what_they_are() {
 }
 
 #[test]
-fn many_rows_by_copy_keep_what_they_are() {
+fn preserves_values_written_by_copy() {
     let server = Server::start();
     let columns = without(&[]);
     prepare(&server, &columns);
@@ -218,7 +218,7 @@ fn many_rows_by_copy_keep_what_they_are() {
 #[test]
 fn new_tables_have_columns_for_every_type() {
     let server = Server::start();
-    // What the schemas do not tell: single bits, money, enums, domains and types without a form; a char's length.
+    // The schemas do not preserve single bits, money, enums, domains, unsupported types or the length of a `char`.
     let columns = without(&["bit1", "m", "hs", "mood", "am", "d", "comp", "circ", "c", "ch", "vb", "na"]);
     prepare(&server, &columns);
     let mut sink = server.sink(Class::Debezium, &SINK);
@@ -250,7 +250,7 @@ fn new_tables_have_columns_for_every_type() {
 }
 
 #[test]
-fn instants_follow_the_zone_and_clocks_do_not() {
+fn converts_instants_but_not_local_times_to_the_zone() {
     use super::world::{int, record};
     use levada_connector_api::{Schema, SchemaType, Value, logical};
     let server = Server::start();

@@ -1,4 +1,4 @@
-//! Tables that are made and grown, generated columns, events of deletions and truncations.
+//! Table creation and evolution, generated columns, and delete and truncate events.
 
 use super::world::{Class, consumed, int, null, record, row, text};
 use crate::{capture::wait_for_slot, server::Server};
@@ -17,7 +17,7 @@ fn columns(server: &Server, table: &str) -> String {
 }
 
 #[test]
-fn tables_are_made_and_grow_by_columns_only() {
+fn creates_tables_and_only_adds_columns() {
     let server = Server::start();
     let mut sink = server.sink(Class::Confluent, &MAKE);
     let mut count = Schema::new(SchemaType::Int64);
@@ -55,7 +55,7 @@ fn tables_are_made_and_grow_by_columns_only() {
 }
 
 #[test]
-fn tasks_that_make_the_same_table_at_once_agree() {
+fn tasks_can_create_the_same_table_concurrently() {
     let server = std::sync::Arc::new(Server::start());
     let threads: Vec<_> = (0..4)
         .map(|task| {
@@ -74,7 +74,7 @@ fn tasks_that_make_the_same_table_at_once_agree() {
 }
 
 #[test]
-fn what_the_server_computes_is_left_to_it() {
+fn skips_generated_columns() {
     let server = Server::start();
     server.sql(
         "CREATE TABLE t (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, name text,
@@ -94,7 +94,7 @@ fn what_the_server_computes_is_left_to_it() {
 }
 
 #[test]
-fn nulls_become_defaults_where_the_key_says_so() {
+fn replaces_nulls_with_defaults_if_configured() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int, name text)");
     let mut schema = Schema::new(SchemaType::String).optional();
@@ -113,7 +113,7 @@ fn nulls_become_defaults_where_the_key_says_so() {
 }
 
 #[test]
-fn a_table_is_followed_by_its_change_events() {
+fn replicates_a_table_from_its_change_events() {
     let server = Server::start();
     server.sql(
         "CREATE TABLE v (id int PRIMARY KEY, a int, big text); ALTER TABLE v ALTER big SET STORAGE EXTERNAL;
@@ -123,12 +123,12 @@ fn a_table_is_followed_by_its_change_events() {
     let mut source = server.source(&keys, &Offsets::default());
     let mut records = source.take(1).unwrap();
     wait_for_slot(&server, &mut source);
-    // The large value of a row whose key changes is in no event: the new key's row would be without it.
+    // No event has the large value of a row whose key changes, so the new row would lack it.
     server.sql(
         "INSERT INTO v SELECT g, g, repeat('x', CASE g WHEN 7 THEN 10 ELSE 10000 END) FROM generate_series(1, 20) g",
     );
     server.sql("UPDATE v SET a = a + 100; DELETE FROM v WHERE id % 5 = 0; UPDATE v SET id = id + 50 WHERE id = 7");
-    // Deletions come with their tombstones; a changed key is a deletion and a new row.
+    // Each deletion has a tombstone, and a key change is a deletion plus an insert.
     records.extend(source.take(20 + 21 + 5 * 2 + 3).unwrap());
     let sink_keys = [
         ("insert.mode", "upsert"),
@@ -157,7 +157,7 @@ fn a_table_is_followed_by_its_change_events() {
 }
 
 #[test]
-fn deletions_that_are_not_enabled_are_passed_over_or_refused() {
+fn skips_or_rejects_deletions_that_are_not_enabled() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, name text); INSERT INTO t VALUES (1, 'a')");
     let gone = record(0, &[int("id", 1)], &[]);
@@ -172,7 +172,7 @@ fn deletions_that_are_not_enabled_are_passed_over_or_refused() {
 }
 
 #[test]
-fn a_column_that_somebody_adds_or_moves_while_the_sink_runs_is_found() {
+fn finds_columns_that_are_added_or_moved_concurrently() {
     let server = Server::start();
     server.sql("CREATE TABLE t (id int PRIMARY KEY, name text)");
     let mut sink = server.sink(Class::Confluent, &[("insert.mode", "upsert"), ("pk.mode", "record_key")]);
@@ -184,7 +184,8 @@ fn a_column_that_somebody_adds_or_moves_while_the_sink_runs_is_found() {
     assert!(error.contains("no column void"), "{error}");
     server.sql("ALTER TABLE t ADD void boolean");
     sink.put(&[wide(1, 2, true), row(2, 3, "c")]).unwrap();
-    // Made anew with its columns in another order: rows of a schema that is known go to the right ones too.
+    // The table is recreated with its columns in another order. Records with a cached schema must still fill the right
+    // columns.
     server.sql("ALTER TABLE t RENAME TO old; CREATE TABLE t (extra int, name text, id int PRIMARY KEY, void boolean)");
     let more = record(3, &[int("id", 4)], &[int("id", 4), text("name", "d"), int("extra", 7)]);
     sink.put(&[row(4, 5, "e"), more]).unwrap();
@@ -203,10 +204,10 @@ fn plain_json_gets_columns_from_its_values_or_from_a_json_schema() {
         plain
     };
     let value_keys = [("insert.mode", "upsert"), ("pk.mode", "record_value"), ("pk.fields", "id")];
-    let made = [value_keys[0], value_keys[1], value_keys[2], ("auto.create", "true"), ("auto.evolve", "true")];
-    let error = server.sink(Class::Confluent, &made).put(&[json(0, r#"{"id": 1}"#)]).unwrap_err().to_string();
+    let creating = [value_keys[0], value_keys[1], value_keys[2], ("auto.create", "true"), ("auto.evolve", "true")];
+    let error = server.sink(Class::Confluent, &creating).put(&[json(0, r#"{"id": 1}"#)]).unwrap_err().to_string();
     assert!(error.contains("schemaless.schema.infer=true"), "{error}");
-    let inferred = [&made[..], &[("schemaless.schema.infer", "true")]].concat();
+    let inferred = [&creating[..], &[("schemaless.schema.infer", "true")]].concat();
     let mut sink = server.sink(Class::Confluent, &inferred);
     sink.put(&[json(0, r#"{"id": 1, "name": "a"}"#), json(1, r#"{"id": 2, "paid": true, "tags": ["x", "y"]}"#)])
         .unwrap();
@@ -221,7 +222,7 @@ fn plain_json_gets_columns_from_its_values_or_from_a_json_schema() {
     let schema = r#"{"type": "object", "required": ["id"], "properties": {"id": {"type": "integer"},
         "at": {"type": "string", "format": "date-time"}, "pay": {"type": "number"}}}"#;
     std::fs::write(file.path(), schema).unwrap();
-    let given = [&made[..], &[("schemaless.schema.file", file.path().to_str().unwrap())]].concat();
+    let given = [&creating[..], &[("schemaless.schema.file", file.path().to_str().unwrap())]].concat();
     let mut sink = server.sink(Class::Confluent, &given);
     sink.put(&[json(0, r#"{"id": 1, "pay": 2, "at": "2024-02-29T12:00:00Z"}"#)]).unwrap();
     assert_eq!(columns(&server, "t"), "id bigint !, at timestamp without time zone, pay double precision");

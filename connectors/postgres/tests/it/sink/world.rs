@@ -9,7 +9,7 @@ use levada_connector_api::{
 use levada_connector_postgres::sinks;
 use std::sync::Arc;
 
-/// Whose keys.
+/// The dialect of the configuration keys.
 #[derive(Clone, Copy)]
 pub(crate) enum Class {
     Debezium,
@@ -26,7 +26,7 @@ pub(super) fn partition(topic: &str, number: i32) -> TopicPartition {
 }
 
 impl Server {
-    /// A configuration with further keys.
+    /// A configuration with additional keys.
     pub(crate) fn sink_config(&self, keys: &[(&str, &str)]) -> Config {
         let url = format!("jdbc:postgresql://127.0.0.1:{}/d?user=postgres", self.port());
         let given = [("name", "test"), ("connection.url", url.as_str())];
@@ -38,7 +38,7 @@ impl Server {
         self.sink_of(class, keys, &GroupOffsets::new()).unwrap()
     }
 
-    /// With what the group has committed.
+    /// Starts a sink with the group's committed offsets.
     pub(crate) fn sink_of(&self, class: Class, keys: &[(&str, &str)], group: &GroupOffsets) -> Result<SinkRun> {
         let partitions = [partition("t", 0), partition("t", 1)];
         SinkRun::start(&mut *connector(class), self.sink_config(keys), &partitions, group)
@@ -93,12 +93,12 @@ pub(super) fn row(offset: i64, id: i32, name: &str) -> SinkRecord {
     record(offset, &[int("id", id)], &[int("id", id), text("name", name)])
 }
 
-/// The deletion of one.
+/// A tombstone for a row of table `t`.
 pub(super) fn tombstone(offset: i64, id: i32) -> SinkRecord {
     record(offset, &[int("id", id)], &[])
 }
 
-/// What a source made, as a sink gets it from topic `topic`.
+/// Converts a source's records to those that a sink would consume from `topic`.
 pub(super) fn consumed(records: Vec<SourceRecord>, topic: &str) -> Vec<SinkRecord> {
     let sink = |(offset, record): (usize, SourceRecord)| SinkRecord {
         topic: topic.into(),

@@ -7,24 +7,24 @@ pub struct NameRange(pub(crate) Vec<Piece>);
 /// A part of such a pattern.
 #[derive(Clone, Debug)]
 pub(crate) enum Piece {
-    /// This text.
+    /// A literal string.
     Text(String),
     /// One digit.
     Digit,
-    /// Any number of digits, also none.
+    /// Zero or more digits.
     Digits,
-    /// Any text.
+    /// Any string.
     Any,
 }
 
 impl NameRange {
-    /// What all the names begin with.
+    /// The common prefix of all the names.
     pub fn prefix(&self) -> String {
         let texts = self.0.iter().map_while(|piece| if let Piece::Text(text) = piece { Some(text) } else { None });
         texts.map(String::as_str).collect()
     }
 
-    /// Whether a file of this name is of the topic partition.
+    /// Whether a file with this name belongs to the topic partition.
     pub fn holds(&self, name: &str) -> bool {
         matches(&self.0, name)
     }
