@@ -23,6 +23,17 @@ pub(crate) fn in_words(text: &str, user: &str) -> String {
         .replace("database.password", "connection.password")
 }
 
+/// The key to blame for a connection error. `user` is the name of the user's key.
+pub(crate) fn access_key(error: &Error, user: &'static str) -> &'static str {
+    match error {
+        Error::UnresolvedPlaceholder("database.password") => "connection.password",
+        Error::UnresolvedPlaceholder(_) => user,
+        Error::Server { code, .. } if code == "28P01" => "connection.password",
+        Error::Server { code, .. } if code.starts_with("28") => user,
+        _ => "connection.url",
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -21,7 +21,7 @@ pub(super) fn check(settings: &Settings, config: &Config) -> Vec<Finding> {
 async fn examine(settings: &Settings, config: &Config) -> Vec<Finding> {
     let sql = match tables::connect(settings).await {
         Ok(sql) => sql,
-        Err(error) => return vec![(access_key(&error), own(&error))],
+        Err(error) => return vec![(messages::access_key(&error, USER_KEY), own(&error))],
     };
     let mut findings = Vec::new();
     if let Err(error) = zone(&sql, settings).await {
@@ -68,15 +68,4 @@ async fn zone(sql: &Sql, settings: &Settings) -> Result<(), Error> {
 /// An error's message with this connector's key names.
 fn own(error: &Error) -> String {
     messages::text(error, USER_KEY)
-}
-
-/// The key to blame for a connection error.
-fn access_key(error: &Error) -> &'static str {
-    match error.code() {
-        None if error.to_string().starts_with("database.password") => "connection.password",
-        None if error.to_string().starts_with("database.user") => USER_KEY,
-        Some("28P01") => "connection.password",
-        Some(code) if code.starts_with("28") => "connection.user",
-        _ => "connection.url",
-    }
 }

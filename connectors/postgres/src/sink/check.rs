@@ -72,14 +72,7 @@ impl Checks for Postgres {
 
     fn diagnose(failure: Failure, keys: KeyNames, _connected: bool) -> Option<(Level, KeyError)> {
         let Failure::Server(error) = failure else { return None };
-        let key = match error.code() {
-            Some("28P01") => "connection.password",
-            Some(code) if code.starts_with("28") => keys.user,
-            None if error.to_string().starts_with("database.password") => "connection.password",
-            None if error.to_string().starts_with("database.user") => keys.user,
-            _ => "connection.url",
-        };
         let level = if error.kind() == ErrorKind::Retriable { Level::Advice } else { Level::Error };
-        Some((level, finding(key, messages::text(&error, keys.user))))
+        Some((level, finding(messages::access_key(&error, keys.user), messages::text(&error, keys.user))))
     }
 }

@@ -4,7 +4,7 @@ use super::{
     config::{Dialect, Settings},
     failure::Failure,
     session::{self, Session},
-    write::Stages,
+    stages::Stages,
 };
 use crate::{
     error::Error,

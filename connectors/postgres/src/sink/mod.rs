@@ -19,6 +19,7 @@ mod preview;
 mod rows;
 mod schema;
 mod session;
+mod stages;
 mod steps;
 mod transaction;
 mod write;

@@ -9,10 +9,10 @@ use super::{
     encode::quote,
     rows::{CellText, RowAction, Rows},
     session::Session,
+    stages::Stages,
 };
 use crate::{error::Result, net::identifier};
 use bytes::{BufMut, BytesMut};
-use std::collections::{HashMap, HashSet};
 
 /// The row counts from which COPY is faster, directly and through a staging table (measured by `examples/sink.rs`).
 const COPY_ROWS: usize = 200;
@@ -36,36 +36,6 @@ enum Verb {
     /// An upsert for rows that lack a required column. The server checks required columns before it checks whether the
     /// row exists.
     UpdateThenInsert,
-}
-
-/// Staging tables of a session.
-#[derive(Debug, Default)]
-pub(super) struct Stages {
-    /// Their names, by table version, columns, and which columns hold instants.
-    known: HashMap<(String, Vec<usize>, Vec<bool>), String>,
-    /// The tables that the current transaction has created.
-    fresh: HashSet<String>,
-    /// The tables that hold rows of the current transaction.
-    used: HashSet<String>,
-    count: usize,
-}
-
-impl Stages {
-    /// Called after a transaction. The server has emptied the tables, and a rollback has dropped those that it created.
-    pub(super) fn ended(&mut self, committed: bool) {
-        self.used.clear();
-        if !committed {
-            self.known.retain(|_, name| !self.fresh.contains(name));
-        }
-        self.fresh.clear();
-    }
-
-    /// Forces new staging tables, because column types may have changed or a pooler may have dropped the tables.
-    pub(super) fn forget(&mut self) {
-        self.used.clear();
-        self.fresh.clear();
-        self.known.clear();
-    }
 }
 
 /// Writes rows in the session's transaction.
