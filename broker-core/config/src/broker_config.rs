@@ -10,13 +10,13 @@ use super::key::{KeyDef, ValueError, nearest, parse_bool, split_list};
 use super::listeners::{Endpoint, inter_broker_listener, parse_endpoints, parse_protocol_map};
 use super::security::{SecurityConfig, SecurityProtocol, bare_key};
 
-/// Longer times mean this: they are added to the clock, which does not reach much further.
+/// Longer durations are capped to this, so that adding them to the clock cannot overflow.
 const FOREVER: Duration = Duration::from_secs(50 * 365 * 24 * 3600);
 
-/// Least room for requests: one of a usual size must fit.
-const LEAST_REQUEST_MEMORY: i64 = 1 << 20;
+/// The minimum memory for requests: one of a typical size must fit.
+const MIN_REQUEST_MEMORY: i64 = 1 << 20;
 
-/// Everything the broker is told at start. Build it with [`BrokerConfig::from_map`].
+/// The broker's startup configuration. Build it with [`BrokerConfig::from_map`].
 #[derive(Debug, Clone)]
 pub struct BrokerConfig {
     /// Directory of the log (`log.dirs`).
@@ -27,9 +27,9 @@ pub struct BrokerConfig {
     pub rack: Option<String>,
     /// `listeners`; the first is the one that other nodes use, `inter.broker.listener.name`.
     pub listeners: Vec<Endpoint>,
-    /// `advertised.listeners`; empty when the listeners themselves are told to clients.
+    /// `advertised.listeners`; empty if the listeners themselves are advertised.
     pub advertised_listeners: Vec<Endpoint>,
-    /// Logins, encryption and permissions.
+    /// Authentication, encryption and authorization.
     pub security: SecurityConfig,
     /// `auto.create.topics.enable`.
     pub auto_create_topics: bool,
@@ -75,7 +75,7 @@ pub struct BrokerConfig {
     pub producer_id_expiration: Duration,
     /// How long a follower may be behind its leader and count as in sync.
     pub replica_lag_time: Duration,
-    /// Most bytes a second copied of partitions that are not in sync yet.
+    /// The maximum replication rate of out-of-sync partitions, in bytes per second.
     pub catch_up_rate: u64,
     /// `record.validation=full`.
     pub full_record_validation: bool,
@@ -115,10 +115,10 @@ pub struct BrokerConfig {
     pub transactions_topic_replication_factor: i16,
     /// `transaction.state.log.segment.bytes`.
     pub transactions_topic_segment_bytes: i32,
-    /// Topics in which the Connect worker of this process keeps its state. No key of the broker's: the node knows them. Like the
-    /// broker's own topics they may be written when the disk is full for others, and nobody deletes them or their records.
+    /// The topics in which this process's Connect worker keeps its state. The node sets this, not a broker key. Like
+    /// internal topics, they may use the disk reserve, and neither they nor their records can be deleted.
     pub worker_topics: BTreeSet<String>,
-    /// `host:port` of a node whose cluster this one belongs to, or is to join. No key of the broker's either.
+    /// The `host:port` of a node in the cluster that this one belongs to or joins. Not set by a broker key.
     pub join: Option<String>,
     /// How many of the comma-separated nodes at `join` must be empty to found a cluster. `None` never founds one.
     pub initial_nodes: Option<usize>,
@@ -126,14 +126,14 @@ pub struct BrokerConfig {
     pub join_secret: Option<String>,
     /// Another join secret that is accepted from other nodes, during a rotation.
     pub secondary_join_secret: Option<String>,
-    /// Refuse to start without data. No key of the broker's either.
+    /// Whether to fail at startup if there is no data. Not set by a broker key.
     pub require_data: bool,
     values: BTreeMap<String, String>,
 }
 
 impl BrokerConfig {
-    /// Build from Kafka's keys; `log_dir` is where the log lives whatever the map says. All that is wrong is told at
-    /// once.
+    /// Builds the configuration from Kafka's keys. `log_dir` overrides the map's log directory. All errors are reported
+    /// together.
     pub fn from_map(log_dir: &Path, values: &BTreeMap<String, String>) -> Result<Self, Vec<ValueError>> {
         let mut errors = check_all(values);
         let controllers: Vec<&str> = split_list(get_or_default(values, "controller.listener.names")).collect();
@@ -299,7 +299,7 @@ fn get_or_default<'a>(values: &'a BTreeMap<String, String>, key: &str) -> &'a st
     }
 }
 
-/// Reads checked values; the check came first, so what fails here falls back to the default.
+/// Reads values that were already checked, so a parse failure falls back to the default.
 struct Values<'a>(&'a BTreeMap<String, String>);
 
 impl Values<'_> {
@@ -311,12 +311,12 @@ impl Values<'_> {
         usize::try_from(self.int(key)).unwrap_or(usize::MAX)
     }
 
-    /// The size, at least [`LEAST_REQUEST_MEMORY`]; the default where it is negative.
+    /// The size, at least [`MIN_REQUEST_MEMORY`], or the default if it is negative.
     fn size_or_default(&self, key: &str) -> usize {
         let given = self.int(key);
         let default = || broker_key(key).and_then(|def| def.default).and_then(|text| text.parse().ok());
-        let size = if given < 0 { default().unwrap_or(LEAST_REQUEST_MEMORY) } else { given };
-        usize::try_from(size.max(LEAST_REQUEST_MEMORY)).unwrap_or(usize::MAX)
+        let size = if given < 0 { default().unwrap_or(MIN_REQUEST_MEMORY) } else { given };
+        usize::try_from(size.max(MIN_REQUEST_MEMORY)).unwrap_or(usize::MAX)
     }
 
     fn millis(&self, key: &str) -> Duration {
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn tells_every_wrong_key_at_once_with_the_nearest_known_one() {
+    fn reports_all_invalid_keys_with_suggestions() {
         let errors = from(&[("num.partition", "3"), ("node.id", "x"), ("listeners", "nonsense")]).unwrap_err();
         let text: Vec<String> = errors.iter().map(ToString::to_string).collect();
         assert_eq!(errors.len(), 3, "{text:?}");
@@ -391,14 +391,14 @@ mod tests {
         {
             assert_eq!(first(name, protocol), listener);
         }
-        for (name, protocol, mend) in [
+        for (name, protocol, remedy) in [
             ("", "SASL_PLAINTEXT", "add SASL_PLAINTEXT://HOST:PORT"),
             ("PLAINTEXT", "SSL", "remove one of the two keys"),
             ("INSDIE", "", "is not encrypted"),
             ("", "TLS", "expected one of"),
         ] {
-            let refusal = first(name, protocol);
-            assert!(refusal.contains(mend), "{refusal}");
+            let rejection = first(name, protocol);
+            assert!(rejection.contains(remedy), "{rejection}");
         }
     }
 
@@ -414,13 +414,13 @@ mod tests {
     }
 
     #[test]
-    fn minus_one_is_kafkas_word_for_no_choice() {
+    fn minus_one_selects_the_default() {
         let config = from(&[("queued.max.request.bytes", "-1"), ("connections.max.idle.ms", "-1")]).unwrap();
         assert_eq!((config.request_memory_bytes, config.max_idle), (67_108_864, FOREVER));
     }
 
     #[test]
-    fn refuses_listeners_that_cannot_work() {
+    fn rejects_invalid_listeners() {
         assert!(from(&[("listeners", "SSL://127.0.0.1:9092")]).is_err());
         assert!(from(&[("listeners", "INSIDE://127.0.0.1:9092")]).is_err());
         assert!(from(&[("advertised.listeners", "OTHER://host:1")]).is_err());

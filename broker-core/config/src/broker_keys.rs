@@ -21,7 +21,7 @@ const fn dynamic(
 /// Every broker key, in alphabetical order.
 pub static BROKER_KEYS: &[KeyDef] = &merge::<{ LOG_KEYS.len() + SECURITY_KEYS.len() }>(LOG_KEYS, SECURITY_KEYS);
 
-/// Those that are not about security, in the same order.
+/// The keys that are not about security, in alphabetical order.
 const LOG_KEYS: &[KeyDef] = &[
     dynamic(
         "ack.durability",

@@ -1,7 +1,7 @@
-//! What one configuration key is: type, default, bounds, documentation.
+//! The definition of a configuration key: type, default, bounds, documentation.
 //!
-//! The tables in [`super::broker_keys`] and [`super::topic_keys`] are made of these; the daemon reads them for its help
-//! texts and did-you-mean, DescribeConfigs for types and docs, and everything that sets a value for its check.
+//! The tables in [`super::broker_keys`] and [`super::topic_keys`] consist of these. The daemon uses them for help and
+//! suggestions, DescribeConfigs for types and documentation, and every update for validation.
 
 /// The type of a key's value, as DescribeConfigs reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub enum KeyType {
 }
 
 impl KeyType {
-    /// The type's number in the DescribeConfigs answer.
+    /// The type's number in a DescribeConfigs response.
     pub fn wire_id(self) -> i8 {
         match self {
             Self::Boolean => 1,
@@ -39,7 +39,7 @@ impl KeyType {
         }
     }
 
-    /// Lower-case name for people.
+    /// The lower-case name that users see.
     pub fn name(self) -> &'static str {
         match self {
             Self::Boolean => "boolean",
@@ -57,7 +57,7 @@ impl KeyType {
 /// Which values of the type are allowed.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Allowed {
-    /// All of them.
+    /// All offset checkpoint files.
     Any,
     /// Numbers from the first to the second, both included.
     Range(i64, i64),
@@ -89,7 +89,7 @@ pub struct KeyDef {
     pub allowed: Allowed,
     /// How it may change at run time.
     pub update: Update,
-    /// One or two sentences for people.
+    /// One or two sentences of documentation.
     pub doc: &'static str,
 }
 
@@ -104,10 +104,10 @@ pub(super) const fn fixed(
     KeyDef { name, kind, default, allowed, update: Update::ReadOnly, doc }
 }
 
-/// Longest value, as Kafka has it.
+/// The maximum length of a value, as in Kafka.
 pub const MAX_VALUE: usize = 32_767;
 
-/// Why a value was refused.
+/// Why a value was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ValueError {
     /// The text is not of the key's type.
@@ -117,7 +117,7 @@ pub enum ValueError {
         key: String,
         /// What was given.
         value: String,
-        /// What would be right.
+        /// A description of the valid values.
         expected: String,
     },
     /// The text is longer than any value may be.
@@ -136,10 +136,10 @@ pub enum ValueError {
         /// The known key that is spelled most alike.
         nearest: Option<&'static str>,
     },
-    /// Two values do not go together.
+    /// Two values conflict.
     #[error("{text}")]
     Conflict {
-        /// Names the keys, their values and the mend.
+        /// Names the keys, their values and the fix.
         text: String,
     },
 }
@@ -163,14 +163,14 @@ impl KeyDef {
             KeyType::String | KeyType::Password => self.in_words(value.trim()),
             KeyType::List => split_list(value).all(|word| self.in_words(word)),
         };
-        if ok { Ok(()) } else { Err(self.refuse(value)) }
+        if ok { Ok(()) } else { Err(self.reject(value)) }
     }
 
-    fn refuse(&self, value: &str) -> ValueError {
+    fn reject(&self, value: &str) -> ValueError {
         ValueError::Type { key: self.name.to_owned(), value: value.to_owned(), expected: self.expectation() }
     }
 
-    /// What a right value looks like, for error and help texts.
+    /// Describes the valid values, for errors and help.
     pub(crate) fn expectation(&self) -> String {
         match (self.kind, self.allowed) {
             (kind, Allowed::Any) => format!("a value of type {}", kind.name()),
@@ -221,7 +221,7 @@ pub fn split_list(value: &str) -> impl Iterator<Item = &str> {
     value.split(',').map(str::trim).filter(|word| !word.is_empty())
 }
 
-/// The name in `known` spelled most like `given`, if one is near enough to be what was meant.
+/// The name in `known` that is most similar to `given`, if it is close enough to suggest.
 pub fn nearest(given: &str, known: impl Iterator<Item = &'static str>) -> Option<&'static str> {
     let limit = (given.len() / 3).clamp(2, 8);
     known.map(|name| (edit_distance(given, name), name)).filter(|(d, _)| *d <= limit).min().map(|(_, name)| name)

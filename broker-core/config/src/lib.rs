@@ -7,12 +7,12 @@ mod broker_config;
 pub mod broker_keys;
 pub mod key;
 pub mod listeners;
-pub mod principal_rules;
+mod principal_rules;
 pub mod security;
 mod security_keys;
 mod topic_config;
 pub mod topic_keys;
 
 pub use broker_config::BrokerConfig;
-pub use topic_config::AckDurability;
-pub use topic_config::{ConfigLayers, TimestampType, TopicConfig, scale};
+pub use principal_rules::PrincipalRules;
+pub use topic_config::{AckDurability, ConfigLayers, TimestampType, TopicConfig, scale};

@@ -80,10 +80,10 @@ pub(crate) fn parse_protocol_map(key: &str, list: &str) -> Result<BTreeMap<Strin
     Ok(map)
 }
 
-/// The place among `listeners` of the one that other nodes use. `get` gives the value of a broker key, or its default.
+/// The index in `listeners` of the one that other nodes use. `get` returns the value of a broker key, or its default.
 ///
-/// `inter.broker.listener.name` and `security.inter.broker.protocol` choose it; without them it is the first. A choice that can't be kept is
-/// refused where nodes might otherwise talk without encryption.
+/// `inter.broker.listener.name` and `security.inter.broker.protocol` choose it; without them it is the first. A choice
+/// that cannot be honoured is rejected if nodes might otherwise communicate without encryption.
 pub fn inter_broker_listener<'a>(listeners: &[Endpoint], get: impl Fn(&str) -> &'a str) -> Result<usize, ValueError> {
     let map_key = "listener.security.protocol.map";
     let map = parse_protocol_map(map_key, get(map_key))?;
@@ -95,7 +95,7 @@ pub fn inter_broker_listener<'a>(listeners: &[Endpoint], get: impl Fn(&str) -> &
     let named = place_of(name);
     if !protocol.is_empty() {
         let fits = |at: &usize| listeners.get(*at).is_some_and(|listener| protocol_of(listener) == protocol);
-        let (found, mend) = match named {
+        let (found, remedy) = match named {
             Some(at) => (
                 Some(at).filter(fits),
                 format!("inter.broker.listener.name={name} uses a different protocol; remove one of the two keys"),
@@ -106,7 +106,7 @@ pub fn inter_broker_listener<'a>(listeners: &[Endpoint], get: impl Fn(&str) -> &
             ),
         };
         return found.ok_or_else(|| ValueError::Conflict {
-            text: format!("security.inter.broker.protocol is {protocol}, but {mend}"),
+            text: format!("security.inter.broker.protocol is {protocol}, but {remedy}"),
         });
     }
     if let Some(first) = listeners.first().filter(|_| named.is_none() && !name.is_empty()) {
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_has_no_port_or_name_and_doubled_names() {
+    fn rejects_missing_port_missing_name_and_duplicate_names() {
         for bad in ["127.0.0.1:9092", "PLAINTEXT://localhost", "://x:1", "A://x:70000", "A://[::1:9092", "A://::1:9"] {
             assert!(parse_endpoints("listeners", bad).is_err(), "{bad}");
         }

@@ -2,7 +2,7 @@
 
 use regex::Regex;
 
-/// The rules in their order; the first that fits wins.
+/// The rules in order. The first that matches wins.
 #[derive(Debug, Clone)]
 pub struct PrincipalRules(Vec<Rule>);
 
@@ -53,7 +53,7 @@ impl PrincipalRules {
         if rules.is_empty() { Ok(Self::default()) } else { Ok(Self(rules)) }
     }
 
-    /// The user's name; none where no rule fits.
+    /// The user's name, or `None` if no rule matches.
     pub fn apply(&self, name: &str) -> Option<String> {
         self.0.iter().find_map(|rule| match rule {
             Rule::Default => Some(name.to_owned()),
@@ -71,7 +71,7 @@ impl PrincipalRules {
     }
 }
 
-/// What stands before the next slash that has no backslash, and behind it.
+/// Splits at the next unescaped slash.
 fn part(text: &str) -> Option<(String, &str)> {
     let mut escaped = false;
     for (at, c) in text.char_indices() {
@@ -83,7 +83,7 @@ fn part(text: &str) -> Option<(String, &str)> {
     None
 }
 
-/// Java's `$1x` is a group with a letter behind it; the regex crate needs braces for that.
+/// In Java, `$1x` is a group followed by a letter. The regex crate needs braces for that.
 fn groups(replacement: &str) -> String {
     let mut out = String::new();
     let mut rest = replacement.chars().peekable();
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_covers_the_whole_name_and_bad_ones_are_refused() {
+    fn rules_match_the_whole_name_and_invalid_ones_are_rejected() {
         let rules = PrincipalRules::parse(r"RULE:CN=([a-z]+)/$1x\/y/U").unwrap();
         assert_eq!(rules.apply("CN=bob").as_deref(), Some("BOBX/Y"));
         assert_eq!(rules.apply("CN=bob,O=x"), None);

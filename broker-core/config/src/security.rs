@@ -1,4 +1,4 @@
-//! What a broker's configuration says about logins, encryption and permissions.
+//! A broker's configuration for authentication, encryption and authorization.
 //!
 //! A key is looked up as `listener.name.NAME.MECHANISM.KEY`, then `listener.name.NAME.KEY`, then `KEY`, as Kafka does; name and mechanism
 //! are in lower case.
@@ -17,27 +17,27 @@ use super::broker_keys::broker_key;
 use super::key::{ValueError, split_list};
 use super::principal_rules::PrincipalRules;
 
-/// What the keys of one listener begin with.
+/// The prefix of per-listener keys.
 pub const LISTENER_PREFIX: &str = "listener.name.";
 
-/// The SASL mechanisms that there are.
+/// The supported SASL mechanisms.
 pub const MECHANISMS: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
 
 /// Kafka's security protocols.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SecurityProtocol {
-    /// Neither encryption nor logins.
+    /// Neither encryption nor authentication.
     Plaintext,
-    /// TLS; a client is who its certificate says.
+    /// TLS. A client's certificate identifies it.
     Ssl,
-    /// Logins without encryption.
+    /// SASL authentication without encryption.
     SaslPlaintext,
-    /// Logins over TLS.
+    /// SASL authentication over TLS.
     SaslSsl,
 }
 
 impl SecurityProtocol {
-    /// By Kafka's name.
+    /// Parses Kafka's name of a protocol.
     pub fn from_name(name: &str) -> Option<Self> {
         match name {
             "PLAINTEXT" => Some(Self::Plaintext),
@@ -48,7 +48,7 @@ impl SecurityProtocol {
         }
     }
 
-    /// Whether clients must log in.
+    /// Whether clients must authenticate with SASL.
     pub fn has_sasl(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
@@ -64,15 +64,15 @@ impl SecurityProtocol {
 pub struct ListenerSecurity {
     /// Its protocol.
     pub protocol: SecurityProtocol,
-    /// SASL mechanisms that users may log in by; empty without SASL.
+    /// The enabled SASL mechanisms; empty without SASL.
     pub mechanisms: Vec<String>,
-    /// Users and passwords of PLAIN that stand in the configuration.
+    /// The PLAIN users and passwords from the configuration.
     pub plain_users: BTreeMap<String, String>,
     /// Certificates, for protocols with TLS.
     pub ssl: Option<SslConfig>,
-    /// From certificates to users.
+    /// Maps certificates to users.
     pub principal_rules: PrincipalRules,
-    /// How long a login is good for, by mechanism; none for ever.
+    /// The session lifetime, by mechanism. Without an entry it is unlimited.
     pub max_reauth: BTreeMap<String, Duration>,
     /// How tokens of OAUTHBEARER are checked, where that is enabled.
     pub oauth: Option<OauthConfig>,
@@ -95,17 +95,17 @@ pub struct OauthConfig {
     pub jwks_url: String,
     /// How old fetched keys may be.
     pub refresh: Duration,
-    /// Shortest time between two tries to fetch keys.
+    /// The minimum time between two attempts to fetch keys.
     pub retry: Duration,
-    /// One of these must be in the token's `aud`; none for any.
+    /// One of these must be in the token's `aud`. If empty, any audience is accepted.
     pub audiences: Vec<String>,
     /// The token's `iss`.
     pub issuer: Option<String>,
-    /// How far clocks may be apart.
+    /// The allowed clock skew.
     pub skew: Duration,
     /// The claim that has the user's name.
     pub subject_claim: String,
-    /// Certificates of the keys' server.
+    /// The TLS settings for the JWKS server.
     pub ssl: SslConfig,
 }
 
@@ -119,7 +119,7 @@ pub trait JwksClient: std::fmt::Debug + Send + Sync {
     fn get<'a>(&'a self, url: &'a str, tls: ClientConfig, max_bytes: usize) -> BoxFuture<'a, JwksDownload>;
 }
 
-/// Logins, encryption and permissions of a broker.
+/// A broker's settings for authentication, encryption and authorization.
 #[derive(Debug, Clone)]
 pub struct SecurityConfig {
     /// By listener.
@@ -138,7 +138,7 @@ pub struct SecurityConfig {
     pub jwks_client: Option<Arc<dyn JwksClient>>,
 }
 
-/// Values with the three ways to write a key.
+/// Looks up a key in its three spellings.
 struct Lookup<'a> {
     values: &'a BTreeMap<String, String>,
     /// `listener.name.NAME.`
@@ -165,7 +165,7 @@ impl Lookup<'_> {
     }
 }
 
-/// The key that is meant by `listener.name.NAME.KEY` or `listener.name.NAME.MECHANISM.KEY`; any other as it is.
+/// The `KEY` of `listener.name.NAME.KEY` or `listener.name.NAME.MECHANISM.KEY`. Any other key is returned unchanged.
 pub(crate) fn bare_key(key: &str) -> &str {
     let Some((_, rest)) = key.strip_prefix(LISTENER_PREFIX).and_then(|rest| rest.split_once('.')) else { return key };
     let of_mechanism = |mechanism: &&str| rest.strip_prefix(&mechanism.to_ascii_lowercase())?.strip_prefix('.');
@@ -173,7 +173,7 @@ pub(crate) fn bare_key(key: &str) -> &str {
 }
 
 impl SecurityConfig {
-    /// Reads the keys of listeners with these protocols. What is wrong goes into `errors`.
+    /// Reads the keys of listeners with these protocols, and adds every error to `errors`.
     pub(super) fn read(
         values: &BTreeMap<String, String>,
         listeners: &[(Arc<str>, SecurityProtocol)],
@@ -241,7 +241,7 @@ impl ListenerSecurity {
                 if !config.has_keystore() {
                     errors.push(NO_KEYSTORE.to_owned());
                 }
-                // Who logs in needs no certificate: only a key of this listener asks for one.
+                // A SASL client needs no certificate, unless a key of this very listener requires one.
                 let unasked = self.protocol.has_sasl() && keys.of_listener("ssl.client.auth").is_none();
                 self.ssl = Some(if unasked { config.with_client_auth(ClientAuth::None) } else { config });
             }
@@ -286,7 +286,7 @@ impl ListenerSecurity {
     /// The `sasl.jaas.config` of a mechanism.
     fn jaas<'a>(&self, keys: &'a Lookup<'_>, mechanism: &str) -> Option<&'a str> {
         let own = keys.of_listener(&format!("{}.sasl.jaas.config", mechanism.to_ascii_lowercase()));
-        // Without a mechanism in its name the key is meant for the only one that there is.
+        // Without a mechanism in its name, the key applies only if there is a single mechanism.
         let shared = || keys.get("sasl.jaas.config").filter(|_| self.mechanisms.len() == 1);
         own.or_else(shared).filter(|text| !text.trim().is_empty())
     }
@@ -312,7 +312,7 @@ impl ListenerSecurity {
                     );
                 }
             }
-            // An outgoing login of Kafka's brokers: accounts are in the metadata.
+            // Kafka's brokers use this for outgoing authentication. The accounts are in the metadata.
             ("ScramLoginModule", "SCRAM-SHA-256" | "SCRAM-SHA-512") => {}
             ("OAuthBearerLoginModule", "OAUTHBEARER") => {
                 if entry.options.keys().any(|key| key.starts_with("unsecured")) {
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn the_nearest_way_to_write_a_key_wins() {
+    fn the_most_specific_key_wins() {
         let accounts = |name: &str| format!("a.PlainLoginModule required user_{name}=\"x\";");
         let security = read(
             SecurityProtocol::SaslPlaintext,
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_work_is_refused_with_its_key() {
+    fn invalid_settings_are_rejected_naming_their_key() {
         let sasl = SecurityProtocol::SaslPlaintext;
         assert!(read(sasl, &[]).unwrap_err().contains("sasl.enabled.mechanisms has GSSAPI"));
         let client = ("sasl.jaas.config", "PlainLoginModule required username=\"a\" password=\"hush\";");

@@ -1,4 +1,5 @@
-//! The broker's keys for logins, encryption and permissions. They may stand behind `listener.name.NAME.` too: [`super::security`].
+//! The broker's keys for authentication, encryption and authorization. They may also follow `listener.name.NAME.`: see
+//! [`super::security`].
 
 use super::key::{Allowed, KeyDef, KeyType, fixed};
 

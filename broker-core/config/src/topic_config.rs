@@ -7,7 +7,7 @@ use super::broker_keys::broker_key;
 use super::key::parse_bool;
 use super::topic_keys::{broker_synonyms, topic_key};
 
-/// When a record counts as safe.
+/// When a record counts as durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum AckDurability {
     /// Once a sync of its file has returned.
@@ -17,7 +17,7 @@ pub enum AckDurability {
     PageCache,
 }
 
-/// Whose time a record carries.
+/// The source of a record's timestamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum TimestampType {
     /// The producer's.
@@ -36,7 +36,7 @@ pub struct TopicConfig {
     pub delete: bool,
     /// `cleanup.policy` has `compact`.
     pub compact: bool,
-    /// `compression.type`; `producer` keeps what came.
+    /// `compression.type`; `producer` keeps the producer's codec.
     pub compression_type: String,
     /// `delete.retention.ms`.
     pub delete_retention_ms: i64,
@@ -92,7 +92,8 @@ pub struct ConfigLayers<'a> {
 }
 
 impl<'a> ConfigLayers<'a> {
-    /// The value of a broker key before its default: this broker's dynamic one, all brokers', the one given at start.
+    /// The configured value of a broker key: this broker's dynamic value, else the cluster-wide one, else the static
+    /// one.
     pub fn broker_value(&self, key: &str) -> Option<&'a str> {
         self.dynamic_broker
             .get(key)
@@ -101,7 +102,7 @@ impl<'a> ConfigLayers<'a> {
             .or_else(|| self.broker.given(key))
     }
 
-    /// The value a topic key has where the topic does not say.
+    /// The value of a topic key that the topic does not override.
     pub fn topic_default(&self, key: &str) -> String {
         for (name, factor) in broker_synonyms(key) {
             if let Some(value) = self.broker_value(name) {
@@ -117,7 +118,7 @@ impl<'a> ConfigLayers<'a> {
     }
 }
 
-/// Bring a synonym's value to the topic key's unit. Negative values mean "none" in every unit.
+/// Converts a synonym's value to the topic key's unit. Negative values mean "none" in every unit.
 pub fn scale(value: &str, factor: i64) -> String {
     match value.trim().parse::<i64>() {
         Ok(number) if factor != 1 && number >= 0 => number.saturating_mul(factor).to_string(),
@@ -126,7 +127,7 @@ pub fn scale(value: &str, factor: i64) -> String {
 }
 
 impl TopicConfig {
-    /// Lay `overrides` over the broker's values.
+    /// Applies `overrides` on top of the broker's values.
     pub fn resolve(layers: ConfigLayers<'_>, overrides: &BTreeMap<String, String>) -> Self {
         let text = |key: &str| overrides.get(key).cloned().unwrap_or_else(|| layers.topic_default(key));
         let long = |key: &str| text(key).trim().parse::<i64>().unwrap_or_default();
@@ -175,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_nearest_layer_wins_and_units_are_brought_together() {
+    fn the_most_specific_layer_wins_and_units_are_converted() {
         let given = [("log.retention.hours", "2"), ("min.insync.replicas", "3")];
         let given = given.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
         let broker = BrokerConfig::from_map(Path::new("/data"), &given).unwrap();

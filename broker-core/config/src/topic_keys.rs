@@ -224,8 +224,8 @@ pub const TOPIC_KEYS: &[KeyDef] = &[
 pub const IGNORED_TOPIC_KEYS: &[&str] =
     &["message.format.version", "message.downconversion.enable", "message.timestamp.difference.max.ms"];
 
-/// The broker keys a topic key's default comes from, the first one set wins, with the factor from its unit to the topic
-/// key's.
+/// The broker keys that provide a topic key's default, each with its unit conversion factor. The first one that is set
+/// wins.
 pub fn broker_synonyms(topic_key: &str) -> &'static [(&'static str, i64)] {
     match topic_key {
         "ack.durability" => &[("ack.durability", 1)],
