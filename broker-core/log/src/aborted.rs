@@ -1,35 +1,33 @@
-//! The aborted transactions of a segment: `%020d.txnindex` in Kafka's format. Who reads committed records only leaves out what they wrote.
+//! The aborted transactions of a segment: `%020d.txnindex` in Kafka's format. `read_committed` consumers skip their
+//! records.
 //!
 //! ```text
 //! int16 version = 0 | int64 producer id | int64 first offset | int64 offset of the marker | int64 last stable offset then
 //! ```
-//! An entry is in the segment of its marker. Like the other indexes this one is in memory and written when the segment is closed, at an
-//! orderly stop and by the upkeep; a start that was not orderly makes the entries past the recovery point again from the batches.
+//! An entry is in the segment of its marker. Like the other indexes, this one is kept in memory and written when the
+//! segment is closed, at a clean shutdown and by background maintenance. After an unclean shutdown, the entries past
+//! the recovery point are rebuilt from the batches.
 
 use std::io;
 use std::path::Path;
 
-use levada_env::{Disk, IoClass, OpenOptions};
-
-use super::LogError;
-use super::partition_log::{Inner, PartitionLog};
-use super::segment::Segment;
+use levada_env::{Disk, OpenOptions};
 
 const ENTRY_LEN: usize = 34;
 const VERSION: [u8; 2] = [0, 0];
-/// Largest file read.
+/// The maximum size of a file that is read.
 const FILE_LIMIT: u64 = 1 << 30;
 
-/// A transaction whose records in this partition do not count.
+/// A transaction that wrote to this partition and was aborted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// Who wrote it.
+    /// The id of the producer.
     pub producer_id: i64,
     /// Its first offset.
     pub first_offset: i64,
     /// Offset of the marker.
     pub last_offset: i64,
-    /// Up to where reads were stable after it: no transaction that ended later has a record in front of that.
+    /// The last stable offset after the abort: no transaction that ended later has a record below it.
     pub last_stable_offset: i64,
 }
 
@@ -38,12 +36,12 @@ pub struct AbortedTransaction {
 pub(super) struct AbortedIndex {
     entries: Vec<AbortedTransaction>,
     written: usize,
-    /// The file holds exactly this, durably; also where there is neither an entry nor a file.
+    /// Whether the file holds exactly these entries, durably. Also true if there are no entries and no file.
     is_stored: bool,
 }
 
 impl AbortedIndex {
-    /// The index of a segment that has no file of it.
+    /// The index of a segment that has no index file.
     pub(super) fn empty() -> Self {
         Self { is_stored: true, ..Self::default() }
     }
@@ -61,7 +59,7 @@ impl AbortedIndex {
         };
         let entries: Vec<_> =
             bytes.chunks_exact(ENTRY_LEN).take_while(|entry| entry.starts_with(&VERSION)).map(entry).collect();
-        // What is cut off at the end was never synced.
+        // A partial entry at the end was never synced.
         let is_stored = entries.len() * ENTRY_LEN == bytes.len();
         Self { written: entries.len(), is_stored, entries }
     }
@@ -77,7 +75,7 @@ impl AbortedIndex {
         bytes
     }
 
-    /// Reads the file of a segment; none is an index without entries.
+    /// Reads a segment's index file. A missing file is an empty index.
     pub(super) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Self> {
         match disk.read_file(path, FILE_LIMIT) {
             Ok(bytes) => Ok(Self::decode(&bytes)),
@@ -96,7 +94,7 @@ impl AbortedIndex {
         let kept = self.entries.partition_point(|entry| entry.last_offset < offset);
         if kept < self.entries.len() {
             self.entries.truncate(kept);
-            // The file is written anew.
+            // The whole file must be rewritten.
             (self.written, self.is_stored) = (0, false);
         }
     }
@@ -111,19 +109,19 @@ impl AbortedIndex {
         self.entries.len()
     }
 
-    /// Whether memory may forget it.
-    pub(super) fn may_be_forgotten(&self) -> bool {
+    /// Whether the index can be dropped from memory.
+    pub(super) fn can_be_unloaded(&self) -> bool {
         self.is_stored && !self.entries.is_empty()
     }
 
-    /// Writes what the file does not have, without syncing.
+    /// Writes the entries that the file lacks, without syncing.
     pub(super) fn write(&mut self, disk: &dyn Disk, path: &Path) -> io::Result<()> {
         if self.is_stored || (self.written > 0 && self.written == self.entries.len()) {
             return Ok(());
         }
         let new = Self::encode(self.entries.get(self.written..).unwrap_or_default());
         if self.written == 0 {
-            // A file that is there has entries that nothing else has any more.
+            // An existing file may hold entries that are stored nowhere else, so it is replaced atomically.
             disk.write_file_atomic(path, &new)?;
         } else {
             disk.open(path, OpenOptions::CREATE)?.write_all_at(&new, (self.written * ENTRY_LEN) as u64)?;
@@ -142,8 +140,8 @@ impl AbortedIndex {
         Ok(())
     }
 
-    /// Adds those that wrote between `start` and `end` to `found`. True if no later one can have.
-    fn collect(&self, start: i64, end: i64, found: &mut Vec<AbortedTransaction>) -> bool {
+    /// Adds the transactions that overlap `start..end` to `found`. Returns true if no later one can overlap.
+    pub(super) fn collect(&self, start: i64, end: i64, found: &mut Vec<AbortedTransaction>) -> bool {
         let first = self.entries.partition_point(|entry| entry.last_offset < start);
         for entry in self.entries.iter().skip(first) {
             if entry.first_offset < end {
@@ -157,47 +155,6 @@ impl AbortedIndex {
     }
 }
 
-impl PartitionLog {
-    /// The aborted transactions that wrote something between `start` and `end`, by the offset of their markers.
-    pub async fn aborted_transactions(&self, start: i64, end: i64) -> Result<Vec<AbortedTransaction>, LogError> {
-        match self.inner.aborted(start, end, |segment, collect| Ok(segment.with_known_aborted(collect))) {
-            Ok(Some(found)) => Ok(found),
-            // Some are on the disk only.
-            _ => self.run(IoClass::Read, move |inner| inner.aborted_on_disk(start, end)).await?,
-        }
-    }
-}
-
-/// Looks at the index of a segment.
-type Collect<'a> = &'a mut dyn FnMut(&AbortedIndex) -> bool;
-
-impl Inner {
-    pub(super) fn aborted_on_disk(&self, start: i64, end: i64) -> Result<Vec<AbortedTransaction>, LogError> {
-        let found = self.aborted(start, end, |segment, collect| segment.with_aborted(|index| collect(index)).map(Some));
-        found.map(Option::unwrap_or_default).map_err(LogError::io("reading aborted transactions"))
-    }
-
-    /// `None` where `look` cannot see an index.
-    fn aborted(
-        &self,
-        start: i64,
-        end: i64,
-        look: impl Fn(&Segment, Collect<'_>) -> io::Result<Option<bool>>,
-    ) -> io::Result<Option<Vec<AbortedTransaction>>> {
-        let segments = self.segments();
-        let first = segments.partition_point(|segment| segment.base_offset <= start).saturating_sub(1);
-        let mut found = Vec::new();
-        for segment in segments.iter().skip(first) {
-            match look(segment, &mut |index| index.collect(start, end, &mut found))? {
-                None => return Ok(None),
-                Some(true) => break,
-                Some(false) => {}
-            }
-        }
-        Ok(Some(found))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -207,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_layout_is_kafkas_and_what_is_cut_off_is_left_out() {
+    fn uses_kafkas_layout_and_ignores_a_partial_entry() {
         let bytes = AbortedIndex::encode(&[entry(1, 2, 3), entry(4, 5, 6)]);
         assert_eq!(bytes[..18], [0, 0, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 1]);
         let read = AbortedIndex::decode(&bytes);
@@ -217,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_gets_those_that_wrote_into_it_and_no_more_are_looked_at_than_can_have() {
+    fn collects_overlapping_transactions_and_stops_early() {
         let mut index = AbortedIndex::empty();
         for entry in [entry(0, 5, 2), entry(2, 9, 10), entry(12, 14, 15)] {
             index.push(entry);

@@ -1,35 +1,76 @@
-//! The append path up to the write: each request of a group is held against the log and staged, a new segment begun where it must.
+//! The append path up to the write: each request of a group is checked against the log and staged, and the segment is
+//! rolled if necessary.
 //!
-//! Records are never copied: patched headers go out as slices of their own. Producer state changes are taken back if the write fails, and
-//! the file is cut back to its last whole batch (`append_write`).
+//! Records are never copied: patched headers are written as separate slices. If the write fails, producer state changes
+//! are undone and the file is truncated to its last complete batch (`append_write`).
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use levada_wire::records::{BatchHeader, HEADER_LEN};
 
-use super::aborted::AbortedIndex;
-use super::append_queue::{AppendInfo, AppendRequest, Queued, Reply};
-use super::append_write::{Chunk, Staged};
-use super::partition_log::{Inner, Writer};
-use super::producer_snapshot;
-use super::producer_state::{BatchMetadata, SequenceCheck};
-use super::segment::{SNAPSHOT_SUFFIX, Segment, file_name};
-use super::transactions::marker_of;
-use super::validate::AppendOrigin;
-use super::{LogError, OpenOptions};
+use crate::aborted::AbortedIndex;
+use crate::append_request::{AppendInfo, AppendRequest, Queued, Reply};
+use crate::append_write::{Chunk, ChunkWriter, Staged};
+use crate::epoch_cache::EpochCache;
+use crate::error::LogError;
+use crate::log_offsets::LogOffsets;
+use crate::partition_context::PartitionContext;
+use crate::producer_state::{BatchMetadata, SequenceCheck};
+use crate::segment_list::SegmentList;
+use crate::transactions::{Transactions, marker_of};
+use crate::validate::AppendOrigin;
+use crate::writer::{Writer, WriterState};
 
-/// Aborted transactions of one segment: those of the active one are all in memory (invariant 9).
-const MOST_ABORTED: usize = 100_000;
+/// The maximum of aborted transactions per segment, since those of the active segment are all in memory (invariant 9).
+const MAX_ABORTED: usize = 100_000;
 
-impl Inner {
+/// Checks append requests against the log and assigns their offsets.
+#[derive(Debug)]
+pub(super) struct Appender {
+    context: Arc<PartitionContext>,
+    segments: Arc<SegmentList>,
+    offsets: Arc<LogOffsets>,
+    epochs: Arc<EpochCache>,
+    transactions: Arc<Transactions>,
+    writer: Arc<Writer>,
+    chunks: Arc<ChunkWriter>,
+}
+
+impl Appender {
+    pub(super) fn new(
+        context: &Arc<PartitionContext>,
+        segments: &Arc<SegmentList>,
+        offsets: &Arc<LogOffsets>,
+        epochs: &Arc<EpochCache>,
+        transactions: &Arc<Transactions>,
+        writer: &Arc<Writer>,
+        chunks: &Arc<ChunkWriter>,
+    ) -> Self {
+        Self {
+            context: Arc::clone(context),
+            segments: Arc::clone(segments),
+            offsets: Arc::clone(offsets),
+            epochs: Arc::clone(epochs),
+            transactions: Arc::clone(transactions),
+            writer: Arc::clone(writer),
+            chunks: Arc::clone(chunks),
+        }
+    }
+
+    /// Stages and writes a group of requests under the writer lock, and responds to each.
+    pub(super) fn append(&self, group: Vec<Queued>) {
+        let mut writer = self.writer.lock();
+        let mut chunk = Chunk::default();
+        for queued in group {
+            if let Err((reply, error)) = self.stage(&mut writer, &mut chunk, queued) {
+                let _ = reply.send(Err(error));
+            }
+        }
+        self.chunks.write(&mut writer, &mut chunk);
+    }
+
     /// Checks one request against the log and adds it to the chunk, writing the chunk first if a new segment has to begin.
-    pub(super) fn stage(
-        self: &Arc<Self>,
-        writer: &mut Writer,
-        chunk: &mut Chunk,
-        queued: Queued,
-    ) -> Result<(), (Reply, LogError)> {
+    fn stage(&self, writer: &mut WriterState, chunk: &mut Chunk, queued: Queued) -> Result<(), (Reply, LogError)> {
         let Queued { request, reply, permit } = queued;
         let header = request.batches.headers.first().filter(|_| request.origin == AppendOrigin::Client);
         let checked = header.map_or(Ok(()), |header| writer.rejected.check((), header));
@@ -49,13 +90,13 @@ impl Inner {
     }
 
     fn try_stage(
-        self: &Arc<Self>,
-        writer: &mut Writer,
+        &self,
+        writer: &mut WriterState,
         chunk: &mut Chunk,
         request: &AppendRequest,
     ) -> Result<AppendInfo, LogError> {
-        self.check_usable()?;
-        self.check_epoch(request)?;
+        self.context.check_usable()?;
+        self.epochs.check(request.origin, request.leader_epoch)?;
         if let Some((offset, header)) = request.takeover_offset.zip(request.batches.headers.first()) {
             writer.takeover_gaps.check(&writer.producers, header, offset)?;
         }
@@ -63,24 +104,29 @@ impl Inner {
             return Ok(self.duplicate_info(&duplicate));
         }
         let size = request.batches.size();
-        let config = self.config.load();
-        self.log_dir.admit(size, &config)?;
-        let next = chunk.batches.last().map_or_else(|| self.log_end(), |staged| staged.header.next_offset());
+        let config = self.context.config();
+        self.context.log_dir.admit(size, &config)?;
+        let next = chunk.batches.last().map_or_else(|| self.offsets.end(), |staged| staged.header.next_offset());
         let headers = assign_offsets(request, next)?;
         let (Some(first), Some(last)) = (headers.first(), headers.last()) else {
             return Err(LogError::NotContiguous { expected: next, got: -1 });
         };
         let (base_offset, last_offset) = (first.base_offset, last.last_offset());
         if self.must_roll(writer, chunk, size as u64, &headers, last_offset) {
-            self.write_chunk(writer, chunk);
-            // If that write failed, offsets would be out of step with what was assigned above.
-            if self.log_end() != next {
-                return Err(self.log_dir.check_online().err().unwrap_or_else(|| self.log_dir.storage_full()));
+            self.chunks.write(writer, chunk);
+            // If that write failed, the offsets assigned above are no longer valid.
+            if self.offsets.end() != next {
+                return Err(self
+                    .context
+                    .log_dir
+                    .check_online()
+                    .err()
+                    .unwrap_or_else(|| self.context.log_dir.storage_full()));
             }
             // The new segment begins at the log end even where a follower's batch leaves a gap: recovery relies on it.
-            self.roll(writer, next)?;
+            self.writer.roll(writer, next)?;
         }
-        let now = Some(self.env.clock.now());
+        let now = Some(self.context.env.clock.now());
         let mut rest = request.batches.bytes.clone();
         for header in headers {
             let mut records = rest.split_to(header.size().min(rest.len()));
@@ -104,25 +150,13 @@ impl Inner {
             base_offset,
             last_offset,
             log_append_time_ms: request.batches.log_append_time_ms.unwrap_or(-1),
-            log_start_offset: self.log_start(),
+            log_start_offset: self.offsets.start(),
             duplicate: false,
         })
     }
 
-    fn check_epoch(&self, request: &AppendRequest) -> Result<(), LogError> {
-        let term = self.term.load(Ordering::Acquire);
-        let current = match request.origin {
-            AppendOrigin::Replica => term,
-            _ => self.epochs.lock().latest().map_or(term, |entry| entry.epoch.max(term)),
-        };
-        if request.leader_epoch < current {
-            return Err(LogError::FencedLeaderEpoch { current, got: request.leader_epoch });
-        }
-        Ok(())
-    }
-
-    /// The batch this request repeats, if it does. Followers take what the leader has decided.
-    fn check_producers(writer: &Writer, request: &AppendRequest) -> Result<Option<BatchMetadata>, LogError> {
+    /// The batch that this request duplicates, if any. Followers accept the leader's batches unchecked.
+    fn check_producers(writer: &WriterState, request: &AppendRequest) -> Result<Option<BatchMetadata>, LogError> {
         if request.origin == AppendOrigin::Replica {
             return Ok(None);
         }
@@ -152,13 +186,20 @@ impl Inner {
             base_offset: batch.first_offset(),
             last_offset: batch.last_offset,
             log_append_time_ms: -1,
-            log_start_offset: self.log_start(),
+            log_start_offset: self.offsets.start(),
             duplicate: true,
         }
     }
 
-    fn must_roll(&self, writer: &Writer, chunk: &Chunk, size: u64, headers: &[BatchHeader], last_offset: i64) -> bool {
-        let (segment, config) = (self.active(), self.config.load());
+    fn must_roll(
+        &self,
+        writer: &WriterState,
+        chunk: &Chunk,
+        size: u64,
+        headers: &[BatchHeader],
+        last_offset: i64,
+    ) -> bool {
+        let (segment, config) = (self.segments.active(), self.context.config());
         let current = segment.size() + chunk.size;
         if !segment.can_hold_offset(last_offset) {
             return true;
@@ -168,57 +209,27 @@ impl Inner {
         }
         let limit = config.segment_bytes.min(i32::MAX as u64);
         let aborted = segment.with_known_aborted(AbortedIndex::len).unwrap_or(0);
-        if current + size > limit || segment.index_size() + 16 > config.segment_index_bytes || aborted >= MOST_ABORTED {
+        if current + size > limit || segment.index_size() + 16 > config.segment_index_bytes || aborted >= MAX_ABORTED {
             return true;
         }
         let newest = headers.iter().map(|header| header.max_timestamp).max().unwrap_or(-1);
         let age = match segment.first_timestamp() {
             Some(first) => newest.saturating_sub(first),
-            None => self.env.clock.wall_ms().saturating_sub(segment.created_ms),
+            None => self.context.env.clock.wall_ms().saturating_sub(segment.created_ms),
         };
         // A record can only be compacted once its segment is closed.
         let longest =
             if config.compact { config.segment_ms.min(config.max_compaction_lag_ms) } else { config.segment_ms };
         age > longest.saturating_sub(writer.jitter_ms)
     }
-
-    /// Begins a new segment at `base_offset`, which is the log end.
-    pub(super) fn roll(self: &Arc<Self>, writer: &mut Writer, base_offset: i64) -> Result<(), LogError> {
-        let before = self.active();
-        if before.size() == 0 && before.base_offset == base_offset {
-            return Ok(());
-        }
-        let whole = writer.cut_torn(&before, before.size());
-        let made = whole.and_then(|()| before.finish_indexes(base_offset)).and_then(|()| {
-            self.write_snapshot(writer, base_offset)?;
-            Segment::create(&self.env.disk, &self.dir, base_offset, self.env.clock.wall_ms())
-        });
-        let segment = made.map_err(|error| self.write_failed("starting a segment", &error))?;
-        let mut segments = self.segments().to_vec();
-        segments.push(Arc::new(segment));
-        self.set_segments(segments);
-        self.sync.segment_rolled(Some(before));
-        writer.since_index_entry = 0;
-        writer.jitter_ms = self.env.rng.below(self.config.load().segment_jitter_ms.max(0) as u64) as i64;
-        // Whatever the policy, a closed segment is flushed, so that recovery never has to read it.
-        self.request_sync(base_offset);
-        Ok(())
-    }
-
-    /// Writes the producer state as it is at `offset`. Not synced: it has a checksum, and a start does without a damaged one.
-    pub(super) fn write_snapshot(&self, writer: &Writer, offset: i64) -> std::io::Result<()> {
-        let bytes = producer_snapshot::encode(&writer.producers);
-        let path = self.dir.join(file_name(offset, SNAPSHOT_SUFFIX));
-        self.env.disk.open(&path, OpenOptions::REPLACE)?.write_all_at(&bytes, 0)
-    }
 }
 
-/// Gives the batches their offsets; those from the leader keep theirs and must continue the log.
+/// Assigns offsets to the batches. Replicated batches keep theirs, and must continue the log.
 fn assign_offsets(request: &AppendRequest, mut next: i64) -> Result<Vec<BatchHeader>, LogError> {
     let mut headers = request.batches.headers.clone();
     for header in &mut headers {
         if request.origin == AppendOrigin::Replica {
-            // A compacted leader leaves gaps; going back is never right.
+            // A compacted leader log has gaps, but offsets never decrease.
             if header.base_offset < next || header.last_offset_delta < 0 {
                 return Err(LogError::NotContiguous { expected: next, got: header.base_offset });
             }

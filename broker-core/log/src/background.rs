@@ -1,31 +1,106 @@
-//! The manager's background task: timed flushes, retention, checkpoints, removal of deleted files, idle files closed, with a tick a second;
-//! and beside that compaction, whose passes may take minutes and hold up nothing else. Work is done on maintenance threads, of which
-//! compaction takes one. The task ends when the manager stops.
+//! The background task. A tick every second runs timed flushes, retention and checkpoints, removes deleted files and
+//! closes idle ones. Compaction runs beside it, so that a pass of minutes delays nothing else. The work runs on
+//! maintenance threads, of which compaction takes one. The task ends when the manager shuts down.
 
 use std::sync::Arc;
 
 use levada_env::time::{Duration, MissedTickBehavior, interval, sleep};
-use levada_env::{Instant, IoClass};
+use levada_env::{Env, Instant, IoClass};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
-use super::checkpoint::{CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
-use super::cleaner::Cleaned;
-use super::{LogError, LogManager, PartitionLog};
+use crate::buf_pool::BufPool;
+use crate::checkpoint::{CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, RECOVERY_POINT_FILE};
+use crate::cleaner::Cleaned;
+use crate::error::LogError;
+use crate::load_dir::{ManagedDir, write_checkpoints};
+use crate::partition_log::PartitionLog;
+use crate::partition_table::PartitionTable;
+use crate::tail_cache::TailCache;
 
 const TICK: Duration = Duration::from_secs(1);
 /// Ticks between checkpoints of the high watermarks and log start offsets.
 const OFFSETS_EVERY: u64 = 5;
-/// Between two rounds of compaction.
+/// The pause between two rounds of compaction.
 pub(super) const CLEAN_EVERY: Duration = Duration::from_secs(15);
 /// Ticks between checkpoints of the recovery points, and closing of idle files.
 const RECOVERY_EVERY: u64 = 60;
 
-pub(super) async fn run(manager: Arc<LogManager>) {
-    tokio::join!(compact(Arc::clone(&manager)), tick_along(manager));
+/// Starts and stops the background task.
+#[derive(Debug)]
+pub(super) struct Background {
+    maintenance: Arc<Maintenance>,
+    task: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// Rounds of compaction, without a pause while one leaves something over.
-async fn compact(manager: Arc<LogManager>) {
-    let mut stop = manager.stop.subscribe();
+/// What the task works on.
+#[derive(Debug)]
+struct Maintenance {
+    env: Env,
+    dirs: Arc<[ManagedDir]>,
+    partitions: Arc<PartitionTable>,
+    tail_cache: Arc<TailCache>,
+    pool: Arc<BufPool>,
+    retention_check: Duration,
+    stop: watch::Sender<bool>,
+}
+
+impl Background {
+    pub(super) fn new(
+        env: &Env,
+        dirs: &Arc<[ManagedDir]>,
+        partitions: &Arc<PartitionTable>,
+        tail_cache: &Arc<TailCache>,
+        pool: &Arc<BufPool>,
+        retention_check: Duration,
+    ) -> Self {
+        let maintenance = Maintenance {
+            env: env.clone(),
+            dirs: Arc::clone(dirs),
+            partitions: Arc::clone(partitions),
+            tail_cache: Arc::clone(tail_cache),
+            pool: Arc::clone(pool),
+            retention_check,
+            stop: watch::Sender::new(false),
+        };
+        Self { maintenance: Arc::new(maintenance), task: Mutex::new(None) }
+    }
+
+    pub(super) fn start(&self) {
+        let mut task = self.task.lock();
+        if task.is_none() {
+            *task = Some(tokio::spawn(run(Arc::clone(&self.maintenance))));
+        }
+    }
+
+    /// Ends the task and waits for it.
+    pub(super) async fn stop(&self) {
+        self.maintenance.stop.send_replace(true);
+        let task = self.task.lock().take();
+        if let Some(task) = task {
+            let _ = task.await;
+        }
+    }
+}
+
+impl Maintenance {
+    /// Called once a second. Frees cached memory once the node is idle.
+    fn release_idle_memory(&self) {
+        if self.tail_cache.release_if_idle() {
+            self.pool.release();
+            levada_env::memory::give_back();
+        }
+    }
+}
+
+async fn run(maintenance: Arc<Maintenance>) {
+    tokio::join!(compact(Arc::clone(&maintenance)), run_ticks(maintenance));
+}
+
+/// Runs rounds of compaction, without a pause while work remains.
+async fn compact(maintenance: Arc<Maintenance>) {
+    let mut stop = maintenance.stop.subscribe();
     let mut pause = CLEAN_EVERY;
     loop {
         tokio::select! {
@@ -33,13 +108,13 @@ async fn compact(manager: Arc<LogManager>) {
             _ = stop.wait_for(|stop| *stop) => return,
         }
         let work = {
-            let manager = Arc::clone(&manager);
-            move || manager.partitions().iter().fold(false, |more, log| compact_one(log) | more)
+            let maintenance = Arc::clone(&maintenance);
+            move || maintenance.partitions.all().iter().fold(false, |more, log| compact_one(log) | more)
         };
-        let round = levada_env::disk::run(&*manager.env.disk, IoClass::Maintenance, work);
+        let round = levada_env::disk::run(&*maintenance.env.disk, IoClass::Maintenance, work);
         let ended = async {
             let _ = stop.wait_for(|stop| *stop).await;
-            manager.dirs.iter().for_each(|dir| dir.context.log_dir.cleaning.stop());
+            maintenance.dirs.iter().for_each(|dir| dir.shared.log_dir.cleaning.stop());
             std::future::pending::<()>().await;
         };
         let done = tokio::select! {
@@ -53,22 +128,22 @@ async fn compact(manager: Arc<LogManager>) {
     }
 }
 
-/// One pass over a log where it is due. True if it has more to do.
+/// Compacts a log if that is due. Returns true if more work remains.
 fn compact_one(log: &PartitionLog) -> bool {
     if !log.config().compact {
         return false;
     }
-    let cleaned = log.inner.clean_if_due();
+    let cleaned = log.parts.cleaner.clean_if_due();
     let more = matches!(cleaned, Ok(Cleaned { more: true, .. }));
     report(log, "compaction", cleaned.map(|_| ()));
     more
 }
 
-async fn tick_along(manager: Arc<LogManager>) {
-    let mut stop = manager.stop.subscribe();
+async fn run_ticks(maintenance: Arc<Maintenance>) {
+    let mut stop = maintenance.stop.subscribe();
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut last_retention = manager.env.clock.now();
+    let mut last_retention = maintenance.env.clock.now();
     let mut count = 0u64;
     loop {
         tokio::select! {
@@ -76,67 +151,66 @@ async fn tick_along(manager: Arc<LogManager>) {
             _ = stop.wait_for(|stop| *stop) => return,
         }
         count += 1;
-        let now = manager.env.clock.now();
-        let retention = now.duration_since(last_retention) >= manager.options.retention_check;
+        let now = maintenance.env.clock.now();
+        let retention = now.duration_since(last_retention) >= maintenance.retention_check;
         if retention {
             last_retention = now;
         }
         let work = {
-            let manager = Arc::clone(&manager);
-            move || tick(&manager, count, retention, now)
+            let maintenance = Arc::clone(&maintenance);
+            move || tick(&maintenance, count, retention, now)
         };
-        if levada_env::disk::run(&*manager.env.disk, IoClass::Maintenance, work).await.is_err() {
+        if levada_env::disk::run(&*maintenance.env.disk, IoClass::Maintenance, work).await.is_err() {
             tracing::error!("log maintenance pass failed");
         }
     }
 }
 
-fn tick(manager: &Arc<LogManager>, count: u64, retention: bool, now: Instant) {
-    for log in manager.partitions() {
+fn tick(maintenance: &Maintenance, count: u64, retention: bool, now: Instant) {
+    for log in maintenance.partitions.all() {
         flush_if_due(&log, now);
         if retention {
             enforce(&log);
         }
         if count.is_multiple_of(RECOVERY_EVERY) {
-            upkeep(&log);
+            release_idle_segments(&log);
         }
     }
     if count.is_multiple_of(OFFSETS_EVERY) {
-        manager.write_checkpoints(&[HIGH_WATERMARK_FILE, LOG_START_FILE]);
+        write_checkpoints(&maintenance.dirs, &[HIGH_WATERMARK_FILE, LOG_START_FILE]);
     }
     if count.is_multiple_of(RECOVERY_EVERY) {
-        manager.write_checkpoints(&[RECOVERY_POINT_FILE, CLEANER_FILE]);
+        write_checkpoints(&maintenance.dirs, &[RECOVERY_POINT_FILE, CLEANER_FILE]);
     }
-    manager.empty_trash();
-    manager.rest();
+    for dir in maintenance.dirs.iter() {
+        dir.shared.log_dir.empty_trash();
+    }
+    maintenance.release_idle_memory();
 }
 
 fn flush_if_due(log: &PartitionLog, now: Instant) {
     let flush_ms = log.config().flush_ms;
-    if let Some(since) = log.inner.sync.unflushed_since()
+    if let Some(since) = log.parts.syncer.unflushed_since()
         && now.duration_since(since).as_millis() as i64 >= flush_ms
     {
-        log.inner.request_sync(log.log_end_offset());
+        log.parts.syncer.request_sync(log.log_end_offset());
     }
 }
 
 fn enforce(log: &PartitionLog) {
-    report(log, "retention", log.inner.delete_old_segments().map(|_| ()));
-    let kept_for = Duration::from_millis(u64::try_from(log.config().producer_expiration_ms).unwrap_or(0));
-    if let Some(oldest) = log.inner.env.clock.now().checked_sub(kept_for) {
-        log.inner.writer.lock().producers.expire(oldest);
-    }
+    report(log, "retention", log.parts.retention.delete_old_segments().map(|_| ()));
+    log.parts.writer.expire_producers();
 }
 
-/// Stores indexes that were made anew for reads, then forgets what nobody uses.
-fn upkeep(log: &PartitionLog) {
-    let segments = log.inner.segments();
+/// Stores the indexes that were rebuilt for reads, then releases idle files and indexes.
+fn release_idle_segments(log: &PartitionLog) {
+    let segments = log.parts.segments.all();
     if let Some((_, closed)) = segments.split_last() {
         for segment in closed {
             match segment.sync_indexes() {
-                // Reads do without the files, and the next upkeep tries again.
+                // Reads work without the files, and the next run retries.
                 Err(error) if LogError::is_full(&error) => {}
-                Err(error) => drop(log.inner.write_failed("storing indexes", &error)),
+                Err(error) => drop(log.parts.context.write_failed("storing indexes", &error)),
                 Ok(()) => {}
             }
             segment.release_if_idle();

@@ -1,5 +1,6 @@
-//! Recycled buffers. Page faults of fresh megabyte buffers cost more than everything else on the produce path, so request bodies, built
-//! batches and materialised reads all come from here; a buffer goes back when the last `Bytes` on it is dropped.
+//! Recycled buffers. Page faults in fresh megabyte buffers cost more than everything else on the produce path, so
+//! request bodies, built batches and materialised reads all use this pool. A buffer returns when the last `Bytes` on it
+//! is dropped.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -38,7 +39,7 @@ impl BufPool {
         Arc::new(Self { classes: std::array::from_fn(|_| Mutex::default()), idle: AtomicUsize::new(0), idle_limit })
     }
 
-    /// An empty buffer with room for at least `capacity` bytes.
+    /// An empty buffer with a capacity of at least `capacity` bytes.
     pub fn take_vec(&self, capacity: usize) -> Vec<u8> {
         let Some((index, class)) = class_for(capacity).and_then(|index| Some((index, self.classes.get(index)?))) else {
             return Vec::with_capacity(capacity);
@@ -50,17 +51,17 @@ impl BufPool {
         Vec::with_capacity(1 << (index as u32 + SMALLEST_SHIFT))
     }
 
-    /// Like [`BufPool::take_vec`], coming back by itself when dropped.
+    /// Like [`BufPool::take_vec`], but the buffer returns to the pool when it is dropped.
     pub fn take(self: &Arc<Self>, capacity: usize) -> PooledBuf {
         PooledBuf { buffer: self.take_vec(capacity), pool: Arc::clone(self) }
     }
 
-    /// Makes `buffer` immutable; its memory comes (back) to the pool when the last clone or slice is dropped.
+    /// Makes `buffer` immutable. Its memory goes to the pool when the last clone or slice is dropped.
     pub fn freeze(self: &Arc<Self>, buffer: Vec<u8>) -> Bytes {
         PooledBuf { buffer, pool: Arc::clone(self) }.freeze()
     }
 
-    /// Gives a buffer (back) to the pool.
+    /// Adds a buffer to the pool.
     pub fn give_back(&self, mut buffer: Vec<u8>) {
         let capacity = buffer.capacity();
         let Some(class) = class_of(capacity).and_then(|index| self.classes.get(index)) else { return };
@@ -73,14 +74,14 @@ impl BufPool {
     }
 
     /// Frees all unused buffers.
-    pub fn release(&self) {
+    pub(crate) fn release(&self) {
         for class in &self.classes {
             let unused = std::mem::take(&mut *class.lock());
             self.idle.fetch_sub(unused.iter().map(Vec::capacity).sum(), Ordering::Relaxed);
         }
     }
 
-    /// Bytes of unused buffers at hand.
+    /// Bytes of idle buffers.
     #[cfg(test)]
     pub(crate) fn idle_bytes(&self) -> usize {
         self.idle.load(Ordering::Relaxed)
@@ -107,18 +108,21 @@ impl PooledBuf {
 impl Deref for PooledBuf {
     type Target = Vec<u8>;
 
+    #[inline]
     fn deref(&self) -> &Vec<u8> {
         &self.buffer
     }
 }
 
 impl DerefMut for PooledBuf {
+    #[inline]
     fn deref_mut(&mut self) -> &mut Vec<u8> {
         &mut self.buffer
     }
 }
 
 impl AsRef<[u8]> for PooledBuf {
+    #[inline]
     fn as_ref(&self) -> &[u8] {
         &self.buffer
     }

@@ -1,49 +1,49 @@
-//! Shares of the process's memory: so many bytes at once, first come, first served; who asks for more waits.
+//! Memory budgets: a fixed number of bytes, granted in FIFO order. Callers wait while a budget is exhausted.
 //!
-//! One share each for batches in the append queues (per log directory, with one more for the broker's own topics), for unpacking
-//! compressed batches, for requests (`server::MemoryBudget`), for the tail cache and for idle buffers: none of them can starve another
+//! There are separate budgets for the append queues (one per log directory, and another for internal topics),
+//! decompression, requests (`server::MemoryBudget`), the tail cache and idle buffers, so that none can starve another
 //! (invariant 9).
 
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Bytes per permit: a semaphore's `u32` count suffices, and what little things cost beside their bytes is covered.
+/// Bytes per permit. This keeps the count within the semaphore's `u32`, and covers the overhead of small items.
 const UNIT: usize = 1024;
 
-/// A share. Cheap to clone.
+/// A memory budget. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct ByteBudget {
     units: Arc<Semaphore>,
     total: u32,
 }
 
-/// Bytes taken from a budget; given back when dropped.
+/// Bytes taken from a budget, and released on drop.
 #[derive(Debug)]
 pub(crate) struct BytePermit {
     _units: OwnedSemaphorePermit,
 }
 
-/// Nobody gets any more: what the budget was for is out of service.
+/// The budget grants nothing more, because the resource that it guards is offline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the memory budget is closed")]
 pub(crate) struct BudgetClosed;
 
 impl ByteBudget {
-    /// A share of `bytes`.
+    /// A budget of `bytes`.
     pub(crate) fn new(bytes: usize) -> Self {
         let total = u32::try_from(bytes / UNIT).unwrap_or(u32::MAX).clamp(1, u32::MAX >> 3);
         Self { units: Arc::new(Semaphore::new(total as usize)), total }
     }
 
-    /// Takes `bytes`, waiting while others hold them. Who wants more than there is gets it alone.
+    /// Takes `bytes`, waiting until they are available. A request larger than the budget takes all of it.
     pub(crate) async fn take(&self, bytes: usize) -> Result<BytePermit, BudgetClosed> {
         let units = u32::try_from(bytes.div_ceil(UNIT)).unwrap_or(u32::MAX).clamp(1, self.total);
         let units = Arc::clone(&self.units).acquire_many_owned(units).await;
         units.map(|units| BytePermit { _units: units }).map_err(|_| BudgetClosed)
     }
 
-    /// Has everybody who waits and who comes later hear that there is nothing.
+    /// Fails all waiting and future requests.
     pub(crate) fn close(&self) {
         self.units.close();
     }

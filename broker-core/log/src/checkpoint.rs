@@ -1,7 +1,7 @@
 //! Kafka's small text files: offset checkpoints of a log directory, the leader epochs and the topic id of a partition, `meta.properties`.
 //!
-//! All are replaced atomically. A damaged one is told apart from a missing one; what each means is for the caller: everything here but
-//! `meta.properties` can be rebuilt or done without.
+//! All are replaced atomically. A damaged file is distinguished from a missing one, and the caller decides what each
+//! means. Everything but `meta.properties` is optional or can be rebuilt.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -11,15 +11,18 @@ use std::path::Path;
 use levada_env::Disk;
 use uuid::Uuid;
 
-use super::{EpochEntry, TopicPartition};
+use crate::leader_epochs::EpochEntry;
+use crate::topic_partition::TopicPartition;
 
-/// No such file is larger; a larger one is damage.
+/// A larger file counts as damaged.
 const LIMIT: u64 = 64 << 20;
 
 pub(super) const RECOVERY_POINT_FILE: &str = "recovery-point-offset-checkpoint";
 pub(super) const LOG_START_FILE: &str = "log-start-offset-checkpoint";
 pub(super) const HIGH_WATERMARK_FILE: &str = "replication-offset-checkpoint";
 pub(super) const CLEANER_FILE: &str = "cleaner-offset-checkpoint";
+/// Marks the last shutdown as clean.
+pub(super) const CLEAN_MARK_FILE: &str = ".levada_clean_shutdown";
 pub(super) const META_FILE: &str = "meta.properties";
 pub(super) const LEADER_EPOCH_FILE: &str = "leader-epoch-checkpoint";
 pub(super) const PARTITION_METADATA_FILE: &str = "partition.metadata";
@@ -39,7 +42,7 @@ fn read_text(disk: &dyn Disk, path: &Path) -> io::Result<Option<String>> {
     }
 }
 
-/// The lines of a file with version 0 and a count in front.
+/// The entry lines of a file that starts with version 0 and a count.
 fn versioned_lines(text: &str) -> io::Result<Vec<&str>> {
     let mut lines = text.lines();
     if lines.next() != Some("0") {
@@ -92,7 +95,7 @@ pub(super) fn write_epochs(disk: &dyn Disk, path: &Path, epochs: &[EpochEntry]) 
     disk.write_file_atomic(path, text.as_bytes())
 }
 
-/// `version: 0\ntopic_id: ID\n`, the id in Kafka's spelling.
+/// `version: 0\ntopic_id: ID\n`, with the id in Kafka's encoding.
 pub(super) fn encode_topic_id(topic_id: Uuid) -> String {
     format!("version: 0\ntopic_id: {}\n", encode_uuid(topic_id))
 }
@@ -109,7 +112,7 @@ pub(super) fn read_topic_id(disk: &dyn Disk, path: &Path) -> io::Result<Option<U
     field("topic_id").and_then(decode_uuid).map(Some).ok_or_else(|| damaged("no topic id"))
 }
 
-/// `key=value` lines; comments and empty lines are passed over. Missing is `None`.
+/// Reads `key=value` lines, skipping comments and empty lines. Returns `None` if the file is missing.
 pub(super) fn read_properties(disk: &dyn Disk, path: &Path) -> io::Result<Option<BTreeMap<String, String>>> {
     let Some(text) = read_text(disk, path)? else { return Ok(None) };
     let mut properties = BTreeMap::new();
@@ -168,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_come_back_as_written_and_missing_ones_are_empty() {
+    fn files_round_trip_and_missing_ones_are_empty() {
         let dir = tempfile::tempdir().unwrap();
         let (disk, path) = (RealDisk::new(), dir.path().join("f"));
         assert!(read_offsets(&disk, &path).unwrap().is_empty());
@@ -197,7 +200,7 @@ mod tests {
         }
 
         #[test]
-        fn damaged_files_are_refused_or_read_but_never_panic(content: Vec<u8>) {
+        fn damaged_files_never_panic(content: Vec<u8>) {
             let dir = tempfile::tempdir().unwrap();
             let (disk, path) = (RealDisk::new(), dir.path().join("f"));
             disk.open(&path, OpenOptions::CREATE).unwrap().write_all_at(&content, 0).unwrap();

@@ -1,4 +1,4 @@
-//! Writing one segment again without the records that compaction drops.
+//! Rewrites one segment without the records that compaction drops.
 //!
 //! The new file is `.cleaned` until it is durable, then it is renamed over the old one: one atomic step per segment, so a crash at any point
 //! leaves a readable log. `clean_transactions` has the rules for transactions.
@@ -6,28 +6,64 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use levada_env::{DiskFile, OpenOptions};
 use levada_wire::records::{
     Batch, BatchHeader, Compression, RecordBatchBuilder, RecordError, RecordRef, RecordRefIter, TimestampType,
 };
 
-use super::LogError;
-use super::clean_transactions::CleanedTransactions;
-use super::cleaner::DECOMPRESSED_LIMIT;
-use super::key_map::KeyMap;
-use super::partition_log::Inner;
-use super::segment::{CLEANED_SUFFIX, LOG_SUFFIX, Segment};
-use super::timestamps::read_batch;
+use crate::clean_transactions::CleanedTransactions;
+use crate::error::LogError;
+use crate::key_map::{DECOMPRESSED_LIMIT, KeyMap, damaged};
+use crate::log_offsets::LogOffsets;
+use crate::partition_context::PartitionContext;
+use crate::segment::{CLEANED_SUFFIX, LOG_SUFFIX, Segment, is_damage, read_batch, read_failed};
+use crate::segment_list::SegmentList;
+use crate::tail_cache::PartitionTail;
+use crate::writer::Writer;
 
-/// Output gathered before it is written.
+/// Bytes of output that are buffered before a write.
 const WRITE_BYTES: usize = 1 << 20;
 
-impl Inner {
-    /// Writes the segment again if anything in it goes. True if it changed. Leaves no file behind where it did not.
+/// Rewrites single segments and swaps them into the log.
+#[derive(Debug)]
+pub(super) struct SegmentRewriter {
+    context: Arc<PartitionContext>,
+    segments: Arc<SegmentList>,
+    offsets: Arc<LogOffsets>,
+    writer: Arc<Writer>,
+    tail: Arc<PartitionTail>,
+    /// While set, no tombstone or transaction marker is removed.
+    retains_deletes: AtomicBool,
+}
+
+impl SegmentRewriter {
+    pub(super) fn new(
+        context: &Arc<PartitionContext>,
+        segments: &Arc<SegmentList>,
+        offsets: &Arc<LogOffsets>,
+        writer: &Arc<Writer>,
+        tail: &Arc<PartitionTail>,
+    ) -> Self {
+        Self {
+            context: Arc::clone(context),
+            segments: Arc::clone(segments),
+            offsets: Arc::clone(offsets),
+            writer: Arc::clone(writer),
+            tail: Arc::clone(tail),
+            retains_deletes: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn retain_deletes(&self, retains: bool) {
+        self.retains_deletes.store(retains, Ordering::Release);
+    }
+
+    /// Rewrites the segment if any record in it is dropped, and returns whether it did. Otherwise no file is left
+    /// behind.
     pub(super) fn clean_segment(
-        self: &Arc<Self>,
+        &self,
         segment: &Arc<Segment>,
         map: &KeyMap,
         transactions: &mut CleanedTransactions,
@@ -39,22 +75,22 @@ impl Inner {
             match (changed, &output) {
                 (true, Some(output)) => self
                     .swap(segment, &path, output.written, map.truncations)
-                    .map_err(|error| self.write_failed("compaction", &error)),
+                    .map_err(|error| self.context.write_failed("compaction", &error)),
                 _ => Ok(false),
             }
         });
         if output.is_some() {
-            if !matches!(cleaned, Ok(true)) && self.check_usable().is_ok() {
-                // What stays all the same, the next start removes.
-                let _ = self.env.disk.remove_file(&path);
+            if !matches!(cleaned, Ok(true)) && self.context.check_usable().is_ok() {
+                // If the removal fails, the next start removes the file.
+                let _ = self.context.env.disk.remove_file(&path);
             }
-            self.log_dir.space_changed();
+            self.context.log_dir.space_changed();
         }
         cleaned
     }
 
-    /// Writes what stays of the segment to `path`, if that is not everything: nothing is written before the first batch that changes, and
-    /// what lies between those that do is copied as it is.
+    /// Writes the retained records to `path`, unless all are retained. Nothing is written until a batch changes, and
+    /// unchanged batches are copied verbatim.
     fn write_cleaned(
         &self,
         segment: &Arc<Segment>,
@@ -64,12 +100,12 @@ impl Inner {
         now_ms: i64,
         output: &mut Option<Output>,
     ) -> Result<bool, LogError> {
-        let write_failed = |error: io::Error| self.write_failed("compaction", &error);
-        let read_failed = |error: io::Error| Self::cannot_clean(segment, error);
+        let write_failed = |error: io::Error| self.context.write_failed("compaction", &error);
+        let read_failed = |error: io::Error| cannot_clean(segment, error);
         let size = segment.size();
         let mut dropped_markers = Vec::new();
         for found in segment.scan(0, size).map_err(read_failed)? {
-            self.log_dir.cleaning.check()?;
+            self.context.log_dir.cleaning.check()?;
             let found = found.map_err(read_failed)?;
             if found.header.base_offset >= map.end {
                 continue;
@@ -85,9 +121,9 @@ impl Inner {
                 dropped_markers.push(found.header.base_offset);
             }
             if output.is_none() {
-                // For a while both files are there.
-                self.log_dir.admit_rewrite(size, self.config.load().internal)?;
-                let file = self.env.disk.open(path, OpenOptions::REPLACE).map_err(write_failed)?;
+                // Both files exist for a while.
+                self.context.log_dir.admit_rewrite(size, self.context.config().internal)?;
+                let file = self.context.env.disk.open(path, OpenOptions::REPLACE).map_err(write_failed)?;
                 *output = Some(Output { file, buffer: Vec::new(), written: 0, passed: 0 });
             }
             if let Some(output) = output {
@@ -102,13 +138,13 @@ impl Inner {
         Ok(true)
     }
 
-    /// Takes the transactions with these markers out of the segment's index. This must be durable before the markers go: a reader that
-    /// learns of an aborted transaction and never meets its marker skips the producer's later records.
+    /// Removes the transactions with these markers from the segment's index. This must be durable before the markers
+    /// are dropped: a reader that learns of an aborted transaction and never sees its marker skips the producer's later
+    /// records.
     fn forget_aborted(&self, segment: &Arc<Segment>, markers: &[i64], truncations: u64) -> io::Result<()> {
         let _writer = self.writer.lock();
-        let is_current = !self.is_closed()
-            && self.truncations.load(Ordering::Acquire) == truncations
-            && self.segments().iter().any(|have| Arc::ptr_eq(have, segment));
+        let is_current =
+            !self.context.is_closed() && self.offsets.truncations() == truncations && self.segments.contains(segment);
         if !is_current {
             return Ok(());
         }
@@ -119,33 +155,44 @@ impl Inner {
         segment.sync_indexes()
     }
 
-    /// Puts the cleaned file in the place of the segment's, unless the segment left the log or was cut meanwhile.
+    /// Replaces the segment's file with the cleaned one, unless the segment was removed or the log was truncated
+    /// meanwhile.
     fn swap(&self, segment: &Arc<Segment>, cleaned: &Path, size: u64, truncations: u64) -> io::Result<bool> {
         let _writer = self.writer.lock();
-        if self.is_closed() || self.truncations.load(Ordering::Acquire) != truncations {
+        if self.context.is_closed() || self.offsets.truncations() != truncations {
             return Ok(false);
         }
-        let mut segments = self.segments().to_vec();
+        let mut segments = self.segments.all().to_vec();
         let Some(place) = segments.iter_mut().find(|have| Arc::ptr_eq(have, segment)) else { return Ok(false) };
-        self.list_shrinking(segment.base_offset, size);
-        // The old indexes must be gone for good before the new file has the name.
+        self.segments.list_shrinking(segment.base_offset, size);
+        // The old indexes must be durably removed before the new file takes the name.
         segment.detach()?;
-        let renamed =
-            self.env.disk.sync_dir(&self.dir).and_then(|()| self.env.disk.rename(cleaned, &segment.path(LOG_SUFFIX)));
+        let renamed = self
+            .context
+            .env
+            .disk
+            .sync_dir(&self.context.dir)
+            .and_then(|()| self.context.env.disk.rename(cleaned, &segment.path(LOG_SUFFIX)));
         if let Err(error) = renamed {
             segment.reattach();
             return Err(error);
         }
-        self.env.disk.sync_dir(&self.dir)?;
-        *place = Arc::new(Segment::found(&self.env.disk, &self.dir, segment.base_offset, size, segment.created_ms));
+        self.context.env.disk.sync_dir(&self.context.dir)?;
+        *place = Arc::new(Segment::found(
+            &self.context.env.disk,
+            &self.context.dir,
+            segment.base_offset,
+            size,
+            segment.created_ms,
+        ));
         let end = segments.iter().map(|next| next.base_offset).find(|base| *base > segment.base_offset);
-        self.set_segments(segments);
-        // Readers get what the file has now.
+        self.segments.replace(segments);
+        // Readers must see the compacted records from now on.
         self.tail.forget_below(end.unwrap_or(segment.base_offset));
         Ok(true)
     }
 
-    /// What becomes of a transaction's marker; `None` where it stays as it is.
+    /// The replacement of a transaction marker: empty to drop it, or `None` to keep it unchanged.
     fn clean_marker(
         &self,
         batch: &Batch,
@@ -157,17 +204,17 @@ impl Inner {
         if transactions.end(&header) || !header.is_transactional() {
             return Ok(None);
         }
-        // Apache Kafka leaves markers without a record behind; their time is over.
+        // Apache Kafka leaves markers without a record. They count as expired.
         if header.records_count > 0 && header.delete_horizon_ms().is_none() {
             let block = batch.decompressed(DECOMPRESSED_LIMIT).map_err(damaged)?;
-            let horizon = now_ms.saturating_add(self.config.load().delete_retention_ms);
+            let horizon = now_ms.saturating_add(self.context.config().delete_retention_ms);
             return rebuild(&header, &block, &[true], Some(horizon)).map(Some).map_err(damaged);
         }
         let expired = self.has_expired(header.delete_horizon_ms().unwrap_or(i64::MIN), now_ms);
-        Ok((expired && header.next_offset() != map.end && !self.is_last_of_producer(&header)).then(Vec::new))
+        Ok((expired && header.next_offset() != map.end && !self.writer.is_last_of_producer(&header)).then(Vec::new))
     }
 
-    /// What becomes of a batch; `None` where it stays as it is.
+    /// The replacement of a batch: empty to drop it, or `None` to keep it unchanged.
     fn clean_batch(
         &self,
         batch: &Batch,
@@ -179,12 +226,13 @@ impl Inner {
         let block = batch.decompressed(DECOMPRESSED_LIMIT).map_err(damaged)?;
         let is_aborted = transactions.is_aborted(&header);
         let drops_tombstones = header.delete_horizon_ms().is_some_and(|horizon| self.has_expired(horizon, now_ms));
-        // A flag per record, for a batch may hold millions of small ones.
+        // Only a flag per record, since a batch may hold millions of small ones.
         let (mut stays, mut kept, mut tombstone) = (Vec::new(), 0, false);
         for record in RecordRefIter::new(&block, header.records_count) {
             let record = record.map_err(damaged)?;
             let keep = !is_aborted && keeps(&header, &record, map, drops_tombstones);
-            // One past the map has not been held against the records before it: its time begins with a later pass.
+            // A tombstone past the map has not yet superseded earlier records, so its retention time starts with a
+            // later pass.
             let is_mapped = header.base_offset.saturating_add(i64::from(record.offset_delta)) < map.end;
             tombstone |= keep && record.value.is_none() && is_mapped;
             kept += i32::from(keep);
@@ -192,9 +240,9 @@ impl Inner {
         }
         let horizon = header.delete_horizon_ms();
         let new_horizon = tombstone && horizon.is_none();
-        // The last batch of a pass stays, if without records: a follower that copies the log learns by it where the log ends.
+        // The last batch of a pass is kept, even if empty, so that a follower learns where the log ends.
         let is_last = header.next_offset() == map.end;
-        if kept == 0 && !is_last && !self.is_last_of_producer(&header) {
+        if kept == 0 && !is_last && !self.writer.is_last_of_producer(&header) {
             return Ok(Some(Vec::new()));
         }
         transactions.keep(&header);
@@ -202,7 +250,7 @@ impl Inner {
             return Ok(None);
         }
         let horizon = if new_horizon {
-            Some(now_ms.saturating_add(self.config.load().delete_retention_ms))
+            Some(now_ms.saturating_add(self.context.config().delete_retention_ms))
         } else {
             horizon.filter(|_| tombstone)
         };
@@ -213,37 +261,19 @@ impl Inner {
     fn has_expired(&self, horizon_ms: i64, now_ms: i64) -> bool {
         horizon_ms <= now_ms && !self.retains_deletes.load(Ordering::Acquire)
     }
-
-    /// The batch a producer's next sequence number is held against stays, if without records: rebuilding state from the log needs it.
-    /// Where the producer has no batch in its epoch, the marker with that epoch stays.
-    fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
-        header.has_producer_id() && {
-            let writer = self.writer.lock();
-            let entry = writer.producers.entries.get(&header.producer_id);
-            entry.is_some_and(|entry| match entry.batches.back() {
-                Some(last) => last.last_offset == header.last_offset(),
-                None => header.is_control() && header.producer_epoch == entry.epoch,
-            })
-        }
-    }
 }
 
-/// A batch that does not parse, as an error of reading.
-pub(super) fn damaged(error: RecordError) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, error)
-}
-
-/// Whether a record stays: the newest of its key, and no tombstone whose time is over. Past the map's end nothing is known of older
-/// records with the key, so everything stays.
+/// Whether a record is retained: it is the newest of its key and not an expired tombstone. Past the map's end nothing
+/// is known about older records with the key, so everything is retained.
 fn keeps(header: &BatchHeader, record: &RecordRef<'_>, map: &KeyMap, drops_tombstones: bool) -> bool {
     let offset = header.base_offset.saturating_add(i64::from(record.offset_delta));
-    // Records without a key came before the topic was compacted; nothing outdates them.
+    // Records without a key predate compaction of the topic, and nothing supersedes them.
     let Some(key) = record.key.filter(|_| offset < map.end) else { return true };
     let expired = record.value.is_none() && drops_tombstones;
     !expired && !map.outdates(key, offset)
 }
 
-/// The batch with only the records in it that stay: same offsets, same range, same producer.
+/// The batch with only its retained records. Offsets, range and producer are unchanged.
 fn rebuild(header: &BatchHeader, block: &[u8], stays: &[bool], horizon: Option<i64>) -> Result<Vec<u8>, RecordError> {
     let mut builder = RecordBatchBuilder::new(Vec::with_capacity(header.size()));
     builder.set_position(header.base_offset, header.leader_epoch);
@@ -269,7 +299,7 @@ struct Output {
     file: Arc<dyn DiskFile>,
     buffer: Vec<u8>,
     written: u64,
-    /// Of the old file: what lies before is in this one, as far as it stays.
+    /// The position in the old file up to which it has been processed.
     passed: u64,
 }
 
@@ -279,7 +309,7 @@ impl Output {
         if self.buffer.len() >= WRITE_BYTES { self.flush() } else { Ok(()) }
     }
 
-    /// Takes over the old file up to `end` as it is.
+    /// Copies the old file up to `end` verbatim.
     fn copy(&mut self, from: &Segment, end: u64) -> io::Result<()> {
         let file = from.file()?;
         while self.passed < end {
@@ -306,4 +336,13 @@ impl Output {
         self.flush()?;
         self.file.sync_all()
     }
+}
+
+/// Handles a read error during compaction. Damage is recorded, so that the next pass skips it.
+pub(super) fn cannot_clean(segment: &Segment, error: io::Error) -> LogError {
+    if is_damage(&error) {
+        // If this fails too, the next pass hits the damage again.
+        let _ = segment.find_damage();
+    }
+    read_failed(segment, error)
 }

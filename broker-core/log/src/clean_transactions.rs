@@ -1,14 +1,15 @@
 //! What one pass of compaction knows about transactions.
 //!
-//! Compaction stays below the last stable offset, so every transaction that it meets has ended. Committed records are compacted like any
-//! others. Aborted records outdate nothing and are dropped. A marker stays while a batch of its transaction stays, and for
-//! `delete.retention.ms` after that: a reader that has seen the batches must still find the marker (invariant 6).
+//! Compaction stays below the last stable offset, so every transaction that it meets has ended. Committed records are
+//! compacted like any others. Aborted records supersede nothing and are dropped. A marker stays while a batch of its
+//! transaction stays, and for `delete.retention.ms` after that: a reader that has seen the batches must still find the
+//! marker (invariant 6).
 
 use std::collections::{BTreeMap, HashSet};
 
 use levada_wire::records::BatchHeader;
 
-use super::aborted::AbortedTransaction;
+use crate::aborted::AbortedTransaction;
 
 /// The transactions in the part of a log that is being compacted. The cleaner reports batches in the order of their offsets.
 pub(super) struct CleanedTransactions {
@@ -37,7 +38,7 @@ impl CleanedTransactions {
         }
     }
 
-    /// Passes a marker. True if a batch of its transaction stays in the log.
+    /// Records a marker. Returns true if a batch of its transaction stays in the log.
     pub(super) fn end(&mut self, marker: &BatchHeader) -> bool {
         self.with_batches.remove(&marker.producer_id)
     }

@@ -1,120 +1,150 @@
-//! Compaction: of closed segments, each record is dropped whose key has a later one. Offsets never change, and the active segment is never
-//! touched (invariant 4).
+//! Compaction: drops each record of a closed segment whose key has a later record. Offsets never change, and the active
+//! segment is never touched (invariant 4).
 //!
-//! Two passes: the newest offset per key of the dirty part goes into a map (`key_map`); then every segment in front of the map's end is
-//! written again without what the map outdates (`clean_segment`). Only what the recovery-point checkpoint covers is cleaned, since recovery
-//! takes gaps past it for losses. One log of a directory is cleaned at a time: the map and one unpacked batch are all the memory it takes.
-//! What does not fit the map waits for the next pass.
+//! There are two phases. First, `key_map` collects the newest offset of each key in the dirty part. Then
+//! `clean_segment` rewrites every segment below the map's end without the superseded records. Only what the recovery
+//! point checkpoint covers is compacted, since recovery treats gaps past it as losses. One log per directory is
+//! compacted at a time, so the map and one decompressed batch are all the memory needed. Keys that do not fit the map
+//! wait for the next pass.
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use levada_wire::records::{BatchHeader, TimestampType};
-use parking_lot::Mutex;
 
-use super::clean_transactions::CleanedTransactions;
-use super::key_map::{KeyMap, keys_in};
-use super::partition_log::Inner;
-use super::segment::{Segment, is_damage};
-use super::timestamps::read_batch;
-use super::{LogConfig, LogError};
+use crate::clean_segment::{SegmentRewriter, cannot_clean};
+use crate::clean_transactions::CleanedTransactions;
+use crate::config::LogConfig;
+use crate::error::LogError;
+use crate::key_map::KeyMap;
+use crate::log_offsets::LogOffsets;
+use crate::partition_context::PartitionContext;
+use crate::segment::{Segment, read_batch};
+use crate::segment_list::SegmentList;
+use crate::sync::Syncer;
+use crate::tail_cache::PartitionTail;
+use crate::transactions::Transactions;
+use crate::writer::Writer;
 
-/// Most bytes a batch may unpack to, as at the produce path.
-pub(super) const DECOMPRESSED_LIMIT: usize = 128 << 20;
-
-/// Records may come with times that are long over: their segments are closed no more often than this for it.
+/// The minimum interval between rolls for `max.compaction.lag.ms`, since records may arrive with very old timestamps.
 const ROLL_EVERY_MS: i64 = 600_000;
 
-/// What compaction of a log directory shares.
-#[derive(Debug)]
-pub(super) struct Cleaning {
-    /// Held by the one log being compacted.
-    pub(super) busy: Mutex<()>,
-    /// The node stops: a pass under way is given up.
-    stopped: AtomicBool,
-    /// Most keys that one pass holds.
-    keys: usize,
-}
+/// An internal topic's active segment is rolled for compaction when it exceeds both this size and the total of the
+/// other segments.
+const GROWN: u64 = 1 << 20;
 
-impl Cleaning {
-    /// Compaction with `bytes` of memory for keys.
-    pub(super) fn new(bytes: usize) -> Self {
-        Self { busy: Mutex::default(), stopped: AtomicBool::new(false), keys: keys_in(bytes) }
-    }
+/// Replaces [`GROWN`] on a full disk.
+const GROWN_WHEN_FULL: u64 = 64 << 10;
 
-    /// Ends the pass under way and begins no other.
-    pub(super) fn stop(&self) {
-        self.stopped.store(true, Ordering::Release);
-    }
-
-    /// An error once the node stops.
-    pub(super) fn check(&self) -> Result<(), LogError> {
-        if self.stopped.load(Ordering::Acquire) { Err(LogError::Closed) } else { Ok(()) }
-    }
-}
-
-/// What a pass did.
+/// The result of a compaction pass.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Cleaned {
-    /// Segments written again.
+    /// The number of segments rewritten.
     pub(super) segments: usize,
-    /// Keys did not fit: another pass has work at once.
+    /// Not all keys fit the map, so another pass is due at once.
     pub(super) more: bool,
 }
 
-#[cfg(test)]
-impl super::PartitionLog {
-    /// Compacts now if anything is dirty, whatever the dirty ratio. The number of segments rewritten is the answer.
-    pub(super) async fn compact(&self) -> Result<usize, LogError> {
-        let clean = |inner: &Arc<Inner>| inner.clean(0.0, inner.log_dir.cleaning.keys);
-        self.run(levada_env::IoClass::Maintenance, clean).await?.map(|cleaned| cleaned.segments)
-    }
-}
-
-/// What is to be done: segments up to `end` are candidates, those from `dirty_from` on are not cleaned yet.
+/// The scope of a pass: segments below `end` are candidates, and those from `dirty_from` on are dirty.
 struct Plan {
     dirty_from: i64,
     end: i64,
     dirty_bytes: u64,
     clean_bytes: u64,
-    /// Time of the oldest record that was never cleaned; `i64::MAX` where nobody asks for it.
+    /// The timestamp of the oldest dirty record, or `i64::MAX` if `max.compaction.lag.ms` is unlimited.
     oldest_dirty_ms: i64,
 }
 
-impl Inner {
-    /// Compacts if the topic's settings say it is time.
-    pub(super) fn clean_if_due(self: &Arc<Self>) -> Result<Cleaned, LogError> {
+/// Decides when and how far one log is compacted.
+#[derive(Debug)]
+pub(super) struct Cleaner {
+    context: Arc<PartitionContext>,
+    segments: Arc<SegmentList>,
+    offsets: Arc<LogOffsets>,
+    transactions: Arc<Transactions>,
+    writer: Arc<Writer>,
+    syncer: Arc<Syncer>,
+    rewriter: SegmentRewriter,
+    /// Exclusive end of the compacted part of the log.
+    cleaned_to: AtomicI64,
+}
+
+impl Cleaner {
+    #[expect(clippy::too_many_arguments, reason = "each dependency is named")]
+    pub(super) fn new(
+        context: &Arc<PartitionContext>,
+        segments: &Arc<SegmentList>,
+        offsets: &Arc<LogOffsets>,
+        transactions: &Arc<Transactions>,
+        writer: &Arc<Writer>,
+        syncer: &Arc<Syncer>,
+        tail: &Arc<PartitionTail>,
+        cleaned_to: i64,
+    ) -> Self {
+        Self {
+            context: Arc::clone(context),
+            segments: Arc::clone(segments),
+            offsets: Arc::clone(offsets),
+            transactions: Arc::clone(transactions),
+            writer: Arc::clone(writer),
+            syncer: Arc::clone(syncer),
+            rewriter: SegmentRewriter::new(context, segments, offsets, writer, tail),
+            cleaned_to: AtomicI64::new(cleaned_to),
+        }
+    }
+
+    pub(super) fn cleaned_to(&self) -> i64 {
+        self.cleaned_to.load(Ordering::Acquire)
+    }
+
+    #[cfg(test)]
+    pub(super) fn force_cleaned_to(&self, offset: i64) {
+        self.cleaned_to.store(offset, Ordering::Release);
+    }
+
+    /// Records that the log was truncated to `end`.
+    pub(super) fn truncated(&self, end: i64) {
+        self.cleaned_to.fetch_min(end, Ordering::AcqRel);
+    }
+
+    pub(super) fn retain_deletes(&self, retains: bool) {
+        self.rewriter.retain_deletes(retains);
+    }
+
+    /// Compacts if that is due under the topic's settings.
+    pub(super) fn clean_if_due(&self) -> Result<Cleaned, LogError> {
         self.roll_overdue()?;
         self.roll_grown()?;
-        self.clean(self.config.load().min_cleanable_dirty_ratio, self.log_dir.cleaning.keys)
+        self.clean(self.context.config().min_cleanable_dirty_ratio, self.context.log_dir.cleaning.keys)
     }
 
-    /// Closes the active segment when its first record is older than `max.compaction.lag.ms`: nobody may write for long.
-    fn roll_overdue(self: &Arc<Self>) -> Result<(), LogError> {
-        let limit = self.config.load().max_compaction_lag_ms;
+    /// Rolls the active segment when its first record is older than `max.compaction.lag.ms`, since no append may come
+    /// to roll it.
+    fn roll_overdue(&self) -> Result<(), LogError> {
+        let limit = self.context.config().max_compaction_lag_ms;
         let overdue = |segment: &Segment| {
             let since = segment.first_timestamp().unwrap_or(segment.created_ms);
-            let older_than = |time: i64, limit| self.env.clock.wall_ms().saturating_sub(time) > limit;
+            let older_than = |time: i64, limit| self.context.env.clock.wall_ms().saturating_sub(time) > limit;
             segment.size() > 0 && older_than(since, limit) && older_than(segment.created_ms, limit.min(ROLL_EVERY_MS))
         };
-        if limit == i64::MAX || !overdue(&self.active()) {
+        if limit == i64::MAX || !overdue(&self.segments.active()) {
             return Ok(());
         }
-        self.check_usable()?;
+        self.context.check_usable()?;
         let mut writer = self.writer.lock();
-        if overdue(&self.active()) { self.roll(&mut writer, self.log_end()) } else { Ok(()) }
+        if overdue(&self.segments.active()) { self.writer.roll(&mut writer, self.offsets.end()) } else { Ok(()) }
     }
 
-    /// Compacts where at least `min_ratio` of the log is dirty, as far as `room` keys reach.
-    pub(super) fn clean(self: &Arc<Self>, min_ratio: f64, room: usize) -> Result<Cleaned, LogError> {
-        let _one_at_a_time = self.log_dir.cleaning.busy.lock();
-        self.check_usable()?;
-        let truncations = self.truncations.load(Ordering::Acquire);
-        let config = self.config.load();
-        let now_ms = self.env.clock.wall_ms();
-        if self.sync.flushed() > self.checkpointed.load(Ordering::Acquire) {
-            self.log_dir.checkpoint_now();
+    /// Compacts if at least `min_ratio` of the log is dirty, with a map of at most `max_keys` keys.
+    pub(super) fn clean(&self, min_ratio: f64, max_keys: usize) -> Result<Cleaned, LogError> {
+        let _one_at_a_time = self.context.log_dir.cleaning.busy.lock();
+        self.context.check_usable()?;
+        let truncations = self.offsets.truncations();
+        let config = self.context.config();
+        let now_ms = self.context.env.clock.wall_ms();
+        if self.syncer.flushed() > self.offsets.checkpointed() {
+            self.context.log_dir.checkpoint_now();
         }
         let plan = self.plan(&config, now_ms).map_err(LogError::io("compaction"))?;
         let Some(plan) = plan else { return Ok(Cleaned::default()) };
@@ -123,35 +153,86 @@ impl Inner {
         if ratio < min_ratio && !overdue {
             return Ok(Cleaned::default());
         }
-        let mut transactions = CleanedTransactions::new(&self.aborted_on_disk(0, plan.end)?);
-        let map = self.build_map(&plan, &transactions, room, truncations)?;
+        let mut transactions = CleanedTransactions::new(&self.segments.aborted_on_disk(0, plan.end)?);
+        let map = self.build_map(&plan, &transactions, max_keys, truncations)?;
         let mut cleaned = Cleaned { segments: 0, more: map.end < plan.end };
-        for segment in self.segments().iter().filter(|segment| segment.base_offset < map.end) {
-            self.check_usable()?;
-            if segment.base_offset < self.active().base_offset
-                && self.clean_segment(segment, &map, &mut transactions, now_ms)?
+        for segment in self.segments.all().iter().filter(|segment| segment.base_offset < map.end) {
+            self.context.check_usable()?;
+            if segment.base_offset < self.segments.active().base_offset
+                && self.rewriter.clean_segment(segment, &map, &mut transactions, now_ms)?
             {
                 cleaned.segments += 1;
             }
         }
         let _writer = self.writer.lock();
-        if self.truncations.load(Ordering::Acquire) == truncations {
+        if self.offsets.truncations() == truncations {
             self.cleaned_to.store(map.end, Ordering::Release);
         }
-        tracing::debug!(partition = %self.topic_partition, rewritten = cleaned.segments, cleaned_to = map.end, "compacted");
+        tracing::debug!(partition = %self.context.name(), rewritten = cleaned.segments, cleaned_to = map.end, "compacted");
         Ok(cleaned)
     }
 
+    /// Rolls the active segment of an internal topic that has grown, so that it is compacted before it uses up the
+    /// reserve. Also removes the segments that compaction emptied.
+    fn roll_grown(&self) -> Result<(), LogError> {
+        if !self.context.config().internal {
+            return Ok(());
+        }
+        self.drop_empty()?;
+        let has_grown = || {
+            let segments = self.segments.all();
+            let active = segments.last().map_or(0, |segment| segment.size());
+            let closed = segments.iter().map(|segment| segment.size()).sum::<u64>() - active;
+            active > GROWN_WHEN_FULL
+                && active > closed.max(if self.context.log_dir.is_refusing() { GROWN_WHEN_FULL } else { GROWN })
+        };
+        if !has_grown() {
+            return Ok(());
+        }
+        self.context.check_usable()?;
+        let mut writer = self.writer.lock();
+        if has_grown() { self.writer.roll(&mut writer, self.offsets.end()) } else { Ok(()) }
+    }
+
+    /// Removes empty compacted segments, except the first, which defines the log start.
+    fn drop_empty(&self) -> Result<(), LogError> {
+        let cleaned_to = self.cleaned_to();
+        let is_empty = |segments: &[Arc<Segment>], i: usize| {
+            let next = segments.get(i + 1).map_or(i64::MAX, |next| next.base_offset);
+            i > 0 && next <= cleaned_to && segments.get(i).is_some_and(|segment| segment.size() == 0)
+        };
+        let before = self.segments.all();
+        if !(0..before.len()).any(|i| is_empty(&before, i)) {
+            return Ok(());
+        }
+        self.context.check_usable()?;
+        let writer = self.writer.lock();
+        let segments = self.segments.all();
+        let (mut kept, mut gone) = (Vec::with_capacity(segments.len()), Vec::new());
+        for (i, segment) in segments.iter().enumerate() {
+            let list = if is_empty(&segments, i) { &mut gone } else { &mut kept };
+            list.push(Arc::clone(segment));
+        }
+        self.segments.replace(kept);
+        drop(writer);
+        for segment in gone {
+            self.segments
+                .discard(&segment)
+                .map_err(|error| self.context.write_failed("removing an empty segment", &error))?;
+        }
+        Ok(())
+    }
+
     fn plan(&self, config: &LogConfig, now_ms: i64) -> io::Result<Option<Plan>> {
-        let segments = self.segments();
-        let bound = [&self.high_watermark, &self.checkpointed].map(|offset| offset.load(Ordering::Acquire));
-        let bound = self.transactions.last_stable_offset(bound.into_iter().min().unwrap_or(0));
-        let dirty_from = self.cleaned_to.load(Ordering::Acquire).max(self.log_start());
+        let segments = self.segments.all();
+        let bound = self.offsets.high_watermark().min(self.offsets.checkpointed());
+        let bound = self.transactions.last_stable_offset(bound);
+        let dirty_from = self.cleaned_to().max(self.offsets.start());
         let mut plan = Plan { dirty_from, end: 0, dirty_bytes: 0, clean_bytes: 0, oldest_dirty_ms: i64::MAX };
         for pair in segments.windows(2) {
             let [segment, next] = pair else { continue };
             let lag = config.min_compaction_lag_ms;
-            // Without a lag timestamps say nothing: they may lie in the future.
+            // Without a minimum lag, timestamps are ignored: they may lie in the future.
             let is_young = lag > 0 && segment.max_timestamp()? > now_ms.saturating_sub(lag);
             if next.base_offset > bound || is_young {
                 break;
@@ -169,29 +250,20 @@ impl Inner {
         Ok((plan.dirty_bytes > 0).then_some(plan))
     }
 
-    /// An error of reading a segment that is cleaned. Damage is noted, and the next pass leaves it as it is.
-    pub(super) fn cannot_clean(segment: &Segment, error: io::Error) -> LogError {
-        if is_damage(&error) {
-            // Where even that fails, the next pass meets the damage again.
-            let _ = segment.find_damage();
-        }
-        Self::read_failed(segment, error)
-    }
-
     fn build_map(
         &self,
         plan: &Plan,
         transactions: &CleanedTransactions,
-        room: usize,
+        max_keys: usize,
         truncations: u64,
     ) -> Result<KeyMap, LogError> {
-        let mut map = KeyMap::new(plan.dirty_from..plan.end, room, truncations);
-        let segments = self.segments();
+        let mut map = KeyMap::new(plan.dirty_from..plan.end, max_keys, truncations);
+        let segments = self.segments.all();
         let first = segments.partition_point(|segment| segment.base_offset <= plan.dirty_from).saturating_sub(1);
         for segment in segments.iter().skip(first).take_while(|segment| segment.base_offset < plan.end) {
-            let failed = |error| Self::cannot_clean(segment, error);
+            let failed = |error| cannot_clean(segment, error);
             for found in segment.scan(0, segment.size()).map_err(failed)? {
-                self.log_dir.cleaning.check()?;
+                self.context.log_dir.cleaning.check()?;
                 let found = found.map_err(failed)?;
                 if found.header.next_offset() <= plan.dirty_from {
                     continue;
@@ -210,14 +282,15 @@ impl Inner {
     }
 }
 
-/// Time of the segment's first batch that is not wholly below `offset`; `i64::MAX` where it has none or says no time.
+/// The timestamp of the segment's first batch that is not entirely below `offset`, or `i64::MAX` if there is none.
 fn time_at(segment: &Segment, offset: i64) -> io::Result<i64> {
-    let found = segment.around_damage(|| segment.find_offset(offset.max(segment.base_offset), segment.size()))?;
+    let found =
+        segment.rescan_corrupt_ranges(|| segment.find_offset(offset.max(segment.base_offset), segment.size()))?;
     Ok(found.map(|found| first_time(&found.header)).filter(|time| *time >= 0).unwrap_or(i64::MAX))
 }
 
 fn first_time(header: &BatchHeader) -> i64 {
-    // With a delete horizon that stands where the first record's time was.
+    // A delete horizon replaces the first record's timestamp in the header.
     let is_first = header.timestamp_type() == TimestampType::CreateTime && header.delete_horizon_ms().is_none();
     if is_first { header.base_timestamp } else { header.max_timestamp }
 }

@@ -1,4 +1,4 @@
-//! What a partition's log needs to know of its topic's configuration.
+//! The part of a topic's configuration that a partition's log uses.
 
 use levada_broker_config::{AckDurability, TimestampType, TopicConfig};
 
@@ -9,7 +9,7 @@ pub struct LogConfig {
     pub segment_bytes: u64,
     /// `segment.ms`: a segment is rolled when its first record is older than this.
     pub segment_ms: i64,
-    /// `segment.jitter.ms`: up to this much is taken off `segment_ms`, per segment.
+    /// `segment.jitter.ms`: the maximum that is subtracted from `segment_ms`, per segment.
     pub segment_jitter_ms: i64,
     /// `segment.index.bytes`: a segment is rolled when its offset index would grow past this.
     pub segment_index_bytes: u64,
@@ -17,9 +17,9 @@ pub struct LogConfig {
     pub index_interval_bytes: u64,
     /// `max.message.bytes`: largest batch accepted.
     pub max_message_bytes: usize,
-    /// `retention.ms`; negative for ever.
+    /// `retention.ms`; negative means unlimited.
     pub retention_ms: i64,
-    /// `retention.bytes`; negative without limit.
+    /// `retention.bytes`; negative means unlimited.
     pub retention_bytes: i64,
     /// `cleanup.policy` has `delete`.
     pub delete: bool,
@@ -31,7 +31,7 @@ pub struct LogConfig {
     pub min_compaction_lag_ms: i64,
     /// `max.compaction.lag.ms`: records older than this make the log due for compaction.
     pub max_compaction_lag_ms: i64,
-    /// `min.cleanable.dirty.ratio`: share of uncleaned bytes from which cleaning is worth it.
+    /// `min.cleanable.dirty.ratio`: the share of dirty bytes at which compaction starts.
     pub min_cleanable_dirty_ratio: f64,
     /// `file.delete.delay.ms`: how long the files of deleted segments stay.
     pub file_delete_delay_ms: i64,
@@ -49,9 +49,10 @@ pub struct LogConfig {
     pub timestamp_after_max_ms: i64,
     /// `producer.id.expiration.ms` of the broker: how long an idle producer's state is kept.
     pub producer_expiration_ms: i64,
-    /// May write into the disk space kept back for the broker's own topics and metadata.
+    /// Whether the log may use the disk space reserved for internal topics and metadata.
     pub internal: bool,
-    /// May use the last of it: deleting topics and changing their settings is the way out of a full disk, and begins with a record here.
+    /// Whether the log may use all of the reserve. Deleting or reconfiguring a topic frees a full disk, and needs a
+    /// metadata record first.
     pub metadata: bool,
 }
 
@@ -87,7 +88,8 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
-    /// The part of a topic's configuration the log uses; what the topic does not say (`producer_expiration_ms`, `internal`) is the default.
+    /// Takes the settings from a topic's configuration. The others (`producer_expiration_ms`, `internal`) get their
+    /// defaults.
     pub fn from_topic(topic: &TopicConfig) -> Self {
         let bytes = |value: i32| u64::try_from(value).unwrap_or(0);
         Self {

@@ -1,25 +1,24 @@
-//! What the log has to hold, written down where the records are not: without it a directory or file that is gone would look like one that
-//! never was.
+//! The expected contents of the log, recorded apart from the records. Without them, a lost directory or file would look
+//! like one that never existed.
 //!
-//! Three small files, each with a checksum. A missing or damaged one says nothing, and nothing is compared with it.
+//! There are three small files, each with a checksum. A missing or damaged one is ignored.
 //! - `contents-checkpoint` in the log directory: each partition with its topic's id, its first offset and the end of what was synced.
-//! - `segments-checkpoint` in a partition's directory, from the second segment on: the segments with their sizes. It is written before
-//!   files go, so that what retention deletes is never missed.
+//! - `segments-checkpoint` in a partition's directory, from the second segment on: the segments with their sizes. It is
+//!   written before files are deleted, so that retention is never reported as a loss.
 //! - `losses-checkpoint` in a partition's directory, after a loss: the ranges that were found missing or damaged.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 
 use levada_env::{Disk, OpenOptions};
 use uuid::Uuid;
 
-use super::checkpoint::{decode_uuid, encode_uuid};
-use super::open_files::PartitionDir;
-use super::segment::Segment;
-use super::{Loss, LossKind, PartitionLog, TopicPartition};
+use crate::checkpoint::{decode_uuid, encode_uuid};
+use crate::losses::{Loss, LossKind};
+use crate::open_files::PartitionDir;
+use crate::topic_partition::TopicPartition;
 
 /// In the log directory.
 pub(super) const CONTENTS_FILE: &str = "contents-checkpoint";
@@ -27,15 +26,15 @@ pub(super) const CONTENTS_FILE: &str = "contents-checkpoint";
 pub(super) const SEGMENTS_FILE: &str = "segments-checkpoint";
 /// In a partition's directory.
 const LOSSES_FILE: &str = "losses-checkpoint";
-/// First line of each.
+/// The first line of each file.
 const VERSION: &str = "levada 1";
-/// No such file is larger.
+/// The maximum size of a file that is read.
 const LIMIT: u64 = 256 << 20;
 
-/// What the log of a partition has to hold.
+/// The range of offsets that a partition's log must hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Held {
-    /// The topic it is of.
+pub(super) struct ExpectedRange {
+    /// The id of its topic.
     pub(super) topic_id: Option<Uuid>,
     /// First offset.
     pub(super) start: i64,
@@ -43,15 +42,8 @@ pub(super) struct Held {
     pub(super) end: i64,
 }
 
-impl Held {
-    pub(super) fn by(log: &PartitionLog) -> Self {
-        let end = log.recovery_point();
-        Self { topic_id: log.topic_id(), start: log.log_start_offset().min(end), end }
-    }
-}
-
-/// By partition.
-pub(super) type Contents = BTreeMap<TopicPartition, Held>;
+/// The expected contents, by partition.
+pub(super) type Contents = BTreeMap<TopicPartition, ExpectedRange>;
 
 /// The lines of a file between its version and its checksum.
 fn read_lines(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<String>>> {
@@ -85,34 +77,27 @@ fn sealed(lines: impl Iterator<Item = String>) -> String {
     text
 }
 
-/// Reads what the partitions of a log directory have to hold.
+/// Reads the expected contents of a log directory's partitions.
 pub(super) fn read_contents(disk: &dyn Disk, log_dir: &Path) -> io::Result<Contents> {
     let parse = |line: &String| {
         let mut words = line.split(' ');
         let partition = TopicPartition::new(words.next()?, words.next()?.parse().ok()?);
         let topic_id = decode_uuid(words.next()?);
-        let held = Held { topic_id, start: words.next()?.parse().ok()?, end: words.next()?.parse().ok()? };
+        let held = ExpectedRange { topic_id, start: words.next()?.parse().ok()?, end: words.next()?.parse().ok()? };
         Some((partition, held))
     };
     Ok(read_lines(disk, &log_dir.join(CONTENTS_FILE))?.unwrap_or_default().iter().filter_map(parse).collect())
 }
 
 pub(super) fn write_contents(disk: &dyn Disk, log_dir: &Path, contents: &Contents) -> io::Result<()> {
-    let line = |(partition, held): (&TopicPartition, &Held)| {
+    let line = |(partition, held): (&TopicPartition, &ExpectedRange)| {
         let id = held.topic_id.map_or_else(|| "-".to_owned(), encode_uuid);
         format!("{} {} {id} {} {}", partition.topic(), partition.partition(), held.start, held.end)
     };
     disk.write_file_atomic(&log_dir.join(CONTENTS_FILE), sealed(contents.iter().map(line)).as_bytes())
 }
 
-/// The list of these segments.
-pub(super) fn list_of(segments: &[Arc<Segment>]) -> Vec<(i64, u64)> {
-    let active = segments.len().saturating_sub(1);
-    let size = |i: usize, segment: &Segment| if i == active { 0 } else { segment.size() };
-    segments.iter().enumerate().map(|(i, segment)| (segment.base_offset, size(i, segment))).collect()
-}
-
-/// Reads the segments a partition has to have: base offset and size; the last one's size is not known.
+/// Reads a partition's expected segments, as base offset and size. The size of the last is unknown.
 pub(super) fn read_segments(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<(i64, u64)>> {
     let parse = |line: &String| {
         let (base_offset, size) = line.split_once(' ')?;
@@ -121,8 +106,8 @@ pub(super) fn read_segments(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<(i64,
     Ok(read_lines(disk, &dir.join(SEGMENTS_FILE))?.unwrap_or_default().iter().filter_map(parse).collect())
 }
 
-/// Writes them. What is only `grown` by a segment is synced with that: after a power loss the old list is there, the new one, or one whose
-/// checksum is wrong, and none of them misses what is there.
+/// Writes the list of segments. A list that has only `grown` is synced later, with the new segment. After a power loss
+/// it is then the old list, the new one, or one with a bad checksum, and none of these reports a false loss.
 pub(super) fn write_segments(disk: &dyn Disk, dir: &Path, segments: &[(i64, u64)], grown: bool) -> io::Result<()> {
     let path = dir.join(SEGMENTS_FILE);
     let text = sealed(segments.iter().map(|(base_offset, size)| format!("{base_offset} {size}")));
@@ -132,7 +117,7 @@ pub(super) fn write_segments(disk: &dyn Disk, dir: &Path, segments: &[(i64, u64)
         disk.write_file_atomic(&path, text.as_bytes())
     };
     if written.is_err() {
-        // None is better than an old one, which would miss what retention deletes next.
+        // No list is better than a stale one, which would report the next deletion by retention as a loss.
         let _ = disk.remove_file(&dir.join(format!("{SEGMENTS_FILE}.tmp")));
         if disk.exists(&path) {
             disk.remove_file(&path)?;
@@ -158,7 +143,7 @@ pub(super) fn read_losses(disk: &dyn Disk, dir: &PartitionDir) -> Vec<Loss> {
     lines.unwrap_or_default().iter().filter_map(parse).collect()
 }
 
-/// Writes the known losses of a partition. A failure is only logged: reads go on when the disk is full.
+/// Writes the known losses of a partition. A failure is only logged, because reads must continue on a full disk.
 pub(super) fn write_losses(disk: &dyn Disk, dir: &PartitionDir) {
     let base: &Path = dir;
     let line = |loss: &Loss| {
@@ -178,15 +163,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_lists_come_back_and_any_damage_makes_them_say_nothing() {
+    fn lists_round_trip_and_damaged_ones_are_ignored() {
         let sim = SimEnv::new(1);
         let dir = Path::new("/d");
         sim.disk.create_dir_all(dir).unwrap();
         assert!(read_contents(&*sim.disk, dir).unwrap().is_empty());
-        let held = Held { topic_id: Some(Uuid::from_u128(7)), start: 3, end: 90 };
-        let contents: Contents =
-            [(TopicPartition::new("a-b", 3), held), (TopicPartition::new("c", 0), Held { topic_id: None, ..held })]
-                .into();
+        let held = ExpectedRange { topic_id: Some(Uuid::from_u128(7)), start: 3, end: 90 };
+        let contents: Contents = [
+            (TopicPartition::new("a-b", 3), held),
+            (TopicPartition::new("c", 0), ExpectedRange { topic_id: None, ..held }),
+        ]
+        .into();
         write_contents(&*sim.disk, dir, &contents).unwrap();
         assert_eq!(read_contents(&*sim.disk, dir).unwrap(), contents);
         write_segments(&*sim.disk, dir, &[(0, 100), (7, 0)], true).unwrap();

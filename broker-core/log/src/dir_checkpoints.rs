@@ -4,26 +4,28 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use levada_env::process::is_out_of_descriptors;
-use levada_env::{Disk, IoClass};
+use levada_env::{Disk, Env};
+use parking_lot::Mutex;
 
-use super::checkpoint::{self, CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE};
-use super::contents::{self, CONTENTS_FILE, Contents, Held};
-use super::loader::Checkpointed;
-use super::manager::DirState;
-use super::partition_log::Inner;
-use super::{LogError, LogManager, OpenError, PartitionLog, TopicPartition};
+use crate::checkpoint::{self, CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE, Offsets, RECOVERY_POINT_FILE};
+use crate::checkpointed::Checkpointed;
+use crate::contents::{self, CONTENTS_FILE, Contents, ExpectedRange};
+use crate::error::{LogError, OpenError};
+use crate::log_dir::LogDir;
+use crate::partition_log::PartitionLog;
+use crate::partition_table::PartitionTable;
+use crate::topic_partition::TopicPartition;
 
-/// All of them.
+/// All offset checkpoint files.
 pub(super) const ALL: [&str; 4] = [RECOVERY_POINT_FILE, LOG_START_FILE, HIGH_WATERMARK_FILE, CLEANER_FILE];
 
 /// The checkpoint files of one log directory.
 pub(super) struct DirCheckpoints {
     clean: bool,
     certain: bool,
-    /// The files that are there and readable.
+    /// The files that exist and are readable.
     found: Vec<&'static str>,
     recovery_points: Offsets,
     log_starts: Offsets,
@@ -33,7 +35,7 @@ pub(super) struct DirCheckpoints {
 }
 
 impl DirCheckpoints {
-    /// A damaged file is as good as none: verification then covers everything.
+    /// A damaged file is treated as missing, and recovery then verifies everything.
     pub(super) fn read(disk: &dyn Disk, path: &Path, clean: bool) -> Result<Self, OpenError> {
         let mut found = Vec::new();
         let mut read = |name: &'static str| {
@@ -54,7 +56,7 @@ impl DirCheckpoints {
         let (log_starts, high_watermarks) = (read(LOG_START_FILE)?, read(HIGH_WATERMARK_FILE)?);
         let cleaned = read(CLEANER_FILE)?;
         let contents = contents::read_contents(disk, path).map_err(OpenError::io("read", &path.join(CONTENTS_FILE)))?;
-        // Written when the directory was made, so a missing one was lost.
+        // The file is written when the directory is created, so a missing one was lost.
         let certain = found.contains(&RECOVERY_POINT_FILE);
         Ok(Self {
             clean: clean && certain,
@@ -68,13 +70,13 @@ impl DirCheckpoints {
         })
     }
 
-    /// What the partitions have to hold.
+    /// The expected contents of the partitions.
     pub(super) fn contents(&self) -> &Contents {
         &self.contents
     }
 
     /// What the files hold, by file.
-    pub(super) fn as_written(&self) -> BTreeMap<&'static str, Offsets> {
+    fn as_written(&self) -> BTreeMap<&'static str, Offsets> {
         let files = [
             (RECOVERY_POINT_FILE, &self.recovery_points),
             (LOG_START_FILE, &self.log_starts),
@@ -99,59 +101,123 @@ impl DirCheckpoints {
     }
 }
 
-impl LogManager {
-    /// Writes the offset checkpoints that changed. Runs on a disk thread.
-    pub(super) fn write_checkpoints(&self, files: &[&'static str]) {
-        for dir in &self.dirs {
-            if dir.context.log_dir.offline_cause().is_some() {
-                continue;
-            }
-            let contents = files.contains(&RECOVERY_POINT_FILE).then_some(CONTENTS_FILE);
-            for file in files.iter().copied().chain(contents) {
-                if let Err(error) = self.write_checkpoint(dir, file) {
-                    if LogError::is_full(&error) || is_out_of_descriptors(&error) {
-                        tracing::warn!(file, %error, "a checkpoint can't be written, keeping the old one");
-                    } else {
-                        dir.context.log_dir.fail("writing a checkpoint", &error);
-                    }
+/// Writes the checkpoints of one log directory, and remembers the partitions in them that have no open log.
+#[derive(Debug)]
+pub(super) struct Checkpointer {
+    log_dir: Arc<LogDir>,
+    partitions: Arc<PartitionTable>,
+    env: Env,
+    /// What the offset checkpoints hold, so that only changes are written.
+    written: Mutex<BTreeMap<&'static str, Offsets>>,
+    /// What the contents checkpoint holds.
+    contents: Mutex<Contents>,
+    /// Expected partitions that have no directory. The replica layer decides whether their topics still exist.
+    absent: Mutex<Contents>,
+    /// Partitions that could not be opened. Each use of one tries again.
+    unreadable: Mutex<BTreeMap<TopicPartition, Checkpointed>>,
+}
+
+impl Checkpointer {
+    pub(super) fn new(log_dir: &Arc<LogDir>, partitions: &Arc<PartitionTable>, env: Env) -> Self {
+        Self {
+            log_dir: Arc::clone(log_dir),
+            partitions: Arc::clone(partitions),
+            env,
+            written: Mutex::default(),
+            contents: Mutex::default(),
+            absent: Mutex::default(),
+            unreadable: Mutex::default(),
+        }
+    }
+
+    /// Records what the files held at startup.
+    pub(super) fn start_from(&self, found: &DirCheckpoints) {
+        *self.written.lock() = found.as_written();
+        self.contents.lock().clone_from(found.contents());
+    }
+
+    pub(super) fn set_absent(&self, absent: Contents) {
+        *self.absent.lock() = absent;
+    }
+
+    pub(super) fn absent(&self, partition: &TopicPartition) -> Option<ExpectedRange> {
+        self.absent.lock().get(partition).copied()
+    }
+
+    pub(super) fn remove_absent(&self, partition: &TopicPartition) {
+        self.absent.lock().remove(partition);
+    }
+
+    /// Keeps the absent partitions that `keep` accepts, and returns them.
+    pub(super) fn retain_absent(&self, keep: impl Fn(&TopicPartition, &ExpectedRange) -> bool) -> Vec<TopicPartition> {
+        let mut absent = self.absent.lock();
+        absent.retain(|partition, held| keep(partition, held));
+        absent.keys().cloned().collect()
+    }
+
+    pub(super) fn add_unreadable(&self, partition: TopicPartition, known: Checkpointed) {
+        self.unreadable.lock().insert(partition, known);
+    }
+
+    pub(super) fn unreadable(&self, partition: &TopicPartition) -> Option<Checkpointed> {
+        self.unreadable.lock().get(partition).copied()
+    }
+
+    pub(super) fn remove_unreadable(&self, partition: &TopicPartition) {
+        self.unreadable.lock().remove(partition);
+    }
+
+    /// Writes those of `files` that changed. Runs on a disk thread.
+    pub(super) fn write_all(&self, files: &[&'static str]) {
+        if self.log_dir.offline_cause().is_some() {
+            return;
+        }
+        let contents = files.contains(&RECOVERY_POINT_FILE).then_some(CONTENTS_FILE);
+        for file in files.iter().copied().chain(contents) {
+            if let Err(error) = self.write(file) {
+                if LogError::is_full(&error) || is_out_of_descriptors(&error) {
+                    tracing::warn!(file, %error, "a checkpoint can't be written, keeping the old one");
+                } else {
+                    self.log_dir.fail("writing a checkpoint", &error);
                 }
             }
         }
     }
 
-    /// Writes what the partitions have to hold, if that changed.
-    fn write_contents(&self, dir: &DirState) -> io::Result<()> {
-        let mut written = dir.contents.lock();
-        let logs = self.partitions().into_iter().filter(|log| Arc::ptr_eq(&log.inner.log_dir, &dir.context.log_dir));
-        // A log without records would not be missed.
-        let held = logs.map(|log| (log.topic_partition().clone(), Held::by(&log))).filter(|(_, held)| held.end > 0);
-        let mut contents = dir.absent.lock().clone();
-        let unreadable = dir.unreadable.lock();
+    /// Writes the contents checkpoint if it changed.
+    fn write_contents(&self) -> io::Result<()> {
+        let mut written = self.contents.lock();
+        let logs = self.partitions.in_dir(&self.log_dir);
+        // An empty log has nothing to lose.
+        let held =
+            logs.iter().map(|log| (log.topic_partition().clone(), held_by(log))).filter(|(_, held)| held.end > 0);
+        let mut contents = self.absent.lock().clone();
+        let unreadable = self.unreadable.lock();
         contents.extend(unreadable.iter().filter_map(|(partition, known)| Some((partition.clone(), known.held?))));
         drop(unreadable);
         contents.extend(held);
         if *written == contents {
             return Ok(());
         }
-        contents::write_contents(&*self.env.disk, dir.context.log_dir.path(), &contents)?;
+        contents::write_contents(&*self.env.disk, self.log_dir.path(), &contents)?;
         *written = contents;
         Ok(())
     }
 
-    /// Writes one of them if it changed.
-    pub(super) fn write_checkpoint(&self, dir: &DirState, file: &'static str) -> io::Result<()> {
+    /// Writes one checkpoint file if it changed.
+    pub(super) fn write(&self, file: &'static str) -> io::Result<()> {
         if file == CONTENTS_FILE {
-            return self.write_contents(dir);
+            return self.write_contents();
         }
-        // Before the logs are looked at: one deleted in between must not come back with a write that began earlier.
-        let mut written = dir.written.lock();
-        let logs = self.partitions().into_iter().filter(|log| Arc::ptr_eq(&log.inner.log_dir, &dir.context.log_dir));
-        let logs: Vec<PartitionLog> = logs.collect();
+        // Lock before listing the logs: an earlier write must not bring back a log that was deleted since.
+        let mut written = self.written.lock();
+        let logs = self.partitions.in_dir(&self.log_dir);
+
         let mut offsets: Offsets =
             logs.iter().filter_map(|log| Some((log.topic_partition().clone(), offset_for(file, log)?))).collect();
-        // What is known of a log that cannot be opened at the moment stays.
+        // Keep the entries of logs that cannot be opened at the moment.
         let known = |partition: &TopicPartition| written.get(file)?.get(partition).copied();
-        let unreadable = dir.unreadable.lock();
+        let unreadable = self.unreadable.lock();
         offsets.extend(unreadable.keys().filter_map(|partition| Some((partition.clone(), known(partition)?))));
         drop(unreadable);
         if written.get(file) == Some(&offsets) {
@@ -160,14 +226,14 @@ impl LogManager {
         if file == RECOVERY_POINT_FILE {
             // Recovery takes epochs from the batches past the recovery point only.
             for log in &logs {
-                log.inner.flush_epochs()?;
+                log.parts.epochs.flush()?;
             }
         }
-        checkpoint::write_offsets(&*self.env.disk, &dir.context.log_dir.path().join(file), &offsets)?;
+        checkpoint::write_offsets(&*self.env.disk, &self.log_dir.path().join(file), &offsets)?;
         if file == RECOVERY_POINT_FILE {
             for log in &logs {
                 if let Some(offset) = offsets.get(log.topic_partition()) {
-                    log.inner.checkpointed.store(*offset, Ordering::Release);
+                    log.parts.offsets.set_checkpointed(*offset);
                 }
             }
         }
@@ -175,21 +241,13 @@ impl LogManager {
         Ok(())
     }
 
-    /// Runs what the background task does at its slowest rhythm, now: for tests and for `shutdown`-like moments.
-    pub async fn checkpoint(self: &Arc<Self>) {
-        let manager = Arc::clone(self);
-        let write = move || {
-            manager.write_checkpoints(&ALL);
-        };
-        let _ = levada_env::disk::run(&*self.env.disk, IoClass::Maintenance, write).await;
-    }
-
-    /// Takes a deleted partition of this name out of the checkpoint files: its offsets must never be taken for the new one's.
-    pub(super) fn forget_deleted(&self, dir: &DirState, partition: &TopicPartition) -> Result<(), LogError> {
+    /// Removes a deleted partition of this name from the checkpoint files, so that its offsets are never applied to the
+    /// new one.
+    pub(super) fn forget_deleted(&self, partition: &TopicPartition) -> Result<(), LogError> {
         for file in ALL {
-            let listed = dir.written.lock().get(file).is_some_and(|offsets| offsets.contains_key(partition));
-            if listed && let Err(error) = self.write_checkpoint(dir, file) {
-                return Err(dir.context.log_dir.write_failed("writing a checkpoint", &error));
+            let listed = self.written.lock().get(file).is_some_and(|offsets| offsets.contains_key(partition));
+            if listed && let Err(error) = self.write(file) {
+                return Err(self.log_dir.write_failed("writing a checkpoint", &error));
             }
         }
         Ok(())
@@ -200,37 +258,15 @@ fn offset_for(file: &str, log: &PartitionLog) -> Option<i64> {
     match file {
         RECOVERY_POINT_FILE => Some(log.recovery_point()),
         HIGH_WATERMARK_FILE => Some(log.high_watermark()),
-        CLEANER_FILE => Some(log.inner.cleaned_to.load(Ordering::Acquire)).filter(|offset| *offset > 0),
+        CLEANER_FILE => Some(log.parts.cleaner.cleaned_to()).filter(|offset| *offset > 0),
         _ => {
-            let first = log.inner.segments().first().map_or(0, |segment| segment.base_offset);
+            let first = log.parts.segments.all().first().map_or(0, |segment| segment.base_offset);
             Some(log.log_start_offset()).filter(|start| *start > first)
         }
     }
 }
 
-impl Inner {
-    /// Writes the leader epochs if they changed.
-    pub(super) fn flush_epochs(&self) -> io::Result<()> {
-        let entries = {
-            let mut epochs = self.epochs.lock();
-            if !std::mem::take(&mut epochs.dirty) {
-                return Ok(());
-            }
-            epochs.entries().to_vec()
-        };
-        if self.is_closed() {
-            return Ok(());
-        }
-        let written =
-            checkpoint::write_epochs(&*self.env.disk, &self.dir.join(checkpoint::LEADER_EPOCH_FILE), &entries);
-        match written {
-            // It was deleted meanwhile, its directory renamed.
-            Err(error) if error.kind() == io::ErrorKind::NotFound && self.is_closed() => Ok(()),
-            Err(error) => {
-                self.epochs.lock().dirty = true;
-                Err(error)
-            }
-            Ok(()) => Ok(()),
-        }
-    }
+fn held_by(log: &PartitionLog) -> ExpectedRange {
+    let end = log.recovery_point();
+    ExpectedRange { topic_id: log.topic_id(), start: log.log_start_offset().min(end), end }
 }

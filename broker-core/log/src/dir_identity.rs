@@ -1,4 +1,4 @@
-//! Making, locking and identifying a log directory: `.lock` and `meta.properties`.
+//! Creates, locks and identifies a log directory: `.lock` and `meta.properties`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,22 +8,23 @@ use levada_env::Env;
 use levada_env::disk::DiskLock;
 use uuid::Uuid;
 
-use super::checkpoint::{self, META_FILE, Offsets, RECOVERY_POINT_FILE};
-use super::{LogManagerOptions, OpenError, encode_uuid};
+use crate::checkpoint::{self, META_FILE, Offsets, RECOVERY_POINT_FILE, encode_uuid};
+use crate::error::OpenError;
+use crate::options::LogManagerOptions;
 
 const LOCK_FILE: &str = ".lock";
 /// Version of `meta.properties` written.
 const META_VERSION: &str = "1";
 
-/// A log directory that is this process's.
+/// A log directory that this process has locked.
 pub(super) struct OpenedDir {
     pub(super) lock: Box<dyn DiskLock>,
     pub(super) directory_id: String,
-    /// It had no data, and no cluster to belong to.
+    /// The directory was empty, and no cluster id was given.
     pub(super) is_new: bool,
 }
 
-/// Makes, locks and identifies a log directory.
+/// Creates, locks and identifies a log directory.
 pub(super) fn open_dir(
     env: &Env,
     path: &Path,
@@ -62,7 +63,7 @@ pub(super) fn open_dir(
         }
         return Ok(OpenedDir { lock, directory_id: get("directory.id"), is_new: false });
     }
-    // The directory's own entry first: a file in it is not durable before it is.
+    // Sync the directory's own entry first: no file in it is durable before that.
     if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
         disk.sync_dir(parent).map_err(OpenError::io("sync", parent))?;
     }
@@ -82,7 +83,7 @@ pub(super) fn open_dir(
     }
     checkpoint::write_properties(&**disk, &meta, &properties).map_err(OpenError::io("write", &meta))?;
     if options.cluster_id.is_some() {
-        // A node that joins a cluster begins with nothing.
+        // A node that joins a cluster is expected to be empty.
         return Ok(OpenedDir { lock, directory_id, is_new: false });
     }
     tracing::warn!(

@@ -1,4 +1,4 @@
-//! What can go wrong with a log. Mapped to Kafka codes in `api::error_map`.
+//! The errors of the log. `api::error_map` maps them to Kafka codes.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,11 +12,11 @@ pub enum LogError {
     /// A read or truncation outside the log (OFFSET_OUT_OF_RANGE).
     #[error("offset {offset} is outside the log, which ranges from {log_start_offset} to {log_end_offset}")]
     OffsetOutOfRange {
-        /// The offset asked for.
+        /// The requested offset.
         offset: i64,
-        /// First offset there.
+        /// The log start offset.
         log_start_offset: i64,
-        /// Offset after the last one there.
+        /// The log end offset.
         log_end_offset: i64,
     },
     /// A sequence number that does not follow the last one (OUT_OF_ORDER_SEQUENCE_NUMBER, invariant 5).
@@ -24,9 +24,9 @@ pub enum LogError {
     OutOfOrderSequence {
         /// The producer.
         producer_id: i64,
-        /// The sequence number that would follow.
+        /// The expected sequence number.
         expected: i32,
-        /// The one that came.
+        /// The value received.
         got: i32,
     },
     /// A producer's first batch for a new leader does not follow its last one (NOT_LEADER_OR_FOLLOWER, so that it retries in order).
@@ -34,7 +34,7 @@ pub enum LogError {
     GapAfterTakeover {
         /// The producer.
         producer_id: i64,
-        /// The sequence number that came.
+        /// The sequence number received.
         got: i32,
     },
     /// A producer that was superseded (INVALID_PRODUCER_EPOCH).
@@ -42,12 +42,12 @@ pub enum LogError {
     InvalidProducerEpoch {
         /// The producer.
         producer_id: i64,
-        /// The epoch in force.
+        /// The current epoch.
         current: i16,
-        /// The one that came.
+        /// The value received.
         got: i16,
     },
-    /// A batch that belongs to no open transaction, or to none where the producer has one (INVALID_TXN_STATE).
+    /// A transactional batch without an open transaction, or a plain batch during one (INVALID_TXN_STATE).
     #[error("producer {producer_id} writes outside of its transaction")]
     NoTransaction {
         /// The producer.
@@ -58,25 +58,25 @@ pub enum LogError {
     CoordinatorFenced {
         /// The producer whose transaction it is.
         producer_id: i64,
-        /// The epoch in force.
+        /// The current epoch.
         current: i32,
-        /// The one that came.
+        /// The value received.
         got: i32,
     },
-    /// An append under a leader epoch that has passed (invariant 3).
+    /// An append under a stale leader epoch (invariant 3).
     #[error("leader epoch {got} is fenced, the log has seen {current}")]
     FencedLeaderEpoch {
         /// The newest epoch of the log.
         current: i32,
-        /// The one of the append.
+        /// The epoch of the append.
         got: i32,
     },
-    /// A follower's append that does not start where its log ends, or goes back.
+    /// A follower's append whose offsets are below the log end offset.
     #[error("batch at offset {got} does not continue the log, which ends at {expected}")]
     NotContiguous {
         /// The log end offset.
         expected: i64,
-        /// The base offset that came.
+        /// The base offset received.
         got: i64,
     },
     /// More than fits into one segment (RECORD_LIST_TOO_LARGE).
@@ -87,13 +87,14 @@ pub enum LogError {
         /// `segment.bytes`.
         segment_bytes: u64,
     },
-    /// The disk is full, or as full as appends of ordinary topics may make it. Reads and deletes go on; appends resume by themselves.
+    /// The disk is full, or only the reserve is left. Reads and deletions continue, and appends resume once there is
+    /// space.
     #[error("no space left in log directory {}", dir.display())]
     StorageFull {
         /// The log directory.
         dir: Arc<PathBuf>,
     },
-    /// An I/O error took the log directory out of service until restart (KAFKA_STORAGE_ERROR).
+    /// An I/O error took the log directory offline until restart (KAFKA_STORAGE_ERROR).
     #[error("log directory is offline: {cause}")]
     LogDirOffline {
         /// The first error.
@@ -113,9 +114,9 @@ pub enum LogError {
     /// Reading failed.
     #[error("{operation} failed: {error}")]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         operation: &'static str,
-        /// The system's error.
+        /// The operating system's error.
         error: Arc<io::Error>,
     },
 }
@@ -133,12 +134,12 @@ impl LogError {
         move |error| Self::Io { operation, error: Arc::new(error) }
     }
 
-    /// Whether a system error says that there is no space: that passes, other failures of a write do not.
+    /// Whether the disk is full. Unlike other write failures, this is transient.
     pub(super) fn is_full(error: &io::Error) -> bool {
         matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
     }
 
-    /// Whether the process had no file descriptor left: that passes, and nothing is wrong with the disk.
+    /// Whether the process ran out of file descriptors. This is transient, and no fault of the disk.
     pub(crate) fn is_shortage(&self) -> bool {
         matches!(self, Self::Io { error, .. } if is_out_of_descriptors(error))
     }
@@ -158,22 +159,22 @@ impl OpenError {
 /// Opening the log directories failed. The text is for the operator; the daemon exits with code 3 (or 2 for a mismatch of identity).
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Another process has it.
+    /// Another process has locked the directory.
     #[error("log directory {} is in use by another process; each needs a data directory of its own (--data-dir)", .0.display())]
     Locked(PathBuf),
-    /// There is no data where there has to be.
+    /// The directory is empty although `node.require.data` is set.
     #[error(
         "there is no data in {}, and node.require.data=true forbids creating a new cluster; check that the volume is mounted, or unset it for the first start", .0.display()
     )]
     NoData(PathBuf),
-    /// The system refuses.
+    /// A file operation failed.
     #[error("cannot {operation} {}: {error}", path.display())]
     Io {
-        /// What was being done.
+        /// The operation that failed.
         operation: &'static str,
-        /// On which file.
+        /// The path of the operation.
         path: PathBuf,
-        /// The system's error.
+        /// The operating system's error.
         error: io::Error,
     },
     /// `meta.properties` belongs to another node or cluster, or is of a newer version.
@@ -181,7 +182,7 @@ pub enum OpenError {
     Identity {
         /// The file.
         path: PathBuf,
-        /// What does not fit, and the mend.
+        /// The mismatch, and how to fix it.
         reason: String,
     },
 }

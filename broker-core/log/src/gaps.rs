@@ -1,8 +1,8 @@
 //! Gaps that lost records leave in a log, handled when the partition is opened.
 //!
-//! An operator may copy the lost files back, so new records never go into a file whose name a backup may have: a new segment begins behind a
-//! lost end. A placeholder, a segment with one batch without records, lets consumers reach that segment. The placeholder is removed when
-//! restored files overlap it.
+//! An operator may copy the lost files back, so new records never go into a file whose name a backup may have: a new
+//! segment begins after a lost end. A placeholder, a segment with one batch without records, lets consumers reach that
+//! segment. The placeholder is removed when restored files overlap it.
 
 use std::io;
 use std::ops::Range;
@@ -10,24 +10,56 @@ use std::sync::Arc;
 
 use levada_wire::records::{HEADER_LEN, RecordBatchBuilder};
 
-use super::leader_epochs::LeaderEpochs;
-use super::loader::Loader;
-use super::losses::{Loss, LossKind};
-use super::segment::Segment;
+use crate::checkpointed::Checkpointed;
+use crate::leader_epochs::LeaderEpochs;
+use crate::losses::{Loss, LossKind};
+use crate::partition_context::PartitionContext;
+use crate::segment::Segment;
 
-impl Loader<'_> {
-    /// Has a log that ends with `gap` go on in a new segment. Does nothing that an earlier start has done.
-    pub(super) fn bridge(
+/// Reports and bridges the gaps in a log that is being opened.
+pub(super) struct Gaps<'a> {
+    context: &'a PartitionContext,
+    known: Checkpointed,
+}
+
+impl<'a> Gaps<'a> {
+    pub(super) fn new(context: &'a PartitionContext, known: Checkpointed) -> Self {
+        Self { context, known }
+    }
+
+    /// Continues the log at its last synced end if the files end before that, so that no offset is reused (invariant
+    /// 4).
+    pub(super) fn restore_end(
         &self,
         segments: &mut Vec<Arc<Segment>>,
         epochs: &LeaderEpochs,
-        gap: Range<i64>,
-    ) -> io::Result<()> {
+        log_end: i64,
+    ) -> io::Result<i64> {
+        let end = self.known.held.map_or(0, |held| held.end);
+        if log_end >= end {
+            return Ok(log_end);
+        }
+        let (partition, path) = (self.context.name().clone(), self.context.dir.to_path_buf());
+        let cause = format!("the log ends at {log_end}, and was synced up to {end}");
+        self.context.dir.losses().report(Loss {
+            partition,
+            kind: LossKind::Missing,
+            from: log_end,
+            to: end,
+            path,
+            cause,
+        });
+        self.bridge(segments, epochs, log_end..end)?;
+        Ok(end)
+    }
+
+    /// Continues a log that ends with `gap` in a new segment. Steps that an earlier start completed are skipped.
+    fn bridge(&self, segments: &mut Vec<Arc<Segment>>, epochs: &LeaderEpochs, gap: Range<i64>) -> io::Result<()> {
         let now_ms = self.context.env.clock.wall_ms();
         if segments.last().is_none_or(|last| last.base_offset < gap.end) {
-            segments.push(Arc::new(Segment::create(self.disk(), &self.dir, gap.end, now_ms)?));
+            segments.push(Arc::new(Segment::create(&self.context.env.disk, &self.context.dir, gap.end, now_ms)?));
             // Before the placeholder, which a crash must not leave as the active segment.
-            self.disk().sync_dir(&self.dir)?;
+            self.context.env.disk.sync_dir(&self.context.dir)?;
         }
         let before = segments.iter().rfind(|segment| segment.base_offset < gap.end);
         let is_free = before.is_none_or(|before| before.end_offset().is_ok_and(|end| end <= gap.start));
@@ -41,14 +73,14 @@ impl Loader<'_> {
             batch.set_last_offset_delta(delta);
             let batch = batch.finish();
             segments.retain(|segment| segment.base_offset != gap.start);
-            let placeholder = Segment::create(self.disk(), &self.dir, gap.start, now_ms)?;
+            let placeholder = Segment::create(&self.context.env.disk, &self.context.dir, gap.start, now_ms)?;
             placeholder.file_to_write()?.write_all_at(&batch, 0)?;
             placeholder.publish_size(batch.len() as u64);
             placeholder.sync()?;
             segments.insert(segments.len() - 1, Arc::new(placeholder));
         }
-        self.disk().sync_dir(&self.dir)?;
-        self.disk().sync_dir(self.context.log_dir.path())
+        self.context.env.disk.sync_dir(&self.context.dir)?;
+        self.context.env.disk.sync_dir(self.context.log_dir.path())
     }
 
     /// Removes the placeholders that would hide restored records. Compaction may have emptied a placeholder.
@@ -59,13 +91,13 @@ impl Loader<'_> {
             if next.base_offset < end || before.last().is_some_and(|before| readable_end(before) > segment.base_offset)
             {
                 segments.remove(i).remove_files()?;
-                self.disk().sync_dir(&self.dir)?;
+                self.context.env.disk.sync_dir(&self.context.dir)?;
             }
         }
         Ok(())
     }
 
-    /// Reports again what earlier starts found lost, unless it was restored or retention has deleted the records behind it.
+    /// Reports the losses of earlier starts again, unless they were restored or retention has passed them.
     pub(super) fn recheck(
         &self,
         earlier: &[Loss],
@@ -78,7 +110,7 @@ impl Loader<'_> {
         for loss in earlier.iter().filter(|loss| loss.to >= log_start) {
             if loss.kind == LossKind::Missing {
                 for gap in uncovered(segments, loss.from..loss.to.min(log_end)) {
-                    self.dir.losses().report(Loss { from: gap.start, to: gap.end, ..loss.clone() });
+                    self.context.dir.losses().report(Loss { from: gap.start, to: gap.end, ..loss.clone() });
                     if gap.end == log_end {
                         self.bridge(segments, epochs, gap)?;
                     }
@@ -88,7 +120,7 @@ impl Loader<'_> {
                 && holder.find_damage().is_err()
             {
                 // The search reports the damage that is left. A file that cannot be searched counts as unchanged.
-                self.dir.losses().report(loss.clone());
+                self.context.dir.losses().report(loss.clone());
             }
         }
         Ok(())

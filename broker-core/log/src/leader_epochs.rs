@@ -9,21 +9,21 @@ pub struct EpochEntry {
     pub start_offset: i64,
 }
 
-/// The answer to OffsetForLeaderEpoch.
+/// The response to OffsetForLeaderEpoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochEndOffset {
-    /// The largest epoch not above the one asked for, -1 where there is none.
+    /// The largest epoch not above the requested one, or -1.
     pub epoch: i32,
     /// The offset after its last one, -1 where there is none.
     pub end_offset: i64,
 }
 
 impl EpochEndOffset {
-    /// Nothing is known.
+    /// The epoch is unknown.
     pub(crate) const UNDEFINED: Self = Self { epoch: -1, end_offset: -1 };
 }
 
-/// Epochs with rising number and start offset.
+/// Epochs in ascending order of number and start offset.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct LeaderEpochs {
     entries: Vec<EpochEntry>,
@@ -32,7 +32,8 @@ pub(super) struct LeaderEpochs {
 }
 
 impl LeaderEpochs {
-    /// From a checkpoint; entries that do not rise are dropped, as an interrupted upgrade or damage might leave them.
+    /// Takes the entries of a checkpoint. Entries that do not ascend, as after damage or an interrupted upgrade, are
+    /// dropped.
     pub(super) fn new(entries: Vec<EpochEntry>) -> Self {
         let mut epochs = Self::default();
         for entry in entries {
@@ -50,8 +51,8 @@ impl LeaderEpochs {
         self.entries.last().copied()
     }
 
-    /// Notes that `epoch` starts at `start_offset`. An epoch known already, or older than the last, changes nothing; an epoch that had no
-    /// record gives way to the one that starts at the same offset.
+    /// Records that `epoch` starts at `start_offset`. A known or older epoch is ignored. An epoch without records is
+    /// replaced by one that starts at the same offset.
     pub(super) fn assign(&mut self, epoch: i32, start_offset: i64) {
         if epoch < 0 || start_offset < 0 {
             return;
@@ -79,7 +80,7 @@ impl LeaderEpochs {
         }
         let after = self.entries.partition_point(|entry| entry.epoch <= epoch);
         let Some(next) = self.entries.get(after) else {
-            // Newer than all we know: the asker must look elsewhere.
+            // The epoch is newer than any in this log.
             return EpochEndOffset::UNDEFINED;
         };
         match after.checked_sub(1).and_then(|before| self.entries.get(before)) {
@@ -103,7 +104,7 @@ impl LeaderEpochs {
         }
     }
 
-    /// Forgets epochs that ended before `start_offset`; the one that holds it starts there now.
+    /// Drops the epochs that ended before `start_offset`. The epoch that contains it now starts there.
     pub(super) fn truncate_from_start(&mut self, start_offset: i64) {
         let passed = self.entries.partition_point(|entry| entry.start_offset <= start_offset);
         let Some(holder) = passed.checked_sub(1) else { return };
@@ -149,13 +150,13 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_without_records_gives_way() {
+    fn an_epoch_without_records_is_replaced() {
         let epochs = epochs(&[(0, 0), (1, 10), (2, 10)]);
         assert_eq!(epochs.entries().iter().map(|e| e.epoch).collect::<Vec<_>>(), [0, 2]);
     }
 
     #[test]
-    fn truncation_forgets_what_is_gone_and_keeps_what_holds_the_rest() {
+    fn truncation_keeps_only_epochs_with_remaining_records() {
         let mut cut = epochs(&[(0, 0), (1, 10), (2, 20)]);
         cut.truncate_from_end(20);
         assert_eq!(cut, LeaderEpochs { dirty: true, ..epochs(&[(0, 0), (1, 10)]) });

@@ -1,7 +1,9 @@
-//! What an interrupted deletion, cleaning or replacement left in a partition's directory, put in order before the partition is opened.
+//! Cleans up what an interrupted deletion, compaction or replacement left in a partition's directory, before the
+//! partition is opened.
 //!
-//! `.deleted` was to go and `.cleaned` is not finished: both are removed, what they came from is still there. `.swap`, which only Kafka
-//! makes, is finished and durable, and some of the segments that it replaces may be gone already: the replacement is completed.
+//! `.deleted` files were due for removal, and `.cleaned` files are incomplete copies of segments that still exist: both
+//! are removed. A `.swap` file, which only Kafka creates, is complete and durable, and some of the segments that it
+//! replaces may be gone already, so the replacement is completed.
 
 use std::io;
 use std::path::Path;
@@ -9,24 +11,24 @@ use std::path::Path;
 use levada_env::disk::FileKind;
 use levada_env::{Disk, OpenOptions};
 
-use super::segment::{
+use crate::segment::{
     CLEANED_SUFFIX, DELETED_SUFFIX, HeaderScan, LOG_SUFFIX, SEGMENT_SUFFIXES, SWAP_SUFFIX, file_name, parse_file_name,
 };
 
 /// Left by a checkpoint that was being replaced.
 const TEMPORARY_SUFFIX: &str = ".tmp";
 
-/// Ends of the names of files that are removed, whatever else becomes of what is in them.
+/// The suffixes of leftover files. None remains after the cleanup.
 const SUFFIXES: [&str; 4] = [DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX, TEMPORARY_SUFFIX];
 
-/// Puts the directory in order and gives the names of its files.
+/// Cleans up the directory and returns the names of its files.
 pub(super) fn clear(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<String>> {
     let names = files(disk, dir)?;
     if !names.iter().any(|name| is_leftover(name)) {
         return Ok(names);
     }
     let base_of = |name: &String, suffix: &str| parse_file_name(name.strip_suffix(suffix)?).map(|(base, _)| base);
-    // Several files are made in place of one: while one of them is not finished, none replaces anything.
+    // One segment may be split into several files. While one of them is incomplete, none replaces anything.
     let unfinished = names.iter().filter_map(|name| base_of(name, CLEANED_SUFFIX)).min().unwrap_or(i64::MAX);
     let log_swap = format!("{LOG_SUFFIX}{SWAP_SUFFIX}");
     for base in names.iter().filter(|name| name.ends_with(&log_swap)).filter_map(|name| base_of(name, SWAP_SUFFIX)) {
@@ -51,7 +53,7 @@ fn files(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<String>> {
     Ok(entries.filter(|entry| entry.kind == FileKind::File).map(|entry| entry.name).collect())
 }
 
-/// Puts the finished segment in the place of those whose records it has. The same again after a crash in the middle.
+/// Replaces the segments that the swap file covers. It is safe to repeat after a crash.
 fn complete(disk: &dyn Disk, dir: &Path, names: &[String], base: i64) -> io::Result<()> {
     let path = |base, suffix: &str| dir.join(file_name(base, suffix));
     let swap = path(base, &format!("{LOG_SUFFIX}{SWAP_SUFFIX}"));
@@ -62,7 +64,7 @@ fn complete(disk: &dyn Disk, dir: &Path, names: &[String], base: i64) -> io::Res
         tracing::error!(path = %swap.display(), %error, "a replacement is damaged, keeping the original segments");
         return Ok(());
     }
-    // Where nothing else is left, even a damaged one is better: it is verified like any segment.
+    // If the original is gone, a damaged replacement is better than nothing. It is verified like any segment.
     let end = end.unwrap_or(base);
     tracing::warn!(path = %swap.display(), end, "completing an interrupted replacement of segments");
     let logs = names.iter().filter_map(|name| parse_file_name(name)).filter(|(_, suffix)| *suffix == LOG_SUFFIX);
@@ -79,7 +81,7 @@ fn complete(disk: &dyn Disk, dir: &Path, names: &[String], base: i64) -> io::Res
     disk.sync_dir(dir)
 }
 
-/// The offset after the last batch of a log file that must be whole and have one.
+/// The offset after the last batch of a log file. Fails if the file is damaged or empty.
 fn end_offset(disk: &dyn Disk, path: &Path, base: i64) -> io::Result<i64> {
     let file = disk.open(path, OpenOptions::READ)?;
     let size = file.len()?;

@@ -1,73 +1,85 @@
-//! The log: partitions as directories of segment files in Kafka's on-disk format (`kafka-dump-log` reads them), made durable by group-committed
-//! fdatasync, recovered after a crash. Owns invariants 1, 2 (its durable half), 4, 5 and 9 for what is on disk.
+//! The log: partitions as directories of segment files in Kafka's on-disk format (`kafka-dump-log` reads them), made
+//! durable by group-committed syncs and recovered after a crash. It enforces invariants 1, 2 (its durable half), 4, 5
+//! and 9 for what is on disk.
 //!
-//! # For the layers above (replica, coordinators, quorum)
+//! # Use
+//! [`LogManager::open`] opens the log directories and recovers every partition. The manager creates, finds and deletes
+//! each [`PartitionLog`], runs retention, compaction and checkpoints after [`LogManager::start_background`], and ends
+//! with [`LogManager::shutdown`].
 //!
-//! ```text
-//! LogManager::open(env, LogManagerOptions { dirs, node_id, cluster_id, defaults, .. }).await? -> Arc<LogManager>
-//!     manager.get(&topic_partition) -> Option<PartitionLog>         (PartitionLog is a cheap clone)
-//!     manager.create(topic_partition, topic_id, LogConfig).await?   -> PartitionLog; no fsync, opens what is there
-//!     manager.delete(&topic_partition).await?                       rename to -delete at once, files go later
-//!     manager.partitions() -> Vec<PartitionLog>                     everything found on disk at open, and made since
-//!     manager.losses() -> Vec<Loss>                                 what is missing, damaged or unreadable; each was logged when found
-//!     manager.tail_cache(), manager.buf_pool()                      process-wide memory, shared with the server
-//!     manager.start_background()                                    retention, checkpoints, cleaning, flush.ms
-//!     manager.shutdown().await                                      sync, checkpoints, clean mark
+//! - **Append:** [`PartitionLog::validate`], then [`PartitionLog::reserve`], where a slow disk applies backpressure,
+//!   then [`PartitionLog::append`] and [`PartitionLog::wait_durable`]. A [`LogObserver`] is notified of the progress.
+//! - **Read:** [`PartitionLog::read`] returns whole batches, as slices of the tail cache or as a range of a file.
+//!   [`PartitionLog::materialise`] reads such a range into memory.
+//! - **Transactions:** [`PartitionLog::guard_transaction`], [`PartitionLog::last_stable_offset`] and
+//!   [`PartitionLog::aborted_transactions`].
+//! - **Replication:** [`PartitionLog::begin_term`], [`PartitionLog::end_offset_for_epoch`],
+//!   [`PartitionLog::truncate_to`] and [`PartitionLog::set_high_watermark`].
 //!
-//! log.validate(bytes, &ValidationRules).await? -> Result<ValidatedBatches, ValidationError>
-//!     CRC, structure, sizes, timestamps, LogAppendTime; the produce error table of the protocol sheet. Long ones run off the runtime;
-//!     validate_batches is the same on the caller's thread.
+//! # The components of a partition's log
+//! `partition_log::components` builds them. Each refers only to components above it in this table.
 //!
-//! log.reserve(bytes).await? -> AppendPermit                         room in the log directory's append queue; a slow disk pushes back here
-//! log.append(AppendRequest::leader(validated, leader_epoch), permit) -> impl Future<Output = Result<AppendInfo, LogError>>
-//!     queued when called (not when polled) and done whatever happens to the caller; resolves once written and readable.
-//!     AppendInfo { base_offset, last_offset, log_append_time_ms, log_start_offset, duplicate }
-//! log.wait_durable(end_offset).await -> Result<(), LogError>        until durable_end_offset >= end_offset (fsync policy),
-//!                                                                   at once under page-cache policy
-//! log.set_observer(Arc<dyn LogObserver>)                            on_append(end) / on_durable(end) / on_offline(cause): how the high
-//!                                                                   watermark moves and fetch waiters are woken; called on disk
-//!                                                                   threads, must not block
-//! log.read(start, ReadLimits { max_bytes, end_offset, at_least_one }).await -> Result<LogRead, LogError>
-//!     LogRead { data: ReadData::Slices(Vec<Bytes>) | ReadData::File(FileRange { file, position, len }), first_offset, end_bound, .. }
-//!     whole batches; a start inside a batch gives that whole batch. Slices may cut a batch after its header: BatchIter::of_chunks copes.
-//! log.materialise(ReadData).await -> Result<Vec<Bytes>, LogError>   a file range read into pooled memory
+//! | Component | Owns |
+//! |---|---|
+//! | `PartitionContext` | location, topic id, settings, observer, the closed flag |
+//! | `LogOffsets` | log start and end, high watermark, checkpointed recovery point, truncation count |
+//! | `SegmentList` | the segments, and their list on disk |
+//! | `EpochCache` | leader epochs and the current term |
+//! | `Transactions` | open transactions and the last stable offset |
+//! | `Syncer` | durable offsets, their waiters, and what the next sync must cover |
+//! | `Writer` | the writer lock, producer state, segment rolls |
+//! | `ChunkWriter`, `Appender`, `AppendQueue` | the append path: writing, staging, queueing |
+//! | `Validator`, `Reader`, `TimestampSearch`, `Scrubber`, `TailCopier` | no lock: they read published state |
+//! | `Retention`, `Cleaner`, `Truncator` | removal of records: oldest, superseded, newest |
 //!
-//! log.guard_transaction(producer, sequence) -> TransactionGuard     before the coordinator is asked; request.in_transaction(guard)
-//! log.last_stable_offset(hw); log.aborted_transactions(start, end).await
-//!
-//! log.log_start_offset() / log_end_offset() / durable_end_offset() / high_watermark()
-//! log.set_high_watermark(hw)                                        for checkpoints, retention and cleaning; replica owns its meaning
-//! log.offset_for_timestamp(ts, end).await -> Option<TimestampOffset>; log.max_timestamp(end).await
-//! log.assign_leader_epoch(epoch); log.end_offset_for_epoch(epoch) -> EpochEndOffset; log.latest_epoch()
-//! log.truncate_to(offset).await; log.delete_records_before(offset).await -> new log start offset
-//! log.update_config(LogConfig); log.config(); log.size(); log.topic_id()
-//! ```
-//!
-//! # Rules inside
-//! - One [`std::sync`]-like lock per partition (`Writer`) is held over every change of the segment list, on disk threads only. Readers never
-//!   take it: they see the published segment list, sizes and offsets.
-//! - The append job of a partition is alone (one in flight), so is its sync job. Order of publication after a write: index, segment size,
-//!   tail cache, log end offset, observer, answers.
-//! - Nothing is acknowledged from memory alone: `durable_end_offset` moves only after the sync of every file and directory entry below it
+//! # Rules
+//! - The writer lock is held over every change of the segment list, on disk threads only. Readers never take it: they
+//!   see the published segment list, sizes and offsets.
+//! - A partition has at most one append job and one sync job in flight. A write is published in this order: indexes,
+//!   leader epochs, transactions, segment size, tail cache, log end offset, observer, responses.
+//! - Under the fsync policy, `durable_end_offset` moves only after the sync of every file and directory entry below it
 //!   (invariant 1). A failed sync takes the log directory offline and is never retried.
+//!
+//! # Lock order
+//! A thread that holds a lock takes only locks further down this list.
+//!
+//! 1. `LogManager::creating`, or `CleanerControl::busy` for a whole compaction pass.
+//! 2. A partition's writer lock, or its `SyncState::serial`, never both. The `syncfs` job holds the `serial` of many
+//!    partitions, and takes each with `try_lock`.
+//! 3. `Checkpointer::written` or `Checkpointer::contents`. Retention and truncation write checkpoints under the writer
+//!    lock, so checkpointing must never take a writer lock.
+//! 4. `Checkpointer::absent` or `Checkpointer::unreadable`, then the `PartitionTable`.
+//! 5. The `SegmentList`, which is locked only to clone or replace the list, and the `EpochCache`.
+//! 6. A segment's `indexes` or `aborted`, which are held across reads and writes of their files. Then its `holes`.
+//! 7. `OpenFiles::open` or a `FileSlot::file`. The holder of one takes the other only with `try_lock`.
+//! 8. `SyncState::inner`, then `LogDir::offline`. `SyncQueue::state`, then `Pace`. `LogDir::checked`, then the times
+//!    of the last rejection and warning.
+//!
+//! No other lock of this crate is held while another is taken. The observer is called without its own lock: `on_append`
+//! under the writer lock, `on_durable` under the writer lock, `serial` or neither, and `on_offline` under whichever
+//! locks the failing thread holds. So an observer must not wait for an append or a sync.
 
 #![deny(clippy::unwrap_used, clippy::indexing_slicing)]
 
 mod aborted;
 mod append;
 mod append_queue;
+mod append_request;
 mod append_write;
 mod background;
 mod buf_pool;
 mod byte_budget;
 mod checkpoint;
+mod checkpointed;
 mod clean_segment;
 mod clean_transactions;
 mod cleaner;
+mod cleaner_control;
 mod config;
 mod contents;
 mod dir_checkpoints;
 mod dir_identity;
+mod epoch_cache;
 mod error;
 mod full_disk;
 mod gaps;
@@ -77,11 +89,16 @@ mod leftovers;
 mod load_dir;
 mod loader;
 mod log_dir;
+mod log_offsets;
 mod losses;
 mod manager;
 mod offset_index;
 mod open_files;
+mod options;
+mod partition_context;
 mod partition_log;
+mod partition_table;
+mod producer_recovery;
 mod producer_snapshot;
 mod producer_state;
 mod read;
@@ -91,6 +108,7 @@ mod restore_stray;
 mod retention;
 mod scrub;
 mod segment;
+mod segment_list;
 mod shutdown;
 mod sync;
 mod tail_cache;
@@ -100,42 +118,42 @@ mod takeover_gaps;
 mod tests;
 mod time_index;
 mod timestamps;
+mod topic_partition;
+mod transaction_guard;
 mod transactions;
+mod trash;
 mod truncate;
 mod validate;
 mod validate_run;
+mod writer;
 
 pub use aborted::AbortedTransaction;
-pub use append_queue::AppendRequest;
-pub use append_queue::{AppendInfo, FrameRoom};
+pub use append_request::{AppendInfo, AppendRequest, FrameRoom};
 pub use buf_pool::{BufPool, PooledBuf};
-pub(crate) use byte_budget::ByteBudget;
 pub use checkpoint::{decode_uuid, encode_uuid};
 pub use config::LogConfig;
-pub use error::LogError;
-pub use error::OpenError;
+pub use error::{LogError, OpenError};
 pub use leader_epochs::EpochEndOffset;
+#[cfg(test)]
 pub(crate) use leader_epochs::EpochEntry;
-use levada_env::OpenOptions;
 pub use log_dir::LogDir;
-pub use losses::Loss;
-pub use losses::LossKind;
-pub use manager::{LogManager, LogManagerOptions};
+#[cfg(test)]
+pub(crate) use log_dir::SyncCounts;
+pub use losses::{Loss, LossKind};
+pub use manager::LogManager;
 pub use open_files::DescriptorShares;
-pub use partition_log::LogObserver;
-pub use partition_log::{PartitionLog, TopicPartition};
+pub use options::{DEFAULT_SYNCFS_MIN_FILES, LogManagerOptions};
+pub use partition_context::LogObserver;
+pub use partition_log::PartitionLog;
 pub use producer_state::KnownProducer;
 pub use read::{FileRange, LogRead, ReadData, ReadLimits};
 pub use rejected_batches::RejectedBatches;
-pub use sync::DEFAULT_SYNCFS_MIN_FILES;
-#[cfg(test)]
-pub(crate) use sync::SyncCounts;
-pub(crate) use tail_cache::TailCache;
-pub use transactions::{TransactionGuard, TransactionGuards};
+pub use topic_partition::TopicPartition;
+pub use transaction_guard::{TransactionGuard, TransactionGuards};
 pub use validate::ValidationError;
 #[cfg(test)]
 pub(crate) use validate::validate_batches;
 pub use validate::{AppendOrigin, ValidationRules};
 
-/// The directory in the first log directory that belongs to the consensus of the cluster. No partition can have this name.
+/// The Raft directory, inside the first log directory. No partition can have this name.
 pub const RAFT_DIR: &str = "raft";

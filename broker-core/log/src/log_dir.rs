@@ -8,66 +8,88 @@ use std::sync::{Arc, OnceLock};
 
 use levada_env::disk::{DiskLock, FileKind};
 use levada_env::process::is_out_of_descriptors;
-use levada_env::{Env, Instant, IoClass, time::Duration};
+use levada_env::time::Duration;
+use levada_env::{Env, Instant, IoClass};
 use parking_lot::{Mutex, RwLock};
 
-use super::byte_budget::ByteBudget;
-use super::cleaner::Cleaning;
-use super::retention::Trash;
-use super::sync::{SyncCounts, SyncQueue};
-use super::{LogConfig, LogError, LogManagerOptions};
+use crate::byte_budget::ByteBudget;
+use crate::cleaner_control::CleanerControl;
+use crate::config::LogConfig;
+use crate::error::LogError;
+use crate::options::LogManagerOptions;
+use crate::topic_partition::TopicPartition;
+use crate::trash::Trash;
 
-/// Free space is asked for again after this many bytes were appended, however much there was.
+/// Free space is checked again after at most this many appended bytes.
 const RECHECK_BYTES: i64 = 64 << 20;
-/// How often a full disk is asked again.
+/// The interval between checks of a full disk.
 const RECHECK_FULL: Duration = Duration::from_millis(200);
-/// A disk that stays full is told of so often.
-const TELL_FULL: Duration = Duration::from_secs(60);
-/// One that has space again after so long is told of: near the limit small records fit while large ones do not.
-const TELL_AGAIN: Duration = Duration::from_secs(1);
+/// The interval between warnings about a full disk.
+const LOG_FULL_INTERVAL: Duration = Duration::from_secs(60);
+/// The minimum time after a warning before free space is logged: near the limit, small records fit while large ones do
+/// not.
+const LOG_RECOVERY_AFTER: Duration = Duration::from_secs(1);
 
-/// One part in so many of the reserve is for the metadata log alone.
-const WAY_OUT: u64 = 4;
+/// The reserve divided by this is for the metadata log alone.
+const METADATA_RESERVE_DIVISOR: u64 = 4;
 
-/// For so long after a refused write the disk counts as full, whatever the system says of its free space.
-const REFUSED_LATELY: Duration = Duration::from_secs(5);
+/// How long the disk counts as full after a rejected write, whatever free space the system reports.
+const FULL_AFTER_REJECTION: Duration = Duration::from_secs(5);
 
-/// Of the append queue's bytes, one part in so many comes on top for the broker's own topics.
+/// Internal topics get an additional append queue, whose size is the ordinary one's divided by this.
 const RESERVED_QUEUE: usize = 4;
 
-/// Tells the directory's partitions why it is out of service.
+/// The directory suffix of a deleted partition.
+pub(super) const DELETE_SUFFIX: &str = "-delete";
+
+/// The suffix of a directory that belongs to no known topic. It is left for the operator.
+pub(super) const STRAY_SUFFIX: &str = "-stray";
+
+/// The syncs of a log directory, by kind.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct SyncCounts {
+    /// Syncs of a single partition.
+    pub alone: u64,
+    /// Syncs of the whole file system.
+    pub together: u64,
+    /// Partition syncs that the file system syncs replaced.
+    pub covered: u64,
+}
+
+/// Notifies the directory's partitions that it is offline, with the cause.
 type OfflineListener = Box<dyn Fn(&str) + Send + Sync>;
 /// Writes the directory's recovery points.
 type Checkpointer = Box<dyn Fn() + Send + Sync>;
 
-/// See the module. One per directory, shared by its partitions.
+/// A log directory, shared by its partitions.
 pub struct LogDir {
-    /// Where it is.
     path: Arc<PathBuf>,
-    /// Number among the node's log directories; its append thread.
+    /// The index among the node's log directories, which selects the append thread.
     pub(super) lane: u16,
     env: Env,
-    /// Kept back for internal topics and the metadata log.
+    /// Bytes reserved for internal topics and the metadata log.
     reserve: u64,
     /// Cached free bytes minus what was appended since; may go negative.
     available: AtomicI64,
-    /// When free space was last asked for, and whether there was too little.
+    /// When free space was last checked, and whether the disk was full.
     checked: Mutex<Option<(Instant, bool)>>,
     offline: RwLock<Option<Arc<str>>>,
     offline_listener: OnceLock<OfflineListener>,
-    refused: AtomicU64,
+    rejected: AtomicU64,
     /// Append jobs that have ended.
     append_jobs: AtomicU64,
-    /// When a write was last refused for lack of space.
-    last_refused: Mutex<Option<Instant>>,
-    /// When a full disk was last told of; `None` while there is space.
-    told_full: Mutex<Option<Instant>>,
+    /// When a write was last rejected for lack of space.
+    last_rejected: Mutex<Option<Instant>>,
+    /// When a full disk was last logged, or `None` while there is space.
+    logged_full: Mutex<Option<Instant>>,
     /// Bytes of batches that wait to be written: of ordinary topics, and of those that may use the reserve.
     queue: ByteBudget,
     reserved_queue: ByteBudget,
-    pub(super) cleaning: Cleaning,
+    pub(super) cleaning: CleanerControl,
     trash: Mutex<Trash>,
-    pub(super) syncs: SyncQueue,
+    syncs_alone: AtomicU64,
+    syncs_together: AtomicU64,
+    syncs_covered: AtomicU64,
     checkpointer: OnceLock<Checkpointer>,
     lock: Mutex<Option<Box<dyn DiskLock>>>,
 }
@@ -86,7 +108,6 @@ impl LogDir {
         options: &LogManagerOptions,
         lock: Option<Box<dyn DiskLock>>,
     ) -> Self {
-        let syncs = SyncQueue::open(&env, &path, options.syncfs_min_files);
         Self {
             path: Arc::new(path),
             lane,
@@ -98,13 +119,15 @@ impl LogDir {
             checked: Mutex::new(None),
             offline: RwLock::new(None),
             offline_listener: OnceLock::new(),
-            refused: AtomicU64::new(0),
+            rejected: AtomicU64::new(0),
             append_jobs: AtomicU64::new(0),
-            last_refused: Mutex::new(None),
-            told_full: Mutex::new(None),
-            cleaning: Cleaning::new(options.cleaner_bytes),
+            last_rejected: Mutex::new(None),
+            logged_full: Mutex::new(None),
+            cleaning: CleanerControl::new(options.cleaner_bytes),
             trash: Mutex::default(),
-            syncs,
+            syncs_alone: AtomicU64::new(0),
+            syncs_together: AtomicU64::new(0),
+            syncs_covered: AtomicU64::new(0),
             checkpointer: OnceLock::new(),
             lock: Mutex::new(lock),
         }
@@ -115,13 +138,13 @@ impl LogDir {
         &self.path
     }
 
-    /// Why it is out of service, if it is.
+    /// The cause, if the directory is offline.
     pub fn offline_cause(&self) -> Option<Arc<str>> {
         self.offline.read().clone()
     }
 
-    /// Sets who is told, once, when the directory goes out of service: on the disk thread that saw the failure, under whatever locks of
-    /// its partition that holds.
+    /// Sets the listener that is called once when the directory goes offline. It runs on the disk thread that saw the
+    /// failure, under any partition locks that this thread holds.
     pub(super) fn set_offline_listener(&self, listener: OfflineListener) {
         let _ = self.offline_listener.set(listener);
     }
@@ -133,8 +156,8 @@ impl LogDir {
         }
     }
 
-    /// Takes the directory out of service: an fsync that failed may have lost what it covered, and asking again would hide it. Only a
-    /// restart, which verifies what is on disk, brings it back.
+    /// Takes the directory offline. A failed fsync may have lost data, and a retry would hide that. Only a restart,
+    /// which verifies the logs, brings the directory back.
     pub(super) fn fail(&self, operation: &str, error: &io::Error) -> LogError {
         let mut offline = self.offline.write();
         if let Some(cause) = offline.as_ref() {
@@ -152,14 +175,14 @@ impl LogDir {
         LogError::LogDirOffline { cause }
     }
 
-    /// Whether records of ordinary topics are refused for lack of space.
+    /// Whether records of ordinary topics are rejected for lack of space.
     pub fn is_refusing(&self) -> bool {
         let now = self.env.clock.now();
-        let lately = self.last_refused.lock().is_some_and(|at| now.duration_since(at) < REFUSED_LATELY);
+        let lately = self.last_rejected.lock().is_some_and(|at| now.duration_since(at) < FULL_AFTER_REJECTION);
         lately || self.env.disk.available_space(&self.path).is_ok_and(|free| free < self.reserve)
     }
 
-    /// [`Self::is_refusing`], asked on the directory's append thread: it does not return while a write hangs.
+    /// Checks for a full disk on the directory's append thread, so it does not return while a write hangs.
     pub async fn probe_is_full(self: Arc<Self>) -> bool {
         let (disk, class) = (self.env.disk.clone(), IoClass::Append { lane: self.lane });
         levada_env::disk::run(&*disk, class, move || self.is_refusing()).await.unwrap_or(false)
@@ -174,31 +197,32 @@ impl LogDir {
         self.append_jobs.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Whether `bytes` more may be written. Ordinary topics leave the reserve alone, the broker's own topics the last part of it.
+    /// Fails unless `bytes` more may be written. Ordinary topics cannot use the reserve, and internal topics cannot use
+    /// its last part.
     pub(super) fn admit(&self, bytes: usize, config: &LogConfig) -> Result<(), LogError> {
         let floor = match config {
             LogConfig { metadata: true, .. } => 0,
-            LogConfig { internal: true, .. } => (self.reserve / WAY_OUT) as i64,
+            LogConfig { internal: true, .. } => (self.reserve / METADATA_RESERVE_DIVISOR) as i64,
             _ => self.reserve as i64,
         };
         let left = self.available.fetch_sub(bytes as i64, Ordering::Relaxed) - bytes as i64;
         if left >= floor {
             return Ok(());
         }
-        // The allowance is used up, or was never asked for. A disk found full is not asked at each append.
+        // The allowance is used up or unknown. A full disk is not checked on every append.
         let mut checked = self.checked.lock();
         let now = self.env.clock.now();
         let found_full_lately = checked.is_some_and(|(at, full)| full && now.duration_since(at) < RECHECK_FULL);
         if !found_full_lately && let Ok(free) = self.env.disk.available_space(&self.path) {
             let free = i64::try_from(free).unwrap_or(i64::MAX);
-            // Only a part of plenty is handed out before asking again, since others write to the disk too.
+            // Only part of the free space is granted before the next check, since others write to the disk too.
             let allowance = free.min(self.reserve as i64 + RECHECK_BYTES + bytes as i64);
             self.available.store(allowance - bytes as i64, Ordering::Relaxed);
             let fits = allowance - bytes as i64 >= floor;
             *checked = Some((now, !fits));
             if fits {
                 if !config.internal
-                    && self.told_full.lock().take_if(|at| now.duration_since(*at) >= TELL_AGAIN).is_some()
+                    && self.logged_full.lock().take_if(|at| now.duration_since(*at) >= LOG_RECOVERY_AFTER).is_some()
                 {
                     tracing::info!(dir = %self.path.display(), "disk space is available again; accepting records");
                 }
@@ -219,8 +243,9 @@ impl LogDir {
         self.queue.used() + self.reserved_queue.used()
     }
 
-    /// Whether a file of `bytes` may be written beside the one that it will replace. Half of the reserve is open to the broker's own
-    /// topics, which shrink by it; the other half is left to their appends. Say [`LogDir::space_changed`] when it is over.
+    /// Fails unless a file of `bytes` may be written beside the one that it will replace. Internal topics may use half
+    /// of the reserve, since this shrinks them; the other half is left for their appends. Call
+    /// [`LogDir::space_changed`] afterwards.
     pub(super) fn admit_rewrite(&self, bytes: u64, internal: bool) -> Result<(), LogError> {
         let floor = if internal { self.reserve / 2 } else { self.reserve };
         match self.env.disk.available_space(&self.path) {
@@ -228,7 +253,7 @@ impl LogDir {
                 Err(LogError::StorageFull { dir: Arc::clone(&self.path) })
             }
             Ok(free) => {
-                // Appends meanwhile have what is left.
+                // Concurrent appends may use the remainder.
                 let left = i64::try_from(free - bytes).unwrap_or(i64::MAX);
                 self.available.fetch_min(left, Ordering::Relaxed);
                 Ok(())
@@ -237,22 +262,22 @@ impl LogDir {
         }
     }
 
-    /// Files went or came: the next append asks for free space again.
+    /// Makes the next append check the free space, after files were added or removed.
     pub(super) fn space_changed(&self) {
         self.available.store(0, Ordering::Relaxed);
         *self.checked.lock() = None;
     }
 
     pub(super) fn storage_full(&self) -> LogError {
-        let refused = self.refused.fetch_add(1, Ordering::Relaxed) + 1;
+        let rejected = self.rejected.fetch_add(1, Ordering::Relaxed) + 1;
         let now = self.env.clock.now();
-        *self.last_refused.lock() = Some(now);
-        let mut told = self.told_full.lock();
-        if told.is_none_or(|at| now.duration_since(at) >= TELL_FULL) {
-            *told = Some(now);
+        *self.last_rejected.lock() = Some(now);
+        let mut logged = self.logged_full.lock();
+        if logged.is_none_or(|at| now.duration_since(at) >= LOG_FULL_INTERVAL) {
+            *logged = Some(now);
             let (dir, reserve) = (self.path.display(), self.reserve);
             tracing::warn!(
-                %dir, reserve, refused,
+                %dir, reserve, rejected,
                 "no disk space left except the reserve; records are rejected until space is freed. Enlarge the \
                  disk, delete a topic, or empty a topic with retention.ms=0; retention.bytes never deletes the \
                  newest segment of a partition"
@@ -261,7 +286,8 @@ impl LogDir {
         LogError::StorageFull { dir: Arc::clone(&self.path) }
     }
 
-    /// An error of a write or a directory change: a full disk and too many open files pass, anything else takes the directory out of service.
+    /// Handles a failed write or directory operation. A full disk and too many open files are transient; anything else
+    /// takes the directory offline.
     pub(super) fn write_failed(&self, operation: &str, error: &io::Error) -> LogError {
         if LogError::is_full(error) {
             return self.storage_full();
@@ -274,33 +300,54 @@ impl LogDir {
         self.fail(operation, error)
     }
 
-    /// How records were made durable so far.
+    /// The number of syncs so far, by kind.
     pub fn sync_counts(&self) -> SyncCounts {
-        self.syncs.counts()
+        let [alone, together, covered] =
+            [&self.syncs_alone, &self.syncs_together, &self.syncs_covered].map(|count| count.load(Ordering::Relaxed));
+        SyncCounts { alone, together, covered }
     }
 
-    /// Writes refused for lack of space so far.
+    pub(super) fn count_sync_alone(&self) {
+        self.syncs_alone.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Counts one `syncfs` that covered `partitions` partitions.
+    pub(super) fn count_sync_together(&self, partitions: u64) {
+        self.syncs_together.fetch_add(1, Ordering::Relaxed);
+        self.syncs_covered.fetch_add(partitions, Ordering::Relaxed);
+    }
+
+    /// A unique name for the directory of a partition that is deleted or set aside.
+    pub(super) fn name_aside(&self, partition: &TopicPartition, suffix: &str) -> PathBuf {
+        let suffix = format!("-{}.{:016x}{suffix}", partition.partition(), self.env.rng.next_u64());
+        // A file name has at most 255 bytes; topic names are ASCII.
+        let topic: String = partition.topic().chars().take(255 - suffix.len()).collect();
+        self.path.join(format!("{topic}{suffix}"))
+    }
+
+    /// The number of writes rejected for lack of space.
     pub fn refused_writes(&self) -> u64 {
-        self.refused.load(Ordering::Relaxed)
+        self.rejected.load(Ordering::Relaxed)
     }
 
     pub(super) fn set_checkpointer(&self, checkpointer: Checkpointer) {
         let _ = self.checkpointer.set(checkpointer);
     }
 
-    /// Writes the recovery points now, on the calling disk thread: before files go that recovery would otherwise miss.
+    /// Writes the recovery points now, on the calling disk thread. Call it before deleting files that recovery would
+    /// report as lost.
     pub(super) fn checkpoint_now(&self) {
         if let Some(checkpointer) = self.checkpointer.get() {
             checkpointer();
         }
     }
 
-    /// Lets another process, or a new manager in this one, have the directory. Nothing may be written afterwards.
+    /// Unlocks the directory for another process or a new manager. Nothing may be written afterwards.
     pub(super) fn release(&self) {
         *self.lock.lock() = None;
     }
 
-    /// Has files or directories removed once it is `at`.
+    /// Schedules files or directories for removal at `at`.
     pub(super) fn remove_later(&self, paths: Vec<PathBuf>, at: Instant) {
         let mut trash = self.trash.lock();
         for path in paths {

@@ -1,5 +1,5 @@
-//! What the logs of a node should hold and do not, or hold and cannot read. Each is logged as an error with its partition, offsets and file when
-//! it is found, and listed for the metrics. Each start checks the missing and damaged ranges again (`gaps`).
+//! Records that are missing, damaged or unreadable. Each loss is logged as an error with its partition, offsets and
+//! file when it is found, and listed for the metrics. Each start checks the missing and damaged ranges again (`gaps`).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,12 +11,12 @@ use levada_env::time::Duration;
 use levada_env::{Clock, Instant};
 use parking_lot::Mutex;
 
-use super::TopicPartition;
+use crate::topic_partition::TopicPartition;
 
-/// What is still unreadable is logged again after so long, when a read asks for it.
-const AGAIN: Duration = Duration::from_secs(60);
-/// A range further back than this many others is counted with its partition, not listed by itself.
-const MOST: usize = 1000;
+/// The interval at which reads log a range that is still unreadable.
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+/// The maximum number of ranges that are listed. Further ones are only logged.
+const MAX_LISTED: usize = 1000;
 
 /// Why records are not served.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,7 +25,7 @@ pub enum LossKind {
     Missing,
     /// Their bytes are not what was written.
     Damaged,
-    /// The system does not let the file be read: its owner, its mode, or the disk.
+    /// The file cannot be read, because of its owner, its mode, or the disk.
     Unreadable,
 }
 
@@ -51,11 +51,11 @@ impl fmt::Display for LossKind {
 pub struct Loss {
     /// The partition.
     pub partition: TopicPartition,
-    /// Why.
+    /// Why they are not served.
     pub kind: LossKind,
     /// First offset.
     pub from: i64,
-    /// Exclusive.
+    /// The exclusive end offset.
     pub to: i64,
     /// The file or directory.
     pub path: PathBuf,
@@ -63,13 +63,13 @@ pub struct Loss {
     pub cause: String,
 }
 
-/// See the module. One per node.
+/// The known losses of a node.
 #[derive(Debug)]
 pub(super) struct Losses {
     clock: Arc<dyn Clock>,
     found: Mutex<BTreeMap<(TopicPartition, i64), (Loss, Instant)>>,
     has_unreadable: AtomicBool,
-    /// Whether anything was ever reported. Spares the fetches of a sound node the lock.
+    /// Whether anything was ever reported. It lets fetches on a healthy node skip the lock.
     has_any: AtomicBool,
 }
 
@@ -86,7 +86,7 @@ impl Losses {
         let mut found = self.found.lock();
         if let Some((known, at)) = found.get(&key)
             && known.kind == loss.kind
-            && (loss.kind != LossKind::Unreadable || now.duration_since(*at) < AGAIN)
+            && (loss.kind != LossKind::Unreadable || now.duration_since(*at) < REPORT_INTERVAL)
         {
             return;
         }
@@ -101,12 +101,12 @@ impl Losses {
             LossKind::Unreadable => "records cannot be read; their consumers wait until the file is readable",
         };
         tracing::error!(%partition, from, to, path = %path.display(), %cause, "{what}");
-        if found.len() < MOST || found.contains_key(&key) {
+        if found.len() < MAX_LISTED || found.contains_key(&key) {
             found.insert(key, (loss, now));
         }
     }
 
-    /// A file of the partition was read: what was unreadable in `from..to` no longer is.
+    /// Clears the unreadable ranges in `from..to`, after a successful read.
     pub(super) fn readable(&self, partition: &TopicPartition, from: i64, to: i64) {
         if !self.has_unreadable.load(Ordering::Acquire) {
             return;
@@ -128,7 +128,7 @@ impl Losses {
         self.found.lock().retain(|(of, _), _| of != partition);
     }
 
-    /// The missing and damaged ranges of a partition, which a restart does not mend.
+    /// The missing and damaged ranges of a partition, which persist across restarts.
     pub(super) fn lasting(&self, partition: &TopicPartition) -> Vec<Loss> {
         if !self.has_any.load(Ordering::Acquire) {
             return Vec::new();
@@ -138,7 +138,7 @@ impl Losses {
         losses.map(|(_, (loss, _))| loss).filter(|loss| loss.kind != LossKind::Unreadable).cloned().collect()
     }
 
-    /// All that are known, by partition and offset.
+    /// All known losses, ordered by partition and offset.
     pub(super) fn list(&self) -> Vec<Loss> {
         self.found.lock().values().map(|(loss, _)| loss.clone()).collect()
     }

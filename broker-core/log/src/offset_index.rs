@@ -1,8 +1,9 @@
 //! The sparse offset index of a segment: `%020d.index`, entries of int32 relative offset and int32 file position, one per
 //! `index.interval.bytes`.
 //!
-//! An entry holds the last offset of a batch and where that batch starts, as Kafka's do. The active segment's index lives in memory and is
-//! written out now and then; after a crash it is rebuilt from the log, so the file need not be durable before the segment is rolled.
+//! An entry holds the last offset of a batch and the batch's position, as in Kafka. The active segment's index is in
+//! memory and written periodically. After a crash it is rebuilt from the log, so the file need not be durable before
+//! the segment is rolled.
 
 /// Bytes of an entry on disk.
 pub(super) const ENTRY_LEN: usize = 8;
@@ -15,7 +16,7 @@ pub(super) struct OffsetIndex {
 }
 
 impl OffsetIndex {
-    /// Reads a file; `None` where it is not an index of a log file of `log_size` bytes (cut off, not rising, past the end).
+    /// Decodes an index file. Returns `None` if it is truncated, not ascending, or points past `log_size`.
     pub(super) fn decode(bytes: &[u8], log_size: u64) -> Option<Self> {
         if !bytes.len().is_multiple_of(ENTRY_LEN) {
             return None;
@@ -53,7 +54,7 @@ impl OffsetIndex {
         after.checked_sub(1).and_then(|at| self.entries.get(at)).map_or(0, |entry| entry.1)
     }
 
-    /// The last offset of the first known batch that starts at or behind `position`.
+    /// The last offset of the first indexed batch that starts at or after `position`.
     pub(super) fn offset_from(&self, position: u32) -> Option<u32> {
         let before = self.entries.partition_point(|entry| entry.1 < position);
         self.entries.get(before).map(|entry| entry.0)
@@ -67,7 +68,7 @@ impl OffsetIndex {
         self.entries.last().copied()
     }
 
-    /// The bytes of the entries the file does not have yet, and where they go.
+    /// The encoded entries that the file lacks, and their file position.
     pub(super) fn unwritten(&self) -> (Vec<u8>, u64) {
         let mut out = Vec::new();
         for (offset, position) in self.entries.iter().skip(self.written) {
@@ -83,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn look_ups_give_the_nearest_entry_in_front() {
+    fn lookups_return_the_nearest_preceding_entry() {
         let mut index = OffsetIndex::default();
         for (offset, position) in [(9, 100), (19, 200), (29, 300)] {
             index.push(offset, position);
@@ -98,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_index_is_refused() {
+    fn rejects_invalid_index_files() {
         let mut index = OffsetIndex::default();
         index.push(9, 100);
         index.push(19, 200);

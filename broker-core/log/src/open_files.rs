@@ -1,8 +1,8 @@
 //! The open segment files of a node: at most a share of the file descriptors that the process may have, however many partitions there are.
 //!
-//! A segment opens its file when the file is needed and keeps it open. Where that makes too many, the files that were not used lately are
-//! closed, and opened again by whoever needs them next. A file with data that was not synced is synced before it is closed: the system tells
-//! of a failed write only those who have the file open.
+//! A segment opens its file on demand and keeps it open. Above the limit, files that were not used recently are closed,
+//! and reopened on their next use. A file with unsynced data is synced before it is closed, because the system reports
+//! a failed write only on descriptors that are open.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,32 +14,32 @@ use levada_env::DiskFile;
 use levada_env::process::open_files_limit;
 use parking_lot::Mutex;
 
-use super::TopicPartition;
-use super::losses::Losses;
+use crate::losses::Losses;
+use crate::topic_partition::TopicPartition;
 
-/// Fewer open files than this would be opened and closed all the time.
+/// With a lower limit, files would be opened and closed constantly.
 const MIN_FILES: usize = 16;
 
-/// How the file descriptors of the process are shared out.
+/// How the file descriptors of the process are divided.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DescriptorShares {
     /// Segment files that stay open.
     pub segments: usize,
-    /// Further segment files that answers to fetches keep open until they are written.
-    pub answers: usize,
+    /// Additional segment files that fetch responses keep open until they are sent.
+    pub responses: usize,
     /// Connections of Kafka clients.
     pub clients: usize,
 }
 
 impl DescriptorShares {
-    /// Of a process that may have `limit` descriptors. Half is for clients; an eighth is left to everything else: REST, connectors, files
-    /// that are open for a moment.
+    /// The shares of `limit` descriptors. Half is for clients, and an eighth is left for the rest: REST, connectors and
+    /// briefly opened files.
     pub fn of(limit: u64) -> Self {
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        Self { segments: (limit / 4).max(MIN_FILES), answers: (limit / 8).max(1), clients: (limit / 2).max(1) }
+        Self { segments: (limit / 4).max(MIN_FILES), responses: (limit / 8).max(1), clients: (limit / 2).max(1) }
     }
 
-    /// Of this process.
+    /// The shares of this process's limit.
     pub fn of_process() -> Self {
         Self::of(open_files_limit())
     }
@@ -59,12 +59,12 @@ impl PartitionDir {
         Self { path, name, files: Arc::clone(files), losses: Arc::clone(losses) }
     }
 
-    /// Which partition it is of.
+    #[inline]
     pub(super) fn name(&self) -> &TopicPartition {
         &self.name
     }
 
-    /// Where is reported what it should hold and does not.
+    /// Where the partition's losses are reported.
     pub(super) fn losses(&self) -> &Losses {
         &self.losses
     }
@@ -92,25 +92,25 @@ impl AsRef<Path> for PartitionDir {
 #[derive(Debug, Default)]
 pub(super) struct FileSlot {
     file: Mutex<Option<Arc<dyn DiskFile>>>,
-    /// Used since it was last looked at for closing.
+    /// Used since the last eviction scan.
     used: AtomicBool,
     /// In the list of open files.
     listed: AtomicBool,
-    /// A write is going on whose end was not announced yet.
+    /// A write has begun and is not published yet.
     writing: AtomicBool,
     /// Written since the last sync began.
     dirty: AtomicBool,
-    /// Stays open: its name is another file's by now.
+    /// Must stay open, because another file has taken its name.
     pinned: AtomicBool,
-    /// A sync before closing failed. The system tells that once, so that whoever syncs next must hear it from here.
+    /// A sync before closing failed. The system reports that only once, so this flag fails the next use of the file.
     lost: AtomicBool,
 }
 
-/// What became of a file that was to be closed.
+/// The result of an attempt to close a file.
 enum Closing {
     Closed,
     InUse,
-    /// It has to be synced before.
+    /// It must be synced first.
     Dirty,
 }
 
@@ -126,17 +126,17 @@ impl FileSlot {
         self.writing.store(false, Ordering::Release);
     }
 
-    /// A sync is about to begin that covers everything written so far, and whose failure takes the log directory out of service.
+    /// Called before a sync that covers everything written so far, and whose failure takes the log directory offline.
     pub(super) fn sync_begins(&self) {
         self.dirty.store(false, Ordering::Release);
     }
 
-    /// Whether the file may not be closed.
+    /// Sets whether the file must stay open.
     pub(super) fn pin(&self, pinned: bool) {
         self.pinned.store(pinned, Ordering::Release);
     }
 
-    /// Closes the file unless somebody uses it or it has to be synced.
+    /// Closes the file unless it is in use or has unsynced data.
     pub(super) fn close_if_unused(&self) {
         self.close();
     }
@@ -155,7 +155,7 @@ impl FileSlot {
         Closing::Closed
     }
 
-    /// Syncs what only page-cache topics leave unsynced for long.
+    /// Syncs the file before it is closed. Only page-cache topics leave data unsynced for long.
     fn sync(&self) {
         let Some(file) = self.file.lock().clone() else { return };
         self.sync_begins();
@@ -166,11 +166,11 @@ impl FileSlot {
     }
 }
 
-/// See the module. One per node.
+/// The known losses of a node.
 #[derive(Debug)]
 pub(super) struct OpenFiles {
     shares: DescriptorShares,
-    /// Those that are open, and some that were closed since; the one looked at last is the last.
+    /// The open files, and some that were closed since. The one scanned last is at the back.
     open: Mutex<VecDeque<Weak<FileSlot>>>,
     leased: AtomicUsize,
 }
@@ -180,7 +180,7 @@ impl OpenFiles {
         Arc::new(Self { shares, open: Mutex::default(), leased: AtomicUsize::new(0) })
     }
 
-    /// How many files may be open, as far as is known without looking at each.
+    /// An upper bound of the number of open files.
     pub(super) fn count(&self) -> usize {
         self.open.lock().len()
     }
@@ -205,12 +205,12 @@ impl OpenFiles {
         if !slot.listed.swap(true, Ordering::AcqRel) {
             self.open.lock().push_back(Arc::downgrade(slot));
         }
-        self.make_room();
+        self.enforce_limit();
         Ok(file)
     }
 
-    /// Closes files until there are no more than there may be; what is in use stays.
-    fn make_room(&self) {
+    /// Closes files until the limit is met. Files in use stay open.
+    fn enforce_limit(&self) {
         while let Some(dirty) = self.close_down_to(self.shares.segments) {
             dirty.sync();
             if matches!(dirty.close(), Closing::Closed) {
@@ -220,18 +220,19 @@ impl OpenFiles {
         }
     }
 
-    /// Closes files that were not used lately until `most` are open. If that does not suffice: one that would do if it was synced.
-    fn close_down_to(&self, most: usize) -> Option<Arc<FileSlot>> {
+    /// Closes files that were not used recently until at most `limit` are open. If that is not enough, returns one that
+    /// can be closed after a sync.
+    fn close_down_to(&self, limit: usize) -> Option<Arc<FileSlot>> {
         let mut open = self.open.lock();
         let mut dirty = None;
-        // Once around takes the marks of use away, once more finds those that got none.
+        // The first round clears the `used` flags, and the second finds the files that were not used since.
         for _ in 0..open.len() * 2 {
-            if open.len() <= most {
+            if open.len() <= limit {
                 return None;
             }
             let weak = open.pop_front()?;
             let Some(slot) = weak.upgrade() else { continue };
-            // Taken off before it is closed: whoever opens it again from then on puts it on the list again.
+            // Unlist it before closing it, so that a concurrent open lists it again.
             slot.listed.store(false, Ordering::Release);
             let closing = if slot.used.swap(false, Ordering::Relaxed) { Closing::InUse } else { slot.close() };
             if !matches!(closing, Closing::Closed) && !slot.listed.swap(true, Ordering::AcqRel) {
@@ -244,7 +245,8 @@ impl OpenFiles {
         dirty
     }
 
-    /// The process has no descriptor left: closes half of the files that nobody uses. False where there is none. Waits for no disk.
+    /// Closes idle files until half of the files are left, when the process has run out of descriptors. Returns false
+    /// if none was closed. Never waits for the disk.
     pub(super) fn relieve(&self) -> bool {
         let Some(mut open) = self.open.try_lock() else { return false };
         let (before, enough) = (open.len(), open.len() / 2);
@@ -262,15 +264,16 @@ impl OpenFiles {
         open.len() < before
     }
 
-    /// Leave to hand an open file to an answer that is written later. `None` while too many answers hold one, unless it is `needed`.
+    /// Permission for a response to hold an open file until it is sent. Returns `None` while too many responses hold
+    /// one, unless it is `needed`.
     pub(super) fn lease(self: &Arc<Self>, needed: bool) -> Option<Lease> {
         let leased = self.leased.fetch_add(1, Ordering::AcqRel);
         let lease = Lease(Arc::clone(self));
-        (needed || leased < self.shares.answers).then_some(lease)
+        (needed || leased < self.shares.responses).then_some(lease)
     }
 }
 
-/// Counts an open file that an answer holds; given back when dropped.
+/// Counts an open file that a response holds, until it is dropped.
 #[derive(Debug)]
 pub(super) struct Lease(Arc<OpenFiles>);
 
@@ -292,14 +295,14 @@ mod tests {
         for limit in [256, 1024, 4096, 1 << 20] {
             let shares = DescriptorShares::of(limit);
             assert_eq!(shares.clients as u64, limit / 2);
-            assert!(((shares.segments + shares.answers + shares.clients) as u64) < limit);
+            assert!(((shares.segments + shares.responses + shares.clients) as u64) < limit);
         }
     }
 
     #[test]
-    fn what_is_dirty_is_synced_before_it_is_closed_and_a_failure_is_remembered() {
+    fn syncs_a_dirty_file_before_closing_it_and_remembers_a_failure() {
         let sim = SimEnv::new(1);
-        let files = OpenFiles::new(DescriptorShares { segments: 2, answers: 1, clients: 1 });
+        let files = OpenFiles::new(DescriptorShares { segments: 2, responses: 1, clients: 1 });
         sim.disk.create_dir_all(Path::new("/d")).unwrap();
         let slots: Vec<Arc<FileSlot>> = (0..4).map(|_| Arc::default()).collect();
         let open = |i: usize| {

@@ -5,12 +5,12 @@
 //! int16 version = 1 | uint32 CRC-32C of all that follows | int32 count
 //! count x { int64 producer id, int16 epoch, int32 last sequence, int64 last offset, int32 offset delta, int64 timestamp,
 //!           int32 coordinator epoch, int64 first offset of the open transaction or -1 }
-//! then ours, which Kafka's reader passes over:
+//! then ours, which Kafka's reader ignores:
 //! "LVD1" | int32 count | count x { int64 producer id, int32 batches, batches x { int32 last sequence, int64 last offset,
 //!                                  int32 offset delta, int64 timestamp } }
 //! ```
-//! Kafka keeps only the last batch of each producer over a restart; with the extension all five come back, so a retry of any batch in
-//! flight is still known as a duplicate after a restart (invariant 5).
+//! Kafka keeps only the last batch of each producer across a restart. The extension keeps all five, so a retry of any
+//! in-flight batch is still recognized as a duplicate (invariant 5).
 
 use std::collections::VecDeque;
 
@@ -62,7 +62,7 @@ fn encode_extension(states: &ProducerStates, body: &mut Vec<u8>) {
     }
 }
 
-/// Reads a file; the error says what is wrong with it.
+/// Decodes a snapshot file.
 pub(super) fn decode(bytes: &[u8]) -> Result<ProducerStates, &'static str> {
     let mut input = Input(bytes);
     let short = "the snapshot is truncated";
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn all_batches_of_all_producers_come_back() {
+    fn all_batches_of_all_producers_round_trip() {
         let mut states = ProducerStates::default();
         for i in 0..6 {
             states.entries.insert(i64::try_from(i).unwrap(), entry(i));

@@ -1,22 +1,23 @@
-//! Idempotent producers of one partition: the last batches of each, to tell a duplicate from a gap (invariant 5).
+//! The idempotent producers of one partition, with the last batches of each, to distinguish a duplicate from a gap
+//! (invariant 5).
 //!
-//! Lives under the partition's writer lock. Checks come before the write, updates after it; a failed write therefore changes nothing.
+//! The partition's writer lock guards this state. If a write fails, its updates are undone.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use levada_env::{Instant, IoClass};
+use levada_env::Instant;
 use levada_wire::records::control::{ControlType, EndTxnMarker};
 use levada_wire::records::{BatchHeader, NO_PRODUCER_ID};
 
-use super::LogError;
-use super::transactions::TransactionGuard;
-use super::validate::AppendOrigin;
+use crate::error::LogError;
+use crate::transaction_guard::TransactionGuard;
+use crate::validate::AppendOrigin;
 
 /// Batches remembered per producer: a client has at most this many in flight.
 pub(super) const BATCHES_KEPT: usize = 5;
 
-/// Producers remembered per partition. Past it those go that were silent for longest, as if their time were over: a client that takes a
-/// new id for every batch must not make this grow for as long as an id lives (invariant 9).
+/// The maximum number of producers per partition. Beyond it, the longest idle ones expire early, so that a client with
+/// a new id for every batch cannot exhaust memory (invariant 9).
 const PRODUCERS_KEPT: usize = 100_000;
 
 /// One appended batch of a producer.
@@ -42,7 +43,7 @@ impl BatchMetadata {
         self.last_offset - i64::from(self.offset_delta)
     }
 
-    /// Sequence numbers go from 2^31-1 to 0.
+    /// Sequence numbers wrap from 2^31-1 to 0.
     fn first_sequence(&self) -> i32 {
         ((i64::from(self.last_sequence) - i64::from(self.offset_delta)) & 0x7fff_ffff) as i32
     }
@@ -58,7 +59,7 @@ pub(super) struct ProducerEntry {
     /// First offset of the open transaction, or -1.
     pub(super) current_txn_first_offset: i64,
     pub(super) last_timestamp: i64,
-    /// When its last batch came, or when it was found on disk. Not on disk itself.
+    /// When its last batch arrived, or when it was loaded. This is not persisted.
     pub(super) seen: Option<Instant>,
 }
 
@@ -92,28 +93,12 @@ pub struct KnownProducer {
     pub transaction_start: Option<i64>,
 }
 
-impl super::PartitionLog {
-    /// The producers that the partition knows.
-    pub async fn producers(&self) -> Result<Vec<KnownProducer>, LogError> {
-        let known = |(id, entry): (&i64, &ProducerEntry)| KnownProducer {
-            id: *id,
-            epoch: entry.epoch,
-            last_sequence: entry.batches.back().map_or(-1, |batch| batch.last_sequence),
-            last_timestamp: entry.last_timestamp,
-            coordinator_epoch: entry.coordinator_epoch,
-            transaction_start: Some(entry.current_txn_first_offset).filter(|first| *first >= 0),
-        };
-        self.run(IoClass::Maintenance, move |inner| inner.writer.lock().producers.entries.iter().map(known).collect())
-            .await
-    }
-}
-
-/// The answer to "may this batch be appended?".
+/// The result of a successful sequence check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SequenceCheck {
-    /// Yes.
+    /// The batch is new.
     Append,
-    /// It already was, as this batch.
+    /// The batch duplicates this one.
     Duplicate(BatchMetadata),
 }
 
@@ -133,7 +118,8 @@ pub(super) struct ProducerStates {
 }
 
 impl ProducerStates {
-    /// Holds a leader's append against what is known. A transaction may begin only where `guard` says that the coordinator knows of it.
+    /// Checks a leader's append against the producer's state. A transaction may begin only with a valid `guard`, which
+    /// shows that the coordinator has verified it.
     pub(super) fn check(
         &self,
         header: &BatchHeader,
@@ -149,25 +135,25 @@ impl ProducerStates {
             let (current, got) = (entry.epoch, header.producer_epoch);
             return Err(LogError::InvalidProducerEpoch { producer_id, current, got });
         }
-        // Coordinators number nothing, and ask about the transaction themselves.
+        // Coordinators use no sequence numbers, and verify the transaction themselves.
         if origin == AppendOrigin::Coordinator && (header.is_control() || header.is_transactional()) {
             return Ok(SequenceCheck::Append);
         }
         let checked = Self::check_sequence(entry, header, guard)?;
         let open = entry.filter(|entry| entry.current_txn_first_offset >= 0);
-        let may_go_on = if header.is_transactional() {
-            let goes_on = open.is_some_and(|entry| entry.epoch == header.producer_epoch);
-            goes_on || guard.is_some_and(TransactionGuard::is_valid)
+        let is_allowed = if header.is_transactional() {
+            let continues = open.is_some_and(|entry| entry.epoch == header.producer_epoch);
+            continues || guard.is_some_and(TransactionGuard::is_valid)
         } else {
             open.is_none()
         };
-        if checked == SequenceCheck::Append && !may_go_on {
+        if checked == SequenceCheck::Append && !is_allowed {
             return Err(LogError::NoTransaction { producer_id });
         }
         Ok(checked)
     }
 
-    /// Refuses a marker of a coordinator that was replaced.
+    /// Rejects a marker from a fenced coordinator.
     pub(super) fn check_marker(&self, header: &BatchHeader, marker: EndTxnMarker) -> Result<(), LogError> {
         let producer_id = header.producer_id;
         let current = self.entries.get(&producer_id).map_or(-1, |entry| entry.coordinator_epoch);
@@ -181,8 +167,8 @@ impl ProducerStates {
         guard: Option<&TransactionGuard>,
     ) -> Result<SequenceCheck, LogError> {
         let producer_id = header.producer_id;
-        // Nothing known (first batch, or forgotten by retention): any sequence number is a beginning. But of the batches that came while the
-        // coordinator was asked, the first one is.
+        // An unknown producer (new, or expired) may start at any sequence number. But of the batches that arrived
+        // during verification, only the lowest may be the first.
         let begins = |got: i32| match guard.map(TransactionGuard::first_sequence).filter(|first| *first < got) {
             Some(expected) => Err(LogError::OutOfOrderSequence { producer_id, expected, got }),
             None => Ok(SequenceCheck::Append),
@@ -210,8 +196,8 @@ impl ProducerStates {
         }
     }
 
-    /// Takes in a batch that came `now`, with the marker that a control batch holds. Gives what was known of its producer before, for
-    /// [`ProducerStates::restore`], and what became of its transaction.
+    /// Applies a batch that arrived at `now`, with its marker if it is a control batch. Returns the producer's previous
+    /// state, for [`ProducerStates::restore`], and the effect on its transaction.
     pub(super) fn update(
         &mut self,
         header: &BatchHeader,
@@ -254,13 +240,13 @@ impl ProducerStates {
             }
         }
         if self.entries.len() > PRODUCERS_KEPT + PRODUCERS_KEPT / 10 {
-            self.forget_silent();
+            self.evict_idle();
         }
         Some(Update { undo: Undo { producer_id, before }, step })
     }
 
-    /// Forgets those that were silent for longest, until there are as many as are kept.
-    fn forget_silent(&mut self) {
+    /// Drops the longest idle producers, down to [`PRODUCERS_KEPT`].
+    fn evict_idle(&mut self) {
         let age = |entry: &ProducerEntry| (entry.seen, entry.batches.back().map_or(-1, |batch| batch.last_offset));
         let mut ages: Vec<_> = self.entries.values().map(age).collect();
         let surplus = ages.len().saturating_sub(PRODUCERS_KEPT);
@@ -271,7 +257,7 @@ impl ProducerStates {
         }
     }
 
-    /// Takes back an update whose write failed.
+    /// Undoes an update whose write failed.
     pub(super) fn restore(&mut self, undo: Undo) {
         match undo.before {
             Some(entry) => self.entries.insert(undo.producer_id, entry),
@@ -279,13 +265,14 @@ impl ProducerStates {
         };
     }
 
-    /// Forgets producers silent since before `oldest`, but none with an open transaction. The time of their records says nothing: who
-    /// writes old records now must still be known when a batch is repeated (invariant 5).
+    /// Drops the producers that are idle since before `oldest`, except those with an open transaction. Record
+    /// timestamps are ignored: a producer that writes old records must still have its duplicates detected (invariant
+    /// 5).
     pub(super) fn expire(&mut self, oldest: Instant) {
         self.entries.retain(|_, entry| entry.current_txn_first_offset >= 0 || entry.seen >= Some(oldest));
     }
 
-    /// Has everyone count as seen `now`: they were read from disk.
+    /// Marks all producers as seen at `now`, after they were loaded from disk.
     pub(super) fn seen_at(&mut self, now: Instant) {
         self.entries.values_mut().for_each(|entry| entry.seen = Some(now));
     }
@@ -298,7 +285,7 @@ pub(super) struct Update {
     pub(super) step: Option<TransactionStep>,
 }
 
-/// How a producer was before an update.
+/// A producer's state before an update.
 #[derive(Debug)]
 pub(super) struct Undo {
     producer_id: i64,
@@ -331,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_five_batches_are_known_as_duplicates_and_gaps_are_refused() {
+    fn detects_duplicates_of_the_last_five_batches_and_rejects_gaps() {
         let mut states = ProducerStates::default();
         for i in 0..7 {
             let header = batch(0, i * 10, 10, i64::from(i) * 10);
@@ -381,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_write_is_taken_back() {
+    fn a_failed_write_is_undone() {
         let mut states = ProducerStates::default();
         let undo = states.update(&batch(0, 0, 1, 0), None, None).unwrap().undo;
         let known = states.clone();
@@ -406,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_id_for_every_batch_does_not_grow_the_state_and_costs_the_silent_ones() {
+    fn evicts_idle_producers_beyond_the_limit() {
         let mut states = ProducerStates::default();
         let (mut header, start) = (batch(0, 0, 1, 0), Instant::now());
         for i in 0..(PRODUCERS_KEPT as i64 * 5 / 4) {

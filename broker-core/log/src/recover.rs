@@ -1,15 +1,16 @@
-//! After a stop that was not orderly, or where what is on the disk does not fit the checkpoints: everything past the recovery point is verified
-//! and the torn tail cut. What was synced before stays, also behind damage.
+//! Recovery after an unclean shutdown, or when the files do not match the checkpoints. Everything past the recovery
+//! point is verified, and a torn tail is truncated. Synced records are kept, even those after damage.
 
 use std::io;
 use std::sync::Arc;
 
 use levada_env::DiskFile;
 
-use super::leader_epochs::LeaderEpochs;
-use super::loader::Loader;
-use super::losses::{Loss, LossKind};
-use super::segment::{Found, IndexBuilder, LOG_SUFFIX, Segment, file_name, is_damage};
+use crate::checkpointed::Checkpointed;
+use crate::leader_epochs::LeaderEpochs;
+use crate::losses::{Loss, LossKind};
+use crate::partition_context::PartitionContext;
+use crate::segment::{IndexBuilder, LOG_SUFFIX, ScannedBatch, Segment, file_name, is_damage};
 
 /// Distance of index entries, in bytes.
 const INDEX_INTERVAL: u64 = 4096;
@@ -19,35 +20,55 @@ struct RecoveredSegment {
     cut: bool,
 }
 
-/// How far a segment is right.
+/// The result of verifying a segment.
 struct Walked {
     end: u64,
     next_offset: i64,
-    /// The offset from which on it has to go.
+    /// The offset at which the segment must be truncated.
     cut_at: Option<i64>,
-    /// Where the gap in front of the last batch begins, if there is a gap: that batch's base offset may be the damage.
+    /// The start of the gap before the last batch, if there is one: that batch's base offset may be the damage.
     gap_at: Option<i64>,
     reason: String,
     indexes: IndexBuilder,
 }
 
-impl Loader<'_> {
-    /// Verifies everything past the recovery point; all of it where the recovery point cannot be this log's, since it lies past the end.
+/// Verifies and repairs the segments of a log that is being opened.
+pub(super) struct Recovery<'a> {
+    context: &'a PartitionContext,
+    known: Checkpointed,
+    /// Everything below this offset was on disk.
+    synced_end: i64,
+    /// The largest recovery point ever written. Retention and compaction may have changed the log up to it.
+    covered: i64,
+}
+
+impl<'a> Recovery<'a> {
+    pub(super) fn new(context: &'a PartitionContext, known: Checkpointed, covered: i64) -> Self {
+        Self { context, known, synced_end: known.recovery_point, covered }
+    }
+
+    /// The recovery point that can be trusted: 0 if recovery had to verify the whole log.
+    pub(super) fn recovery_point(&self) -> i64 {
+        self.known.recovery_point
+    }
+
+    /// Verifies everything past the recovery point. If that lies past the log end, it cannot be trusted, and the whole
+    /// log is verified.
     pub(super) fn recover(&mut self, segments: &mut Vec<Arc<Segment>>, epochs: &mut LeaderEpochs) -> io::Result<i64> {
         let log_end = self.recover_unsynced(segments, epochs)?;
         let recovery_point = self.known.recovery_point;
-        // Where the checkpoint is certain to be this log's, what is missing below it is simply gone.
+        // If the checkpoint certainly belongs to this log, the records missing below it are lost.
         if log_end >= recovery_point || self.known.held.is_some() {
             return Ok(log_end);
         }
-        tracing::error!(partition = %self.name, log_end, recovery_point, "records that were on disk are damaged or gone, verifying the whole log");
+        tracing::error!(partition = %self.context.name(), log_end, recovery_point, "records that were on disk are damaged or gone, verifying the whole log");
         (self.known.recovery_point, self.known.certain) = (0, false);
-        // Taken from the batches again, from the first on.
+        // The epochs are rebuilt from all batches.
         *epochs = LeaderEpochs::default();
         self.recover_unsynced(segments, epochs)
     }
 
-    /// Verifies what lies past the recovery point, cuts the log where it stops being right, makes what remains durable.
+    /// Verifies everything past the recovery point, truncates the log at the first invalid batch, and syncs the rest.
     fn recover_unsynced(&self, segments: &mut Vec<Arc<Segment>>, epochs: &mut LeaderEpochs) -> io::Result<i64> {
         let mut log_end = self.known.log_start_offset;
         let mut kept = 0;
@@ -55,13 +76,13 @@ impl Loader<'_> {
         for (i, segment) in segments.iter().enumerate() {
             let next_base = segments.get(i + 1).map(|next| next.base_offset);
             if next_base.is_some_and(|next| next <= self.known.recovery_point) {
-                // Wholly below: flushed with its indexes when it was closed.
+                // Entirely below the recovery point: it was flushed with its indexes when it was closed.
                 (log_end, kept) = (next_base.unwrap_or(log_end), i + 1);
                 continue;
             }
-            // Past the recovery point segments join without a gap, unless one between was lost with what was not synced; then nothing behind
-            // it was acknowledged either. Retention and cleaning touch only what the checkpoint covers. Where synced records are gone, no crash
-            // made the gap, and what is behind it may have been acknowledged.
+            // Past the recovery point, segments are contiguous unless a crash lost an unsynced one, and then nothing
+            // after it was acknowledged. Retention and compaction touch only what the checkpoint covers. If synced
+            // records are missing, no crash caused the gap, and later records may have been acknowledged.
             let joins =
                 if i == 0 { segment.base_offset <= self.known.recovery_point } else { segment.base_offset == log_end };
             let is_unsynced = segment.base_offset > self.covered && log_end >= self.synced_end;
@@ -78,18 +99,18 @@ impl Loader<'_> {
         }
         let mut dropped = segments.split_off(kept);
         for segment in &dropped {
-            tracing::error!(partition = %self.name, base_offset = segment.base_offset, bytes = segment.size(), "dropping a segment that follows damaged data");
+            tracing::error!(partition = %self.context.name(), base_offset = segment.base_offset, bytes = segment.size(), "dropping a segment that follows damaged data");
             let mut marked = Vec::new();
             segment.mark_deleted(&mut marked)?;
             for path in marked {
-                self.disk().remove_file(&path)?;
+                self.context.env.disk.remove_file(&path)?;
             }
         }
         dropped.clear();
         if segments.is_empty() {
             log_end = self.known.log_start_offset.max(self.known.recovery_point);
             let now_ms = self.context.env.clock.wall_ms();
-            segments.push(Arc::new(Segment::create(self.disk(), &self.dir, log_end, now_ms)?));
+            segments.push(Arc::new(Segment::create(&self.context.env.disk, &self.context.dir, log_end, now_ms)?));
         }
         if cut || log_end > self.known.recovery_point {
             for segment in segments.iter().filter(|segment| segment.size() > 0) {
@@ -97,8 +118,8 @@ impl Loader<'_> {
             }
         }
         // Even with nothing to verify, the segment file itself may be younger than the last sync of the directory.
-        self.disk().sync_dir(&self.dir)?;
-        self.disk().sync_dir(self.context.log_dir.path())?;
+        self.context.env.disk.sync_dir(&self.context.dir)?;
+        self.context.env.disk.sync_dir(self.context.log_dir.path())?;
         Ok(log_end)
     }
 
@@ -111,7 +132,7 @@ impl Loader<'_> {
         let recovered = self.walk(segment, next_base, epochs)?;
         let damaged_from = recovered.cut_at.map(|offset| recovered.gap_at.unwrap_or(offset));
         if damaged_from.is_some_and(|offset| offset < self.synced_end) && segment.find_damage()? {
-            // Not the torn end of what was being written, but damage in what was synced: what is behind it stays.
+            // This is damage in synced data, not a torn write, so the records after it are kept.
             return self.walk(segment, next_base, epochs).and_then(|again| self.cut(segment, again));
         }
         self.cut(segment, recovered)
@@ -132,7 +153,7 @@ impl Loader<'_> {
         for found in segment.scan(0, size)? {
             let found = found.and_then(|found| self.verify(segment, &*file, found, walked.next_offset, &mut buffer));
             match found {
-                // Behind a hole, and never synced: it was written behind a write that did not arrive.
+                // Unsynced data after a hole: it follows a write that never reached the disk.
                 Ok(found) if found.position != walked.end && walked.next_offset >= self.synced_end => break,
                 Ok(found) => {
                     walked.gap_at = (found.header.base_offset > walked.next_offset).then_some(walked.next_offset);
@@ -147,20 +168,20 @@ impl Loader<'_> {
                 Err(error) => return Err(error),
             }
         }
-        // The end of a closed segment that was synced stays as it is: the log goes on in the next one.
-        let goes_on =
+        // The damaged end of a closed, synced segment is left as it is, and the log continues in the next segment.
+        let continues =
             next_base.is_some_and(|next| next <= self.synced_end) && segment.hole_after(walked.end) == Some(walked.end);
-        if walked.end < size && !goes_on {
+        if walked.end < size && !continues {
             walked.cut_at = Some(walked.next_offset);
         }
         Ok(walked)
     }
 
-    /// Cuts a segment where the walk through it ended, unless that was its end.
+    /// Truncates a segment where its verification stopped, if that was before its end.
     fn cut(&self, segment: &Segment, walked: Walked) -> io::Result<RecoveredSegment> {
         if walked.cut_at.is_some() {
             tracing::warn!(
-                partition = %self.name, base_offset = segment.base_offset, position = walked.end, bytes = segment.size() - walked.end,
+                partition = %self.context.name(), base_offset = segment.base_offset, position = walked.end, bytes = segment.size() - walked.end,
                 next_offset = walked.next_offset, reason = %walked.reason, "truncating the log at incomplete or damaged data"
             );
             segment.file()?.truncate(walked.end)?;
@@ -171,30 +192,11 @@ impl Loader<'_> {
         Ok(RecoveredSegment { next_offset: walked.next_offset, cut: walked.cut_at.is_some() })
     }
 
-    /// Has the log go on where it ended when it was last synced, if what is there ends before: offsets that were given out are not given out
-    /// again (invariant 4).
-    pub(super) fn restore_end(
-        &self,
-        segments: &mut Vec<Arc<Segment>>,
-        epochs: &LeaderEpochs,
-        log_end: i64,
-    ) -> io::Result<i64> {
-        let end = self.known.held.map_or(0, |held| held.end);
-        if log_end >= end {
-            return Ok(log_end);
-        }
-        let (partition, path) = (self.dir.name().clone(), self.dir.to_path_buf());
-        let cause = format!("the log ends at {log_end}, and was synced up to {end}");
-        self.dir.losses().report(Loss { partition, kind: LossKind::Missing, from: log_end, to: end, path, cause });
-        self.bridge(segments, epochs, log_end..end)?;
-        Ok(end)
-    }
-
-    /// Holds the files against the list of segments that there have to be.
+    /// Compares the files with the list of expected segments, and reports losses.
     pub(super) fn check_segments(&self, segments: &[Arc<Segment>], listed: &[(i64, u64)]) -> io::Result<()> {
         for pair in listed.windows(2) {
             let [(base_offset, size), (next, _)] = *pair else { continue };
-            // A crash may take what was never synced.
+            // A crash may lose what was never synced.
             let next = next.min(self.synced_end);
             let start = base_offset.max(self.known.log_start_offset);
             if next <= start {
@@ -217,24 +219,31 @@ impl Loader<'_> {
                 }
             };
             if from < next {
-                let path = self.dir.join(file_name(base_offset, LOG_SUFFIX));
-                let partition = self.dir.name().clone();
-                self.dir.losses().report(Loss { partition, kind: LossKind::Missing, from, to: next, path, cause });
+                let path = self.context.dir.join(file_name(base_offset, LOG_SUFFIX));
+                let partition = self.context.name().clone();
+                self.context.dir.losses().report(Loss {
+                    partition,
+                    kind: LossKind::Missing,
+                    from,
+                    to: next,
+                    path,
+                    cause,
+                });
             }
         }
         Ok(())
     }
 
-    /// Checks one batch: its place, and its checksum where it lies past the recovery point (everywhere, if what an orderly stop left does
-    /// not fit together).
+    /// Checks the offsets of one batch, and its checksum if it lies past the recovery point. After an inconsistent
+    /// clean shutdown, every checksum is checked.
     fn verify(
         &self,
         segment: &Segment,
         file: &dyn DiskFile,
-        found: Found,
+        found: ScannedBatch,
         expected: i64,
         buffer: &mut Vec<u8>,
-    ) -> io::Result<Found> {
+    ) -> io::Result<ScannedBatch> {
         let header = &found.header;
         let damaged = |text: String| io::Error::new(io::ErrorKind::InvalidData, text);
         if header.base_offset < expected || !segment.can_hold_offset(header.last_offset()) {

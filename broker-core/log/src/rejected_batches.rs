@@ -1,4 +1,5 @@
-//! Rejects the batches that an idempotent producer had already sent behind a rejected one, with the same retriable error.
+//! Rejects the batches that an idempotent producer had already sent after a rejected one, with the same retriable
+//! error.
 //!
 //! The cause of a rejection can end between two pipelined requests, as when this broker becomes the leader. Without this rule:
 //! - A partition that does not know the producer would append the second batch. librdkafka then reports the first as delivered, and

@@ -6,6 +6,7 @@
 mod damage;
 mod indexes;
 mod names;
+mod read;
 mod scan;
 
 use std::io;
@@ -19,7 +20,6 @@ use parking_lot::Mutex;
 
 use super::aborted::AbortedIndex;
 use super::open_files::{FileSlot, PartitionDir};
-use damage::Hole;
 pub(super) use damage::is_damage;
 pub(super) use indexes::IndexBuilder;
 use indexes::{IndexFiles, Indexes, relative};
@@ -27,12 +27,14 @@ pub(super) use names::{
     CLEANED_SUFFIX, DELETED_SUFFIX, INDEX_SUFFIX, LOG_SUFFIX, SEGMENT_SUFFIXES, SNAPSHOT_SUFFIX, SWAP_SUFFIX,
     TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, file_name, parse_file_name,
 };
-pub(super) use scan::{Found, HeaderScan};
+pub(super) use read::{read_batch, read_failed};
+use scan::Hole;
+pub(super) use scan::{HeaderScan, ScannedBatch};
 
-/// Distance of the entries of indexes made anew.
+/// The distance between the entries of rebuilt indexes, in bytes.
 const REBUILD_INTERVAL: u64 = 4096;
 
-/// See the module.
+/// What a follower does with its diverging records.
 #[derive(Debug)]
 pub(super) struct Segment {
     pub(super) base_offset: i64,
@@ -43,19 +45,19 @@ pub(super) struct Segment {
     size: AtomicU64,
     /// `None` until first needed, for a segment found on disk.
     indexes: Mutex<Option<Indexes>>,
-    /// The same for the aborted transactions whose markers are in it.
+    /// The aborted transactions whose markers are in this segment. `None` until first needed.
     aborted: Mutex<Option<AbortedIndex>>,
-    /// Largest timestamp and the last offset of its batch; `i64::MIN` until known.
+    /// The largest timestamp, or `i64::MIN` until it is known.
     max_timestamp: AtomicI64,
     /// Timestamp of the first batch, `i64::MIN` until there is one.
     first_timestamp: AtomicI64,
-    /// Replaced by a cleaned segment of the same name: readers may still use it, but its files' names are not its own any more.
+    /// Replaced by a cleaned segment of the same name. Readers may still use it, but it must not touch files by name.
     detached: AtomicBool,
-    /// What of the file is damaged, as far as is known.
+    /// The known damaged ranges of the file.
     holes: Mutex<Arc<Vec<Hole>>>,
-    /// Ranges of bytes whose checksums are known to be right.
+    /// Byte ranges whose checksums have been verified.
     verified: Mutex<Vec<(u64, u64)>>,
-    /// Wall time at which the segment was made or found.
+    /// The wall time at which the segment was created or loaded.
     pub(super) created_ms: i64,
 }
 
@@ -71,9 +73,9 @@ impl Segment {
         *segment.indexes.lock() = Some(Indexes::default());
         *segment.aborted.lock() = Some(AbortedIndex::empty());
         segment.max_timestamp.store(-1, Ordering::Relaxed);
-        // All that comes was checked before it is written.
+        // Everything that is appended has been validated.
         *segment.verified.lock() = vec![(0, u64::MAX)];
-        // Left-overs of a segment that was cut off or never acknowledged.
+        // Remove the leftovers of a segment that was truncated away or never acknowledged.
         segment.index_files().remove()?;
         ignore_missing(disk.remove_file(&segment.path(TXN_INDEX_SUFFIX)))?;
         dir.files().file(&segment.file, || disk.open(&segment.path(LOG_SUFFIX), OpenOptions::REPLACE))?;
@@ -129,7 +131,7 @@ impl Segment {
         self.used.store(true, Ordering::Relaxed);
         let path = || self.path(LOG_SUFFIX);
         self.dir.files().file(&self.file, || match self.disk.open(&path(), OpenOptions::WRITE) {
-            // Someone took the right to write away: what is there can be read all the same.
+            // Without write permission, the file can still be read.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                 self.disk.open(&path(), OpenOptions::READ).map_err(|_| error)
             }
@@ -137,13 +139,14 @@ impl Segment {
         })
     }
 
-    /// The same for a write, whose end [`Segment::publish_size`] announces.
+    /// The open log file, for a write that ends with [`Segment::publish_size`].
     pub(super) fn file_to_write(&self) -> io::Result<Arc<dyn DiskFile>> {
         self.file.write_begins();
         self.file()
     }
 
-    /// Makes everything written so far durable. A failure is for the log directory to deal with: it is told once.
+    /// Syncs everything written so far. The system reports a failure only once, so the caller must pass it to the log
+    /// directory.
     pub(super) fn sync(&self) -> io::Result<()> {
         let file = self.file()?;
         self.file.sync_begins();
@@ -162,12 +165,12 @@ impl Segment {
         }
         self.file.close_if_unused();
         let mut indexes = self.indexes.lock();
-        if indexes.as_ref().is_some_and(Indexes::may_be_forgotten) {
+        if indexes.as_ref().is_some_and(Indexes::can_be_unloaded) {
             *indexes = None;
         }
         drop(indexes);
         let mut aborted = self.aborted.lock();
-        if aborted.as_ref().is_some_and(AbortedIndex::may_be_forgotten) {
+        if aborted.as_ref().is_some_and(AbortedIndex::can_be_unloaded) {
             *aborted = None;
         }
     }
@@ -198,7 +201,7 @@ impl Segment {
         self.first_timestamp.store(header.max_timestamp, Ordering::Relaxed);
     }
 
-    /// The offset after the last batch, found by looking behind the last index entry.
+    /// The offset after the last batch, found by scanning from the last index entry.
     pub(super) fn end_offset(&self) -> io::Result<i64> {
         let from = self.with_indexes(|indexes| indexes.offset.last().map_or(0, |(_, position)| u64::from(position)))?;
         let mut end = self.base_offset;
@@ -217,17 +220,17 @@ impl Segment {
     pub(super) fn max_timestamp(&self) -> io::Result<i64> {
         let is_unknown = || self.max_timestamp.load(Ordering::Relaxed) == i64::MIN;
         if is_unknown() {
-            self.around_damage(|| self.with_indexes(|_| ()))?;
+            self.rescan_corrupt_ranges(|| self.with_indexes(|_| ()))?;
         }
         if is_unknown() {
-            // The indexes were made again as far as the file is whole: what is behind the damage may be newer.
+            // The indexes were rebuilt only up to the damage, and records after it may be newer.
             self.find_damage()?;
             self.with_indexes(|_| ())?;
         }
         Ok(self.max_timestamp.load(Ordering::Relaxed).max(-1))
     }
 
-    /// Adds index entries for a batch just written at `position`. Memory has them even where writing them out fails.
+    /// Adds index entries for a batch just written at `position`. They are kept in memory even if writing them fails.
     pub(super) fn index_batch(&self, header: &BatchHeader, position: u64) -> io::Result<()> {
         let (offset, max_timestamp) = (self.relative(header.last_offset()), self.max_timestamp()?);
         let mut slot = self.indexes.lock();
@@ -253,7 +256,7 @@ impl Segment {
         self.write_aborted(AbortedIndex::write)
     }
 
-    /// Writes the index of aborted transactions with `write`, unless the name is another segment's by now.
+    /// Writes the index of aborted transactions with `write`, unless the segment is detached.
     fn write_aborted(
         &self,
         write: impl FnOnce(&mut AbortedIndex, &dyn Disk, &Path) -> io::Result<()>,
@@ -266,21 +269,21 @@ impl Segment {
         }
     }
 
-    /// Runs `look` on the aborted transactions whose markers are in the segment, reading them first if need be.
-    pub(super) fn with_aborted<T>(&self, look: impl FnOnce(&mut AbortedIndex) -> T) -> io::Result<T> {
+    /// Runs `visit` on the segment's index of aborted transactions, loading it if necessary.
+    pub(super) fn with_aborted<T>(&self, visit: impl FnOnce(&mut AbortedIndex) -> T) -> io::Result<T> {
         let mut slot = self.aborted.lock();
         if slot.is_none() {
             *slot = Some(AbortedIndex::read(&*self.disk, &self.path(TXN_INDEX_SUFFIX))?);
         }
-        Ok(look(slot.get_or_insert_with(AbortedIndex::empty)))
+        Ok(visit(slot.get_or_insert_with(AbortedIndex::empty)))
     }
 
-    /// The same without reading anything; `None` where they are not in memory.
-    pub(super) fn with_known_aborted<T>(&self, look: impl FnOnce(&AbortedIndex) -> T) -> Option<T> {
-        self.aborted.lock().as_ref().map(look)
+    /// Like [`Self::with_aborted`], but returns `None` if the index is not in memory.
+    pub(super) fn with_known_aborted<T>(&self, visit: impl FnOnce(&AbortedIndex) -> T) -> Option<T> {
+        self.aborted.lock().as_ref().map(visit)
     }
 
-    /// Makes the index files complete and durable if memory has anything that they have not; the log file is synced apart.
+    /// Writes and syncs the index files if they lack entries. The log file is synced separately.
     pub(super) fn sync_indexes(&self) -> io::Result<()> {
         self.write_aborted(AbortedIndex::store)?;
         match self.indexes.lock().as_mut() {
@@ -289,16 +292,16 @@ impl Segment {
         }
     }
 
-    /// Touches the index files unless their names are another segment's by now. Call it with `indexes` locked.
+    /// Runs `work` on the index files unless the segment is detached. Call it with `indexes` locked.
     fn while_attached(&self, work: impl FnOnce(&IndexFiles<'_>) -> io::Result<()>) -> io::Result<()> {
         if self.detached.load(Ordering::Acquire) { Ok(()) } else { work(&self.index_files()) }
     }
 
-    /// Runs `look` on the indexes, reading or rebuilding them first if need be.
-    fn with_indexes<T>(&self, look: impl FnOnce(&Indexes) -> T) -> io::Result<T> {
+    /// Runs `visit` on the indexes, loading or rebuilding them if necessary.
+    fn with_indexes<T>(&self, visit: impl FnOnce(&Indexes) -> T) -> io::Result<T> {
         self.used.store(true, Ordering::Relaxed);
         let mut slot = self.indexes.lock();
-        Ok(look(self.load_indexes(&mut slot)?))
+        Ok(visit(self.load_indexes(&mut slot)?))
     }
 
     fn load_indexes<'a>(&self, slot: &'a mut Option<Indexes>) -> io::Result<&'a Indexes> {
@@ -313,7 +316,8 @@ impl Segment {
 
     fn read_indexes(&self) -> io::Result<Option<Indexes>> {
         let Some(indexes) = self.index_files().read(self.size())? else { return Ok(None) };
-        // Entries are sparse: what follows the last one is looked at in the log itself, which also shows whether the index belongs to it.
+        // The index is sparse, so scan the log after its last entry. That also shows whether the index belongs to this
+        // log.
         let from = u64::from(indexes.offset.last().map_or(0, |(_, position)| position));
         let mut max_timestamp = indexes.time.last().map_or(-1, |(timestamp, _)| timestamp);
         let mut end = from;
@@ -329,15 +333,15 @@ impl Segment {
         Ok(Some(indexes))
     }
 
-    /// Makes the indexes anew from the batch headers, as damage or a crash made the files useless. In memory: this answers reads, which
-    /// go on when nothing can be written ([`Segment::sync_indexes`] does that later).
+    /// Rebuilds the indexes from the batch headers, after damage or a crash. It works in memory, so that reads continue
+    /// on a full disk; [`Segment::sync_indexes`] writes them later.
     fn rebuild_indexes(&self) -> io::Result<Indexes> {
         let mut rebuilt = IndexBuilder::new(self.base_offset, REBUILD_INTERVAL);
         let mut is_whole = true;
         for found in self.scan(0, self.size())? {
             match found {
                 Ok(found) => rebuilt.add(&found),
-                // What is in front of the damage stays readable; who reads what is behind it looks for the rest.
+                // The records before the damage stay readable. A read past it searches for the rest.
                 Err(error) if is_damage(&error) => {
                     is_whole = false;
                     break;
@@ -349,13 +353,13 @@ impl Segment {
             self.max_timestamp.store(rebuilt.max_timestamp, Ordering::Relaxed);
         }
         if let Err(error) = self.while_attached(|files| files.remove()) {
-            // They are found to be useless again by whoever reads them next, and replaced when these are written.
+            // The next load finds them invalid again, and writing the rebuilt indexes replaces them.
             tracing::debug!(path = %self.path(INDEX_SUFFIX).display(), %error, "cannot remove unused index files");
         }
         Ok(rebuilt.indexes)
     }
 
-    /// Has the segment hold on to its open file and indexes and removes the index files, before another takes its name.
+    /// Pins the open file and the indexes and removes the index files, before another segment takes the name.
     pub(super) fn detach(&self) -> io::Result<()> {
         // In this order: a file that was opened before it is pinned could be closed again.
         self.file.pin(true);
@@ -368,7 +372,7 @@ impl Segment {
         Ok(())
     }
 
-    /// The name was not taken after all.
+    /// Undoes [`Self::detach`] after a failed replacement.
     pub(super) fn reattach(&self) {
         self.file.pin(false);
         self.detached.store(false, Ordering::Release);
@@ -383,12 +387,12 @@ impl Segment {
         Ok(())
     }
 
-    /// Cuts the segment to `position`, where a batch with base offset `next_offset` began.
+    /// Truncates the segment at `position`, where the batch with base offset `next_offset` began.
     pub(super) fn truncate(&self, position: u64, next_offset: i64) -> io::Result<()> {
         self.publish_size(position);
         self.forget_holes_from(position);
         self.file()?.truncate(position)?;
-        // The largest timestamp may have gone with the cut; the indexes are cheap to make again.
+        // The largest timestamp may have been truncated away, and the indexes are cheap to rebuild.
         *self.indexes.lock() = None;
         self.index_files().remove()?;
         self.max_timestamp.store(i64::MIN, Ordering::Relaxed);
@@ -406,22 +410,22 @@ impl Segment {
         self.with_indexes(|indexes| u64::from(indexes.offset.position_for_offset(relative)))
     }
 
-    /// Runs a look-up again after making the indexes anew, if they led astray: a damaged index must not hide records.
-    fn distrusting_indexes<T>(&self, look: impl Fn() -> io::Result<T>) -> io::Result<T> {
-        match look() {
+    /// Runs a lookup, and repeats it with rebuilt indexes if it hits damage: a damaged index must not hide records.
+    fn distrusting_indexes<T>(&self, visit: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        match visit() {
             Err(error) if is_damage(&error) => {
                 let mut slot = self.indexes.lock();
                 *slot = Some(self.rebuild_indexes().map_err(|_| error)?);
                 drop(slot);
-                look()
+                visit()
             }
             result => result,
         }
     }
 
-    /// The batch that holds `offset`, or the first after it. `size` is what the caller saw published, so that several look-ups see the same
-    /// segment.
-    pub(super) fn find_offset(&self, offset: i64, size: u64) -> io::Result<Option<Found>> {
+    /// The batch that holds `offset`, or the first after it. `size` is the size that the caller saw, so that several
+    /// lookups see the same segment.
+    pub(super) fn find_offset(&self, offset: i64, size: u64) -> io::Result<Option<ScannedBatch>> {
         self.distrusting_indexes(|| {
             let from = self.scan_start_for_offset(offset)?;
             for (i, found) in self.scan(from, size)?.enumerate() {
@@ -437,14 +441,15 @@ impl Segment {
         })
     }
 
-    /// An offset (exclusive) that no batch in front of `position` reaches, where the index has one.
+    /// An exclusive bound of the offsets before `position`, if the index has one.
     pub(super) fn offset_bound(&self, position: u64) -> io::Result<Option<i64>> {
         let position = position.min(u64::from(u32::MAX)) as u32;
         let found = self.with_indexes(|indexes| indexes.offset.offset_from(position))?;
         Ok(found.map(|relative| self.base_offset + i64::from(relative)))
     }
 
-    /// The end of the last whole batch that ends at or before `limit`, looked for from `from`, where a batch begins. Ends in front of damage.
+    /// The end of the last complete batch that ends at or before `limit`, searched from the batch at `from`. Stops
+    /// before damage.
     pub(super) fn last_batch_end_before(&self, from: u64, limit: u64) -> io::Result<u64> {
         let near = self.distrusting_indexes(|| {
             let known = limit.min(u64::from(u32::MAX)) as u32;
@@ -486,7 +491,7 @@ impl Segment {
 
     /// Batch headers from position `from`, where a batch begins, up to `to`.
     pub(super) fn scan(&self, from: u64, to: u64) -> io::Result<HeaderScan> {
-        Ok(HeaderScan::new(self.file()?, from, to).passing_over(self.holes()))
+        Ok(HeaderScan::new(self.file()?, from, to).skipping(self.holes()))
     }
 
     /// Removes all files of the segment at once.
@@ -497,8 +502,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Gives all files of the segment another suffix at their end, as Kafka marks what is to be deleted.
-    /// `renamed` gets their new names, also those before an error.
+    /// Appends `.deleted` to the names of the segment's files, as Kafka does. `renamed` gets the new names, even if a
+    /// later rename fails.
     pub(super) fn mark_deleted(&self, renamed: &mut Vec<PathBuf>) -> io::Result<()> {
         for suffix in SEGMENT_SUFFIXES {
             let (from, to) = (self.path(suffix), self.path(&format!("{suffix}{DELETED_SUFFIX}")));

@@ -1,95 +1,58 @@
-//! The orderly stop: everything synced, state and checkpoints written, the directories marked clean, so that the next start reads little.
+//! Clean shutdown: syncs everything, writes snapshots and checkpoints, and marks the directories as clean, so that the
+//! next start reads little.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::sync::Arc;
 
-use levada_env::IoClass;
+use levada_env::{Env, IoClass};
 use tokio::sync::oneshot;
 
-use super::dir_checkpoints;
-use super::partition_log::Inner;
-use super::segment::{SNAPSHOT_SUFFIX, file_name};
-use super::{LogError, LogManager};
+use crate::checkpoint::CLEAN_MARK_FILE;
+use crate::dir_checkpoints;
+use crate::error::LogError;
+use crate::load_dir::{ManagedDir, write_checkpoints};
+use crate::partition_table::PartitionTable;
 
-/// Says that the last stop was orderly.
-pub(super) const CLEAN_MARK_FILE: &str = ".levada_clean_shutdown";
-
-impl LogManager {
-    /// Orderly stop: everything synced, state and checkpoints written, the directories marked clean. Stop appending before. Logs are closed
-    /// afterwards.
-    pub async fn shutdown(self: &Arc<Self>) {
-        self.stop.send_replace(true);
-        let background = self.background.lock().take();
-        if let Some(background) = background {
-            let _ = background.await;
-        }
-        let mut stopping = Vec::new();
-        for log in self.partitions() {
-            let (tx, rx) = oneshot::channel();
-            let inner = Arc::clone(&log.inner);
-            let job = move || {
-                let _ = tx.send(inner.stop());
-            };
-            self.env.disk.submit(IoClass::Sync, Box::new(job));
-            stopping.push((log, rx));
-        }
-        let mut unclean: BTreeSet<u16> = BTreeSet::new();
-        for (log, stopped) in stopping {
-            if let Err(error) = stopped.await.unwrap_or(Err(LogError::Closed)) {
-                tracing::error!(partition = %log.topic_partition(), %error, "the partition was not stopped cleanly");
-                unclean.insert(log.inner.log_dir.lane);
-            }
-        }
-        let manager = Arc::clone(self);
-        let finish = move || manager.finish_shutdown(&unclean);
-        let _ = levada_env::disk::run(&*self.env.disk, IoClass::Maintenance, finish).await;
-        for log in self.partitions() {
-            log.inner.close();
-        }
-        for dir in &self.dirs {
-            dir.context.log_dir.release();
+/// Syncs and closes every log, and releases the directories. The background task must have ended.
+pub(super) async fn run(env: &Env, dirs: &Arc<[ManagedDir]>, partitions: &PartitionTable) {
+    let mut stopping = Vec::new();
+    for log in partitions.all() {
+        let (tx, rx) = oneshot::channel();
+        let parts = Arc::clone(&log.parts);
+        let job = move || {
+            let _ = tx.send(parts.stop());
+        };
+        env.disk.submit(IoClass::Sync, Box::new(job));
+        stopping.push((log, rx));
+    }
+    let mut unclean: BTreeSet<u16> = BTreeSet::new();
+    for (log, stopped) in stopping {
+        if let Err(error) = stopped.await.unwrap_or(Err(LogError::Closed)) {
+            tracing::error!(partition = %log.topic_partition(), %error, "the partition was not stopped cleanly");
+            unclean.insert(log.log_dir().lane);
         }
     }
-
-    fn finish_shutdown(&self, unclean: &BTreeSet<u16>) {
-        self.write_checkpoints(&dir_checkpoints::ALL);
-        for dir in &self.dirs {
-            let log_dir = &dir.context.log_dir;
-            if unclean.contains(&log_dir.lane) || log_dir.offline_cause().is_some() {
-                continue;
-            }
-            let mark = log_dir.path().join(CLEAN_MARK_FILE);
-            if let Err(error) = self.env.disk.write_file_atomic(&mark, b"version=1\n") {
-                tracing::error!(path = %mark.display(), %error, "cannot mark the log directory clean, the next start verifies it");
-            }
-        }
+    let finishing = Arc::clone(dirs);
+    let finish = move || finish(&finishing, &unclean);
+    let _ = levada_env::disk::run(&*env.disk, IoClass::Maintenance, finish).await;
+    for log in partitions.all() {
+        log.parts.close();
+    }
+    for dir in dirs.iter() {
+        dir.shared.log_dir.release();
     }
 }
 
-impl Inner {
-    /// The partition's part of an orderly stop.
-    fn stop(self: &Arc<Self>) -> Result<(), LogError> {
-        if self.is_closed() {
-            return Ok(());
+fn finish(dirs: &[ManagedDir], unclean: &BTreeSet<u16>) {
+    write_checkpoints(dirs, &dir_checkpoints::ALL);
+    for dir in dirs {
+        let log_dir = &dir.shared.log_dir;
+        if unclean.contains(&log_dir.lane) || log_dir.offline_cause().is_some() {
+            continue;
         }
-        self.sync_once()?;
-        let writer = self.writer.lock();
-        let end = self.log_end();
-        let write = || -> io::Result<()> {
-            for segment in self.segments().iter() {
-                match segment.sync_indexes() {
-                    // The next start knows half-written index files for what they are, and makes them again.
-                    Err(error) if LogError::is_full(&error) => {}
-                    stored => stored?,
-                }
-            }
-            let snapshot = self.dir.join(file_name(end, SNAPSHOT_SUFFIX));
-            if !self.env.disk.exists(&snapshot) {
-                self.write_snapshot(&writer, end)?;
-            }
-            self.flush_epochs()
-        };
-        write().map_err(|error| self.write_failed("stopping", &error))
+        let mark = log_dir.path().join(CLEAN_MARK_FILE);
+        if let Err(error) = dir.shared.env.disk.write_file_atomic(&mark, b"version=1\n") {
+            tracing::error!(path = %mark.display(), %error, "cannot mark the log directory clean, the next start verifies it");
+        }
     }
 }

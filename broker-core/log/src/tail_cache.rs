@@ -1,8 +1,8 @@
-//! The newest batches of all partitions in memory, within one byte budget for the process: what consumers that keep up read.
+//! The newest batches of all partitions, in memory within one process-wide budget. Consumers that keep up read from
+//! here.
 //!
-//! Batches are held by reference to the buffers they were received in; those that are small, or a small part of
-//! their buffer, are copied, so that a few bytes never pin a large buffer.
-//! The oldest batch of the process goes first.
+//! Batches are held by reference to the buffers they were received in. Those that are small, or a small part of their
+//! buffer, are copied, so that a few bytes never pin a large buffer. The oldest batch of the process is evicted first.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -13,11 +13,11 @@ use parking_lot::Mutex;
 /// A batch below this is copied rather than pinning the buffer it came in.
 pub(super) const COPY_BELOW: usize = 4096;
 
-/// What a cached batch takes beside its bytes: its place in both queues and what keeps count of its memory.
+/// The memory overhead of a cached batch: its entries in both queues and its reference counts.
 const OVERHEAD: usize = 192;
 
 /// Seconds without a new batch after which the cache is emptied.
-const REST_AFTER: u32 = 10;
+const IDLE_SECONDS: u32 = 10;
 
 /// The process-wide budget.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub(crate) struct TailCache {
 
 #[derive(Debug, Default)]
 struct Order {
-    /// Calls of [`TailCache::rest`] since the last batch came.
+    /// Calls of [`TailCache::release_if_idle`] since the last batch came.
     quiet: u32,
     used: usize,
     queue: VecDeque<(Weak<PartitionTail>, u64, usize)>,
@@ -109,12 +109,12 @@ impl TailCache {
 }
 
 impl TailCache {
-    /// Called once a second: lets everything go when nothing has come for a while, so that a node at rest gives memory
-    /// back. True when it did.
-    pub(super) fn rest(&self) -> bool {
+    /// Called once a second. Empties the cache after a period without appends, so that an idle node frees memory.
+    /// Returns whether it did.
+    pub(super) fn release_if_idle(&self) -> bool {
         let mut order = self.order.lock();
         order.quiet = order.quiet.saturating_add(1);
-        if order.quiet < REST_AFTER || order.queue.is_empty() {
+        if order.quiet < IDLE_SECONDS || order.queue.is_empty() {
             return false;
         }
         let all = std::mem::take(&mut order.queue);
@@ -137,7 +137,7 @@ impl PartitionTail {
         }
     }
 
-    /// Drops the batches that end at or before `offset`: their file has others now.
+    /// Drops the batches that end at or before `offset`, after compaction rewrote them.
     pub(super) fn forget_below(&self, offset: i64) {
         let mut inner = self.batches.lock();
         while inner.queue.front().is_some_and(|batch| batch.next_offset <= offset) {
@@ -238,15 +238,15 @@ mod tests {
     }
 
     #[test]
-    fn a_cache_at_rest_is_emptied_and_one_in_use_is_not() {
+    fn only_an_idle_cache_is_emptied() {
         let cache = TailCache::new(10_000);
         let tail = Arc::new(PartitionTail::default());
         for offset in 0..30 {
             cache.insert(&tail, vec![batch(offset, 1, 100)]);
-            assert!(!cache.rest());
+            assert!(!cache.release_if_idle());
         }
-        let emptied = (0..100).map(|_| cache.rest()).collect::<Vec<_>>();
-        assert_eq!(emptied.iter().position(|emptied| *emptied), Some(REST_AFTER as usize - 2));
+        let emptied = (0..100).map(|_| cache.release_if_idle()).collect::<Vec<_>>();
+        assert_eq!(emptied.iter().position(|emptied| *emptied), Some(IDLE_SECONDS as usize - 2));
         assert_eq!(emptied.iter().filter(|emptied| **emptied).count(), 1);
         assert_eq!((cache.used(), offsets(tail.read(29, 30, 1000, true))), (0, None));
         cache.insert(&tail, vec![batch(30, 1, 100)]);

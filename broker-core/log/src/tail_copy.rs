@@ -6,12 +6,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use levada_env::{IoClass, OpenOptions};
+use levada_env::OpenOptions;
 
-use super::manager::{STRAY_SUFFIX, name_aside};
-use super::partition_log::Inner;
-use super::segment::{LOG_SUFFIX, Segment, file_name};
-use super::{LogError, PartitionLog};
+use crate::error::LogError;
+use crate::log_dir::STRAY_SUFFIX;
+use crate::partition_context::PartitionContext;
+use crate::segment::{LOG_SUFFIX, Segment, file_name};
+use crate::segment_list::SegmentList;
 
 /// Bytes copied at a time.
 const CHUNK_BYTES: u64 = 1 << 20;
@@ -24,40 +25,44 @@ struct TailPart {
     end: u64,
 }
 
-impl PartitionLog {
-    /// Durably copies the batches from the one that holds `offset` on. Returns their directory, or `None` if there is no such batch.
-    /// The caller must keep the log from being appended to or truncated meanwhile.
-    pub async fn copy_tail_aside(&self, offset: i64) -> Result<Option<PathBuf>, LogError> {
-        if offset.max(self.log_start_offset()) >= self.log_end_offset() {
-            return Ok(None);
-        }
-        let copy = move |inner: &Arc<Inner>| {
-            inner.check_usable()?;
-            let tail = inner.tail(offset).map_err(LogError::io("setting records aside"))?;
-            // Leaves half of the reserve: a copy that fills the disk would fail the metadata log's next write.
-            inner.log_dir.admit_rewrite(tail.iter().map(|part| part.end - part.start).sum(), true)?;
-            let dir = name_aside(&inner.env, &inner.log_dir, &inner.topic_partition, STRAY_SUFFIX);
-            let copied = inner.copy_tail(&tail, &dir);
-            if copied.is_err() {
-                // The log still has the records, and the next attempt creates another directory.
-                let _ = inner.env.disk.remove_dir_all(&dir);
-            }
-            inner.log_dir.space_changed();
-            copied.map(|()| Some(dir)).map_err(LogError::io("setting records aside"))
-        };
-        self.run(IoClass::Maintenance, copy).await?
-    }
+/// Copies the end of one log to another directory.
+#[derive(Debug)]
+pub(super) struct TailCopier {
+    context: Arc<PartitionContext>,
+    segments: Arc<SegmentList>,
 }
 
-impl Inner {
+impl TailCopier {
+    pub(super) fn new(context: &Arc<PartitionContext>, segments: &Arc<SegmentList>) -> Self {
+        Self { context: Arc::clone(context), segments: Arc::clone(segments) }
+    }
+
+    /// Copies the batches from `offset` on and returns their directory.
+    pub(super) fn copy_aside(&self, offset: i64) -> Result<Option<PathBuf>, LogError> {
+        self.context.check_usable()?;
+        let tail = self.tail(offset).map_err(LogError::io("setting records aside"))?;
+        // Leaves half of the reserve: a copy that fills the disk would fail the metadata log's next write.
+        self.context.log_dir.admit_rewrite(tail.iter().map(|part| part.end - part.start).sum(), true)?;
+        let dir = self.context.log_dir.name_aside(self.context.name(), STRAY_SUFFIX);
+        let copied = self.copy_tail(&tail, &dir);
+        if copied.is_err() {
+            // The log still has the records, and the next attempt creates another directory.
+            let _ = self.context.env.disk.remove_dir_all(&dir);
+        }
+        self.context.log_dir.space_changed();
+        copied.map(|()| Some(dir)).map_err(LogError::io("setting records aside"))
+    }
+
     /// The bytes of each segment from the batch that holds `offset` on.
     fn tail(&self, offset: i64) -> io::Result<Vec<TailPart>> {
-        let segments = self.segments();
+        let segments = self.segments.all();
         let holder = segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1);
         let mut parts = Vec::new();
         for segment in segments.iter().skip(holder) {
             let end = segment.size();
-            if let Some(first) = segment.around_damage(|| segment.find_offset(offset.max(segment.base_offset), end))? {
+            if let Some(first) =
+                segment.rescan_corrupt_ranges(|| segment.find_offset(offset.max(segment.base_offset), end))?
+            {
                 let (base_offset, start) = (first.header.base_offset, first.position);
                 parts.push(TailPart { segment: segment.clone(), base_offset, start, end });
             }
@@ -66,7 +71,7 @@ impl Inner {
     }
 
     fn copy_tail(&self, tail: &[TailPart], dir: &Path) -> io::Result<()> {
-        let disk = &self.env.disk;
+        let disk = &self.context.env.disk;
         disk.create_dir_all(dir)?;
         let mut buffer = Vec::new();
         for part in tail {
@@ -82,6 +87,6 @@ impl Inner {
             target.sync_all()?;
         }
         disk.sync_dir(dir)?;
-        disk.sync_dir(self.log_dir.path())
+        disk.sync_dir(self.context.log_dir.path())
     }
 }

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 
 use levada_wire::records::{BatchHeader, NO_PRODUCER_ID};
 
-use super::LogError;
-use super::producer_state::ProducerStates;
-use super::validate::AppendOrigin;
+use crate::error::LogError;
+use crate::producer_state::ProducerStates;
+use crate::validate::AppendOrigin;
 
 /// The most producers that are remembered (invariant 9).
 const MAX_ENTRIES: usize = 4096;

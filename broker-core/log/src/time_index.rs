@@ -1,6 +1,7 @@
 //! The sparse time index of a segment: `%020d.timeindex`, entries of int64 timestamp and int32 relative offset.
 //!
-//! An entry says: no batch up to this offset has a larger timestamp. The last entry of a closed segment is its largest timestamp.
+//! An entry means that no batch up to its offset has a larger timestamp. The last entry of a closed segment is its
+//! largest timestamp.
 
 /// Bytes of an entry on disk.
 pub(super) const ENTRY_LEN: usize = 12;
@@ -13,7 +14,7 @@ pub(super) struct TimeIndex {
 }
 
 impl TimeIndex {
-    /// Reads a file; `None` where it is not a time index (cut off, not rising).
+    /// Decodes a time index file. Returns `None` if it is truncated or not ascending.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         if !bytes.len().is_multiple_of(ENTRY_LEN) {
             return None;
@@ -40,7 +41,7 @@ impl TimeIndex {
 
     /// The relative offset from which to scan for a record with at least `timestamp`.
     pub(super) fn offset_for_timestamp(&self, timestamp: i64) -> u32 {
-        // Strictly smaller: the batch of an entry with exactly this timestamp holds the answer.
+        // Strictly smaller: the batch of an entry with exactly this timestamp holds the record.
         let after = self.entries.partition_point(|entry| entry.0 < timestamp);
         after.checked_sub(1).and_then(|at| self.entries.get(at)).map_or(0, |entry| entry.1)
     }
@@ -53,7 +54,7 @@ impl TimeIndex {
         self.entries.last().copied()
     }
 
-    /// The bytes of the entries the file does not have yet, and where they go.
+    /// The encoded entries that the file lacks, and their file position.
     pub(super) fn unwritten(&self) -> (Vec<u8>, u64) {
         let mut out = Vec::new();
         for (timestamp, offset) in self.entries.iter().skip(self.written) {
@@ -69,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_rise_and_look_ups_start_before_the_answer() {
+    fn entries_ascend_and_lookups_start_before_the_match() {
         let mut index = TimeIndex::default();
         for (timestamp, offset) in [(100, 9), (100, 19), (50, 29), (200, 39), (-1, 49)] {
             index.push(timestamp, offset);

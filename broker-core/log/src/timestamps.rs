@@ -1,4 +1,4 @@
-//! Look-ups by time (ListOffsets).
+//! Lookups by timestamp (ListOffsets).
 
 use std::cmp::Reverse;
 use std::io;
@@ -7,10 +7,12 @@ use std::sync::Arc;
 use levada_env::IoClass;
 use levada_wire::records::{Batch, RecordError, RecordScan};
 
-use super::LogError;
-use super::byte_budget::BudgetClosed;
-use super::partition_log::{Inner, PartitionLog};
-use super::segment::{Found, Segment};
+use crate::byte_budget::{BudgetClosed, ByteBudget};
+use crate::error::LogError;
+use crate::log_offsets::LogOffsets;
+use crate::partition_context::PartitionContext;
+use crate::segment::{ScannedBatch, Segment, read_batch, read_failed};
+use crate::segment_list::SegmentList;
 
 /// A record found by its time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,22 +23,50 @@ pub struct TimestampOffset {
     pub offset: i64,
 }
 
-/// Most bytes of a batch that are unpacked, piece by piece, to look for a record's time.
+/// The maximum decompressed size of a batch that is searched for a timestamp.
 const DECOMPRESSED_LIMIT: usize = 128 << 20;
 
-/// A batch that may hold the record looked for.
+/// A batch that may hold the requested record.
 struct Candidate {
     segment: Arc<Segment>,
     batch: Batch,
 }
 
-impl PartitionLog {
+/// Finds records by timestamp.
+#[derive(Debug)]
+pub(super) struct TimestampSearch {
+    context: Arc<PartitionContext>,
+    segments: Arc<SegmentList>,
+    offsets: Arc<LogOffsets>,
+    decompression: ByteBudget,
+}
+
+impl TimestampSearch {
+    pub(super) fn new(
+        context: &Arc<PartitionContext>,
+        segments: &Arc<SegmentList>,
+        offsets: &Arc<LogOffsets>,
+        decompression: ByteBudget,
+    ) -> Self {
+        Self {
+            context: Arc::clone(context),
+            segments: Arc::clone(segments),
+            offsets: Arc::clone(offsets),
+            decompression,
+        }
+    }
+
     /// The first record with at least `timestamp`, below offset `end`.
-    pub async fn offset_for_timestamp(&self, timestamp: i64, end: i64) -> Result<Option<TimestampOffset>, LogError> {
-        let mut from = self.log_start_offset();
+    pub(super) async fn offset_for_timestamp(
+        self: &Arc<Self>,
+        timestamp: i64,
+        end: i64,
+    ) -> Result<Option<TimestampOffset>, LogError> {
+        let mut from = self.offsets.start();
         loop {
-            let looked = self.run(IoClass::Read, move |inner| inner.batch_at_least(timestamp, from, end)).await??;
-            let Some(candidate) = looked else { return Ok(None) };
+            let candidate =
+                self.run(IoClass::Read, move |search| search.batch_at_least(timestamp, from, end)).await??;
+            let Some(candidate) = candidate else { return Ok(None) };
             from = candidate.batch.header.last_offset().saturating_add(1);
             let found = self.record_at_least(candidate, timestamp, end).await?;
             if found.is_some() {
@@ -46,37 +76,44 @@ impl PartitionLog {
     }
 
     /// The first record with the largest timestamp, below offset `end`.
-    pub async fn max_timestamp(&self, end: i64) -> Result<Option<TimestampOffset>, LogError> {
-        let looked = self.run(IoClass::Read, move |inner| inner.newest_batch(end)).await??;
-        let Some(candidate) = looked else { return Ok(None) };
+    pub(super) async fn max_timestamp(self: &Arc<Self>, end: i64) -> Result<Option<TimestampOffset>, LogError> {
+        let candidate = self.run(IoClass::Read, move |search| search.newest_batch(end)).await??;
+        let Some(candidate) = candidate else { return Ok(None) };
         let timestamp = candidate.batch.header.max_timestamp;
         self.record_at_least(candidate, timestamp, end).await
     }
 
-    /// Walks a batch, within the memory that there is for unpacking.
+    /// Searches a batch, within the decompression budget.
     async fn record_at_least(
-        &self,
+        self: &Arc<Self>,
         candidate: Candidate,
         timestamp: i64,
         end: i64,
     ) -> Result<Option<TimestampOffset>, LogError> {
         let memory = candidate.batch.walk_memory(DECOMPRESSED_LIMIT);
-        let permit = self.inner.unpacking.take(memory).await.map_err(|BudgetClosed| LogError::Closed)?;
-        let walk = move |inner: &Arc<Inner>| {
+        let permit = self.decompression.take(memory).await.map_err(|BudgetClosed| LogError::Closed)?;
+        let walk = move |search: &Self| {
             let _permit = permit;
             let Candidate { segment, batch } = candidate;
-            record_at_least(&batch, timestamp, inner.log_start(), end)
-                .map_err(|error| Inner::read_failed(&segment, io::Error::new(io::ErrorKind::InvalidData, error)))
+            record_at_least(&batch, timestamp, search.offsets.start(), end)
+                .map_err(|error| read_failed(&segment, io::Error::new(io::ErrorKind::InvalidData, error)))
         };
         self.run(IoClass::Compute, walk).await?
     }
-}
 
-impl Inner {
+    async fn run<T: Send + 'static>(
+        self: &Arc<Self>,
+        class: IoClass,
+        work: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> Result<T, LogError> {
+        let search = Arc::clone(self);
+        self.context.run(class, move || work(&search)).await
+    }
+
     /// The first batch from offset `from` on whose largest timestamp is at least `timestamp`.
-    fn batch_at_least(self: &Arc<Self>, timestamp: i64, from: i64, end: i64) -> Result<Option<Candidate>, LogError> {
-        for segment in self.segments().iter() {
-            let look = || -> io::Result<Option<Batch>> {
+    fn batch_at_least(&self, timestamp: i64, from: i64, end: i64) -> Result<Option<Candidate>, LogError> {
+        for segment in self.segments.all().iter() {
+            let search = || -> io::Result<Option<Batch>> {
                 if segment.max_timestamp()? < timestamp {
                     return Ok(None);
                 }
@@ -91,7 +128,7 @@ impl Inner {
                 }
                 Ok(None)
             };
-            if let Some(batch) = segment.around_damage(look).map_err(|error| Self::read_failed(segment, error))? {
+            if let Some(batch) = segment.rescan_corrupt_ranges(search).map_err(|error| read_failed(segment, error))? {
                 return Ok(Some(Candidate { segment: Arc::clone(segment), batch }));
             }
         }
@@ -99,26 +136,26 @@ impl Inner {
     }
 
     /// The first batch below `end` with the largest timestamp.
-    fn newest_batch(self: &Arc<Self>, end: i64) -> Result<Option<Candidate>, LogError> {
-        let start = self.log_start();
+    fn newest_batch(&self, end: i64) -> Result<Option<Candidate>, LogError> {
+        let start = self.offsets.start();
         let mut segments = Vec::new();
-        for segment in self.segments().iter() {
-            let newest = segment.max_timestamp().map_err(|error| Self::read_failed(segment, error))?;
+        for segment in self.segments.all().iter() {
+            let newest = segment.max_timestamp().map_err(|error| read_failed(segment, error))?;
             segments.push((newest, Arc::clone(segment)));
         }
-        // The one that has it is mostly the first to be looked at, and the only one.
+        // Usually only the first segment in this order has to be scanned.
         segments.sort_by_key(|(newest, _)| Reverse(*newest));
-        let rank = |found: &Found| (found.header.max_timestamp, Reverse(found.header.base_offset));
-        let mut best: Option<(Arc<Segment>, Found, Batch)> = None;
+        let rank = |found: &ScannedBatch| (found.header.max_timestamp, Reverse(found.header.base_offset));
+        let mut best: Option<(Arc<Segment>, ScannedBatch, Batch)> = None;
         for (newest, segment) in segments {
             if newest < 0 || best.as_ref().is_some_and(|(_, best, _)| best.header.max_timestamp > newest) {
                 break;
             }
-            let look = || match newest_in(&segment, newest, start, end)? {
+            let search = || match newest_in(&segment, newest, start, end)? {
                 Some(found) => Ok(Some((found, read_batch(&segment, &found)?))),
                 None => Ok(None),
             };
-            let found = segment.around_damage(look).map_err(|error| Self::read_failed(&segment, error))?;
+            let found = segment.rescan_corrupt_ranges(search).map_err(|error| read_failed(&segment, error))?;
             if let Some((found, batch)) = found
                 && best.as_ref().is_none_or(|(_, best, _)| rank(&found) > rank(best))
             {
@@ -130,8 +167,8 @@ impl Inner {
 }
 
 /// The first batch of a segment with the largest timestamp of those that end between `start` and `end`. The segment's own largest is `newest`.
-fn newest_in(segment: &Segment, newest: i64, start: i64, end: i64) -> io::Result<Option<Found>> {
-    let is_within = |found: &Found| (start..end).contains(&found.header.last_offset());
+fn newest_in(segment: &Segment, newest: i64, start: i64, end: i64) -> io::Result<Option<ScannedBatch>> {
+    let is_within = |found: &ScannedBatch| (start..end).contains(&found.header.last_offset());
     for found in segment.scan(segment.scan_start_for_timestamp(newest)?, segment.size())? {
         let found = found?;
         if found.header.max_timestamp >= newest {
@@ -141,8 +178,8 @@ fn newest_in(segment: &Segment, newest: i64, start: i64, end: i64) -> io::Result
             break;
         }
     }
-    // It lies outside: one of the others then.
-    let mut best: Option<Found> = None;
+    // The newest batch is outside the range, so scan all of them.
+    let mut best: Option<ScannedBatch> = None;
     for found in segment.scan(0, segment.size())? {
         let found = found?;
         let known = best.as_ref().map_or(-1, |best| best.header.max_timestamp);
@@ -167,13 +204,4 @@ fn record_at_least(
         }
     }
     Ok(None)
-}
-
-/// Reads a whole batch and holds it against its checksum.
-pub(super) fn read_batch(segment: &Segment, found: &Found) -> io::Result<Batch> {
-    let mut content = vec![0; found.header.size()];
-    segment.file()?.read_exact_at(&mut content, found.position)?;
-    let mut bytes = bytes::Bytes::from(content);
-    let batch = Batch::split_from(&mut bytes).and_then(|batch| batch.verify_crc().map(|()| batch));
-    batch.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }

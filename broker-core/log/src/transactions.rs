@@ -1,58 +1,33 @@
-//! The transactions of a partition as its readers and producers see them: how far reads are stable, and of which producers the coordinator
-//! has said that their transaction is open.
+//! The transactions of a partition as readers and producers see them: the last stable offset, and which producers have
+//! an open transaction.
 //!
 //! [`super::producer_state`] decides under the writer lock; what it decides is published here together with the batches. Readers never wait
 //! for a write.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use levada_wire::records::control::EndTxnMarker;
 use levada_wire::records::{BatchHeader, HEADER_LEN, RecordRefIter};
 use parking_lot::Mutex;
 
-use super::aborted::AbortedTransaction;
-use super::producer_state::{ProducerStates, TransactionStep};
-
-/// Guards that nobody holds are forgotten beyond this number (invariant 9).
-const GUARDS_KEPT: usize = 1024;
-
-/// Says that the coordinator is being asked whether a producer's transaction is open, or has said so. Void once a marker of the producer
-/// comes: what was true before the marker says nothing about the time after it (KIP-890).
-#[derive(Debug, Clone)]
-pub struct TransactionGuard(Arc<Guard>);
-
-#[derive(Debug)]
-struct Guard {
-    is_void: AtomicBool,
-    first_sequence: AtomicI32,
-}
-
-impl TransactionGuard {
-    /// Whether no marker of the producer came since.
-    pub fn is_valid(&self) -> bool {
-        !self.0.is_void.load(Ordering::Acquire)
-    }
-
-    /// The lowest sequence number of the batches that came with it.
-    pub(super) fn first_sequence(&self) -> i32 {
-        self.0.first_sequence.load(Ordering::Acquire)
-    }
-}
+use crate::aborted::AbortedTransaction;
+use crate::producer_state::{ProducerStates, TransactionStep};
+use crate::transaction_guard::TransactionGuards;
 
 #[derive(Debug, Default)]
 struct Offsets {
-    /// Epochs of the producers that have one open.
+    /// The epoch of each producer with an open transaction.
     open: HashMap<i64, i16>,
-    /// First offsets of those, with the producer.
+    /// The producer of each open transaction, by first offset.
     first: BTreeMap<i64, i64>,
-    /// Ended, but the marker is not committed yet: marker's offset by first offset. Not known again after a restart, which shows nothing
-    /// wrong: a marker is only written once the outcome is durable with the coordinator, so another one would say the same.
+    /// The marker offset of each ended transaction whose marker is not committed yet, by first offset. This is safe to
+    /// lose in a restart: a marker is written only once the coordinator has made the outcome durable, so a repeated
+    /// marker would be the same.
     ending: BTreeMap<i64, i64>,
 }
 
-/// See the module.
+/// What a follower does with its diverging records.
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
     offsets: Mutex<Offsets>,
@@ -61,19 +36,15 @@ pub(super) struct Transactions {
     pub(super) guards: TransactionGuards,
 }
 
-/// The guards that are given out, by producer.
-#[derive(Debug, Default)]
-pub struct TransactionGuards(Mutex<HashMap<i64, TransactionGuard>>);
-
 impl Transactions {
-    /// Those that `producers` have open.
+    /// The open transactions of `producers`.
     pub(super) fn of(producers: &ProducerStates) -> Self {
         let transactions = Self::default();
         transactions.reset(producers);
         transactions
     }
 
-    /// The log was cut: only what `producers` have open is left.
+    /// Resets to the open transactions of `producers`, after a truncation.
     pub(super) fn reset(&self, producers: &ProducerStates) {
         let mut offsets = self.offsets.lock();
         *offsets = Offsets::default();
@@ -85,7 +56,7 @@ impl Transactions {
         self.is_busy.store(!offsets.first.is_empty(), Ordering::Release);
     }
 
-    /// Publishes what a written batch did. If it ended a transaction by abort, that is the answer.
+    /// Publishes the effect of a written batch. Returns the transaction that it aborted, if any.
     pub(super) fn publish(&self, step: &TransactionStep) -> Option<AbortedTransaction> {
         let mut offsets = self.offsets.lock();
         match *step {
@@ -118,7 +89,7 @@ impl Transactions {
         offsets.ending.len() < before
     }
 
-    /// Exclusive: below it no transaction is undecided, and nothing is above the high watermark.
+    /// The offset below which every transaction is decided. It is at most the high watermark.
     pub(super) fn last_stable_offset(&self, high_watermark: i64) -> i64 {
         if !self.is_busy.load(Ordering::Acquire) {
             return high_watermark;
@@ -132,31 +103,6 @@ impl Transactions {
     /// Whether the producer has a transaction open here in this epoch.
     pub(super) fn is_open(&self, producer_id: i64, epoch: i16) -> bool {
         self.is_busy.load(Ordering::Acquire) && self.offsets.lock().open.get(&producer_id) == Some(&epoch)
-    }
-}
-
-impl TransactionGuards {
-    /// To be called before the coordinator is asked about a producer whose batch begins at `sequence`.
-    pub fn guard(&self, producer_id: i64, sequence: i32) -> TransactionGuard {
-        let mut guards = self.0.lock();
-        if let Some(guard) = guards.get(&producer_id) {
-            guard.0.first_sequence.fetch_min(sequence, Ordering::AcqRel);
-            return guard.clone();
-        }
-        if guards.len() >= GUARDS_KEPT {
-            guards.retain(|_, guard| Arc::strong_count(&guard.0) > 1);
-        }
-        let guard = Guard { is_void: AtomicBool::new(false), first_sequence: AtomicI32::new(sequence) };
-        let guard = TransactionGuard(Arc::new(guard));
-        guards.insert(producer_id, guard.clone());
-        guard
-    }
-
-    /// A marker of the producer is about to be written.
-    pub fn void(&self, producer_id: i64) {
-        if let Some(guard) = self.0.lock().remove(&producer_id) {
-            guard.0.is_void.store(true, Ordering::Release);
-        }
     }
 }
 
@@ -195,14 +141,5 @@ mod tests {
         assert!(transactions.publish(&end(2, 5, 9, false)).is_none());
         assert!(transactions.committed(10));
         assert_eq!(transactions.last_stable_offset(12), 12);
-    }
-
-    #[test]
-    fn a_marker_voids_what_the_coordinator_said_before() {
-        let guards = TransactionGuards::default();
-        let (later, first) = (guards.guard(1, 5), guards.guard(1, 0));
-        assert_eq!((later.first_sequence(), first.is_valid()), (0, true));
-        guards.void(1);
-        assert!(!later.is_valid() && guards.guard(1, 7).is_valid());
     }
 }

@@ -1,5 +1,6 @@
-//! The check of produced batches before they are queued for the append thread. One row of the protocol sheet's produce table per variant of
-//! [`ValidationError`]. Records are walked as they come out of the decoder, never held unpacked (`validate_run` says on which thread).
+//! Validates produced batches before they are queued for the append thread. Each variant of [`ValidationError`] is one
+//! row of the protocol sheet's produce table. Records are checked as they are decoded, and never held decompressed.
+//! `validate_run` chooses the thread.
 
 use bytes::Bytes;
 use levada_wire::records::{Batch, BatchHeader, Compression, NO_PRODUCER_ID, NO_TIMESTAMP, RecordError, walk_batch};
@@ -7,7 +8,7 @@ use levada_wire::records::{Batch, BatchHeader, Compression, NO_PRODUCER_ID, NO_T
 use super::LogConfig;
 use levada_broker_config::TimestampType;
 
-/// Batches that passed; only these can be appended.
+/// Batches that passed validation. Only these can be appended.
 #[derive(Debug, Clone)]
 pub struct ValidatedBatches {
     pub(super) bytes: Bytes,
@@ -18,24 +19,29 @@ pub struct ValidatedBatches {
 }
 
 impl ValidatedBatches {
-    /// Says how large the buffer is that the batches are slices of, so that the tail cache does not keep a large one for a small batch.
+    /// Sets the size of the buffer that the batches are slices of, so that the tail cache does not keep a large one
+    /// alive for a small batch.
     #[must_use]
+    #[inline]
     pub fn received_in(mut self, frame_bytes: usize) -> Self {
         self.frame_bytes = self.frame_bytes.max(frame_bytes);
         self
     }
 
     /// Headers in order, as they will be written but for offset and leader epoch.
+    #[inline]
     pub fn headers(&self) -> &[BatchHeader] {
         &self.headers
     }
 
     /// Bytes of all batches.
+    #[inline]
     pub fn size(&self) -> usize {
         self.bytes.len()
     }
 
     /// Number of records.
+    #[inline]
     pub fn records(&self) -> u64 {
         self.headers.iter().map(|header| u64::from(header.records_count.max(0) as u32)).sum()
     }
@@ -52,31 +58,32 @@ pub enum AppendOrigin {
     Replica,
 }
 
-/// What to hold batches against.
+/// The rules that batches are validated against.
 #[derive(Debug, Clone, Copy)]
 pub struct ValidationRules<'a> {
     /// The topic's settings.
     pub config: &'a LogConfig,
     /// Wall time.
     pub now_ms: i64,
-    /// Where they come from.
+    /// Where the batches come from.
     pub origin: AppendOrigin,
-    /// Whether the request's version knows zstd (Produce v7).
+    /// Whether the request's version supports zstd (Produce v7).
     pub zstd_allowed: bool,
     /// `record.validation=full`: walk compressed batches too.
     pub full: bool,
-    /// Most bytes a batch may unpack to where it is walked.
+    /// The maximum decompressed size of a batch whose records are checked.
     pub decompressed_limit: usize,
 }
 
 impl<'a> ValidationRules<'a> {
-    /// Usual rules for batches from `origin`.
+    /// The default rules for batches from `origin`.
+    #[inline]
     pub fn new(config: &'a LogConfig, now_ms: i64, origin: AppendOrigin) -> Self {
         Self { config, now_ms, origin, zstd_allowed: true, full: false, decompressed_limit: 128 << 20 }
     }
 }
 
-/// Why batches were refused. `api::error_map` gives the Kafka codes named here.
+/// Why batches were rejected. `api::error_map` returns the Kafka codes named here.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ValidationError {
     /// CORRUPT_MESSAGE (2).
@@ -87,7 +94,7 @@ pub enum ValidationError {
     MessageTooLarge {
         /// Bytes of the batch.
         size: usize,
-        /// The limit in force.
+        /// The configured limit.
         limit: usize,
     },
     /// RECORD_LIST_TOO_LARGE (18).
@@ -95,7 +102,7 @@ pub enum ValidationError {
     RecordListTooLarge {
         /// Bytes of all batches.
         size: usize,
-        /// The limit in force.
+        /// The configured limit.
         limit: u64,
     },
     /// INVALID_RECORD (87), naming the record where there is one.
@@ -143,7 +150,7 @@ pub(crate) fn validate_batches(bytes: Bytes, rules: &ValidationRules<'_>) -> Res
         if rules.origin == AppendOrigin::Client && !headers.is_empty() {
             return Err(invalid("a produce request holds exactly one batch per partition"));
         }
-        // What is too large is said before what is cut off: the length field alone decides.
+        // An oversized batch is reported before a truncated one, so only the length field decides.
         let header = BatchHeader::parse(&rest).map_err(short_is_corrupt)?;
         check_size(&header, rules)?;
         let batch = Batch::split_from(&mut rest)?;
@@ -167,7 +174,7 @@ fn short_is_corrupt(error: RecordError) -> ValidationError {
 
 fn check_size(header: &BatchHeader, rules: &ValidationRules<'_>) -> Result<(), ValidationError> {
     let limit = rules.config.max_message_bytes;
-    // A marker has to come through whatever the topic's settings are: without it no transaction ends.
+    // A marker must be accepted whatever the topic's settings, or its transaction could never end.
     if header.size() > limit && rules.origin != AppendOrigin::Replica && !header.is_control() {
         return Err(ValidationError::MessageTooLarge { size: header.size(), limit });
     }
@@ -186,8 +193,8 @@ fn check_batch(
     }
     check_header(&header, rules)?;
     let codec = header.compression()?;
-    // What the header says of compressed records is the producer's claim: a wrong number of them stops consumers, and the oldest time is
-    // not in it at all.
+    // The header of a compressed batch is only the producer's claim: a wrong record count stops consumers, and it lacks
+    // the oldest timestamp.
     let is_time_bounded = rules.config.timestamp_before_max_ms < i64::MAX;
     let walk =
         codec == Compression::None || rules.full || rules.config.compact || append_time.is_some() || is_time_bounded;
@@ -208,7 +215,7 @@ fn check_batch(
     } else {
         check_timestamp(fixed.max_timestamp, rules)?;
     }
-    // Time look-ups rely on the batch's largest timestamp, so a wrong one is put right, as the checksum then is.
+    // Timestamp lookups rely on the batch's largest timestamp, so a wrong one is corrected and the checksum recomputed.
     Ok(if fixed == header { header } else { fixed.with_crc_over(&batch.records) })
 }
 

@@ -1,7 +1,7 @@
-//! Damage in a segment's file: finding it, and reading on behind it.
+//! Finds damage in a segment's file, and lets reads continue after it.
 //!
-//! A batch whose header or checksum is wrong, with whatever follows up to the next whole batch, is a hole. Walks through the file pass over the
-//! holes that are known; the file itself stays as it is. Holes are found when a walk or a read meets the first of them, and are reported then.
+//! A hole reaches from a batch with a bad header or checksum to the next intact batch. Scans skip the known holes, and
+//! the file is not changed. All holes are found and reported when a scan or a read hits the first one.
 //!
 //! The checksum does not cover a batch's base offset. A wrong base offset shows where the offsets of neighbouring batches overlap.
 
@@ -11,34 +11,25 @@ use std::sync::Arc;
 use levada_env::DiskFile;
 use levada_wire::records::{BatchHeader, HEADER_LEN, MAGIC_OFFSET, RecordError};
 
-use super::{Found, HeaderScan, LOG_SUFFIX, Segment, parse_file_name};
+use super::{HeaderScan, Hole, LOG_SUFFIX, ScannedBatch, Segment, parse_file_name};
 use crate::contents::write_losses;
 use crate::losses::{Loss, LossKind};
 
-/// Bytes looked through at a time for a whole batch.
+/// Bytes read at a time when searching for an intact batch.
 const SEARCH_BYTES: usize = 1 << 20;
 
-/// Bytes read at a time to hold batches against their checksums.
+/// Bytes read at a time when verifying checksums.
 const VERIFY_BYTES: u64 = 1 << 20;
-/// Ranges of a segment that are remembered as right: consumers read it in different places.
+/// The number of verified ranges remembered per segment, since consumers read at different positions.
 const VERIFIED_RANGES: usize = 16;
 
-/// Bytes of a file that are no batches.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Hole {
-    /// Where a batch should begin.
-    pub start: u64,
-    /// Where the next whole one does, or the end of the file.
-    pub end: u64,
-}
-
-/// Whether an error says that the bytes are wrong or not there, and not that they can't be read.
+/// Whether an error means corrupt or missing bytes, as opposed to a failure to read them.
 pub(crate) fn is_damage(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
 }
 
 impl Segment {
-    /// The holes known.
+    /// The known holes.
     pub(super) fn holes(&self) -> Arc<Vec<Hole>> {
         Arc::clone(&self.holes.lock())
     }
@@ -48,7 +39,7 @@ impl Segment {
         self.holes().iter().map(|hole| hole.start).find(|start| *start >= position)
     }
 
-    /// The file was cut to `size`: what was damaged behind is gone.
+    /// Drops the holes past `size`, after a truncation.
     pub(crate) fn forget_holes_from(&self, size: u64) {
         let mut holes = self.holes.lock();
         if holes.iter().any(|hole| hole.end > size) {
@@ -56,15 +47,17 @@ impl Segment {
         }
     }
 
-    /// Looks again where damage was met: all of it is known then, and walks pass over it. A defect of the memory or the cable is gone by then.
-    pub(crate) fn around_damage<T>(&self, look: impl Fn() -> io::Result<T>) -> io::Result<T> {
-        match look() {
-            Err(error) if is_damage(&error) && self.find_damage().is_ok() => look(),
+    /// Runs `visit`. If it hits damage, rescans the segment for all holes and runs it again, now skipping them. This
+    /// also overcomes a transient fault of the memory or the cable.
+    pub(crate) fn rescan_corrupt_ranges<T>(&self, visit: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        match visit() {
+            Err(error) if is_damage(&error) && self.find_damage().is_ok() => visit(),
             looked => looked,
         }
     }
 
-    /// Reads the whole segment, notes and reports every hole, and has the indexes made again. Whether there are holes that were not known.
+    /// Reads the whole segment, records and reports every hole, and invalidates the indexes. Returns whether the holes
+    /// changed.
     pub(crate) fn find_damage(&self) -> io::Result<bool> {
         let (file, size) = (self.file()?, self.size());
         let (mut holes, mut losses, mut position, mut next) = (Vec::new(), Vec::new(), 0, self.base_offset);
@@ -98,7 +91,7 @@ impl Segment {
         self.while_attached(|files| files.remove())?;
         for (from, to, cause) in losses {
             let to = to.or_else(|| self.next_base()).unwrap_or(from + 1);
-            // A hole behind the last batch of a segment whose records all are there costs nothing.
+            // A hole after the last batch of a complete segment loses no record.
             if to > from {
                 let (partition, path) = (self.dir.name().clone(), self.path(LOG_SUFFIX));
                 self.dir.losses().report(Loss { partition, kind: LossKind::Damaged, from, to, path, cause });
@@ -109,7 +102,7 @@ impl Segment {
     }
 
     /// Whether damage has raised the batch's base offset: the batch overlaps its successor, and would fit if it began at `expected`.
-    fn is_shifted(&self, found: &Found, expected: i64, size: u64) -> io::Result<bool> {
+    fn is_shifted(&self, found: &ScannedBatch, expected: i64, size: u64) -> io::Result<bool> {
         let header = &found.header;
         if header.base_offset == expected {
             return Ok(false);
@@ -124,8 +117,8 @@ impl Segment {
         Ok(successor.is_some_and(|base| expected_last < base && base <= header.last_offset()))
     }
 
-    /// Checks the batches in `from..to` of the file against their checksums, once: what was read before, or written by this process, is not
-    /// read again. Their offsets must ascend, up to `next_base`, where the next segment begins.
+    /// Verifies the checksums of the batches in `from..to` of the file, unless they were verified before or written by
+    /// this process. Their offsets must ascend, up to `next_base`, where the next segment begins.
     pub(crate) fn verify(&self, from: u64, to: u64, next_base: Option<i64>) -> io::Result<()> {
         if self.verified.lock().iter().any(|known| known.0 <= from && to <= known.1) {
             return Ok(());
@@ -167,7 +160,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Has the next reads check their batches again.
+    /// Makes the next reads verify their batches again.
     pub(crate) fn forget_verified(&self) {
         self.verified.lock().clear();
     }
@@ -187,7 +180,7 @@ impl Segment {
         Ok(Some((next, position - first.position)))
     }
 
-    /// Where the segment behind this one begins, by the names in the directory.
+    /// The base offset of the next segment, according to the file names.
     fn next_base(&self) -> Option<i64> {
         let entries = self.disk.read_dir(&self.dir).ok()?;
         let bases = entries.iter().filter_map(|entry| parse_file_name(&entry.name));
@@ -196,7 +189,13 @@ impl Segment {
 }
 
 /// The batch at `position`, if it is whole and its offsets are at least `next`.
-fn whole_batch(file: &dyn DiskFile, position: u64, size: u64, next: i64, buffer: &mut Vec<u8>) -> io::Result<Found> {
+fn whole_batch(
+    file: &dyn DiskFile,
+    position: u64,
+    size: u64,
+    next: i64,
+    buffer: &mut Vec<u8>,
+) -> io::Result<ScannedBatch> {
     let mut header = [0; HEADER_LEN];
     file.read_exact_at(&mut header, position)?;
     let found = HeaderScan::parse(&header, position, size)?;
@@ -208,8 +207,8 @@ fn whole_batch(file: &dyn DiskFile, position: u64, size: u64, next: i64, buffer:
     Ok(found)
 }
 
-/// Holds a batch against its checksum.
-fn check(file: &dyn DiskFile, found: &Found, buffer: &mut Vec<u8>) -> io::Result<()> {
+/// Verifies the checksum of a batch.
+fn check(file: &dyn DiskFile, found: &ScannedBatch, buffer: &mut Vec<u8>) -> io::Result<()> {
     buffer.resize(found.header.size(), 0);
     file.read_exact_at(buffer, found.position)?;
     found.header.verify_crc(buffer).map_err(damaged)
@@ -220,7 +219,7 @@ fn damaged(error: RecordError) -> io::Error {
 }
 
 /// The first whole batch at or after `from`.
-fn search(file: &dyn DiskFile, from: u64, size: u64, next: i64) -> io::Result<Option<Found>> {
+fn search(file: &dyn DiskFile, from: u64, size: u64, next: i64) -> io::Result<Option<ScannedBatch>> {
     let (mut window, mut batch, mut at) = (Vec::new(), Vec::new(), from);
     let offsets = next..=next.saturating_add(i64::from(i32::MAX));
     while at + HEADER_LEN as u64 <= size {

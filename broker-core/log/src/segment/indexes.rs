@@ -1,9 +1,10 @@
 //! The offset and the time index of a segment as a pair: in memory, and as files.
 //!
-//! Index files are derived: whatever is wrong with them, they are made again from the batch headers, in memory. Writing them out waits for
-//! the segment's roll, the orderly stop or the next upkeep, so that a read needs no space on the disk. What is found in files is trusted
-//! below the recovery point and after an orderly stop; a pair of files is therefore complete or recognisably not: the time index is there
-//! and synced before the offset index gets its name, and of the offset index any front part is right.
+//! Index files are derived data: invalid ones are rebuilt in memory from the batch headers. They are written at the
+//! segment's roll, a clean shutdown or the next maintenance run, so that a read needs no disk space. The files are
+//! trusted below the recovery point and after a clean shutdown, so a pair must be complete or recognizably incomplete.
+//! The time index is therefore written and synced before the offset index is created, and any prefix of the offset
+//! index is valid.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,11 +12,11 @@ use std::sync::Arc;
 
 use levada_env::{Disk, OpenOptions};
 
-use super::scan::Found;
+use super::scan::ScannedBatch;
 use crate::offset_index::{ENTRY_LEN, OffsetIndex};
 use crate::time_index::TimeIndex;
 
-/// Entries gathered in memory before they are written out.
+/// The number of entries buffered before a write.
 const WRITE_BATCH: usize = 256;
 /// Largest index file read.
 const FILE_LIMIT: u64 = 256 << 20;
@@ -29,7 +30,7 @@ pub(super) struct Indexes {
     stored: bool,
 }
 
-/// Where the files of a pair are.
+/// The paths of both index files.
 pub(super) struct IndexFiles<'a> {
     disk: &'a Arc<dyn Disk>,
     offset: PathBuf,
@@ -41,7 +42,7 @@ impl<'a> IndexFiles<'a> {
         Self { disk, offset, time }
     }
 
-    /// Removes what is there.
+    /// Removes both files, if they exist.
     pub(super) fn remove(&self) -> io::Result<()> {
         for path in [&self.offset, &self.time] {
             match self.disk.remove_file(path) {
@@ -52,7 +53,7 @@ impl<'a> IndexFiles<'a> {
         Ok(())
     }
 
-    /// The pair in the files of a log of `log_size` bytes; `None` where a file is missing or is not an index of such a log.
+    /// Reads both indexes of a log file of `log_size` bytes. Returns `None` if a file is missing or invalid.
     pub(super) fn read(&self, log_size: u64) -> io::Result<Option<Indexes>> {
         let read = |path: &Path| match self.disk.read_file(path, FILE_LIMIT) {
             Ok(bytes) => Ok(Some(bytes)),
@@ -65,7 +66,7 @@ impl<'a> IndexFiles<'a> {
         Ok(Some(Indexes { offset, time, stored: true }))
     }
 
-    /// Writes at `at`; what a file had before its first entry was written is not this index's.
+    /// Writes at `at`. A write at 0 replaces the file, whose earlier content belongs to another index.
     fn write(&self, path: &Path, bytes: &[u8], at: u64) -> io::Result<()> {
         let options = if at == 0 { OpenOptions::REPLACE } else { OpenOptions::CREATE };
         self.disk.open(path, options)?.write_all_at(bytes, at)
@@ -94,17 +95,17 @@ impl Indexes {
         self.offset.len() * ENTRY_LEN
     }
 
-    /// Whether enough has gathered to be written out.
+    /// Whether enough entries are buffered for a write.
     pub(super) fn wants_write(&self) -> bool {
         self.offset.len() - self.offset.written >= WRITE_BATCH
     }
 
-    /// Whether memory may forget it: the files have all of it, or nothing, and then it is made again when needed.
-    pub(super) fn may_be_forgotten(&self) -> bool {
+    /// Whether the indexes can be dropped from memory: the files have all entries, or none and are rebuilt on demand.
+    pub(super) fn can_be_unloaded(&self) -> bool {
         self.stored || (self.offset.written == 0 && self.time.written == 0)
     }
 
-    /// Whether there is something that the files do not have.
+    /// Whether the files lack entries or are not synced.
     pub(super) fn wants_store(&self) -> bool {
         !self.stored && self.offset.len() + self.time.len() > 0
     }
@@ -159,13 +160,13 @@ pub(crate) struct IndexBuilder {
 }
 
 impl IndexBuilder {
-    /// Of a segment that begins at `base_offset`, with an entry every `interval` bytes.
+    /// A builder for the segment at `base_offset`, with an entry every `interval` bytes.
     pub(crate) fn new(base_offset: i64, interval: u64) -> Self {
         let indexes = Indexes::default();
         Self { indexes, base_offset, interval, since_entry: 0, max_timestamp: -1, first_timestamp: i64::MIN }
     }
 
-    pub(crate) fn add(&mut self, found: &Found) {
+    pub(crate) fn add(&mut self, found: &ScannedBatch) {
         self.max_timestamp = self.max_timestamp.max(found.header.max_timestamp);
         if self.first_timestamp == i64::MIN {
             self.first_timestamp = found.header.max_timestamp;
@@ -191,19 +192,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_room_for_both_files_there_is_no_pair_that_misleads() {
-        for room in 0..2200 {
+    fn a_full_disk_never_leaves_an_inconsistent_index_pair() {
+        for capacity in 0..2200 {
             let sim = SimEnv::new(1);
             let disk: Arc<dyn Disk> = sim.disk.clone();
             disk.create_dir_all(Path::new("/d")).unwrap();
             let files = IndexFiles::new(&disk, "/d/0.index".into(), "/d/0.timeindex".into());
             let mut indexes = Indexes::default();
             (0..100).for_each(|i| indexes.push(i, i * 100, i64::from(i)));
-            sim.disk.faults(|faults| faults.capacity = Some(room));
+            sim.disk.faults(|faults| faults.capacity = Some(capacity));
             let stored = indexes.store(&files);
-            assert_eq!(stored.is_ok(), room >= 2000);
+            assert_eq!(stored.is_ok(), capacity >= 2000);
             if let Some(found) = files.read(10_000).unwrap() {
-                assert_eq!(found.time.len(), 100, "with room for {room}");
+                assert_eq!(found.time.len(), 100, "with room for {capacity}");
                 assert!(found.offset.len() <= 100);
             }
             sim.disk.faults(|faults| faults.capacity = None);

@@ -1,4 +1,4 @@
-//! What the files of a segment are called, as Kafka calls them.
+//! The names of a segment's files, which are Kafka's.
 
 pub(crate) const LOG_SUFFIX: &str = ".log";
 pub(crate) const INDEX_SUFFIX: &str = ".index";

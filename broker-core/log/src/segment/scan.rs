@@ -6,19 +6,17 @@ use std::sync::Arc;
 use levada_env::DiskFile;
 use levada_wire::records::{BatchHeader, HEADER_LEN};
 
-use super::damage::Hole;
-
 /// Bytes read at a time.
 const SCAN_READ: usize = 4096;
 
 /// A batch found by scanning a log file.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Found {
+pub(crate) struct ScannedBatch {
     pub header: BatchHeader,
     pub position: u64,
 }
 
-impl Found {
+impl ScannedBatch {
     pub(crate) fn end(&self) -> u64 {
         self.position + self.header.size() as u64
     }
@@ -33,27 +31,27 @@ pub(crate) struct HeaderScan {
     buffer: Vec<u8>,
     buffer_at: u64,
     failed: bool,
-    /// Passed over.
+    /// The ranges to skip.
     holes: Arc<Vec<Hole>>,
 }
 
 impl HeaderScan {
-    /// A walk from `position`, where a batch begins, to `end`.
+    /// A scan from the batch at `position` to `end`.
     pub(crate) fn new(file: Arc<dyn DiskFile>, position: u64, end: u64) -> Self {
         Self { file, position, end, buffer: Vec::new(), buffer_at: 0, failed: false, holes: Arc::default() }
     }
 
-    /// The same, passing over `holes`.
-    pub(super) fn passing_over(mut self, holes: Arc<Vec<Hole>>) -> Self {
+    /// Makes the scan skip `holes`.
+    pub(super) fn skipping(mut self, holes: Arc<Vec<Hole>>) -> Self {
         self.holes = holes;
         self
     }
 
     /// The batch that begins at `position` with the bytes `header`, in a file whose batches end at `end`.
-    pub(super) fn parse(header: &[u8], position: u64, end: u64) -> io::Result<Found> {
+    pub(super) fn parse(header: &[u8], position: u64, end: u64) -> io::Result<ScannedBatch> {
         let damaged = |text: String| io::Error::new(io::ErrorKind::InvalidData, text);
         let header = BatchHeader::parse(header).map_err(|error| damaged(format!("at position {position}: {error}")))?;
-        let found = Found { header, position };
+        let found = ScannedBatch { header, position };
         if found.end() > end {
             return Err(damaged(format!("the batch at position {position} reaches past the end")));
         }
@@ -75,7 +73,7 @@ impl HeaderScan {
         Ok(self.buffer.get(skip..).unwrap_or_default())
     }
 
-    fn read(&mut self) -> io::Result<Found> {
+    fn read(&mut self) -> io::Result<ScannedBatch> {
         let (position, end) = (self.position, self.end);
         let found = Self::parse(self.header_bytes()?, position, end)?;
         self.position = found.end();
@@ -84,7 +82,7 @@ impl HeaderScan {
 }
 
 impl Iterator for HeaderScan {
-    type Item = io::Result<Found>;
+    type Item = io::Result<ScannedBatch>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if let Some(hole) = self.holes.iter().find(|hole| hole.start == self.position) {
@@ -97,4 +95,13 @@ impl Iterator for HeaderScan {
         self.failed = found.is_err();
         Some(found)
     }
+}
+
+/// A damaged byte range of a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Hole {
+    /// Where a batch should begin.
+    pub start: u64,
+    /// Where the next intact batch begins, or the end of the file.
+    pub end: u64,
 }

@@ -1,22 +1,23 @@
-//! How long a sync is held back for more appends.
+//! Delays a sync briefly so that it covers more appends.
 //!
-//! A producer that keeps several batches in flight sends as many again as were just acknowledged. A sync that starts at the first of them
-//! leaves the rest to the next one, and so on in turns of one and many: twice the syncs, and twice the wait for most batches. So a sync waits
-//! until as much is written as was on its way when the last one ended, but never longer than half of what a sync takes, counted from that
-//! end. With one batch at a time there is nothing to wait for, and an append that comes later than that is no answer to acknowledgements.
+//! A producer with several batches in flight sends as many new ones as were just acknowledged. A sync that starts at
+//! the first of them leaves the rest to the next sync, which doubles the syncs and the latency of most batches. So a
+//! sync waits until as many batches are written as were pending when the last one ended, but at most for half the
+//! duration of a sync, counted from that end. With one batch in flight there is nothing to wait for, and a later append
+//! is not a reaction to acknowledgements.
 
 use levada_env::disk::Gate;
 use levada_env::time::Duration;
 use levada_env::{Env, Instant};
 use parking_lot::Mutex;
 
-/// No sync is held back for longer than this.
+/// The maximum delay of a sync.
 pub(super) const LONGEST: Duration = Duration::from_millis(1);
 
-/// So many syncs at most are not held back after waits in vain.
-const MOST_SKIPPED: u32 = 63;
+/// The maximum number of syncs that skip the delay after useless waits.
+const MAX_SKIPPED: u32 = 63;
 
-/// Counts the batches on their way to the disk, for one partition or for a log directory.
+/// Counts the batches that wait for a sync, for one partition or one log directory.
 #[derive(Debug, Default)]
 pub(super) struct Gather {
     state: Mutex<State>,
@@ -27,30 +28,30 @@ pub(super) struct Gather {
 struct State {
     /// Batches written that no sync has covered.
     pending: u64,
-    /// What `pending` was when the last sync ended, before it was taken off.
+    /// The value of `pending` when the last sync ended, including what that sync covered.
     window: u64,
-    /// Until when the next sync may be held back.
+    /// The deadline for delaying the next sync.
     until: Option<Instant>,
-    /// What a sync takes, averaged.
+    /// The average duration of a sync.
     takes: Duration,
     waiting: bool,
-    /// So many syncs are not held back, because it was in vain.
+    /// The number of syncs that skip the delay, because the last wait was useless.
     skip: u32,
-    /// What `skip` becomes when it is in vain again.
+    /// The last value given to `skip`. It doubles with each useless wait.
     penalty: u32,
 }
 
 impl State {
-    /// A wait ended: if what it was for did not come, the next ones are left out, more of them each time.
+    /// Ends a wait. If the expected batches did not arrive, backs off exponentially.
     fn waited(&mut self) {
-        let in_vain = std::mem::take(&mut self.waiting);
-        self.penalty = if in_vain { (self.penalty * 2 + 1).min(MOST_SKIPPED) } else { 0 };
+        let was_useless = std::mem::take(&mut self.waiting);
+        self.penalty = if was_useless { (self.penalty * 2 + 1).min(MAX_SKIPPED) } else { 0 };
         self.skip = self.penalty;
     }
 }
 
 impl Gather {
-    /// Batches were written that a sync is to cover.
+    /// Counts written batches that need a sync.
     pub(super) fn written(&self, batches: u64) {
         let mut state = self.state.lock();
         state.pending += batches;
@@ -60,7 +61,7 @@ impl Gather {
         }
     }
 
-    /// On a disk thread, before a sync begins: waits for what is likely to come.
+    /// Waits for the expected batches. Called on a disk thread before a sync.
     pub(super) fn wait(&self, env: &Env) {
         let limit = {
             let mut state = self.state.lock();
@@ -86,7 +87,8 @@ impl Gather {
         self.state.lock().pending
     }
 
-    /// A sync ended that began at `began` and covered so much. To be called before acknowledgements go out, which bring new appends.
+    /// Records a finished sync that covered `covered` batches. Call it before sending acknowledgements, which trigger
+    /// new appends.
     pub(super) fn ended(&self, covered: u64, began: Instant, now: Instant) {
         let mut state = self.state.lock();
         state.window = state.pending;
@@ -95,7 +97,7 @@ impl Gather {
         state.until = Some(now + (state.takes / 2).min(LONGEST));
     }
 
-    /// So much was covered by a sync that is not of this rhythm.
+    /// Subtracts batches that another kind of sync covered.
     pub(super) fn covered_elsewhere(&self, batches: u64) {
         let mut state = self.state.lock();
         state.pending = state.pending.saturating_sub(batches);
@@ -131,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn waits_for_as_many_batches_as_were_on_their_way() {
+    fn waits_for_as_many_batches_as_were_in_flight() {
         let gather = after_a_sync(1, 4);
         assert!(would_wait(&gather), "4 of 5 are there");
         gather.written(1);
@@ -147,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn an_append_that_is_no_answer_to_acknowledgements_is_not_held_back() {
+    fn a_late_append_is_not_delayed() {
         let gather = after_a_sync(5, 0);
         gather.written(1);
         let mut state = gather.state.lock();
@@ -165,7 +167,7 @@ mod tests {
             other.written(1);
             other.written(1);
         });
-        // Two hours, if nobody ended it.
+        // This would take two hours if the writer did not end the wait.
         gather.wait(&env());
         writer.unwrap().join().unwrap();
         assert_eq!(gather.pending(), 2);

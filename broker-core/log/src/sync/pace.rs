@@ -1,44 +1,43 @@
-//! Whether one sync of the file system pays, compared with a sync of each file.
+//! Chooses between one `syncfs` and a sync of each file.
 //!
-//! A `syncfs` saves much where many files wait, but it writes everything that is dirty on the file system: with a busy neighbour on it, or
-//! topics whose acknowledgements do not wait for the disk, that can be much that nobody waits for. Which is better cannot be known, only
-//! tried. So both are: how long records wait from being written to being durable is averaged for each of the two, the better one is used,
-//! and the other one is tried again for a moment from time to time.
+//! A `syncfs` saves much when many files wait, but it writes everything that is dirty on the file system. With a busy
+//! neighbour or page-cache topics, that can be much data that nobody waits for. So both strategies are measured by the
+//! mean time from write to durability. The faster one is used, and the other is periodically tried again.
 
 use levada_env::Instant;
 use levada_env::time::Duration;
 
-/// A way is judged by at least so many partitions' syncs ...
+/// The minimum number of partition syncs in a measurement.
 const ENOUGH: u32 = 64;
-/// ... over at least so long.
+/// The minimum duration of a measurement.
 const LONG_ENOUGH: Duration = Duration::from_millis(100);
-/// For so long the better way is used before the other is tried again.
+/// How long the faster strategy is used before the other is tried again.
 const HOLD: Duration = Duration::from_secs(10);
-/// A single `syncfs` that takes longer is not waited for a second time.
+/// One `syncfs` slower than this switches to individual syncs.
 const SLOW: Duration = Duration::from_millis(500);
-/// So many bytes that nobody waits for make syncing them along a waste, for as long as [`HOLD`].
+/// This many bytes of page-cache topics disable `syncfs` for [`HOLD`].
 const WASTE_BYTES: u64 = 1 << 20;
 
 /// How files are synced when enough of them wait at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum SyncStrategy {
     /// By one sync of the file system.
     Together,
-    /// Each by itself.
+    /// Each file individually.
     Apart,
 }
 
-/// See the module.
+/// What a follower does with its diverging records.
 #[derive(Debug)]
 pub(super) struct Pace {
-    way: Way,
-    /// Until when `way` stays; `None` while it is being tried.
+    strategy: SyncStrategy,
+    /// Until when `strategy` is kept, or `None` during a trial.
     hold_until: Option<Instant>,
-    /// Since when `way` is looked at, by how many syncs, with how much waiting in all.
+    /// The current measurement: its start, its syncs and their total wait.
     since: Option<Instant>,
     syncs: u32,
     waited: Duration,
-    /// The mean wait for each way when it was last looked at.
+    /// The mean wait of each strategy in its last measurement.
     together: Option<Duration>,
     apart: Option<Duration>,
     /// Bytes of topics whose acknowledgements do not wait.
@@ -49,7 +48,7 @@ pub(super) struct Pace {
 impl Default for Pace {
     fn default() -> Self {
         Self {
-            way: Way::Together,
+            strategy: SyncStrategy::Together,
             hold_until: None,
             since: None,
             syncs: 0,
@@ -63,14 +62,14 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// How files are to be synced now.
-    pub(super) fn way(&mut self, now: impl FnOnce() -> Instant) -> Way {
+    /// The strategy to use now.
+    pub(super) fn strategy(&mut self, now: impl FnOnce() -> Instant) -> SyncStrategy {
         match self.waste_until {
-            Some(until) if now() < until => return Way::Apart,
+            Some(until) if now() < until => return SyncStrategy::Apart,
             Some(_) => self.waste_until = None,
             None => {}
         }
-        self.way
+        self.strategy
     }
 
     /// Bytes were written whose acknowledgement does not wait for a sync.
@@ -82,18 +81,19 @@ impl Pace {
         }
     }
 
-    /// A single sync of the file system took so long.
+    /// Records the duration of one `syncfs`.
     pub(super) fn synced_together(&mut self, took: Duration, now: Instant) {
         if took > SLOW {
             tracing::debug!(?took, "a syncfs was slow, each file is synced individually for a while");
             self.together = Some(took);
-            self.keep(Way::Apart, now);
+            self.keep(SyncStrategy::Apart, now);
         }
     }
 
-    /// Records of so many partitions, when enough were waiting at once, are durable after waiting for so long in all.
-    pub(super) fn durable(&mut self, way: Way, partitions: u32, waited: Duration, now: Instant) {
-        if way != self.way {
+    /// Records that `partitions` partitions became durable after a total wait of `waited`, while enough files were
+    /// waiting for `syncfs`.
+    pub(super) fn durable(&mut self, strategy: SyncStrategy, partitions: u32, waited: Duration, now: Instant) {
+        if strategy != self.strategy {
             return;
         }
         let since = *self.since.get_or_insert(now);
@@ -103,25 +103,26 @@ impl Pace {
             return;
         }
         let mean = self.waited / self.syncs;
-        match way {
-            Way::Together => self.together = Some(mean),
-            Way::Apart => self.apart = Some(mean),
+        match strategy {
+            SyncStrategy::Together => self.together = Some(mean),
+            SyncStrategy::Apart => self.apart = Some(mean),
         }
-        self.look_again();
+        self.restart_measurement();
         match (self.together, self.apart) {
             _ if self.hold_until.is_some_and(|until| now < until) => {}
             (Some(together), Some(apart)) if self.hold_until.is_none() => self.decide(together, apart, now),
             // Time to try the other.
             _ => {
-                self.way = if way == Way::Together { Way::Apart } else { Way::Together };
+                self.strategy =
+                    if strategy == SyncStrategy::Together { SyncStrategy::Apart } else { SyncStrategy::Together };
                 self.hold_until = None;
             }
         }
     }
 
-    /// Together takes about half the processor time, so it may take a little longer.
+    /// `syncfs` needs about half the CPU time, so it may be slightly slower.
     fn decide(&mut self, together: Duration, apart: Duration, now: Instant) {
-        let better = if together <= apart + apart / 10 { Way::Together } else { Way::Apart };
+        let better = if together <= apart + apart / 10 { SyncStrategy::Together } else { SyncStrategy::Apart };
         tracing::debug!(
             ?together,
             ?apart,
@@ -131,13 +132,13 @@ impl Pace {
         self.keep(better, now);
     }
 
-    fn keep(&mut self, way: Way, now: Instant) {
-        self.way = way;
+    fn keep(&mut self, strategy: SyncStrategy, now: Instant) {
+        self.strategy = strategy;
         self.hold_until = Some(now + HOLD);
-        self.look_again();
+        self.restart_measurement();
     }
 
-    fn look_again(&mut self) {
+    fn restart_measurement(&mut self) {
         (self.since, self.syncs, self.waited) = (None, 0, Duration::ZERO);
     }
 }
@@ -150,7 +151,7 @@ mod tests {
         Duration::from_millis(ms)
     }
 
-    /// A machine on which records wait so many milliseconds when synced together and apart.
+    /// A machine with a given wait in milliseconds for each strategy.
     struct Machine {
         pace: Pace,
         now: Instant,
@@ -163,17 +164,17 @@ mod tests {
             Self { pace: Pace::default(), now: Instant::now(), together, apart }
         }
 
-        /// Runs for so long under load; how much of it was spent together, in percent.
+        /// Runs under load for `time`. Returns the percentage spent with `syncfs`.
         fn run(&mut self, time: Duration) -> u64 {
             let (mut together, mut rounds) = (0, 0);
             let end = self.now + time;
             while self.now < end {
                 let now = self.now;
-                let way = self.pace.way(|| now);
-                let wait = if way == Way::Together { self.together } else { self.apart };
+                let strategy = self.pace.strategy(|| now);
+                let wait = if strategy == SyncStrategy::Together { self.together } else { self.apart };
                 self.now += ms(10);
-                self.pace.durable(way, 10, ms(wait) * 10, self.now);
-                together += u64::from(way == Way::Together);
+                self.pace.durable(strategy, 10, ms(wait) * 10, self.now);
+                together += u64::from(strategy == SyncStrategy::Together);
                 rounds += 1;
             }
             together * 100 / rounds
@@ -181,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn the_better_way_is_used_most_of_the_time() {
+    fn the_faster_strategy_is_used_most_of_the_time() {
         assert!(Machine::new(5, 10).run(Duration::from_secs(60)) > 95);
         assert!(Machine::new(10, 5).run(Duration::from_secs(60)) < 5);
         assert!(
@@ -204,21 +205,21 @@ mod tests {
     }
 
     #[test]
-    fn one_very_slow_sync_is_enough_also_where_nothing_is_known_of_the_other() {
+    fn one_slow_syncfs_switches_to_individual_syncs() {
         let (mut pace, now) = (Pace::default(), Instant::now());
         pace.synced_together(ms(400), now);
-        assert_eq!(pace.way(|| now), Way::Together);
+        assert_eq!(pace.strategy(|| now), SyncStrategy::Together);
         pace.synced_together(ms(501), now);
-        assert_eq!(pace.way(|| now), Way::Apart);
+        assert_eq!(pace.strategy(|| now), SyncStrategy::Apart);
     }
 
     #[test]
-    fn much_that_nobody_waits_for_keeps_files_apart_for_a_while() {
+    fn page_cache_writes_suspend_syncfs() {
         let (mut pace, now) = (Pace::default(), Instant::now());
         pace.written_without_sync(WASTE_BYTES - 1, || now);
-        assert_eq!(pace.way(|| now), Way::Together);
+        assert_eq!(pace.strategy(|| now), SyncStrategy::Together);
         pace.written_without_sync(1, || now);
-        assert_eq!(pace.way(|| now + ms(9999)), Way::Apart);
-        assert_eq!(pace.way(|| now + ms(10_000)), Way::Together);
+        assert_eq!(pace.strategy(|| now + ms(9999)), SyncStrategy::Apart);
+        assert_eq!(pace.strategy(|| now + ms(10_000)), SyncStrategy::Together);
     }
 }

@@ -1,61 +1,45 @@
-//! Which syncs of a log directory run: each file by itself, or all that wait at once by one sync of the file system.
+//! Schedules the syncs of a log directory: each file individually, or all waiting files with one `syncfs`.
 //!
-//! The rule. A file that gets dirty is synced at once and by itself, as long as fewer than `min_files` are being synced. From then on files
-//! wait, and one sync of the whole file system serves all that wait; while it runs, the next ones gather. When fewer than `min_files` are
-//! found waiting, each is synced by itself again. The number of threads and jobs does not grow with the number of partitions.
+//! A dirty file is synced at once and individually while fewer than `min_files` are being synced. Beyond that, files
+//! wait, and one `syncfs` serves them all while the next ones gather. When fewer than `min_files` are waiting, they are
+//! synced individually again. The number of threads and jobs does not grow with the number of partitions.
 //!
-//! A sync of the file system writes what others left dirty there as well: `pace` tells when that does not pay.
+//! A `syncfs` also writes the dirty data of others. `pace` detects when that makes it slower.
 
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use levada_env::disk::FileSystem;
 use levada_env::time::Duration;
 use levada_env::{Env, Instant, IoClass};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::gather::Gather;
-use super::job::Covered;
-use super::pace::{Pace, Way};
-use super::state::PanicGuard;
-use crate::LogDir;
-use crate::partition_log::Inner;
+use crate::error::LogError;
+use crate::log_dir::LogDir;
+use crate::sync::gather::Gather;
+use crate::sync::job::{Covered, SyncJob};
+use crate::sync::pace::{Pace, SyncStrategy};
 
-/// `log.syncfs.min.files`, if nothing else is said: measured in docs/adr/0002.
-pub const DEFAULT_SYNCFS_MIN_FILES: usize = 16;
-/// As many files being synced by themselves may hold back their threads to gather; more would hold up others.
+/// Up to this many individual syncs may block their threads to gather appends. More would delay other work.
 const MAY_HOLD: usize = 4;
-/// A job gives its thread back after so many syncs in a row.
+/// A job yields its thread after this many consecutive syncs.
 const ROUNDS: usize = 16;
-/// After a sync together the next files are expected to come together for so long.
+/// How long after a `syncfs` new requests wait for another one.
 const EXPECTED: Duration = super::gather::LONGEST;
 
-/// How records of a log directory were made durable.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct SyncCounts {
-    /// Syncs of one partition by itself.
-    pub alone: u64,
-    /// Syncs of the whole file system.
-    pub together: u64,
-    /// Syncs of a partition that those stood for.
-    pub covered: u64,
-}
-
-/// See the module. One per log directory.
+/// The sync scheduler of one log directory.
 #[derive(Debug)]
 pub(crate) struct SyncQueue {
     env: Env,
-    shared: Option<Shared>,
-    state: Mutex<State>,
-    alone: AtomicU64,
-    together: AtomicU64,
-    covered: AtomicU64,
+    log_dir: Arc<LogDir>,
+    shared: Option<Syncfs>,
+    state: Mutex<QueueState>,
 }
 
-/// Where files can be synced together.
+/// The state for `syncfs`, where it is enabled and supported.
 #[derive(Debug)]
-struct Shared {
+struct Syncfs {
     file_system: Arc<dyn FileSystem>,
     min_files: usize,
     gather: Gather,
@@ -63,10 +47,10 @@ struct Shared {
 }
 
 #[derive(Debug, Default)]
-struct State {
-    /// Wait for the next sync of the file system.
-    waiting: Vec<Arc<Inner>>,
-    /// Being synced by themselves.
+struct QueueState {
+    /// The partitions that wait for the next `syncfs`.
+    waiting: Vec<Arc<SyncJob>>,
+    /// The number of partitions being synced individually.
     alone: usize,
     /// The job that syncs the file system has been submitted and has not ended.
     running: bool,
@@ -74,30 +58,17 @@ struct State {
     served: Option<Instant>,
 }
 
-impl State {
+impl QueueState {
     fn expects_more(&self, env: &Env) -> bool {
         self.served.is_some_and(|at| env.clock.now().duration_since(at) < EXPECTED)
     }
 }
 
 impl SyncQueue {
-    /// For the log directory `dir`, in which nothing has been written yet. `min_files` as in `log.syncfs.min.files`.
-    pub(crate) fn open(env: &Env, dir: &Path, min_files: usize) -> Self {
-        let shared = if min_files == 0 { None } else { Shared::open(env, dir, min_files) };
-        Self {
-            env: env.clone(),
-            shared,
-            state: Mutex::default(),
-            alone: AtomicU64::new(0),
-            together: AtomicU64::new(0),
-            covered: AtomicU64::new(0),
-        }
-    }
-
-    pub(crate) fn counts(&self) -> SyncCounts {
-        let [alone, together, covered] =
-            [&self.alone, &self.together, &self.covered].map(|count| count.load(Ordering::Relaxed));
-        SyncCounts { alone, together, covered }
+    /// The queue of a log directory in which nothing has been written yet. `min_files` is `log.syncfs.min.files`.
+    pub(crate) fn open(env: &Env, log_dir: &Arc<LogDir>, min_files: usize) -> Self {
+        let shared = if min_files == 0 { None } else { Syncfs::open(env, log_dir.path(), min_files) };
+        Self { env: env.clone(), log_dir: Arc::clone(log_dir), shared, state: Mutex::default() }
     }
 
     /// Batches were written whose acknowledgement waits for a sync.
@@ -113,56 +84,56 @@ impl SyncQueue {
         shared.pace.lock().written_without_sync(bytes, || self.env.clock.now());
     }
 
-    /// Has a partition synced of which no sync is in flight.
-    pub(super) fn ask(&self, log: &Arc<Inner>) {
+    /// Schedules a sync of a partition that has none in flight.
+    pub(super) fn request(self: &Arc<Self>, log: &Arc<SyncJob>) {
         let min_files = self.shared_by(log).map(|shared| shared.min_files);
         let mut state = self.state.lock();
         let together = min_files
             .is_some_and(|min_files| state.running || state.alone + 1 >= min_files || state.expects_more(&self.env));
         if together {
-            wait_for_others(state, log);
+            self.wait_for_others(state, log);
         } else {
             state.alone += 1;
             drop(state);
-            log.submit_sync();
+            self.submit_alone(log);
         }
     }
 
-    /// Where `log` may be synced together with others, if that pays at the moment.
-    fn shared_by(&self, log: &Inner) -> Option<&Shared> {
+    /// The `syncfs` state, if it covers `log` and is currently the faster strategy.
+    fn shared_by(&self, log: &SyncJob) -> Option<&Syncfs> {
         let shared = self.shared.as_ref()?;
-        (shared.holds(log) && shared.pays(&self.env)).then_some(shared)
+        (shared.holds(log) && shared.is_faster(&self.env)).then_some(shared)
     }
 
-    /// A partition's job may block its thread for a moment.
-    pub(super) fn may_hold_a_thread(&self) -> bool {
+    /// Whether a partition's job may briefly block its thread.
+    fn may_hold_a_thread(&self) -> bool {
         self.state.lock().alone <= MAY_HOLD
     }
 
-    /// A partition was synced by itself.
-    pub(super) fn covered_alone(&self, batches: u64) {
-        self.alone.fetch_add(1, Ordering::Relaxed);
+    /// Records an individual sync.
+    fn covered_alone(&self, batches: u64) {
+        self.log_dir.count_sync_alone();
         if let Some(shared) = &self.shared {
             shared.gather.covered_elsewhere(batches);
         }
     }
 
-    /// What had been asked for `waited` ago for a partition is durable, by a sync of its own.
-    pub(super) fn durable_alone(&self, waited: Duration) {
+    /// Records that an individual sync finished `waited` after it was requested.
+    fn durable_alone(&self, waited: Duration) {
         let Some(shared) = &self.shared else { return };
         // With few files there is nothing to compare.
         if self.state.lock().alone >= shared.min_files {
-            shared.pace.lock().durable(Way::Apart, 1, waited, self.env.clock.now());
+            shared.pace.lock().durable(SyncStrategy::Apart, 1, waited, self.env.clock.now());
         }
     }
 
     /// A partition's job has nothing more to do.
-    pub(super) fn alone_ended(&self) {
+    fn alone_ended(&self) {
         self.state.lock().alone -= 1;
     }
 
-    /// The partition's job has more to do: whether that is done together with others from now on.
-    pub(super) fn moved_together(&self, log: &Arc<Inner>) -> bool {
+    /// Moves a partition with more to sync to the running `syncfs` job, if there is one. Returns whether it did.
+    fn moved_together(self: &Arc<Self>, log: &Arc<SyncJob>) -> bool {
         if self.shared_by(log).is_none() {
             return false;
         }
@@ -171,50 +142,154 @@ impl SyncQueue {
             return false;
         }
         state.alone -= 1;
-        wait_for_others(state, log);
+        self.wait_for_others(state, log);
         true
     }
 
-    /// The files for the next sync of the file system; none when each is to be synced by itself.
-    fn take_batch(&self, shared: &Shared) -> Option<Vec<Arc<Inner>>> {
+    /// The partitions for the next `syncfs`. Returns `None` after scheduling them individually instead.
+    fn take_batch(self: &Arc<Self>, shared: &Syncfs) -> Option<Vec<Arc<SyncJob>>> {
         let mut state = self.state.lock();
         let batch = std::mem::take(&mut state.waiting);
-        if !batch.is_empty() && batch.len() + state.alone >= shared.min_files && shared.pays(&self.env) {
+        if !batch.is_empty() && batch.len() + state.alone >= shared.min_files && shared.is_faster(&self.env) {
             return Some(batch);
         }
         state.running = false;
         state.served = None;
         state.alone += batch.len();
         drop(state);
-        batch.iter().for_each(Inner::submit_sync);
+        for log in &batch {
+            self.submit_alone(log);
+        }
         None
     }
 
-    /// The directory is out of service by a defect: whoever waits is to be told.
-    pub(super) fn abandon(&self) -> Vec<Arc<Inner>> {
+    /// Removes and returns the waiting partitions, after a panic.
+    fn abandon(&self) -> Vec<Arc<SyncJob>> {
         std::mem::take(&mut self.state.lock().waiting)
     }
 
-    /// After a sync of the file system: whether more wait for the next.
-    fn next_waits(&self, again: Vec<Arc<Inner>>) -> bool {
+    /// Requeues `again` after a `syncfs`. Returns whether any partition waits for the next one.
+    fn next_waits(&self, again: Vec<Arc<SyncJob>>) -> bool {
         let mut state = self.state.lock();
         state.served = Some(self.env.clock.now());
         state.waiting.extend(again);
         state.running = !state.waiting.is_empty();
         state.running
     }
-}
 
-/// Has `log` wait for the next sync of the file system.
-fn wait_for_others(mut state: MutexGuard<'_, State>, log: &Arc<Inner>) {
-    state.waiting.push(Arc::clone(log));
-    if !std::mem::replace(&mut state.running, true) {
-        drop(state);
-        submit(&log.log_dir);
+    /// Syncs one partition on the calling disk thread.
+    pub(super) fn sync_alone(&self, log: &SyncJob) -> Result<(), LogError> {
+        log.sync_once(|batches| self.covered_alone(batches))
+    }
+
+    /// The job that syncs one partition individually, on a disk thread.
+    fn run_alone(self: &Arc<Self>, log: &Arc<SyncJob>) {
+        let _guard = PanicGuard(self, std::slice::from_ref(log));
+        for _ in 0..ROUNDS {
+            if self.may_hold_a_thread() {
+                log.state.gather.wait(&self.env);
+            }
+            if let Err(error) = self.sync_alone(log) {
+                if error.is_shortage() {
+                    // Waiters keep waiting: the records are written, and a descriptor will become available.
+                    break;
+                }
+                log.sync_ended(&error);
+                self.alone_ended();
+                return;
+            }
+            let now = self.env.clock.now();
+            self.durable_alone(log.state.waited(now));
+            if !log.state.needs_another_sync(now) {
+                self.alone_ended();
+                return;
+            }
+            if self.moved_together(log) {
+                return;
+            }
+        }
+        self.submit_alone(log);
+    }
+
+    fn submit_alone(self: &Arc<Self>, log: &Arc<SyncJob>) {
+        let (queue, log) = (Arc::clone(self), Arc::clone(log));
+        self.env.disk.submit(IoClass::Sync, Box::new(move || queue.run_alone(&log)));
+    }
+
+    /// Queues `log` for the next `syncfs`.
+    fn wait_for_others(self: &Arc<Self>, mut state: MutexGuard<'_, QueueState>, log: &Arc<SyncJob>) {
+        state.waiting.push(Arc::clone(log));
+        if !std::mem::replace(&mut state.running, true) {
+            drop(state);
+            self.submit_together();
+        }
+    }
+
+    fn submit_together(self: &Arc<Self>) {
+        let queue = Arc::clone(self);
+        self.env.disk.submit(IoClass::Sync, Box::new(move || queue.run_together()));
+    }
+
+    /// The job that syncs the file system, on a disk thread.
+    fn run_together(self: &Arc<Self>) {
+        let Some(shared) = &self.shared else { return };
+        for _ in 0..ROUNDS {
+            shared.gather.wait(&self.env);
+            let Some(batch) = self.take_batch(shared) else { return };
+            let _guard = PanicGuard(self, &batch);
+            self.sync_together(shared, &batch);
+            let again: Vec<_> =
+                batch.iter().filter(|log| log.state.needs_another_sync(self.env.clock.now())).map(Arc::clone).collect();
+            if !self.next_waits(again) {
+                return;
+            }
+        }
+        self.submit_together();
+    }
+
+    /// Syncs the file system once and releases what was written to the partitions before.
+    fn sync_together(&self, shared: &Syncfs, batch: &[Arc<SyncJob>]) {
+        let clock = &self.env.clock;
+        let mut parts: Vec<(&Arc<SyncJob>, Covered<'_>)> = Vec::with_capacity(batch.len());
+        for log in batch {
+            match log.cover_together() {
+                Some(Ok(covered)) => parts.push((log, covered)),
+                Some(Err(error)) => log.sync_ended(&error),
+                // Another sync is running. What it does not cover stays requested.
+                None => {}
+            }
+        }
+        let began = clock.now();
+        // Only after capturing what is covered, so that all of it was written before the sync began.
+        let synced = shared.file_system.sync();
+        let ended = clock.now();
+        let batches = parts.iter().map(|(_, covered)| covered.batches()).sum();
+        shared.gather.ended(batches, began, ended);
+        let waited = parts.iter().map(|(log, _)| log.state.waited(ended)).sum();
+        {
+            let mut pace = shared.pace.lock();
+            pace.durable(SyncStrategy::Together, parts.len() as u32, waited, ended);
+            pace.synced_together(ended.duration_since(began), ended);
+        }
+        self.log_dir.count_sync_together(parts.len() as u64);
+        // Partitions with closed segments need more work, and must not delay the others.
+        parts.sort_by_key(|(_, covered)| covered.has_closed_segments());
+        for (log, covered) in parts {
+            log.state.gather.ended(covered.batches(), began, ended);
+            let outcome = match &synced {
+                Ok(()) => log.synced_together(covered),
+                Err(error) => Err(self.log_dir.fail("syncfs", error)),
+            };
+            if let Err(error) = outcome
+                && !error.is_shortage()
+            {
+                log.sync_ended(&error);
+            }
+        }
     }
 }
 
-impl Shared {
+impl Syncfs {
     fn open(env: &Env, dir: &Path, min_files: usize) -> Option<Self> {
         match env.disk.file_system(dir) {
             Ok(file_system) => Some(Self { file_system, min_files, gather: Gather::default(), pace: Mutex::default() }),
@@ -225,78 +300,27 @@ impl Shared {
         }
     }
 
-    /// Who asks for it from the first file on gets it always.
-    fn pays(&self, env: &Env) -> bool {
-        self.min_files == 1 || self.pace.lock().way(|| env.clock.now()) == Way::Together
+    /// With `min_files` of 1, `syncfs` is always used.
+    fn is_faster(&self, env: &Env) -> bool {
+        self.min_files == 1 || self.pace.lock().strategy(|| env.clock.now()) == SyncStrategy::Together
     }
 
     /// A partition's directory may be the root of another file system.
-    fn holds(&self, log: &Inner) -> bool {
-        *log.sync.on_shared_file_system.get_or_init(|| self.file_system.holds(&log.dir).unwrap_or(false))
+    fn holds(&self, log: &SyncJob) -> bool {
+        *log.state.on_shared_file_system.get_or_init(|| self.file_system.holds(&log.context().dir).unwrap_or(false))
     }
 }
 
-fn submit(dir: &Arc<LogDir>) {
-    let job_dir = Arc::clone(dir);
-    dir.syncs.env.disk.submit(IoClass::Sync, Box::new(move || run(&job_dir)));
-}
+/// Takes the log directory offline if a sync job panics, so that no caller hangs and nothing counts as synced.
+struct PanicGuard<'a>(&'a SyncQueue, &'a [Arc<SyncJob>]);
 
-/// The job that syncs the file system, on a disk thread.
-fn run(dir: &Arc<LogDir>) {
-    let queue = &dir.syncs;
-    let Some(shared) = &queue.shared else { return };
-    for _ in 0..ROUNDS {
-        shared.gather.wait(&queue.env);
-        let Some(batch) = queue.take_batch(shared) else { return };
-        let _guard = PanicGuard(dir, &batch);
-        sync_together(dir, shared, &batch);
-        let again: Vec<_> =
-            batch.iter().filter(|log| log.sync.still_wanted(queue.env.clock.now())).map(Arc::clone).collect();
-        if !queue.next_waits(again) {
-            return;
-        }
-    }
-    submit(dir);
-}
-
-/// Syncs the file system once and releases what was written to the partitions before.
-fn sync_together(dir: &LogDir, shared: &Shared, batch: &[Arc<Inner>]) {
-    let (queue, clock) = (&dir.syncs, &dir.syncs.env.clock);
-    let mut parts: Vec<(&Arc<Inner>, Covered<'_>)> = Vec::with_capacity(batch.len());
-    for log in batch {
-        match log.cover_together() {
-            Some(Ok(covered)) => parts.push((log, covered)),
-            Some(Err(error)) => log.sync_ended(&error),
-            // Someone syncs it right now; what that does not cover is still wanted afterwards.
-            None => {}
-        }
-    }
-    let began = clock.now();
-    // Only now: what is covered was looked at before, so that all of it was written before the sync began.
-    let synced = shared.file_system.sync();
-    let ended = clock.now();
-    let batches = parts.iter().map(|(_, covered)| covered.batches()).sum();
-    shared.gather.ended(batches, began, ended);
-    let waited = parts.iter().map(|(log, _)| log.sync.waited(ended)).sum();
-    {
-        let mut pace = shared.pace.lock();
-        pace.durable(Way::Together, parts.len() as u32, waited, ended);
-        pace.synced_together(ended.duration_since(began), ended);
-    }
-    queue.together.fetch_add(1, Ordering::Relaxed);
-    queue.covered.fetch_add(parts.len() as u64, Ordering::Relaxed);
-    // Those with closed segments have more to do; the others need not wait for that.
-    parts.sort_by_key(|(_, covered)| covered.has_closed_segments());
-    for (log, covered) in parts {
-        log.sync.gather.ended(covered.batches(), began, ended);
-        let outcome = match &synced {
-            Ok(()) => log.synced_together(covered),
-            Err(error) => Err(dir.fail("syncfs", error)),
-        };
-        if let Err(error) = outcome
-            && !error.is_shortage()
-        {
-            log.sync_ended(&error);
+impl Drop for PanicGuard<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let failed = self.0.log_dir.fail("sync", &io::Error::other("the sync thread panicked"));
+            for log in self.1.iter().chain(&self.0.abandon()) {
+                log.state.fail_waiters(&failed);
+            }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Appending: order, groups, duplicates, epochs, what the observer is told.
+//! Appending: order, groups, duplicates, epochs, and observer notifications.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -105,7 +105,7 @@ async fn the_observer_sees_writes_before_durability_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_append_under_a_passed_leader_epoch_is_refused() {
+async fn rejects_an_append_with_a_stale_leader_epoch() {
     let (_sim, _manager, log) = sim(16, LogConfig::default()).await;
     log.assign_leader_epoch(4);
     assert!(matches!(
@@ -117,14 +117,14 @@ async fn an_append_under_a_passed_leader_epoch_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_does_not_overtake_one_that_came_under_a_passed_leader_epoch() {
+async fn a_batch_does_not_overtake_one_with_a_stale_leader_epoch() {
     let (_sim, _manager, log) = sim(16, LogConfig::default()).await;
     log.assign_leader_epoch(4);
     let send = async |sequence, epoch| append_under(&log, idempotent(7, 0, sequence, 2), epoch).await;
     for (sequence, epoch) in [(0, 3), (2, 4), (4, 4)] {
         assert!(matches!(send(sequence, epoch).await, Err(LogError::FencedLeaderEpoch { .. })), "{sequence}");
     }
-    // Other producers go on.
+    // Other producers are unaffected.
     append_under(&log, idempotent(8, 0, 6, 1), 4).await.unwrap();
     for sequence in [0, 2, 4] {
         assert_eq!(send(sequence, 4).await.unwrap().base_offset, i64::from(sequence) + 1);
@@ -165,7 +165,7 @@ async fn a_new_leader_asks_once_for_a_retry_of_a_first_batch_with_a_gap() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_append_whose_caller_left_is_done_all_the_same() {
+async fn an_append_completes_after_its_caller_is_dropped() {
     let (_sim, _manager, log) = sim(22, LogConfig::default()).await;
     let config = LogConfig::default();
     let rules = ValidationRules::new(&config, 0, AppendOrigin::Client);
@@ -191,8 +191,8 @@ async fn a_followers_batches_keep_their_offsets_and_epochs() {
     let permit = log.reserve(1).await.unwrap();
     log.append(AppendRequest::replica(batches.clone(), 0), permit.clone()).await.unwrap();
     assert_eq!((log.log_end_offset(), log.latest_epoch()), (8, Some(EpochEntry { epoch: 3, start_offset: 7 })));
-    let refused = log.append(AppendRequest::replica(batches, 0), permit).await;
-    assert!(matches!(refused, Err(LogError::NotContiguous { expected: 8, got: 0 })));
+    let rejected = log.append(AppendRequest::replica(batches, 0), permit).await;
+    assert!(matches!(rejected, Err(LogError::NotContiguous { expected: 8, got: 0 })));
     log.truncate_fully_and_start_at(100).await.unwrap();
     assert_eq!((log.log_start_offset(), log.log_end_offset(), log.durable_end_offset()), (100, 100, 100));
 }

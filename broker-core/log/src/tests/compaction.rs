@@ -1,4 +1,4 @@
-//! Compaction: what stays, what goes, and that a crash in the middle loses nothing.
+//! Compaction: which records are retained, and that a crash during a pass loses nothing.
 
 use std::collections::BTreeMap;
 
@@ -63,13 +63,13 @@ async fn fill(sim: &SimEnv, log: &PartitionLog, rng: &SeededRng, model: &mut Mod
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_compacted_segment_that_was_emptied_is_missed() {
+async fn an_emptied_compacted_segment_is_reported_as_lost() {
     for clean in [true, false] {
         let (sim, manager, log) = sim(1, config()).await;
         fill(&sim, &log, &SeededRng::new(9), &mut Model::new(), &mut 0).await;
         log.compact().await.unwrap();
         manager.checkpoint().await;
-        let segments = log.inner.segments();
+        let segments = log.parts.segments.all();
         let pair = segments.windows(2).rfind(|pair| pair[0].size() > 0).unwrap();
         let (from, to, path) = (pair[0].base_offset, pair[1].base_offset, pair[0].path(segment::LOG_SUFFIX));
         if clean {
@@ -111,14 +111,14 @@ async fn the_newest_value_of_each_key_stays_at_its_offset_and_tombstones_go_in_t
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_last_batch_of_a_pass_stays_without_records_so_that_copies_end_where_the_log_does() {
+async fn keeps_the_last_batch_of_a_pass_so_that_replicas_reach_the_log_end() {
     let (_sim, _manager, log) = sim(7, config()).await;
     let one = |key: u64| {
         let mut builder = RecordBatchBuilder::new(Vec::new());
         builder.append(0, Some(&key.to_be_bytes()), Some(&[b'x'; 300]), []).unwrap();
         Bytes::from(builder.finish())
     };
-    let last_closed = |log: &PartitionLog| log.inner.active().base_offset;
+    let last_closed = |log: &PartitionLog| log.parts.segments.active().base_offset;
     // Key 1 is outdated by the active segment alone; key 0 closes segments.
     let mut seen = Vec::new();
     for round in 0..3 {
@@ -145,7 +145,7 @@ async fn nothing_above_the_high_watermark_and_nothing_active_is_touched() {
     let (sim, _manager, log) = sim(2, config()).await;
     let (rng, mut model, mut counter) = (SeededRng::new(9), Model::new(), 0);
     fill(&sim, &log, &rng, &mut model, &mut counter).await;
-    log.inner.high_watermark.store(0, std::sync::atomic::Ordering::Release);
+    log.parts.offsets.force_high_watermark(0);
     assert_eq!(log.compact().await.unwrap(), 0);
 }
 
@@ -209,14 +209,14 @@ async fn reopened(seed: u64, reserve_bytes: u64) -> (SimEnv, std::sync::Arc<LogM
 }
 
 #[tokio::test(start_paused = true)]
-async fn compaction_leaves_the_reserve_alone_and_goes_on_when_there_is_space() {
+async fn compaction_spares_the_reserve_and_resumes_when_there_is_space() {
     let (sim, _manager, log, model) = reopened(4, 100_000).await;
     sim.disk.faults(|faults| faults.capacity = Some(1 << 30));
     let used = (1 << 30) - sim.disk.available_space(DIR.as_ref()).unwrap();
     let size = log.size();
     sim.disk.faults(|faults| faults.capacity = Some(used + 100_000 + 500));
-    let refused = log.compact().await;
-    assert!(matches!(refused, Err(LogError::StorageFull { .. })), "{refused:?}");
+    let rejected = log.compact().await;
+    assert!(matches!(rejected, Err(LogError::StorageFull { .. })), "{rejected:?}");
     assert_eq!(log.size(), size);
     log.update_config(LogConfig { internal: true, ..config() });
     sim.disk.faults(|faults| faults.capacity = Some(used + 50_000 + 500));
@@ -266,9 +266,9 @@ async fn keys_that_do_not_fit_the_map_wait_for_the_next_pass_even_inside_a_batch
     loop {
         // Each pass needs a recovery point that covers what the last one wrote.
         manager.checkpoint().await;
-        log.inner.clean(0.0, 3).unwrap();
+        log.parts.cleaner.clean(0.0, 3).unwrap();
         assert_eq!(replay(&log).await.0, alive(&model));
-        let cleaned_to = log.inner.cleaned_to.load(std::sync::atomic::Ordering::Relaxed);
+        let cleaned_to = log.parts.cleaner.cleaned_to();
         if cleaned_to == before {
             break;
         }
@@ -288,14 +288,14 @@ async fn put(sim: &SimEnv, log: &PartitionLog, key: u64, value: &str) {
     log.set_high_watermark(end);
 }
 
-/// Values as readers get them, from wherever.
+/// The values that readers get, from the cache or the files.
 async fn seen(log: &PartitionLog) -> Vec<String> {
     let values = values_from(log, 0).await.into_iter();
     values.map(|(_, value)| String::from_utf8(value).unwrap()).collect()
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_outdated_record_is_gone_when_its_longest_time_is_over_even_if_nobody_writes() {
+async fn compacts_an_idle_log_after_the_max_compaction_lag() {
     let config =
         LogConfig { segment_bytes: 1 << 20, min_cleanable_dirty_ratio: 1.0, max_compaction_lag_ms: 60_000, ..config() };
     let (sim, manager, log) = sim(8, config).await;
@@ -307,7 +307,7 @@ async fn an_outdated_record_is_gone_when_its_longest_time_is_over_even_if_nobody
     assert_eq!(seen(&log).await, ["kept", "first", "second"]);
     levada_env::time::sleep(Duration::from_secs(50)).await;
     assert_eq!(seen(&log).await, ["kept", "second"]);
-    // A part is clean now, so the ratio alone has no reason; and somebody writes all the time.
+    // Part of the log is clean now, so the dirty ratio does not trigger a pass, and writes continue.
     put(&sim, &log, 2, "third").await;
     for number in 0..100 {
         levada_env::time::sleep(Duration::from_secs(1)).await;
@@ -355,9 +355,9 @@ async fn a_segment_that_keeps_everything_is_not_written_again() {
     let space = (1 << 30) - sim.disk.available_space(DIR.as_ref()).unwrap();
     sim.disk.faults(|faults| faults.capacity = Some(space));
     assert_eq!(log.compact().await.unwrap(), 0);
-    assert_eq!(log.inner.cleaned_to.load(std::sync::atomic::Ordering::Relaxed), log.inner.active().base_offset);
+    assert_eq!(log.parts.cleaner.cleaned_to(), log.parts.segments.active().base_offset);
     sim.disk.faults(|faults| faults.capacity = None);
-    // One in the middle of a segment goes; what lies around it is taken over as it is.
+    // A record in the middle of a segment is dropped, and the batches around it are copied verbatim.
     put(&sim, &log, 30, "again").await;
     for number in 200..240 {
         put(&sim, &log, number, "only").await;
@@ -388,7 +388,7 @@ async fn a_long_pass_holds_up_no_flush() {
     let (begun, held) = std::sync::mpsc::channel();
     let (release, released) = std::sync::mpsc::channel::<()>();
     let log_dir = log.log_dir().clone();
-    // In place of a pass that takes minutes.
+    // Simulates a pass that takes minutes.
     let pass = levada_env::thread::spawn("pass", move || {
         let _busy = log_dir.cleaning.busy.lock();
         begun.send(()).unwrap();
@@ -408,7 +408,7 @@ async fn a_long_pass_holds_up_no_flush() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_damaged_record_outdates_no_other_and_compaction_goes_around_it() {
+async fn compaction_skips_a_damaged_record_and_ignores_its_key() {
     let (sim, manager, log) = sim(13, config()).await;
     let keys: Vec<u64> =
         [1].into_iter().chain((0..200).map(|number| 100 + number / 2)).chain([3]).chain(300..350).collect();
@@ -416,7 +416,7 @@ async fn a_damaged_record_outdates_no_other_and_compaction_goes_around_it() {
         put(&sim, &log, *key, "x").await;
     }
     manager.shutdown().await;
-    // One bit makes key 1 of key 3.
+    // One flipped bit turns key 3 into key 1.
     let (mut damaged, key) = (0, [&[16][..], &3u64.to_be_bytes()].concat());
     for name in names(&sim).iter().filter(|name| name.strip_suffix(".log").is_some()) {
         let flip = |content: &mut Vec<u8>| {

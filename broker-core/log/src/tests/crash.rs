@@ -86,7 +86,7 @@ async fn client(id: i64, epoch: i16, rng: Rc<SeededRng>, logs: Vec<PartitionLog>
     }
 }
 
-/// Holds what is in the logs against what is known; what is there beyond that is known from now on, as consumers may have read it.
+/// Checks the logs against the known records. Additional records become known, since consumers may have read them.
 async fn verify(logs: &[PartitionLog], known: &mut Known) -> Result<(), String> {
     for (number, log) in (0..).zip(logs) {
         let end = log.log_end_offset();
@@ -112,10 +112,10 @@ async fn verify_duplicates(logs: &[PartitionLog], known: &Known, epoch: i16) -> 
     for ((number, id), batches) in &known.batches {
         let newest = &batches[batches.len().saturating_sub(2)..];
         for (sequence, records, offset) in newest {
-            let answer = append(&logs[*number as usize], idempotent(*id, epoch, *sequence, *records)).await;
-            match answer {
+            let result = append(&logs[*number as usize], idempotent(*id, epoch, *sequence, *records)).await;
+            match result {
                 Ok(info) if info.duplicate && info.base_offset == *offset => {}
-                answer => return Err(format!("batch {sequence} of {id} at {number}/{offset} repeated: {answer:?}")),
+                result => return Err(format!("batch {sequence} of {id} at {number}/{offset} repeated: {result:?}")),
             }
         }
     }
@@ -221,7 +221,7 @@ async fn page_cache_topics_lose_only_their_tail() {
         let sim = sim.crash();
         drop(manager);
         let manager = open(&sim.env()).await;
-        // The directory itself may be gone; making it again is what the replica layer does.
+        // The directory itself may be lost. The replica layer would recreate it.
         let log = manager.create(partition(), None, config()).await.unwrap();
         let found = values_from(&log, 0).await;
         let expected: Vec<_> = (0..log.log_end_offset()).map(|i| (i, format!("1/{i}").into_bytes())).collect();

@@ -81,7 +81,7 @@ async fn offsets_survive_a_crash_after_everything_expired() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_deleted_topic_left_under_its_name_is_no_part_of_the_next_one() {
+async fn a_recreated_topic_does_not_inherit_a_leftover_directory() {
     let (sim, manager, _) = sim(23, LogConfig::default()).await;
     let name = TopicPartition::new("again", 0);
     let log = manager.create(name.clone(), Some(uuid::Uuid::from_u128(1)), LogConfig::default()).await.unwrap();

@@ -1,5 +1,5 @@
-//! Damaged files of every kind: opening either recovers or says clearly what is wrong; nothing panics, and no record in front of the damage is
-//! lost (invariant 9).
+//! Damaged files of every kind: opening either recovers or fails with a clear error. Nothing panics, and no record
+//! before the damage is lost (invariant 9).
 
 use std::path::PathBuf;
 
@@ -59,7 +59,8 @@ fn damage(rng: &SeededRng, content: &mut Vec<u8>) {
     }
 }
 
-/// First offset that damage in a log file may cost, from the file's base offset and the batches in front of the first changed byte.
+/// The first offset that damage in a log file may cost, computed from its base offset and the batches before the first
+/// changed byte.
 fn first_at_risk(path: &std::path::Path, before: &[u8], after: &[u8]) -> i64 {
     let name = path.file_name().unwrap().to_str().unwrap();
     let Some(base) = name.strip_suffix(".log") else { return i64::MAX };
@@ -102,7 +103,7 @@ async fn damage_one(seed: u64, clean: bool) {
     let at_risk = first_at_risk(path, &before, &after);
     let name = path.display();
     if path.ends_with("log-start-offset-checkpoint") || path.ends_with("recovery-point-offset-checkpoint") {
-        // A number changed into another number cannot be told from the right one.
+        // A number that changed into another number is undetectable.
         return;
     }
     assert_eq!(log.log_start_offset(), 0, "{name}");
@@ -122,7 +123,7 @@ async fn damage_one(seed: u64, clean: bool) {
             at += 1;
         }
     }
-    // It goes on working, whatever it lost.
+    // The log keeps working, whatever it lost.
     let end = log.log_end_offset();
     append_under(&log, batch_of(&[b"new".to_vec()], 5), 9).await.unwrap();
     log.wait_durable(end + 1).await.unwrap();
@@ -157,7 +158,7 @@ async fn a_torn_tail_is_cut_and_the_rest_kept() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lost_index_snapshot_and_epoch_files_are_made_again() {
+async fn rebuilds_lost_index_snapshot_and_epoch_files() {
     for clean in [true, false] {
         let sim = machine(2, clean).await;
         for path in files(&sim) {
@@ -212,7 +213,7 @@ async fn checkpoints_past_the_end_of_the_log_are_not_trusted_then_or_later() {
         matches!(&losses[..], [loss] if loss.kind == LossKind::Damaged && loss.to == loss.from + 1),
         "the damaged batch shows although the checkpoint covers it: {losses:?}"
     );
-    assert_eq!(log.inner.cleaned_to.load(std::sync::atomic::Ordering::Relaxed), end);
+    assert_eq!(log.parts.cleaner.cleaned_to(), end);
     let known = |name: &str| {
         let text = sim.disk.read_file(&PathBuf::from(DIR).join(name), 1000).unwrap();
         String::from_utf8(text).unwrap()
@@ -222,7 +223,7 @@ async fn checkpoints_past_the_end_of_the_log_are_not_trusted_then_or_later() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_made_again_has_none_of_the_offsets_of_the_deleted_one() {
+async fn a_recreated_topic_does_not_inherit_checkpointed_offsets() {
     let (sim, manager, log) = sim(6, small_segments()).await;
     for i in 0..80 {
         append_under(&log, idempotent(1, 0, i, 1), 0).await.unwrap();
@@ -230,9 +231,9 @@ async fn a_topic_made_again_has_none_of_the_offsets_of_the_deleted_one() {
     log.wait_durable(80).await.unwrap();
     log.set_high_watermark(80);
     log.delete_records_before(55).await.unwrap();
-    log.inner.cleaned_to.store(60, std::sync::atomic::Ordering::Relaxed);
+    log.parts.cleaner.force_cleaned_to(60);
     manager.checkpoint().await;
-    // Known from the files alone, too.
+    // The damage is also found from the files alone.
     drop((manager, log));
     let sim = sim.crash();
     let manager = open(&sim.env()).await;
@@ -255,7 +256,7 @@ async fn a_topic_made_again_has_none_of_the_offsets_of_the_deleted_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_newer_or_foreign_identity_is_refused_with_a_text() {
+async fn rejects_a_newer_or_foreign_identity_with_a_message() {
     let sim = machine(3, true).await;
     let meta = PathBuf::from(DIR).join("meta.properties");
     sim.disk
@@ -263,8 +264,8 @@ async fn a_newer_or_foreign_identity_is_refused_with_a_text() {
             *content = String::from_utf8(content.clone()).unwrap().replace("version=1", "version=2").into();
         })
         .unwrap();
-    let refused = LogManager::open(sim.env(), options()).await.unwrap_err().to_string();
-    assert!(refused.contains("version \"2\" is not known"), "{refused}");
+    let rejected = LogManager::open(sim.env(), options()).await.unwrap_err().to_string();
+    assert!(rejected.contains("version \"2\" is not known"), "{rejected}");
 }
 
 #[tokio::test(start_paused = true)]

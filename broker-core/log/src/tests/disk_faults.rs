@@ -8,18 +8,18 @@ use crate::*;
 use levada_broker_config::AckDurability;
 
 #[tokio::test(start_paused = true)]
-async fn a_full_disk_refuses_appends_keeps_reads_and_resumes() {
+async fn a_full_disk_rejects_appends_serves_reads_and_resumes() {
     let (sim, _manager, log) = sim(7, LogConfig::default()).await;
     fill(&log, 0, 20).await;
     sim.disk.faults(|faults| faults.capacity = Some(3000));
-    let mut refused = None;
+    let mut rejected = None;
     for i in 20..100 {
         if let Err(error) = append(&log, idempotent(5, 0, i - 20, 1)).await {
-            refused = Some((i, error));
+            rejected = Some((i, error));
             break;
         }
     }
-    let (at, error) = refused.unwrap();
+    let (at, error) = rejected.unwrap();
     assert!(matches!(error, LogError::StorageFull { .. }), "{error}");
     assert_eq!(log.log_end_offset(), i64::from(at));
     forget_tail(&log);
@@ -87,7 +87,7 @@ async fn a_failed_write_takes_the_directory_offline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn page_cache_topics_answer_without_a_sync_and_sync_by_count() {
+async fn page_cache_topics_acknowledge_without_a_sync_and_sync_by_count() {
     let config = LogConfig { ack_durability: AckDurability::PageCache, flush_messages: 10, ..LogConfig::default() };
     let (_sim, _manager, log) = sim(12, config.clone()).await;
     fill(&log, 0, 9).await;
@@ -116,7 +116,7 @@ async fn flush_ms_is_kept_by_the_background_task() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn reads_need_no_space_to_make_lost_indexes_again_and_store_them_once_there_is() {
+async fn rebuilds_indexes_on_a_full_disk_and_stores_them_later() {
     let (sim, manager, log) = sim(24, LogConfig { segment_bytes: 20_000, ..small_segments() }).await;
     fill(&log, 0, 600).await;
     log.wait_durable(600).await.unwrap();
@@ -141,22 +141,22 @@ async fn reads_need_no_space_to_make_lost_indexes_again_and_store_them_once_ther
 }
 
 #[tokio::test(start_paused = true)]
-async fn files_that_went_with_a_deleted_partition_take_nothing_offline() {
+async fn missing_files_of_a_deleted_partition_take_nothing_offline() {
     let (_sim, manager, log) = sim(26, LogConfig::default()).await;
     fill(&log, 0, 3).await;
     log.assign_leader_epoch(4);
     manager.delete(&partition()).await.unwrap();
     let gone = std::io::Error::from(std::io::ErrorKind::NotFound);
-    assert!(matches!(log.inner.write_failed("compaction", &gone), LogError::Closed));
+    assert!(matches!(log.parts.context.write_failed("compaction", &gone), LogError::Closed));
     assert!(log.log_dir().offline_cause().is_none());
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_refused_write_left_behind_never_becomes_part_of_the_log() {
+async fn remains_of_a_failed_write_never_become_part_of_the_log() {
     let (sim, _manager, log) = sim(27, LogConfig::default()).await;
     fill(&log, 0, 5).await;
     log.wait_durable(5).await.unwrap();
-    // A full disk takes two of three batches, and refuses to cut the file back.
+    // A full disk accepts two of three batches, and rejects the truncation.
     sim.disk.faults(|faults| faults.capacity = Some(1 << 30));
     let left = sim.disk.available_space(DIR.as_ref()).unwrap();
     let one = batch_of(&[value(5)], 0).len() as u64;
@@ -167,8 +167,8 @@ async fn what_a_refused_write_left_behind_never_becomes_part_of_the_log() {
         let batches = validate_batches(batch_of(&[value(i)], 0), &rules).unwrap();
         log.append(AppendRequest::leader(batches, 0), permit.clone())
     };
-    let refused = [queue(5), queue(6), queue(7)];
-    for append in refused {
+    let rejected = [queue(5), queue(6), queue(7)];
+    for append in rejected {
         assert!(matches!(append.await, Err(LogError::StorageFull { .. })));
     }
     sim.disk.faults(|faults| faults.capacity = None);
@@ -184,7 +184,7 @@ async fn more_partitions_than_open_files_are_written_read_and_found_again() {
     for (ack_durability, seed) in [(AckDurability::Fsync, 28), (AckDurability::PageCache, 29)] {
         let sim = levada_env::sim::SimEnv::new(seed);
         let mut options = options();
-        options.descriptors = DescriptorShares { segments: 10, answers: 5, clients: 10 };
+        options.descriptors = DescriptorShares { segments: 10, responses: 5, clients: 10 };
         sim.disk.faults(|faults| faults.max_open = Some(20));
         let config = LogConfig { ack_durability, ..small_segments() };
         let manager = LogManager::open(sim.env(), options.clone()).await.unwrap();
@@ -233,7 +233,7 @@ async fn without_a_descriptor_a_sync_waits_and_the_log_directory_stays_in_servic
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_last_space_is_for_the_way_out_and_lowered_retention_frees_it_at_once() {
+async fn the_last_space_is_for_metadata_and_lowered_retention_applies_at_once() {
     let sim = levada_env::sim::SimEnv::new(31);
     let options = LogManagerOptions { reserve_bytes: 40_000, ..options() };
     let manager = LogManager::open(sim.env(), options).await.unwrap();

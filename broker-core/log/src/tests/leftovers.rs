@@ -5,12 +5,12 @@ use levada_env::{Disk as _, OpenOptions};
 
 use super::support::*;
 
-/// A log of three and more closed segments after an orderly stop, and the base offsets of its segments.
+/// A log of three or more closed segments after a clean shutdown, and the base offsets of its segments.
 async fn stopped(seed: u64) -> (SimEnv, Vec<i64>) {
     let (sim, manager, log) = sim(seed, small_segments()).await;
     fill(&log, 0, 100).await;
     log.wait_durable(100).await.unwrap();
-    let bases = log.inner.segments().iter().map(|segment| segment.base_offset).collect();
+    let bases = log.parts.segments.all().iter().map(|segment| segment.base_offset).collect();
     manager.shutdown().await;
     (sim, bases)
 }
@@ -35,13 +35,13 @@ async fn a_replacement_that_kafka_had_begun_is_completed() {
     sim.disk.remove_file(&name(second, ".log")).unwrap();
     let log = open(&sim.env()).await.get(&partition()).unwrap();
     assert_values(&log, 0, 100).await;
-    let bases: Vec<i64> = log.inner.segments().iter().map(|segment| segment.base_offset).take(2).collect();
+    let bases: Vec<i64> = log.parts.segments.all().iter().map(|segment| segment.base_offset).take(2).collect();
     assert_eq!(bases, [first, third]);
     assert!(!sim.disk.exists(&name(first, ".index.swap")) && !sim.disk.exists(&name(first, ".log.swap")));
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_not_finished_or_damaged_replaces_nothing() {
+async fn an_incomplete_or_damaged_swap_file_replaces_nothing() {
     let (sim, bases) = stopped(2).await;
     write(
         &sim,

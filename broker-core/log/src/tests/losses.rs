@@ -1,4 +1,5 @@
-//! What is gone, damaged or unreadable is reported with its partition, file and range; the rest is served, and no offset is given out twice.
+//! Missing, damaged and unreadable records are reported with their partition, file and range. The rest is served, and
+//! no offset is reused.
 
 use std::path::{Path, PathBuf};
 
@@ -45,7 +46,7 @@ pub(super) async fn assert_all_but(log: &PartitionLog, gap: std::ops::Range<i64>
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_directory_that_is_gone_is_missed_and_its_offsets_are_not_used_again() {
+async fn reports_a_missing_directory_and_reuses_no_offset() {
     for clean in [true, false] {
         let sim = machine(1, clean).await;
         sim.disk.remove_dir_all(&partition_file("")).unwrap();
@@ -72,7 +73,7 @@ async fn a_new_topic_of_the_name_begins_at_zero() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn old_segments_that_are_gone_or_shorter_are_missed_until_the_loss_is_accepted() {
+async fn reports_missing_or_shorter_segments_until_the_loss_is_accepted() {
     for (clean, gone) in [(true, true), (true, false), (false, true), (false, false)] {
         let sim = machine(3, clean).await;
         let segments = segments(&sim);
@@ -116,7 +117,7 @@ async fn a_lost_tail_leaves_a_gap_and_no_offset_is_used_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_behind_a_flipped_bit_is_served() {
+async fn serves_the_records_after_a_flipped_bit() {
     // In the first byte of a batch's length, in its magic, in its records; in an old segment, in the middle of the newest.
     for (clean, byte, newest) in
         [(true, 8, false), (true, 16, true), (false, 70, false), (false, 70, true), (false, 16, true)]
@@ -159,7 +160,7 @@ async fn a_flipped_bit_in_a_base_offset_costs_that_batch_alone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_file_that_may_not_be_read_holds_up_its_readers_alone_until_it_may() {
+async fn an_unreadable_file_blocks_only_its_readers_until_it_is_readable() {
     let sim = machine(6, true).await;
     let (base, path) = segments(&sim).remove(1);
     let manager = open(&sim.env()).await;
@@ -189,7 +190,7 @@ async fn one_partition_that_cannot_be_opened_does_not_stop_the_others() {
     assert!(manager.get(&partition()).is_none() && manager.is_unreadable(&partition()));
     assert_eq!(only(&manager).0, LossKind::Unreadable);
     assert!(manager.create(partition(), Some(ID), small_segments()).await.is_err(), "no new log in its place");
-    // What is known of it outlives further starts.
+    // The loss is still reported after further restarts.
     manager.shutdown().await;
     let manager = open(&sim.env()).await;
     sim.disk.faults(|faults| faults.deny = None);
@@ -200,7 +201,7 @@ async fn one_partition_that_cannot_be_opened_does_not_stop_the_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_retention_and_compaction_remove_is_not_missed() {
+async fn retention_and_compaction_report_no_loss() {
     let sim = machine(8, true).await;
     let manager = open(&sim.env()).await;
     let log = manager.get(&partition()).unwrap();
@@ -213,7 +214,7 @@ async fn what_retention_and_compaction_remove_is_not_missed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_damaged_segment_holds_up_neither_retention_nor_looks_for_a_time() {
+async fn a_damaged_segment_blocks_neither_retention_nor_timestamp_lookups() {
     // A byte of a length, a byte of a record, the end cut off: in the first batch of an old segment, and in its last.
     for (clean, byte, last) in
         [(true, Some(8), false), (true, Some(8), true), (false, Some(70), true), (true, None, true)]
@@ -232,7 +233,7 @@ async fn a_damaged_segment_holds_up_neither_retention_nor_looks_for_a_time() {
             })
             .unwrap();
         if !last {
-            // Indexes that are made anew must not leave out what is behind the damage.
+            // Rebuilt indexes must include the records after the damage.
             let index = path.with_extension("index");
             sim.disk.remove_file(&index).unwrap();
         }
@@ -243,7 +244,7 @@ async fn a_damaged_segment_holds_up_neither_retention_nor_looks_for_a_time() {
             assert_eq!(found, if time == gone { time + 1 } else { time }, "{clean} {byte:?} {last}");
         }
         assert_eq!(log.max_timestamp(*next).await.unwrap().unwrap().offset, if last { gone - 1 } else { next - 1 });
-        let newest = log.inner.segments()[1].max_timestamp().unwrap();
+        let newest = log.parts.segments.all()[1].max_timestamp().unwrap();
         assert_eq!(newest, if last { next - 2 } else { next - 1 });
         log.set_high_watermark(80);
         log.update_config(LogConfig { retention_ms: 1000, ..small_segments() });
@@ -253,7 +254,7 @@ async fn a_damaged_segment_holds_up_neither_retention_nor_looks_for_a_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_changed_log_start_offset_deletes_nothing_after_an_orderly_stop() {
+async fn a_corrupt_log_start_offset_deletes_nothing_after_a_clean_shutdown() {
     for changed in [3, 73, 93] {
         let sim = machine(10, true).await;
         let manager = open(&sim.env()).await;

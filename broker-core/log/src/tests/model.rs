@@ -104,7 +104,7 @@ impl Rig {
                     if info.duplicate {
                         assert_eq!(info.base_offset, offset);
                     } else {
-                        // Only where the batch went with retention, and a crash took the snapshot that was not synced yet.
+                        // This is allowed only if retention deleted the batch and a crash lost the unsynced snapshot.
                         assert!(offset < self.model.start, "{offset} appended again at {}", info.base_offset);
                         let values = (0..records as i32).map(|i| format!("9/{}", sequence + i).into_bytes());
                         self.model.batches.push((info.base_offset, records, sequence));

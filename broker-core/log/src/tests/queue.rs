@@ -1,4 +1,5 @@
-//! The append queue of a log directory: bounded in bytes whatever becomes of the callers, with a share of its own for the broker's topics.
+//! The append queue of a log directory: bounded in bytes even if callers are dropped, with a separate share for
+//! internal topics.
 
 use std::future::Future;
 use std::pin::pin;
@@ -23,7 +24,7 @@ async fn stalled() -> (SimEnv, std::sync::Arc<LogManager>, PartitionLog, Partiti
     (sim, manager, ordinary, internal)
 }
 
-/// Queues a batch of `size` bytes and goes away.
+/// Queues a batch of `size` bytes and drops the future.
 async fn append_and_leave(log: &PartitionLog, size: usize) -> Result<(), LogError> {
     let config = log.config();
     let rules = ValidationRules::new(&config, 0, AppendOrigin::Client);
@@ -34,7 +35,7 @@ async fn append_and_leave(log: &PartitionLog, size: usize) -> Result<(), LogErro
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_disk_that_hangs_pushes_back_and_loses_nothing_of_those_who_left() {
+async fn a_hung_disk_applies_backpressure_and_keeps_abandoned_appends() {
     let (sim, _manager, ordinary, internal) = stalled().await;
     let (tx, mut queued) = tokio::sync::mpsc::unbounded_channel();
     for _ in 0..100 {
@@ -74,7 +75,7 @@ async fn batches_of_one_frame_hold_its_size_once_and_as_long_as_one_of_them_wait
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_waits_for_room_hears_of_a_directory_that_goes_offline() {
+async fn a_waiting_reservation_fails_when_the_directory_goes_offline() {
     let (sim, _manager, log, _) = stalled().await;
     append_and_leave(&log, QUEUE - 10_000).await.unwrap();
     let waiting = tokio::spawn({
@@ -84,12 +85,12 @@ async fn who_waits_for_room_hears_of_a_directory_that_goes_offline() {
     sleep(Duration::from_secs(1)).await;
     assert!(!waiting.is_finished());
     sim.disk.faults(|faults| (faults.stall_appends, faults.fail_writes) = (false, 1));
-    let told = timeout(Duration::from_secs(5), waiting).await.unwrap().unwrap();
-    assert!(matches!(told, Err(LogError::LogDirOffline { .. })), "{told:?}");
+    let result = timeout(Duration::from_secs(5), waiting).await.unwrap().unwrap();
+    assert!(matches!(result, Err(LogError::LogDirOffline { .. })), "{result:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_that_unpacks_far_is_checked_off_the_runtime_within_its_memory_share() {
+async fn validates_a_highly_compressed_batch_off_the_runtime_within_its_budget() {
     let (_sim, _manager, log) = sim(32, LogConfig { compact: true, ..LogConfig::default() }).await;
     let config = log.config();
     let rules = ValidationRules::new(&config, 1000, AppendOrigin::Client);
@@ -97,7 +98,7 @@ async fn a_batch_that_unpacks_far_is_checked_off_the_runtime_within_its_memory_s
         let batch = compressed(values, levada_wire::records::Compression::Zstd);
         let mut check = pin!(log.validate(batch, &rules));
         let first = check.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-        (first.is_ready(), log.inner.unpacking.used())
+        (first.is_ready(), log.parts.validator.decompression.used())
     };
     assert_eq!(polled(&[vec![7; 100_000]]), (true, 0), "a little is checked at once");
     let (ready, used) = polled(&[vec![7; 3_000_000]]);
@@ -105,8 +106,8 @@ async fn a_batch_that_unpacks_far_is_checked_off_the_runtime_within_its_memory_s
     let batch = compressed(&vec![vec![7; 1_000_000]; 100], levada_wire::records::Compression::Zstd);
     assert!(batch.len() < 100_000, "a thousandfold");
     assert_eq!(log.validate(batch.clone(), &rules).await.unwrap().unwrap().records(), 100);
-    assert_eq!(log.inner.unpacking.used(), 0);
+    assert_eq!(log.parts.validator.decompression.used(), 0);
     let tight = ValidationRules { decompressed_limit: 50_000_000, ..rules };
-    let refused = log.validate(batch, &tight).await.unwrap();
-    assert!(matches!(refused, Err(ValidationError::Corrupt(_))), "{refused:?}");
+    let rejected = log.validate(batch, &tight).await.unwrap();
+    assert!(matches!(rejected, Err(ValidationError::Corrupt(_))), "{rejected:?}");
 }

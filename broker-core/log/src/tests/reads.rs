@@ -47,7 +47,7 @@ async fn large_batches_are_cached_by_reference_and_read_whole() {
 async fn a_batch_that_is_a_small_part_of_its_frame_does_not_keep_the_frame() {
     let (_sim, _manager, log) = sim(3, LogConfig::default()).await;
     let batch = batch_of(&[vec![7u8; 5000]], 5);
-    let rules_now = log.inner.env.clock.wall_ms();
+    let rules_now = log.parts.context.env.clock.wall_ms();
     for (padding, kept) in [(0, true), (4000, true), (100_000, false)] {
         let mut frame = batch.to_vec();
         frame.resize(batch.len() + padding, 0);
@@ -57,7 +57,7 @@ async fn a_batch_that_is_a_small_part_of_its_frame_does_not_keep_the_frame() {
         let rules = ValidationRules::new(&config, rules_now, AppendOrigin::Client);
         let batches = validate_batches(frame.slice(..batch.len()), &rules).unwrap().received_in(frame.len());
         let info = log.append(AppendRequest::leader(batches, 0), log.reserve(1).await.unwrap()).await.unwrap();
-        let cached = log.inner.tail.read(info.base_offset, info.last_offset + 1, 1 << 20, true).unwrap();
+        let cached = log.parts.tail.read(info.base_offset, info.last_offset + 1, 1 << 20, true).unwrap();
         let (first, _) = cached.iter().map(|batch| (&batch.records, &batch.header)).next().unwrap();
         assert_eq!(!first.is_empty() && within.contains(&first.as_ptr()), kept, "{padding}");
         assert_eq!(cached.first().unwrap().size(), batch.len());
@@ -90,7 +90,7 @@ async fn reads_end_at_the_limit_and_outside_the_log_they_fail() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn look_ups_by_time_find_the_first_record_and_the_newest() {
+async fn timestamp_lookups_find_the_first_and_the_newest_record() {
     let (_sim, _manager, log) = sim(19, small_segments()).await;
     for i in 0..100 {
         append(&log, batch_of(&[value(i), value(i)], 1000 + i * 10)).await.unwrap();
@@ -110,12 +110,12 @@ async fn look_ups_by_time_find_the_first_record_and_the_newest() {
 }
 
 #[tokio::test]
-async fn the_same_on_the_real_disk_and_a_second_process_is_refused() {
+async fn works_on_the_real_disk_and_locks_out_a_second_process() {
     let dir = tempfile::tempdir().unwrap();
     let manager = LogManager::open(Env::real(), real_options(dir.path())).await.unwrap();
     let cluster_id = manager.cluster_id().to_owned();
-    let refused = LogManager::open(Env::real(), real_options(dir.path())).await.unwrap_err();
-    assert!(matches!(refused, OpenError::Locked(_)), "{refused}");
+    let rejected = LogManager::open(Env::real(), real_options(dir.path())).await.unwrap_err();
+    assert!(matches!(rejected, OpenError::Locked(_)), "{rejected}");
     let topic_id = uuid::Uuid::from_u128(77);
     let log = manager.create(partition(), Some(topic_id), small_segments()).await.unwrap();
     fill(&log, 0, 100).await;
@@ -133,8 +133,8 @@ async fn the_same_on_the_real_disk_and_a_second_process_is_refused() {
     assert!(matches!(LogManager::open(Env::real(), other).await, Err(OpenError::Identity { .. })));
 }
 
-/// Leaves a log directory behind for Apache's tools to read: `LEVADA_DUMP_DIR=DIR cargo test -p levada-broker dump_log -- --ignored`, then
-/// `kafka-dump-log --deep-iteration --files DIR/topic-0/...`.
+/// Writes a log directory for Apache's tools to read: `LEVADA_DUMP_DIR=DIR cargo test -p levada-broker-log dump_log --
+/// --ignored`, then `kafka-dump-log --deep-iteration --files DIR/topic-0/...`.
 #[tokio::test]
 #[ignore = "makes input for kafka-dump-log"]
 async fn a_directory_for_kafka_dump_log() {

@@ -1,4 +1,4 @@
-//! Lost files are copied back from a backup after the log went on without them.
+//! Lost files are restored from a backup after the log continued without them.
 
 use std::path::PathBuf;
 
@@ -15,7 +15,7 @@ fn back_up(sim: &SimEnv) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 /// Starts, finds the one loss, appends from offset 80 to `end`, and stops. A further start must report the same loss.
-async fn go_on(sim: &SimEnv, end: i64, clean: bool) -> SimEnv {
+async fn append_after_loss(sim: &SimEnv, end: i64, clean: bool) -> SimEnv {
     let manager = open(&sim.env()).await;
     let log = manager.create(partition(), Some(ID), small_segments()).await.unwrap();
     values_from(&log, log.log_start_offset()).await;
@@ -54,7 +54,7 @@ async fn a_restored_directory_keeps_the_records_written_since() {
         manager.shutdown().await;
         let backup = back_up(&sim);
         sim.disk.remove_dir_all(&partition_file("")).unwrap();
-        let sim = go_on(&sim, 90, clean).await;
+        let sim = append_after_loss(&sim, 90, clean).await;
         for (path, content) in backup {
             sim.disk.write_file_atomic(&path, &content).unwrap();
         }
@@ -76,9 +76,9 @@ async fn a_restored_file_keeps_the_records_written_since() {
                 "short" => sim.disk.edit(&path, |content| content.truncate(200)).unwrap(),
                 _ => sim.disk.edit(&path, |content| content[70] ^= 1).unwrap(),
             }
-            // A damaged active segment goes on growing, and the backup may not replace a longer file.
+            // A damaged active segment keeps growing, and the backup may not replace a longer file.
             let end = if (harm, place) == ("flipped", 3) { 80 } else { 90 };
-            let sim = go_on(&sim, end, clean).await;
+            let sim = append_after_loss(&sim, end, clean).await;
             sim.disk.write_file_atomic(&path, &backup).unwrap();
             assert_whole(&sim, end).await;
         }
@@ -92,7 +92,7 @@ async fn what_a_partial_restore_lacks_stays_reported_and_readers_reach_the_end()
         let (backup, segments) = (back_up(&sim), segments(&sim));
         let gap = segments[lacking].0..segments.get(lacking + 1).map_or(80, |next| next.0);
         sim.disk.remove_dir_all(&partition_file("")).unwrap();
-        let sim = go_on(&sim, 80, true).await;
+        let sim = append_after_loss(&sim, 80, true).await;
         for (path, content) in backup.iter().filter(|(path, _)| *path != segments[lacking].1) {
             sim.disk.write_file_atomic(path, content).unwrap();
         }
@@ -110,7 +110,7 @@ async fn what_a_partial_restore_lacks_stays_reported_and_readers_reach_the_end()
 }
 
 #[tokio::test(start_paused = true)]
-async fn readers_reach_the_end_behind_a_gap_after_compaction() {
+async fn readers_cross_a_gap_after_compaction() {
     let sim = machine(4, true).await;
     sim.disk.remove_file(&segments(&sim).pop().unwrap().1).unwrap();
     let manager = open(&sim.env()).await;

@@ -70,14 +70,14 @@ pub(super) async fn append(log: &PartitionLog, bytes: Bytes) -> Result<AppendInf
 
 pub(super) async fn append_under(log: &PartitionLog, bytes: Bytes, epoch: i32) -> Result<AppendInfo, LogError> {
     let config = log.config();
-    let now_ms = log.inner.env.clock.wall_ms();
+    let now_ms = log.parts.context.env.clock.wall_ms();
     let rules = ValidationRules::new(&config, now_ms, AppendOrigin::Client);
     let batches = log.validate(bytes, &rules).await.unwrap().unwrap();
     let permit = log.reserve(batches.size()).await?;
     log.append(AppendRequest::leader(batches, epoch), permit).await
 }
 
-/// All batches from `start` to the end, read with the given answer size.
+/// All batches from `start` to the end, read with the given response size.
 pub(super) async fn read_from(log: &PartitionLog, start: i64, max_bytes: usize) -> Result<Vec<Batch>, String> {
     let (mut at, end_offset) = (start, log.log_end_offset());
     let mut batches = Vec::new();
@@ -119,7 +119,7 @@ pub(super) async fn values_from(log: &PartitionLog, start: i64) -> Vec<(i64, Vec
 
 /// Empties the tail cache, so that reads go to the files.
 pub(super) fn forget_tail(log: &PartitionLog) {
-    log.inner.tail.clear();
+    log.parts.tail.clear();
 }
 
 pub(super) fn partition_file(name: &str) -> PathBuf {

@@ -140,7 +140,7 @@ async fn a_failed_syncfs_takes_the_directory_offline_and_is_never_tried_again() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn much_written_without_a_sync_keeps_the_files_of_others_apart() {
+async fn page_cache_writes_make_other_topics_sync_individually() {
     let sim = SimEnv::new(1);
     let (manager, logs) = start(&sim.env(), 2).await;
     let page_cache = LogConfig { ack_durability: AckDurability::PageCache, ..LogConfig::default() };
@@ -188,7 +188,7 @@ impl Hooked {
 struct HookedFileSystem(Hooked, Arc<dyn FileSystem>);
 
 fn run_hook(hook: &Mutex<Option<Hook>>) {
-    // Taken out, for what it does may come here again.
+    // Take the hook out, since it may reenter this function.
     let taken = hook.lock().take();
     if let Some(mut run) = taken {
         run();
@@ -385,7 +385,7 @@ async fn segments_closed_during_syncs_of_the_file_system_have_their_indexes_on_d
         let (_manager, logs) = start(&sim.env(), 1).await;
         for log in &logs {
             assert_eq!(values_from(log, 0).await.len(), 60);
-            let segments = log.inner.segments();
+            let segments = log.parts.segments.all();
             for segment in &segments[..segments.len() - 1] {
                 let name = format!("{}/{:020}.index", log.dir().display(), segment.base_offset);
                 assert!(sim.disk.metadata(Path::new(&name)).is_ok_and(|found| found.len > 0), "{name}");
@@ -395,7 +395,7 @@ async fn segments_closed_during_syncs_of_the_file_system_have_their_indexes_on_d
 }
 
 #[tokio::test]
-async fn the_real_disk_does_it_where_it_can() {
+async fn the_real_disk_uses_syncfs_where_supported() {
     let dir = tempfile::tempdir().unwrap();
     let mut options = LogManagerOptions::new(dir.path());
     (options.reserve_bytes, options.syncfs_min_files) = (0, 1);

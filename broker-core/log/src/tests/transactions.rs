@@ -1,4 +1,4 @@
-//! Transactions in a partition: how far reads are stable, which are aborted, and what a start knows of them.
+//! Transactions in a partition: the last stable offset, aborted transactions, and their recovery.
 
 use bytes::Bytes;
 use levada_wire::records::RecordBatchBuilder;
@@ -68,7 +68,7 @@ async fn a_transaction_begins_only_where_the_coordinator_was_asked_after_the_las
     end(&log, 1, 0, true, 3).await.unwrap();
     assert!(matches!(write_with(&log, record(1, 0, 2), Some(stale)).await, Err(LogError::NoTransaction { .. })));
     assert!(matches!(end(&log, 1, 0, true, 2).await, Err(LogError::CoordinatorFenced { current: 3, got: 2, .. })));
-    // With an epoch for each transaction nothing late gets into the next one.
+    // With an epoch for each transaction, no late batch gets into the next one.
     end(&log, 1, 1, true, 3).await.unwrap();
     assert!(matches!(write(&log, 1, 0, 2).await, Err(LogError::InvalidProducerEpoch { .. })));
     let guards = (log.guard_transaction(1, 0), log.guard_transaction(1, 1));

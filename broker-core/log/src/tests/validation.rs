@@ -1,4 +1,4 @@
-//! What the check of produced batches lets through.
+//! Validation of produced batches.
 
 use levada_env::{Env, OpenOptions};
 use levada_wire::records::Compression;
@@ -7,7 +7,7 @@ use super::support::*;
 use crate::*;
 
 #[tokio::test]
-async fn validation_answers_each_row_of_the_produce_table() {
+async fn validation_covers_each_row_of_the_produce_table() {
     let config = LogConfig { max_message_bytes: 5000, segment_bytes: 4000, compact: true, ..LogConfig::default() };
     let now_ms = 1_000_000_000;
     let check =
@@ -51,7 +51,7 @@ async fn validation_answers_each_row_of_the_produce_table() {
 }
 
 #[tokio::test]
-async fn a_wrong_largest_timestamp_is_put_right() {
+async fn corrects_a_wrong_max_timestamp() {
     let mut bytes = batch_of(&[value(1)], 77).to_vec();
     bytes[35..43].copy_from_slice(&5i64.to_be_bytes());
     let crc = levada_wire::records::crc_of(&bytes);

@@ -1,0 +1,38 @@
+//! What the checkpoints of a log directory record about one partition.
+
+use uuid::Uuid;
+
+use crate::contents::ExpectedRange;
+
+/// The checkpointed offsets of one partition.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Checkpointed {
+    /// The last shutdown was clean.
+    pub(super) clean: bool,
+    /// The recovery point is reliable, so segments past a gap there hold nothing acknowledged.
+    pub(super) certain: bool,
+    pub(super) recovery_point: i64,
+    pub(super) log_start_offset: i64,
+    pub(super) high_watermark: i64,
+    pub(super) cleaned_to: i64,
+    /// The expected contents, if the contents checkpoint has them.
+    pub(super) held: Option<ExpectedRange>,
+}
+
+impl Checkpointed {
+    /// Drops what belonged to another topic of the same name. The checksummed contents take precedence over the other
+    /// checkpoints.
+    pub(super) fn of_topic(mut self, topic_id: Option<Uuid>) -> Self {
+        self.held = self.held.filter(|held| held.topic_id == topic_id);
+        if let Some(held) = self.held {
+            self.recovery_point = held.end;
+            self.log_start_offset = self.log_start_offset.min(held.end);
+        }
+        self
+    }
+
+    /// Whether an offset lies past the log end, which makes the checkpoint stale.
+    pub(super) fn is_past(&self, log_end: i64) -> bool {
+        self.recovery_point.max(self.log_start_offset).max(self.cleaned_to) > log_end
+    }
+}
