@@ -1,4 +1,4 @@
-//! What a broker's partitions need of the rest of the cluster. The layer that knows the other nodes implements it.
+//! What a broker's partitions need from the rest of the cluster. The cluster layer implements it.
 
 use std::sync::Arc;
 
@@ -14,17 +14,17 @@ use levada_broker_quorum::BoxFuture;
 pub struct LinkError {
     /// The broker.
     pub broker: i32,
-    /// Why not.
+    /// The cause.
     pub cause: String,
 }
 
-/// The way from this broker's partitions to other brokers and to the controller.
+/// The link from this broker's partitions to other brokers and to the controller.
 pub trait ClusterLink: Send + Sync {
-    /// A way to another broker, for the fetches of followers. The caller asks for a new one after an error.
+    /// Connects to another broker, for follower fetches. The caller reconnects after an error.
     fn connect(&self, broker: i32) -> BoxFuture<'static, Result<Arc<dyn Transport>, LinkError>>;
 
-    /// Asks the controller for another in-sync set of a partition that this broker leads (Kafka's AlterPartition).
-    fn alter_isr(&self, topic: Uuid, partition: i32, wanted: WantedIsr) -> BoxFuture<'static, IsrAnswer>;
+    /// Asks the controller to change the ISR of a partition that this broker leads (Kafka's AlterPartition).
+    fn alter_isr(&self, topic: Uuid, partition: i32, proposal: WantedIsr) -> BoxFuture<'static, IsrAnswer>;
 
     /// Asks to lead a partition in place of the leader of `leader_epoch`, which lacks committed records that this broker has. The last
     /// record here is of `last_epoch`. The outcome arrives with the metadata.
@@ -37,17 +37,18 @@ pub trait ClusterLink: Send + Sync {
         Box::pin(std::future::ready(()))
     }
 
-    /// Whether the metadata on this broker include the registration of its present start.
+    /// Whether this broker's metadata includes its current registration.
     fn is_registered(&self) -> bool {
         true
     }
 
-    /// Whether this broker may answer alone for what it leads. One that is cut off from the others may not for long: they elect another leader.
+    /// Whether this broker may act as leader without confirmation from others. A broker that is cut off soon loses the
+    /// lease, because the others elect a new leader.
     fn holds_lease(&self) -> bool {
         true
     }
 
-    /// Resolves once that is so.
+    /// Resolves once this broker holds the lease.
     fn lease(&self) -> BoxFuture<'static, ()> {
         Box::pin(std::future::ready(()))
     }

@@ -1,4 +1,4 @@
-//! One partition of a follower: what its leader answers is carried out on the log.
+//! One partition of a follower: applies the leader's fetch responses to the log.
 
 use std::sync::Arc;
 
@@ -13,37 +13,37 @@ use super::divergence::Resolution;
 use crate::ReplicaError;
 use levada_broker_log::{AppendOrigin, AppendRequest, LogError, ValidationRules};
 
-/// A partition that is copied from the leader of one epoch.
+/// A partition that is replicated from the leader of one epoch.
 #[derive(Clone)]
-pub(super) struct Copied {
+pub(super) struct FollowedPartition {
     pub(super) partition: Arc<Partition>,
     pub(super) leader_epoch: i32,
-    /// It has not been asked for in this epoch.
+    /// It has not been fetched in this epoch yet.
     pub(super) is_new: bool,
-    /// It is not asked for earlier.
+    /// The earliest time of its next fetch.
     pub(super) not_before: Instant,
-    /// How often in a row the leader was not ready.
-    pub(super) refusals: u32,
+    /// The number of consecutive fetches that the leader rejected.
+    pub(super) rejections: u32,
 }
 
-/// Why a partition is asked for again after a pause.
+/// Why a partition is fetched again after a pause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Retry {
-    /// The leader is not ready, or no longer the leader: metadata will tell.
+    /// The leader is not ready, or is no longer the leader.
     Leader,
-    /// This broker could not write what came.
+    /// This broker could not write the records.
     Disk,
 }
 
-impl Copied {
+impl FollowedPartition {
     pub(super) fn new(partition: &Arc<Partition>) -> Self {
-        let (leader_epoch, not_before) = (partition.leader_epoch(), partition.now());
-        Self { partition: partition.clone(), leader_epoch, is_new: true, not_before, refusals: 0 }
+        let (leader_epoch, not_before) = (partition.leader_epoch(), partition.roles.now());
+        Self { partition: partition.clone(), leader_epoch, is_new: true, not_before, rejections: 0 }
     }
 
     /// Whether the partition still follows the leader of this epoch.
     pub(super) fn is_current(&self) -> bool {
-        self.partition.follows_in(self.leader_epoch)
+        self.partition.roles.follows_in(self.leader_epoch)
     }
 
     /// Topic, partition and epoch.
@@ -56,8 +56,8 @@ impl Copied {
         Arc::ptr_eq(&self.partition, &other.partition) && self.leader_epoch == other.leader_epoch
     }
 
-    /// Waits until everything in the log is on disk, and answers whether it is. The leader takes the offset of a fetch for that (invariant 1),
-    /// and this broker may have led itself a moment ago.
+    /// Waits until the whole log is on disk, and returns whether it is. The leader treats a fetch offset as durable
+    /// (invariant 1), and this broker may have been the leader a moment ago.
     pub(super) async fn is_durable(&self) -> bool {
         let log = self.partition.log();
         if self.is_new && log.settle(self.leader_epoch).await.is_err() {
@@ -66,15 +66,15 @@ impl Copied {
         log.wait_durable(log.log_end_offset()).await.is_ok()
     }
 
-    /// Brings the log on: everything that came is on disk when this resolves.
+    /// Applies a fetch response. Its records are on disk when this resolves.
     pub(super) async fn take(&self, data: PartitionData) -> Result<(), Retry> {
         let divergence = self.diverges_at(&data.diverging_epoch);
         let taken = match ErrorCode::from_code_or_unknown(data.error_code) {
             ErrorCode::None => match divergence {
-                Some(offset) => self.cut(offset, &data).await,
+                Some(offset) => self.truncate(offset, &data).await,
                 None => self.append(data).await,
             },
-            ErrorCode::OffsetOutOfRange if data.log_start_offset >= 0 => self.start_anew(data.log_start_offset).await,
+            ErrorCode::OffsetOutOfRange if data.log_start_offset >= 0 => self.restart_at(data.log_start_offset).await,
             _ => return Err(Retry::Leader),
         };
         taken.map_err(|error| match error {
@@ -99,10 +99,10 @@ impl Copied {
             let batches = log.validate(records, &rules).await??;
             let permit = log.reserve(batches.size()).await?;
             let appended = log.append(AppendRequest::replica(batches, self.leader_epoch), permit).await?;
-            // Only what is on disk is asked past: the leader counts on it (invariant 1).
+            // The next fetch offset must be durable, because the leader relies on that (invariant 1).
             log.wait_durable(appended.last_offset + 1).await?;
         }
-        self.partition.leader_says(self.leader_epoch, data.high_watermark);
+        self.partition.roles.update_high_watermark_from_leader(self.leader_epoch, data.high_watermark);
         let start = data.log_start_offset.min(self.partition.high_watermark());
         if start > log.log_start_offset() {
             log.delete_records_before(start).await?;
@@ -110,8 +110,8 @@ impl Copied {
         Ok(())
     }
 
-    /// The offset from which this log has records that the leader lacks, if there are any. The leader has `diverging.epoch` up to an
-    /// offset; a log that never saw that epoch goes back to the end of the last one before, and asks again.
+    /// The offset from which this log has records that the leader lacks, if any. The leader reports where
+    /// `diverging.epoch` ends. A log without that epoch goes back to the end of its previous one, and fetches again.
     fn diverges_at(&self, diverging: &EpochEndOffset) -> Option<i64> {
         let log = self.partition.log();
         if diverging.epoch < 0 {
@@ -129,26 +129,26 @@ impl Copied {
     }
 
     /// Removes the records from `offset` on, which the leader lacks (invariant 3), or replaces a leader that should have had them.
-    async fn cut(&self, offset: i64, response: &PartitionData) -> Result<(), ReplicaError> {
-        // This broker may be about to lead: then its log is the one that counts.
-        let turn = self.partition.turn.lock().await;
+    async fn truncate(&self, offset: i64, response: &PartitionData) -> Result<(), ReplicaError> {
+        // This broker may be about to lead, and then its log must not be truncated.
+        let role_change = self.partition.roles.role_change.lock().await;
         if !self.is_current() {
             return Ok(());
         }
         let log = self.partition.log();
         let before = log.log_end_offset();
-        match self.partition.divergence(offset, response).resolve() {
+        match self.partition.roles.divergence(offset, response).resolve() {
             Resolution::Truncate => {}
             Resolution::SetAside => self.set_aside(offset).await?,
             Resolution::Reclaim => {
-                drop(turn);
+                drop(role_change);
                 self.reclaim(offset).await;
                 return Err(ReplicaError::NotLeader);
             }
         }
         let end = log.truncate_to(offset).await?;
         tracing::info!(partition = %log.topic_partition(), from = before, to = end, "truncated the log to match its new leader");
-        self.partition.was_cut(end);
+        self.partition.roles.truncated(end);
         Ok(())
     }
 
@@ -168,7 +168,7 @@ impl Copied {
 
     async fn reclaim(&self, offset: i64) {
         let log = self.partition.log();
-        if self.refusals == 0 {
+        if self.rejections == 0 {
             tracing::error!(
                 partition = %log.topic_partition(), from = offset, to = log.high_watermark(),
                 "the leader lacks committed records: it may have been restored from a backup. This replica has them and takes over"
@@ -176,12 +176,12 @@ impl Copied {
         }
         let (topic_id, index, leader_epoch) = self.key();
         let last_epoch = log.latest_epoch().map_or(-1, |latest| latest.epoch);
-        self.partition.context.link.reclaim((topic_id, index), leader_epoch, last_epoch).await;
+        self.partition.roles.context.link.reclaim((topic_id, index), leader_epoch, last_epoch).await;
     }
 
-    /// The leader no longer has, or never had, what would come next: the copy begins where the leader's log does.
-    async fn start_anew(&self, offset: i64) -> Result<(), ReplicaError> {
-        let _turn = self.partition.turn.lock().await;
+    /// Restarts the log at the leader's log start offset, because the leader does not have the next offset.
+    async fn restart_at(&self, offset: i64) -> Result<(), ReplicaError> {
+        let _role_change = self.partition.roles.role_change.lock().await;
         if !self.is_current() {
             return Ok(());
         }
@@ -192,8 +192,8 @@ impl Copied {
             self.set_aside(from).await?;
         }
         log.truncate_fully_and_start_at(offset).await?;
-        self.partition.was_cut(offset);
-        self.partition.leader_says(self.leader_epoch, offset);
+        self.partition.roles.truncated(offset);
+        self.partition.roles.update_high_watermark_from_leader(self.leader_epoch, offset);
         Ok(())
     }
 }

@@ -19,7 +19,7 @@ pub(super) struct Divergence {
     pub(super) is_unclean: bool,
 }
 
-/// See the module.
+/// What a follower does with its diverging records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Resolution {
     /// None of the records was acknowledged.

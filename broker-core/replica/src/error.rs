@@ -1,4 +1,4 @@
-//! Why a partition cannot do what it is asked for.
+//! The errors of partition operations.
 
 use levada_broker_log::{LogError, ValidationError};
 
@@ -14,23 +14,23 @@ pub enum ReplicaError {
     /// Another broker leads it.
     #[error("this broker does not lead the partition")]
     NotLeader,
-    /// The caller knows an older leader.
+    /// The caller's leader epoch is stale.
     #[error("leader epoch {got} is older than the current epoch {current}")]
     FencedEpoch {
-        /// The caller's.
+        /// The caller's epoch.
         got: i32,
-        /// The partition's.
+        /// The partition's epoch.
         current: i32,
     },
-    /// The caller knows a newer leader than this broker.
+    /// The caller's leader epoch is newer than this broker's.
     #[error("leader epoch {got} is newer than the current epoch {current}")]
     UnknownEpoch {
-        /// The caller's.
+        /// The caller's epoch.
         got: i32,
-        /// The partition's.
+        /// The partition's epoch.
         current: i32,
     },
-    /// Fewer in-sync replicas than the topic wants.
+    /// There are fewer in-sync replicas than `min.insync.replicas`.
     #[error("{in_sync} in-sync replica(s), min.insync.replicas is {wanted}")]
     NotEnoughReplicas {
         /// How many there are.
@@ -38,13 +38,13 @@ pub enum ReplicaError {
         /// How many there must be.
         wanted: usize,
     },
-    /// This leader does not know yet how far the one before it was committed.
+    /// This new leader does not know the previous leader's high watermark yet.
     #[error("the new leader does not know the partition's high watermark yet")]
     OffsetNotAvailable,
-    /// The batches break the rules.
+    /// The batches are invalid.
     #[error(transparent)]
     Invalid(#[from] ValidationError),
-    /// The log refused or failed.
+    /// The log rejected the operation or failed.
     #[error(transparent)]
     Log(#[from] LogError),
     /// The topic's policy does not allow it.

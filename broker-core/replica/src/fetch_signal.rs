@@ -1,7 +1,8 @@
-//! How a waiting fetch hears that its partitions have enough that is new.
+//! Wakes a waiting fetch when its partitions have enough new bytes.
 //!
-//! Partitions add what they grow by to the fetches that watch them; a fetch is woken when the sum is what it waits for.
-//! It reads once then, not once per append. A partition that changes otherwise (deleted, out of service) wakes at once.
+//! Partitions add their new bytes to the fetches that watch them, and a fetch is woken when the sum reaches its
+//! minimum. It then reads once, instead of once per append. Any other change of a partition (deleted, offline) wakes it
+//! at once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,14 +22,14 @@ struct Signal {
 }
 
 impl FetchSignal {
-    /// A signal that wakes once `bytes` have come.
+    /// A signal that fires once `bytes` have arrived.
     pub fn after(bytes: u64) -> Self {
         let signal = Self(Arc::new(Signal { missing: Mutex::new(bytes), notify: Notify::new() }));
         signal.add(0);
         signal
     }
 
-    /// Wait for the wake. One that came before is not lost.
+    /// Waits for the signal. An earlier signal is not lost.
     pub async fn woken(&self) {
         self.0.notify.notified().await;
     }
@@ -42,7 +43,7 @@ impl FetchSignal {
     }
 }
 
-/// What had happened to a partition at one moment: how much it had grown, and how often it had changed.
+/// A snapshot of a partition's visible bytes and its number of changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GrowthMark {
     visible_bytes: u64,
@@ -65,14 +66,14 @@ struct Watched {
 #[derive(Debug)]
 struct Watching {
     signal: FetchSignal,
-    /// Most that this partition still adds: a fetch takes only so much of each.
-    room: u64,
+    /// The bytes that this partition can still add, since a fetch has a limit per partition.
+    capacity: u64,
 }
 
 impl Watching {
     fn grow(&mut self, bytes: u64) {
-        let added = bytes.min(self.room);
-        self.room -= added;
+        let added = bytes.min(self.capacity);
+        self.capacity -= added;
         if added > 0 {
             self.signal.add(added);
         }
@@ -80,18 +81,18 @@ impl Watching {
 }
 
 impl Watchers {
-    /// Where the partition is now. To be taken before it is read, so that nothing is missed in between.
+    /// The current mark. Take it before reading, so that no append is missed.
     pub(super) fn mark(&self) -> GrowthMark {
         let watched = self.0.lock();
         GrowthMark { visible_bytes: watched.visible_bytes, changes: watched.changes }
     }
 
-    /// Have `signal` told of what has come since `since` and will come, up to `room` bytes.
-    pub(super) fn add(self: &Arc<Self>, signal: &FetchSignal, since: GrowthMark, room: u64) -> Watch {
+    /// Adds the bytes since `since` and all future ones to `signal`, up to `capacity`.
+    pub(super) fn add(self: &Arc<Self>, signal: &FetchSignal, since: GrowthMark, capacity: u64) -> Watch {
         let mut watched = self.0.lock();
         watched.next += 1;
         let number = watched.next;
-        let mut watching = Watching { signal: signal.clone(), room };
+        let mut watching = Watching { signal: signal.clone(), capacity };
         watching.grow(watched.visible_bytes.saturating_sub(since.visible_bytes));
         if watched.changes != since.changes {
             signal.add(u64::MAX);
@@ -100,21 +101,21 @@ impl Watchers {
         Watch { watchers: self.clone(), number }
     }
 
-    /// `bytes` more are visible.
+    /// Reports that `bytes` more are visible.
     pub(super) fn grown(&self, bytes: u64) {
         let mut watched = self.0.lock();
         watched.visible_bytes += bytes;
         watched.watching.values_mut().for_each(|watching| watching.grow(bytes));
     }
 
-    /// Something else happened: everybody looks again.
+    /// Wakes all fetches, after a change other than growth.
     pub(super) fn changed(&self) {
         let mut watched = self.0.lock();
         watched.changes += 1;
         watched.watching.values().for_each(|watching| watching.signal.add(u64::MAX));
     }
 
-    /// How many watch.
+    /// The number of watches.
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.0.lock().watching.len()
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_comes_between_the_mark_and_the_watch_counts_and_no_partition_adds_more_than_its_room() {
+    async fn counts_growth_since_the_mark_up_to_the_partition_limit() {
         let watchers = Arc::new(Watchers::default());
         let before = watchers.mark();
         watchers.grown(30);
@@ -171,7 +172,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_change_wakes_however_much_is_missing_also_one_before_the_watch() {
+    async fn any_change_since_the_mark_wakes_the_fetch() {
         let watchers = Arc::new(Watchers::default());
         let (early, late) = (FetchSignal::after(u64::MAX), FetchSignal::after(u64::MAX));
         let before = watchers.mark();

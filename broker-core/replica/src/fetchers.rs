@@ -1,8 +1,8 @@
-//! Fetches of this broker's followers: one loop for each broker that leads any of them, with all its partitions in one request.
+//! The fetches of this broker's followers: one loop per leader, with all its partitions in one request.
 //!
-//! A partition's next fetch says that everything below its offset is on disk here. So the next round begins once all that the last one brought
-//! is durable; until there is more the leader holds the request. Partitions that get a new leader break a held request off: a producer may
-//! be waiting for them.
+//! A fetch tells the leader that everything below its offset is on disk here, so the next round begins once the
+//! previous response is durable. The leader holds the request until it has new records. A partition that moves to this
+//! leader interrupts a held request, since a producer may be waiting for it.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,30 +19,30 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-use super::copy::{Copied, Retry};
+use super::copy::{FollowedPartition, Retry};
 use super::fetch_session::FetchSession;
 use super::throttle::Throttle;
-use super::{Partition, ReplicaContext};
+use super::{LinkError, Partition, ReplicaContext};
 
-/// How long the leader holds a fetch that finds nothing.
+/// How long the leader holds a fetch that finds no records.
 const HOLD: Duration = Duration::from_millis(500);
 
-/// Beyond that time a leader that does not answer is given up, and connected to again.
-const SILENCE: Duration = Duration::from_secs(5);
+/// How long to wait for a connection, or for a response beyond [`HOLD`], before reconnecting.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Before a partition is asked for again whose leader is not ready: this long, doubled each time up to the limit.
+/// The backoff for a partition whose leader is not ready.
 const PAUSE: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 
-/// Before a partition is asked for again that this broker could not write.
+/// The pause for a partition that this broker could not write.
 const DISK_PAUSE: Duration = Duration::from_secs(1);
 
-/// Between two tries to reach a leader, doubled up to the limit.
+/// The backoff between attempts to reach a leader.
 const RECONNECT: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
-/// Partitions that get a new leader together are gathered for so long.
+/// How long to wait for more partitions that change their leader at the same time.
 const GATHER: Duration = Duration::from_millis(2);
 
-/// Most bytes of one answer, and of one partition in it.
+/// The maximum bytes of one response, and of one partition in it.
 const MAX_BYTES: (i32, i32) = (10 << 20, 1 << 20);
 
 /// The loops, by leader.
@@ -54,26 +54,26 @@ pub(super) struct Fetchers {
     loops: Mutex<JoinSet<()>>,
 }
 
-/// What is copied from one leader.
+/// The partitions that are replicated from one leader.
 #[derive(Default)]
 struct Followed {
-    partitions: Mutex<BTreeMap<(Uuid, i32), Copied>>,
-    news: Notify,
+    partitions: Mutex<BTreeMap<(Uuid, i32), FollowedPartition>>,
+    added: Notify,
 }
 
 impl Fetchers {
-    /// `catch_up_rate` is how many bytes a second are copied of partitions that are not in sync yet.
+    /// `catch_up_rate` limits the replication of out-of-sync partitions, in bytes per second.
     pub(super) fn new(context: Arc<ReplicaContext>, catch_up_rate: u64) -> Self {
         let throttle = Arc::new(Throttle::new(catch_up_rate));
         Self { context, throttle, by_leader: Arc::default(), loops: Mutex::default() }
     }
 
-    /// Copies the partition from `leader` while that leads in the epoch that the partition knows.
+    /// Replicates the partition from `leader` for as long as its current leader epoch lasts.
     pub(super) fn follow(&self, partition: &Arc<Partition>, leader: i32) {
         if leader < 0 || leader == self.context.me {
             return;
         }
-        let copied = Copied::new(partition);
+        let follower = FollowedPartition::new(partition);
         let mut by_leader = self.by_leader.lock();
         let followed = match by_leader.entry(leader) {
             Entry::Occupied(known) => known.into_mut(),
@@ -92,19 +92,19 @@ impl Fetchers {
                 followed
             }
         };
-        followed.partitions.lock().insert((partition.topic_id(), partition.index()), copied);
-        followed.news.notify_one();
+        followed.partitions.lock().insert((partition.topic_id(), partition.index()), follower);
+        followed.added.notify_one();
     }
 }
 
 impl Fetchers {
-    /// Copies nothing any more.
+    /// Stops all replication.
     pub(super) fn close(&self) {
         self.loops.lock().abort_all();
     }
 }
 
-/// The loop for one leader. Ends when nothing is copied from it any more.
+/// The loop for one leader. It ends when no partition follows that leader any more.
 struct Fetcher {
     leader: i32,
     context: Arc<ReplicaContext>,
@@ -113,7 +113,7 @@ struct Fetcher {
     by_leader: Arc<Mutex<BTreeMap<i32, Arc<Followed>>>>,
 }
 
-/// A connection to the leader, and what it knows by it.
+/// A connection to the leader, with its fetch session.
 #[derive(Default)]
 struct Connection {
     transport: Option<Arc<dyn Transport>>,
@@ -127,12 +127,31 @@ impl Connection {
     }
 }
 
-/// What there is to ask for.
+/// The next step of a fetch loop.
 enum Round {
-    /// These partitions, and how long the leader may hold the request: others are due then.
-    Fetch(Vec<Copied>, Duration),
+    /// Fetch these partitions. The leader may hold the request for this long, until others are due.
+    Fetch(Vec<FollowedPartition>, Duration),
     Later(Instant),
     Nothing,
+}
+
+/// Why a fetch from the leader failed.
+#[derive(Debug, thiserror::Error)]
+enum FetchError {
+    #[error("connection timed out")]
+    ConnectTimeout,
+    #[error(transparent)]
+    Link(#[from] LinkError),
+    #[error("the partitions to replicate are not on disk here")]
+    NotDurable,
+    #[error("no response in time")]
+    ResponseTimeout,
+    #[error(transparent)]
+    Transport(#[from] TransportError),
+    #[error("a response to a different request")]
+    UnexpectedResponse,
+    #[error("{0}")]
+    Rejected(ErrorCode),
 }
 
 impl Fetcher {
@@ -146,7 +165,7 @@ impl Fetcher {
                     tokio::select! {
                         biased;
                         () = sleep_until(at) => {}
-                        () = self.followed.news.notified() => {}
+                        () = self.followed.added.notified() => {}
                     }
                     continue;
                 }
@@ -157,24 +176,24 @@ impl Fetcher {
                     continue;
                 }
             };
-            let asked = self.ask(&mut connection, &round, hold).await;
-            match asked {
-                Ok(Some(answer)) => {
+            let requested = self.fetch(&mut connection, &round, hold).await;
+            match requested {
+                Ok(Some(response)) => {
                     retries = 0;
-                    self.take(round, answer).await;
+                    self.take(round, response).await;
                 }
-                // Others have to be asked for at once. The held request goes with its connection.
+                // New partitions must be fetched at once. Closing the connection abandons the held request.
                 Ok(None) => {
                     connection.close();
                     sleep(GATHER).await;
                 }
-                Err(cause) => {
-                    tracing::debug!(leader = self.leader, cause, "cannot fetch from the leader");
+                Err(error) => {
+                    tracing::debug!(leader = self.leader, cause = error.to_string(), "cannot fetch from the leader");
                     connection.close();
                     tokio::select! {
                         biased;
                         () = sleep(RECONNECT.delay(retries)) => {}
-                        () = self.followed.news.notified() => {}
+                        () = self.followed.added.notified() => {}
                     }
                     retries = retries.saturating_add(1);
                 }
@@ -182,13 +201,14 @@ impl Fetcher {
         }
     }
 
-    /// The partitions to ask for now. Those that follow another leader or another epoch leave the list.
+    /// The partitions to fetch now. Those with another leader or epoch are removed from the list.
     fn round(&self) -> Round {
         let now = self.context.now();
         let mut partitions = self.followed.partitions.lock();
-        partitions.retain(|_, copied| copied.is_current());
-        let ready: Vec<Copied> = partitions.values().filter(|copied| copied.not_before <= now).cloned().collect();
-        let next = partitions.values().map(|copied| copied.not_before).filter(|at| *at > now).min();
+        partitions.retain(|_, follower| follower.is_current());
+        let ready: Vec<FollowedPartition> =
+            partitions.values().filter(|follower| follower.not_before <= now).cloned().collect();
+        let next = partitions.values().map(|follower| follower.not_before).filter(|at| *at > now).min();
         match next {
             _ if !ready.is_empty() => {
                 let hold = next.map_or(HOLD, |at| at.saturating_duration_since(now).min(HOLD));
@@ -199,7 +219,7 @@ impl Fetcher {
         }
     }
 
-    /// Whether nothing came meanwhile.
+    /// Unregisters this loop, unless a partition was added meanwhile. Returns whether it did.
     fn retire(&self) -> bool {
         let mut by_leader = self.by_leader.lock();
         let is_empty = self.followed.partitions.lock().is_empty();
@@ -209,66 +229,65 @@ impl Fetcher {
         is_empty
     }
 
-    /// The leader's answer; `None` when news came before it.
-    async fn ask(
+    /// Sends one fetch. Returns `None` if new partitions were added before the response.
+    async fn fetch(
         &self,
         connection: &mut Connection,
-        round: &[Copied],
+        round: &[FollowedPartition],
         hold: Duration,
-    ) -> Result<Option<FetchResponse>, String> {
+    ) -> Result<Option<FetchResponse>, FetchError> {
         let transport = match &connection.transport {
             Some(transport) => transport.clone(),
             None => {
-                let connect = timeout(SILENCE, self.context.link.connect(self.leader));
-                connect.await.map_err(|_| "connection timed out".to_owned())?.map_err(|error| error.to_string())?
+                let connect = timeout(RESPONSE_TIMEOUT, self.context.link.connect(self.leader));
+                connect.await.map_err(|_| FetchError::ConnectTimeout)??
             }
         };
         connection.transport = Some(transport.clone());
         let mut durable = Vec::with_capacity(round.len());
-        for copied in round {
-            if copied.is_durable().await {
-                durable.push(copied.clone());
+        for follower in round {
+            if follower.is_durable().await {
+                durable.push(follower.clone());
             }
         }
         if durable.is_empty() {
-            return Err("the partitions to replicate are not on disk here".to_owned());
+            return Err(FetchError::NotDurable);
         }
         let request = self.request(&mut connection.session, &durable, hold);
-        let call = timeout(HOLD + SILENCE, transport.call(request.into()));
-        let answer = tokio::select! {
+        let call = timeout(HOLD + RESPONSE_TIMEOUT, transport.call(request.into()));
+        let response = tokio::select! {
             biased;
-            answer = call => answer.map_err(|_| "no response in time".to_owned())?,
-            () = self.news_beyond(round) => return Ok(None),
+            response = call => response.map_err(|_| FetchError::ResponseTimeout)?,
+            () = self.added_beyond(round) => return Ok(None),
         };
-        let answer = answer.map_err(|error: TransportError| error.to_string())?;
-        let ResponseKind::Fetch(answer) = answer else { return Err("a response to a different request".to_owned()) };
-        match ErrorCode::from_code_or_unknown(answer.error_code) {
-            ErrorCode::None => connection.session.answered(answer.session_id),
-            // The leader has given the session's place to another: everything is said again.
+        let ResponseKind::Fetch(response) = response? else { return Err(FetchError::UnexpectedResponse) };
+        match ErrorCode::from_code_or_unknown(response.error_code) {
+            ErrorCode::None => connection.session.on_response(response.session_id),
+            // The leader has evicted the session, so send a full fetch next.
             ErrorCode::FetchSessionIdNotFound
             | ErrorCode::InvalidFetchSessionEpoch
             | ErrorCode::FetchSessionTopicIdError => {
                 connection.session.reset();
                 return Ok(Some(FetchResponse::default()));
             }
-            code => return Err(code.to_string()),
+            code => return Err(FetchError::Rejected(code)),
         }
-        Ok(Some(answer))
+        Ok(Some(response))
     }
 
-    /// Resolves when partitions have come that `round` does not ask for.
-    async fn news_beyond(&self, round: &[Copied]) {
+    /// Resolves when there are new partitions that `round` does not include.
+    async fn added_beyond(&self, round: &[FollowedPartition]) {
         loop {
-            self.followed.news.notified().await;
-            let asked: BTreeSet<(Uuid, i32, i32)> = round.iter().map(Copied::key).collect();
+            self.followed.added.notified().await;
+            let requested: BTreeSet<(Uuid, i32, i32)> = round.iter().map(FollowedPartition::key).collect();
             let partitions = self.followed.partitions.lock();
-            if partitions.values().any(|copied| copied.is_new && !asked.contains(&copied.key())) {
+            if partitions.values().any(|follower| follower.is_new && !requested.contains(&follower.key())) {
                 return;
             }
         }
     }
 
-    fn request(&self, session: &mut FetchSession, round: &[Copied], hold: Duration) -> FetchRequest {
+    fn request(&self, session: &mut FetchSession, round: &[FollowedPartition], hold: Duration) -> FetchRequest {
         let me = self.context.me;
         let replica_epoch = self.context.quorum.image().brokers.get(&me).map_or(-1, |broker| broker.epoch);
         let mut request = FetchRequest {
@@ -278,41 +297,41 @@ impl Fetcher {
             max_bytes: MAX_BYTES.0,
             ..FetchRequest::default()
         };
-        let key = |copied: &Copied| (copied.partition.topic_id(), copied.partition.index());
-        session.fill(&mut request, round.iter().map(|copied| (key(copied), wanted(copied))).collect());
+        let key = |follower: &FollowedPartition| (follower.partition.topic_id(), follower.partition.index());
+        session.fill(&mut request, round.iter().map(|follower| (key(follower), fetch_partition(follower))).collect());
         request
     }
 
-    /// Carries out the answers of all partitions at once: their syncs share the disk.
-    async fn take(&self, round: Vec<Copied>, answer: FetchResponse) {
-        let topics = answer.responses.into_iter();
-        let mut answers: BTreeMap<(Uuid, i32), PartitionData> = topics
+    /// Applies the responses of all partitions concurrently, so that they share syncs.
+    async fn take(&self, round: Vec<FollowedPartition>, response: FetchResponse) {
+        let topics = response.responses.into_iter();
+        let mut responses: BTreeMap<(Uuid, i32), PartitionData> = topics
             .flat_map(|topic| {
                 topic.partitions.into_iter().map(move |data| ((topic.topic_id, data.partition_index), data))
             })
             .collect();
         let mut taking = JoinSet::new();
-        for copied in round {
-            let key = (copied.partition.topic_id(), copied.partition.index());
-            if let Some(data) = answers.remove(&key) {
+        for follower in round {
+            let key = (follower.partition.topic_id(), follower.partition.index());
+            if let Some(data) = responses.remove(&key) {
                 let bytes = data.records.as_ref().map_or(0, levada_wire::RecordSet::len) as u64;
                 taking.spawn(async move {
-                    let taken = copied.take(data).await;
-                    (key, copied, taken, bytes)
+                    let taken = follower.take(data).await;
+                    (key, follower, taken, bytes)
                 });
             }
         }
         while let Some(taken) = taking.join_next().await {
-            let Ok((key, copied, taken, bytes)) = taken else { continue };
+            let Ok((key, follower, taken, bytes)) = taken else { continue };
             let now = self.context.now();
             let mut partitions = self.followed.partitions.lock();
-            let Some(known) = partitions.get_mut(&key).filter(|known| known.is_same(&copied)) else { continue };
+            let Some(known) = partitions.get_mut(&key).filter(|known| known.is_same(&follower)) else { continue };
             known.is_new = false;
-            known.refusals = if taken == Err(Retry::Leader) { copied.refusals + 1 } else { 0 };
+            known.rejections = if taken == Err(Retry::Leader) { follower.rejections + 1 } else { 0 };
             let pause = match taken {
-                Ok(()) if bytes == 0 || copied.partition.in_sync().contains(&self.context.me) => continue,
+                Ok(()) if bytes == 0 || follower.partition.in_sync().contains(&self.context.me) => continue,
                 Ok(()) => self.throttle.take(bytes, now),
-                Err(Retry::Leader) => PAUSE.delay(copied.refusals),
+                Err(Retry::Leader) => PAUSE.delay(follower.rejections),
                 Err(Retry::Disk) => DISK_PAUSE,
             };
             known.not_before = now + pause;
@@ -320,12 +339,12 @@ impl Fetcher {
     }
 }
 
-/// What is asked for: what lies behind the log's end, which is on disk.
-fn wanted(copied: &Copied) -> FetchPartition {
-    let log = copied.partition.log();
+/// The fetch of one partition, from its log end offset, which is on disk.
+fn fetch_partition(follower: &FollowedPartition) -> FetchPartition {
+    let log = follower.partition.log();
     FetchPartition {
-        partition: copied.partition.index(),
-        current_leader_epoch: copied.leader_epoch,
+        partition: follower.partition.index(),
+        current_leader_epoch: follower.leader_epoch,
         fetch_offset: log.log_end_offset(),
         last_fetched_epoch: log.latest_epoch().map_or(-1, |latest| latest.epoch),
         log_start_offset: log.log_start_offset(),

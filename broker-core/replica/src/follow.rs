@@ -1,25 +1,28 @@
-//! How the partitions of this broker follow the metadata: who leads, which replicas come and which go.
+//! Applies metadata changes to this broker's partitions: leadership, and added and removed replicas.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-use levada_env::time::{Duration, sleep};
-
-use super::manager::Topic;
-use super::roles::Step;
-use super::{Partition, ReplicaError, ReplicaManager, TopicRef};
 use levada_broker_log::TopicPartition;
 use levada_broker_quorum::{MetadataImage, PartitionImage, TopicImage};
+use levada_env::time::{Duration, sleep};
 
-/// How often the replicas are looked after, beside every change of the metadata.
-const TENDING: Duration = Duration::from_secs(1);
+use crate::error::ReplicaError;
+use crate::manager::ReplicaManager;
+use crate::partition::Partition;
+use crate::roles::RoleChange;
+use crate::scrubber;
+use crate::topics::{Topic, TopicRef};
+
+/// The interval of replica maintenance, which runs in addition to the handling of metadata changes.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl ReplicaManager {
-    /// Has every partition that differs between the images take its new role.
+    /// Applies the new role of every partition that differs between the images.
     pub(super) fn follow_partitions(self: &Arc<Self>, old: &MetadataImage, new: &Arc<MetadataImage>) {
-        // A leader waits for no follower that has stopped, also where nothing else of the partition changes.
+        // A leader must not wait for a stopped follower, even if the partition itself is unchanged.
         let all = old.brokers != new.brokers;
-        let tables = self.tables.load_full();
+        let tables = self.topics.snapshot();
         for topic in new.topics() {
             let before = old.topic_by_id(topic.id);
             if !all && before.is_some_and(|before| Arc::ptr_eq(before, topic)) {
@@ -44,14 +47,14 @@ impl ReplicaManager {
     ) {
         let is_held = partition.replicas.contains(&self.config.node_id);
         if is_held && partition.replicas.len() > 1 {
-            self.tend();
+            self.start_maintenance();
         }
         let loaded = known.partitions.read().get(index as usize).cloned().flatten();
         match loaded {
-            Some(loaded) if is_held => match loaded.notice(partition, image) {
-                Step::None => loaded.consider_isr(),
-                Step::Follow(leader) => self.fetchers.follow(&loaded, leader),
-                Step::Lead => {
+            Some(loaded) if is_held => match loaded.roles.apply_metadata(partition, image) {
+                RoleChange::None => loaded.roles.consider_isr(),
+                RoleChange::Follow(leader) => self.fetchers.follow(&loaded, leader),
+                RoleChange::Lead => {
                     let manager = self.clone();
                     tokio::spawn(async move {
                         if let Err(error) = manager.take_over(&loaded).await {
@@ -60,14 +63,14 @@ impl ReplicaManager {
                     });
                 }
             },
-            Some(loaded) => self.give_up(known, &loaded),
-            // A leader's log is made on first use, a follower's at once: it may have much to copy.
+            Some(loaded) => self.remove_reassigned(known, &loaded),
+            // A leader's log is created on first use, but a follower's at once: it may have much to replicate.
             None if is_held && partition.leader != self.config.node_id => self.load_follower(topic, index),
             None => {}
         }
     }
 
-    /// Loads what this broker has to copy and has no log of yet.
+    /// Loads the partitions that this broker follows and has not loaded yet.
     pub(super) fn load_followers(self: &Arc<Self>, image: &MetadataImage) {
         let me = self.config.node_id;
         for topic in image.topics() {
@@ -95,41 +98,41 @@ impl ReplicaManager {
         });
     }
 
-    /// Has a partition take the role that the metadata gives it.
-    pub(super) async fn carry_out(
+    /// Applies the role that the metadata assigns to a partition.
+    pub(super) async fn apply_role(
         &self,
         partition: &Arc<Partition>,
         new: &PartitionImage,
         image: &MetadataImage,
     ) -> Result<(), ReplicaError> {
-        match partition.notice(new, image) {
-            Step::None => {}
-            Step::Follow(leader) => self.fetchers.follow(partition, leader),
-            Step::Lead => partition.lead(new).await?,
+        match partition.roles.apply_metadata(new, image) {
+            RoleChange::None => {}
+            RoleChange::Follow(leader) => self.fetchers.follow(partition, leader),
+            RoleChange::Lead => partition.roles.lead(new).await?,
         }
-        partition.consider_isr();
+        partition.roles.consider_isr();
         Ok(())
     }
 
-    /// Leads a partition if the metadata says so, and fails if it does not.
+    /// Becomes the partition's leader if the metadata assigns that, and fails otherwise.
     pub(super) async fn take_over(&self, partition: &Arc<Partition>) -> Result<(), ReplicaError> {
         let image = self.quorum.image();
         let new = image.topic_by_id(partition.topic_id()).and_then(|topic| topic.partition(partition.index()));
         if let Some(new) = new.filter(|new| new.leader == self.config.node_id) {
-            partition.lead(new).await?;
+            partition.roles.lead(new).await?;
             // Nothing is committed before the former leader has been dropped from the eligible replicas.
-            partition.consider_isr();
+            partition.roles.consider_isr();
         }
         if partition.leads() { Ok(()) } else { Err(ReplicaError::NotLeader) }
     }
 
-    /// The partition is other brokers' now: its log goes.
-    pub(super) fn give_up(self: &Arc<Self>, known: &Topic, partition: &Arc<Partition>) {
+    /// Unloads a partition that was reassigned to other brokers, and deletes its log.
+    pub(super) fn remove_reassigned(self: &Arc<Self>, known: &Topic, partition: &Arc<Partition>) {
         known.unload(partition);
         let (manager, partition) = (self.clone(), partition.clone());
         tokio::spawn(async move {
             let _one_at_a_time = manager.loading.lock().await;
-            // It may have come back meanwhile.
+            // It may have been reassigned to this broker meanwhile.
             let is_back = manager.loaded(TopicRef::Id(partition.topic_id()), partition.index()).is_some();
             let name = TopicPartition::new(partition.topic().clone(), partition.index());
             let same_log = manager.logs.get(&name).is_some_and(|log| log.topic_id() == Some(partition.topic_id()));
@@ -143,27 +146,27 @@ impl ReplicaManager {
         });
     }
 
-    /// Begins to look after replicas regularly, unless that has begun.
-    pub(super) fn tend(self: &Arc<Self>) {
-        if !self.is_tended.swap(true, Ordering::AcqRel) {
-            tokio::spawn(tend(Arc::downgrade(self)));
-            tokio::spawn(super::scrubber::run(Arc::downgrade(self)));
+    /// Starts the periodic maintenance and the scrubber, unless they are running.
+    pub(super) fn start_maintenance(self: &Arc<Self>) {
+        if !self.is_maintained.swap(true, Ordering::AcqRel) {
+            tokio::spawn(maintain(Arc::downgrade(self)));
+            tokio::spawn(scrubber::run(Arc::downgrade(self)));
         }
     }
 }
 
-/// Has leaders drop followers that fall behind, replaces incomplete replicas, and loads followers that could not be loaded before.
-async fn tend(manager: Weak<ReplicaManager>) {
+/// Shrinks the ISR of partitions with lagging followers, replaces incomplete replicas, and retries loading followers.
+async fn maintain(manager: Weak<ReplicaManager>) {
     loop {
-        sleep(TENDING).await;
+        sleep(MAINTENANCE_INTERVAL).await;
         let Some(manager) = manager.upgrade().filter(|manager| !manager.closed.load(Ordering::Acquire)) else { return };
         let loaded = manager.all_loaded();
         for partition in &loaded {
-            // A silent follower outside of the in-sync set stops counting by time alone.
-            partition.update(|_| {}, None);
-            partition.consider_isr();
+            // A silent follower outside the ISR stops holding back the high watermark only when time passes.
+            partition.roles.update(|_| {}, None);
+            partition.roles.consider_isr();
         }
-        manager.repair(&loaded).await;
+        manager.repair().run(&loaded).await;
         manager.load_followers(&manager.quorum.image());
     }
 }

@@ -1,10 +1,10 @@
-//! How many bytes an advance of the high watermark shows to consumers.
+//! Counts the bytes that an advance of the high watermark makes visible to consumers.
 
 use std::collections::VecDeque;
 
 use parking_lot::Mutex;
 
-/// Appends that are told apart while they are not visible. Further ones are counted together.
+/// The maximum number of invisible appends that are tracked separately. Further ones are merged.
 const STEPS: usize = 1024;
 
 /// Appends of one partition that consumers do not see yet.
@@ -20,12 +20,12 @@ struct Unseen {
 }
 
 impl Growth {
-    /// Nothing is unseen, after `appended` bytes.
+    /// Starts with no invisible appends, in a log that has appended `appended` bytes.
     pub(super) fn new(appended: u64) -> Self {
         Self(Mutex::new(Unseen { appends: VecDeque::new(), appended }))
     }
 
-    /// `appended` bytes are in the log in all, up to `end`. The answer is how many are new.
+    /// Records an append up to `end`, given the log's total of `appended` bytes. Returns the size of the append.
     pub(super) fn appended(&self, end: i64, appended: u64) -> u64 {
         let mut unseen = self.0.lock();
         let bytes = appended.saturating_sub(std::mem::replace(&mut unseen.appended, appended));
@@ -37,7 +37,7 @@ impl Growth {
         bytes
     }
 
-    /// Bytes that the high watermark shows by moving to `high_watermark`.
+    /// Returns the bytes that become visible when the high watermark moves to `high_watermark`.
     pub(super) fn seen(&self, high_watermark: i64) -> u64 {
         let mut unseen = self.0.lock();
         let shown = unseen.appends.partition_point(|(end, _)| *end <= high_watermark);

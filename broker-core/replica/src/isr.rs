@@ -1,34 +1,32 @@
-//! What a leader learns from the fetches of its followers, and how it has the in-sync set changed.
+//! What a leader learns from follower fetches, and how it requests ISR changes.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
+use levada_broker_quorum::BrokerState;
 use levada_env::time::{Duration, sleep};
 
-use super::state::{IsrAnswer, ReplicaState, WantedIsr};
-use super::{Partition, ReplicaError};
-use levada_broker_quorum::BrokerState;
+use crate::error::ReplicaError;
+use crate::roles::Roles;
+use crate::state::{IsrAnswer, ReplicaState, WantedIsr};
 
-/// Wait after a request that the controller refused or did not answer.
+/// The pause after a request that the controller rejected or did not respond to.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// A follower, as it names itself in a fetch.
+/// A follower, as it identifies itself in a fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FollowerId {
     /// The broker.
     pub broker: i32,
-    /// Its registration; -1 when it does not say.
+    /// Its broker epoch, or -1 if it sent none.
     pub broker_epoch: i64,
 }
 
-impl Partition {
-    /// The replicas in sync, as this broker knows them.
-    pub fn in_sync(&self) -> Vec<i32> {
+impl Roles {
+    pub(super) fn in_sync(&self) -> Vec<i32> {
         self.replica.lock().state.image().isr.clone()
     }
 
-    /// An error where the broker holds no replica of the partition, as far as this leader knows: it may have newer metadata.
-    pub fn check_follower(&self, follower: FollowerId) -> Result<(), ReplicaError> {
+    pub(super) fn check_follower(&self, follower: FollowerId) -> Result<(), ReplicaError> {
         let replica = self.replica.lock();
         if replica.state.image().replicas.contains(&follower.broker) {
             return Ok(());
@@ -37,9 +35,8 @@ impl Partition {
         Err(ReplicaError::UnknownEpoch { got: current, current })
     }
 
-    /// A follower on `rack` from which a consumer there can read on at `offset`; `None` where this leader is as near.
-    pub fn nearer_replica(&self, rack: &str, offset: i64) -> Option<i32> {
-        if rack.is_empty() || !self.has_followers.load(Ordering::Acquire) || !self.leads() {
+    pub(super) fn nearer_replica(&self, rack: &str, offset: i64) -> Option<i32> {
+        if rack.is_empty() || !self.has_followers() || !self.leads() {
             return None;
         }
         let image = self.context.quorum.image();
@@ -51,9 +48,7 @@ impl Partition {
         self.replica.lock().state.followers_beyond(offset).into_iter().find(is_there)
     }
 
-    /// A follower fetches at `offset`: it has everything below on disk. Its log starts at `log_start`. `log_end` is where this log ended
-    /// before it was read for the follower.
-    pub fn follower_is_at(self: &Arc<Self>, follower: FollowerId, log_start: i64, offset: i64, log_end: i64) {
+    pub(super) fn follower_is_at(self: &Arc<Self>, follower: FollowerId, log_start: i64, offset: i64, log_end: i64) {
         let now = self.now();
         let FollowerId { broker, broker_epoch } = follower;
         let mut is_repeated = false;
@@ -70,17 +65,17 @@ impl Partition {
         self.consider_isr();
     }
 
-    /// Asks the controller for another in-sync set if it is time.
+    /// Requests an ISR change from the controller if one is due.
     pub(super) fn consider_isr(self: &Arc<Self>) {
-        if !self.leads() || !self.has_followers.load(Ordering::Acquire) {
+        if !self.leads() || !self.has_followers() {
             return;
         }
-        if let Some(wanted) = self.wanted_isr() {
-            tokio::spawn(self.clone().change_isr(wanted));
+        if let Some(proposal) = self.propose_isr() {
+            tokio::spawn(self.clone().change_isr(proposal));
         }
     }
 
-    fn wanted_isr(&self) -> Option<WantedIsr> {
+    fn propose_isr(&self) -> Option<WantedIsr> {
         let image = self.context.quorum.image();
         let may_enter = |broker: i32, epoch: i64| {
             let registered = image.brokers.get(&broker).filter(|broker| broker.state == BrokerState::Active);
@@ -88,20 +83,20 @@ impl Partition {
         };
         let mut replica = self.replica.lock();
         let limits = replica.limits;
-        replica.state.wanted_isr(limits, self.now(), may_enter)
+        replica.state.propose_isr(limits, self.now(), may_enter)
     }
 
-    async fn change_isr(self: Arc<Self>, mut wanted: WantedIsr) {
+    async fn change_isr(self: Arc<Self>, mut proposal: WantedIsr) {
         loop {
-            tracing::debug!(partition = %self.log.topic_partition(), isr = ?wanted.isr, "requesting an ISR change");
-            let answer = self.context.link.alter_isr(self.topic_id, self.index, wanted).await;
-            let failed = matches!(answer, IsrAnswer::Lost | IsrAnswer::Ineligible);
-            self.update(|state| state.answered(answer), None);
+            tracing::debug!(partition = %self.log.topic_partition(), isr = ?proposal.isr, "requesting an ISR change");
+            let response = self.context.link.alter_isr(self.topic_id, self.index, proposal).await;
+            let failed = matches!(response, IsrAnswer::Lost | IsrAnswer::Ineligible);
+            self.update(|state| state.on_isr_response(response), None);
             if failed {
                 sleep(PAUSE).await;
             }
-            match self.wanted_isr() {
-                Some(next) => wanted = next,
+            match self.propose_isr() {
+                Some(next) => proposal = next,
                 None => return,
             }
         }

@@ -1,10 +1,11 @@
-//! Partitions as replicas: leader epoch, in-sync replicas, high watermark, and who waits for them.
+//! Partitions as replicas: leader epoch, in-sync replicas, high watermark, and the requests that wait for them.
 //!
 //! Handlers and coordinators reach a log only through a [`Partition`] of the [`ReplicaManager`]. Waiting produce and
 //! fetch requests are woken by the log's observer calls, never by polling.
 
 mod adopt;
 mod cluster;
+mod context;
 mod copy;
 mod divergence;
 mod error;
@@ -21,23 +22,20 @@ mod roles;
 mod scrubber;
 pub mod state;
 #[cfg(test)]
-mod state_examples;
-#[cfg(test)]
-mod state_tests;
-#[cfg(test)]
 mod tests;
 mod throttle;
+mod topics;
 mod traffic;
+mod waiters;
 mod waits;
 
 pub use cluster::{ClusterLink, LinkError};
+pub(crate) use context::ReplicaContext;
 pub use error::ReplicaError;
-pub use fetch_signal::Watch;
-pub use fetch_signal::{FetchSignal, GrowthMark};
+pub use fetch_signal::{FetchSignal, GrowthMark, Watch};
 pub use isr::FollowerId;
-pub use manager::{ReplicaManager, TopicRef};
+pub use manager::ReplicaManager;
 pub use partition::{AppendRules, Partition, PendingAppend, PendingDeletion, ReadOptions, Reader};
 pub use repair::{incomplete_replicas, log_positions};
-pub(crate) use roles::ReplicaContext;
-pub use traffic::Counter;
-pub use traffic::Traffic;
+pub use topics::TopicRef;
+pub use traffic::{Counter, Traffic};

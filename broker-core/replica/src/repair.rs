@@ -6,15 +6,16 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
+use levada_broker_log::{LogManager, LossKind, PartitionLog, TopicPartition};
+use levada_broker_quorum::cluster::LogPosition;
 use levada_env::IoClass;
 use levada_env::disk::run;
 use uuid::Uuid;
 
-use super::{Partition, ReplicaError, ReplicaManager, TopicRef};
-use levada_broker_log::{LogManager, LossKind, PartitionLog, TopicPartition};
-use levada_broker_quorum::cluster::LogPosition;
+use crate::context::ReplicaContext;
+use crate::partition::Partition;
+use crate::topics::{TopicRef, Topics};
 
 /// An empty file in the partition's directory. The file stays until the replica is copied again.
 const MARKER: &str = "incomplete";
@@ -64,55 +65,44 @@ async fn mark(log: &PartitionLog) {
     }
 }
 
-impl Partition {
-    /// Whether the log has a hole that another replica may be able to fill.
-    pub(super) fn needs_repair(&self) -> bool {
-        self.log.first_hole_after(0).is_some() && !self.has_spread_hole.load(Ordering::Acquire)
-    }
-
-    /// Fails if a follower at `offset` would copy across a hole of this log while another candidate may have the records. The follower
-    /// could not tell the hole from a gap that compaction left.
-    pub fn check_copyable(&self, offset: i64) -> Result<(), ReplicaError> {
-        let Some(hole) = self.log.first_hole_after(offset) else { return Ok(()) };
-        if self.has_spread_hole.load(Ordering::Acquire) {
-            return Ok(());
-        }
-        let replica = self.replica.lock();
-        let state = replica.state.image();
-        // Eligible replicas have only what is committed.
-        let eligible = if hole.end <= replica.state.high_watermark() { &state.eligible[..] } else { &[] };
-        if state.isr.iter().chain(eligible).any(|id| *id != self.context.me) {
-            return Err(ReplicaError::NotLeader);
-        }
-        tracing::error!(
-            partition = %self.log.topic_partition(), from = hole.start, to = hole.end,
-            "no other replica is in sync, so followers replicate the partition without its lost records"
-        );
-        self.has_spread_hole.store(true, Ordering::Release);
-        Ok(())
-    }
+/// Replaces the incomplete replicas of a broker.
+pub(super) struct Repair<'a> {
+    logs: &'a LogManager,
+    context: &'a ReplicaContext,
+    topics: &'a Topics,
+    /// Held while a replica is loaded or removed.
+    loading: &'a tokio::sync::Mutex<()>,
 }
 
-impl ReplicaManager {
+impl<'a> Repair<'a> {
+    pub(super) fn new(
+        logs: &'a LogManager,
+        context: &'a ReplicaContext,
+        topics: &'a Topics,
+        loading: &'a tokio::sync::Mutex<()>,
+    ) -> Self {
+        Self { logs, context, topics, loading }
+    }
+
     /// Keeps a replica that is being loaded from fetching if its log has lost records.
     pub(super) async fn hold_back_if_incomplete(&self, partition: &Partition) {
         let log = partition.log();
-        if is_marked(log) || with_losses(&self.logs).contains(log.topic_partition()) {
-            partition.awaits_repair.store(true, Ordering::Release);
+        if is_marked(log) || with_losses(self.logs).contains(log.topic_partition()) {
+            partition.roles.await_repair();
             mark(log).await;
         }
     }
 
     /// Sets aside the incomplete logs that another node can replace, and resigns where reads have found losses.
-    pub(super) async fn repair(&self, loaded: &[Arc<Partition>]) {
-        for name in with_losses(&self.logs) {
-            let partition = self.loaded(TopicRef::Name(name.topic()), name.partition());
-            if let Some(partition) = partition.filter(|partition| partition.has_followers.load(Ordering::Acquire)) {
+    pub(super) async fn run(&self, loaded: &[Arc<Partition>]) {
+        for name in with_losses(self.logs) {
+            let partition = self.topics.loaded(TopicRef::Name(name.topic()), name.partition());
+            if let Some(partition) = partition.filter(|partition| partition.roles.has_followers()) {
                 mark(partition.log()).await;
                 self.resign(&partition).await;
             }
         }
-        for partition in loaded.iter().filter(|partition| partition.awaits_repair.load(Ordering::Acquire)) {
+        for partition in loaded.iter().filter(|partition| partition.roles.awaits_repair()) {
             let _one_at_a_time = self.loading.lock().await;
             if self.is_replaceable(partition) {
                 self.set_aside_incomplete(partition).await;
@@ -120,34 +110,32 @@ impl ReplicaManager {
         }
     }
 
-    /// Has another node lead a partition whose log has a hole, and stops fetching once no election counts on this replica.
+    /// Resigns from a partition whose log has a hole, and stops fetching once no election depends on this replica.
     async fn resign(&self, partition: &Partition) {
-        if !partition.needs_repair() {
+        if !partition.roles.needs_repair() {
             return;
         }
         self.context.link.resign((partition.topic_id(), partition.index())).await;
         // For a replica that was no candidate to begin with. If it has joined the ISR by now, the next round resigns again.
         if self.is_replaceable(partition) {
-            partition.awaits_repair.store(true, Ordering::Release);
+            partition.roles.await_repair();
         }
     }
 
     /// Whether another node leads the partition and no election counts on this replica.
     fn is_replaceable(&self, partition: &Partition) -> bool {
         // Before the registration, the metadata may be as old as this node's last stop.
-        if !self.context.link.is_registered() || partition.is_gone.load(Ordering::Acquire) {
+        if !self.context.link.is_registered() || partition.roles.is_gone() {
             return false;
         }
-        let (image, me) = (self.quorum.image(), self.config.node_id);
+        let (image, me) = (self.context.quorum.image(), self.context.me);
         let state = image.topic_by_id(partition.topic_id()).and_then(|topic| topic.partition(partition.index()));
         state.is_some_and(|state| state.leader >= 0 && !state.is_candidate(me))
     }
 
     /// The files are kept, because the leader's log may have gaps too.
     async fn set_aside_incomplete(&self, partition: &Partition) {
-        if let Some(topic) = self.tables.load().by_id.get(&partition.topic_id()) {
-            topic.unload(partition);
-        }
+        self.topics.with(TopicRef::Id(partition.topic_id()), |topic| topic.unload(partition));
         let name = partition.log().topic_partition();
         if let Err(error) = self.logs.set_aside_incomplete(name).await {
             tracing::error!(partition = %name, %error, "cannot set aside an incomplete replica");

@@ -1,44 +1,26 @@
 //! How a replica becomes leader or follower, and how its high watermark moves.
 //!
-//! [`super::state`] decides; this carries it out on the log, the waiting requests and the values that requests read without a lock. These
-//! values change under the lock of [`Replica`] alone, so that a change of role and a late sync cannot mix.
+//! [`super::state`] decides, and this module applies the decisions to the log, the waiting requests and the values that
+//! requests read without a lock. These values change only under the lock of [`Replica`], so that a role change and a
+//! late sync cannot interleave.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 
-use levada_env::{Clock, Instant};
+use levada_broker_config::AckDurability;
+use levada_broker_log::{LogError, LogObserver, PartitionLog};
+use levada_broker_quorum::{MetadataImage, PartitionImage};
+use levada_env::Instant;
 use levada_wire::messages::fetch::PartitionData;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::divergence::Divergence;
-use super::growth::Growth;
-use super::state::{Limits, ReplicaState, Transition};
-use super::waits::OffsetWaits;
-use super::{ClusterLink, Partition, ReplicaError};
-use levada_broker_config::AckDurability;
-use levada_broker_log::{LogError, LogObserver, PartitionLog};
-use levada_broker_quorum::{MetadataImage, MetadataQuorum, PartitionImage};
-
-/// What the partitions of a broker share.
-pub(crate) struct ReplicaContext {
-    /// This broker.
-    pub me: i32,
-    /// Cluster metadata.
-    pub quorum: Arc<dyn MetadataQuorum>,
-    /// The way to other brokers and to the controller.
-    pub link: Arc<dyn ClusterLink>,
-    /// Clock of this broker.
-    pub clock: Arc<dyn Clock>,
-}
-
-impl ReplicaContext {
-    /// Monotonic time.
-    pub(crate) fn now(&self) -> Instant {
-        self.clock.now()
-    }
-}
+use crate::context::ReplicaContext;
+use crate::divergence::Divergence;
+use crate::error::ReplicaError;
+use crate::state::{Limits, ReplicaState, Transition};
+use crate::waiters::Waiters;
 
 /// What a replica knows of the others, and the limits of its topic.
 pub(super) struct Replica {
@@ -46,29 +28,57 @@ pub(super) struct Replica {
     pub(super) limits: Limits,
 }
 
-/// What new metadata asks of a partition.
+/// The role change that new metadata requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Step {
-    /// Nothing more.
+pub(super) enum RoleChange {
+    /// The role is unchanged.
     None,
-    /// To lead: [`Partition::lead`].
+    /// To lead: [`Roles::lead`].
     Lead,
-    /// To copy from this broker; -1 where nobody leads.
+    /// Follow this broker, or nobody if it is -1.
     Follow(i32),
 }
 
-impl Partition {
+/// Owns the role, the in-sync set and the high watermark of one replica, and the lock under which they change.
+pub(super) struct Roles {
+    pub(super) topic_id: Uuid,
+    pub(super) index: i32,
+    pub(super) log: PartitionLog,
+    pub(super) context: Arc<ReplicaContext>,
+    /// Epoch of the newest leader that this replica knows.
+    leader_epoch: AtomicI32,
+    /// The epoch in which this broker leads; -1 while it does not.
+    leads_in: AtomicI32,
+    /// The start offset of that epoch.
+    epoch_start: AtomicI64,
+    high_watermark: AtomicI64,
+    /// Whether other brokers have replicas too.
+    has_followers: AtomicBool,
+    /// The partition was deleted or reassigned, or this broker is stopping.
+    is_gone: AtomicBool,
+    /// The log has lost records and must be replicated again: see `repair`.
+    awaits_repair: AtomicBool,
+    /// Followers have replicated a hole of this log, since there was no better replica. Replicating it back would only
+    /// hide the loss.
+    has_spread_hole: AtomicBool,
+    pub(super) replica: Mutex<Replica>,
+    /// Serializes role changes and truncations.
+    pub(super) role_change: tokio::sync::Mutex<()>,
+    pub(super) waiters: Waiters,
+}
+
+impl Roles {
     /// A replica on `log` that neither leads nor follows yet.
     pub(super) fn open(
-        (topic, topic_id, index): (Arc<str>, Uuid, i32),
+        topic_id: Uuid,
+        index: i32,
         log: PartitionLog,
         context: Arc<ReplicaContext>,
         limits: Limits,
     ) -> Arc<Self> {
         let high_watermark = log.high_watermark().min(log.log_end_offset());
         let replica = Replica { state: ReplicaState::new(context.me, high_watermark), limits };
-        let partition = Arc::new(Self {
-            topic,
+        let roles = Arc::new(Self {
             topic_id,
             index,
             context,
@@ -81,49 +91,129 @@ impl Partition {
             awaits_repair: false.into(),
             has_spread_hole: false.into(),
             replica: Mutex::new(replica),
-            turn: tokio::sync::Mutex::default(),
-            watermark_waits: OffsetWaits::default(),
-            in_sync_waits: OffsetWaits::default(),
-            deletion_waits: OffsetWaits::default(),
-            growth: Growth::new(log.appended_bytes()),
-            watchers: Arc::default(),
-            copiers: Arc::default(),
+            role_change: tokio::sync::Mutex::default(),
+            waiters: Waiters::new(log.appended_bytes()),
             log,
         });
-        partition.log.set_observer(Arc::new(Observer(Arc::downgrade(&partition))));
-        if let Some(cause) = partition.log.log_dir().offline_cause() {
-            // It went before there was an observer to tell.
-            partition.went_offline(&cause);
+        roles.log.set_observer(Arc::new(Observer(Arc::downgrade(&roles))));
+        if let Some(cause) = roles.log.log_dir().offline_cause() {
+            // The directory went offline before the observer was set.
+            roles.went_offline(&cause);
         }
-        partition
+        roles
     }
 
-    /// Takes in newer metadata. Whoever led before leads no more when this returns: its appends are refused, and those who wait for them are
-    /// told (invariant 3).
-    pub(super) fn notice(&self, new: &PartitionImage, image: &MetadataImage) -> Step {
+    #[inline]
+    pub(super) fn leader_epoch(&self) -> i32 {
+        self.leader_epoch.load(Ordering::Acquire)
+    }
+
+    #[inline]
+    pub(super) fn leads_in(&self) -> i32 {
+        self.leads_in.load(Ordering::Acquire)
+    }
+
+    #[inline]
+    pub(super) fn leads(&self) -> bool {
+        self.leads_in() >= 0
+    }
+
+    #[inline]
+    pub(super) fn epoch_start(&self) -> i64 {
+        self.epoch_start.load(Ordering::Acquire)
+    }
+
+    #[inline]
+    pub(super) fn high_watermark(&self) -> i64 {
+        self.high_watermark.load(Ordering::Acquire)
+    }
+
+    #[inline]
+    pub(super) fn has_followers(&self) -> bool {
+        self.has_followers.load(Ordering::Acquire)
+    }
+
+    #[inline]
+    pub(super) fn is_gone(&self) -> bool {
+        self.is_gone.load(Ordering::Acquire)
+    }
+
+    #[inline]
+    pub(super) fn awaits_repair(&self) -> bool {
+        self.awaits_repair.load(Ordering::Acquire)
+    }
+
+    /// Stops replicating until the log has been replaced.
+    pub(super) fn await_repair(&self) {
+        self.awaits_repair.store(true, Ordering::Release);
+    }
+
+    /// Whether the log has a hole that another replica may be able to fill.
+    pub(super) fn needs_repair(&self) -> bool {
+        self.log.first_hole_after(0).is_some() && !self.has_spread_hole.load(Ordering::Acquire)
+    }
+
+    pub(super) fn check_copyable(&self, offset: i64) -> Result<(), ReplicaError> {
+        let Some(hole) = self.log.first_hole_after(offset) else { return Ok(()) };
+        if self.has_spread_hole.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let replica = self.replica.lock();
+        let state = replica.state.image();
+        // Eligible replicas have only what is committed.
+        let eligible = if hole.end <= replica.state.high_watermark() { &state.eligible[..] } else { &[] };
+        if state.isr.iter().chain(eligible).any(|id| *id != self.context.me) {
+            return Err(ReplicaError::NotLeader);
+        }
+        tracing::error!(
+            partition = %self.log.topic_partition(), from = hole.start, to = hole.end,
+            "no other replica is in sync, so followers replicate the partition without its lost records"
+        );
+        self.has_spread_hole.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    pub(super) fn follows(&self) -> bool {
+        self.may_replicate() && self.replica.lock().state.image().leader >= 0
+    }
+
+    /// Marks the partition as removed from this broker. Waiting requests fail.
+    pub(super) fn close(&self) {
+        self.is_gone.store(true, Ordering::Release);
+        self.leads_in.store(-1, Ordering::Release);
+        self.waiters.fail(&ReplicaError::UnknownPartition);
+    }
+
+    fn went_offline(&self, cause: &str) {
+        self.waiters.fail(&ReplicaError::Log(LogError::LogDirOffline { cause: cause.into() }));
+    }
+
+    /// Applies newer metadata. If this broker led an earlier epoch, it no longer does when this returns: its appends
+    /// are rejected, and waiting requests fail (invariant 3).
+    pub(super) fn apply_metadata(&self, new: &PartitionImage, image: &MetadataImage) -> RoleChange {
         let now = self.now();
         let mut replica = self.replica.lock();
         replica.state.set_inactive(inactive(new, image));
         self.log.retain_deletes(self.may_have_lagging_replica());
         if new.leader == self.context.me && new.leader_epoch > replica.state.image().leader_epoch {
-            self.stand_down(new.leader_epoch);
-            return Step::Lead;
+            self.resign_leadership(new.leader_epoch);
+            return RoleChange::Lead;
         }
-        let transition = replica.state.take_in(new, 0, 0, now);
+        let transition = replica.state.apply_image(new, 0, 0, now);
         self.has_followers.store(replica.state.image().replicas.len() > 1, Ordering::Release);
         if let Transition::Follow(leader) = transition {
             // A replica that has resigned must not fetch in the new epoch: it would rejoin the ISR, and then be emptied (invariant 1).
             if leader >= 0 && !new.is_candidate(self.context.me) && self.needs_repair() {
                 self.awaits_repair.store(true, Ordering::Release);
             }
-            self.stand_down(new.leader_epoch);
+            self.resign_leadership(new.leader_epoch);
             self.leader_epoch.store(new.leader_epoch, Ordering::Release);
-            return Step::Follow(leader);
+            return RoleChange::Follow(leader);
         }
         let moved = self.advance_in(&mut replica, now);
         drop(replica);
-        self.show(moved);
-        Step::None
+        self.notify_waiters(moved);
+        RoleChange::None
     }
 
     /// Whether a replica may lack committed records, by the newest metadata. Before this start is registered, that may be as old as the
@@ -137,9 +227,10 @@ impl Partition {
         })
     }
 
-    /// Takes over leadership as `new` has it, unless newer metadata has come meanwhile. A log that nobody else holds is committed as it is.
+    /// Becomes the leader of the epoch in `new`, unless newer metadata has arrived meanwhile. The log of an
+    /// unreplicated partition is committed in full.
     pub(super) async fn lead(&self, new: &PartitionImage) -> Result<(), LogError> {
-        let _turn = self.turn.lock().await;
+        let _role_change = self.role_change.lock().await;
         if self.leader_epoch() >= new.leader_epoch {
             return Ok(());
         }
@@ -150,44 +241,40 @@ impl Partition {
         }
         let now = self.now();
         let mut replica = self.replica.lock();
-        // `notice` has not applied the changes of this epoch that came during the waits, and may not be called again.
+        // `apply_metadata` has not applied the changes of this epoch that came during the waits, and may not be called again.
         let image = self.context.quorum.image();
         let latest = image.topic_by_id(self.topic_id).and_then(|topic| topic.partition(self.index));
         let new = latest.filter(|latest| latest.leader_epoch == new.leader_epoch).unwrap_or(new);
         replica.state.set_inactive(inactive(new, &image));
-        let taken = replica.state.take_in(new, log_end, self.log.durable_end_offset(), now);
+        let taken = replica.state.apply_image(new, log_end, self.log.durable_end_offset(), now);
         if taken != Transition::Lead || self.is_gone.load(Ordering::Acquire) {
             return Ok(());
         }
         self.log.assign_leader_epoch(new.leader_epoch);
         self.has_followers.store(new.replicas.len() > 1, Ordering::Release);
         self.epoch_start.store(log_end, Ordering::Release);
-        self.watermark_waits.begin(new.leader_epoch);
-        self.in_sync_waits.begin(new.leader_epoch);
-        self.deletion_waits.begin(new.leader_epoch);
+        self.waiters.begin(new.leader_epoch);
         // An incomplete replica is elected only when there is no better one.
         self.awaits_repair.store(false, Ordering::Release);
         self.leader_epoch.store(new.leader_epoch, Ordering::Release);
         self.leads_in.store(new.leader_epoch, Ordering::Release);
         let moved = self.advance_in(&mut replica, now);
         drop(replica);
-        self.show(moved);
-        self.changed();
+        self.notify_waiters(moved);
+        self.waiters.wake_fetches();
         Ok(())
     }
 
-    /// Ends what this broker leads before `epoch`.
-    fn stand_down(&self, epoch: i32) {
+    /// Ends this broker's leadership of any epoch before `epoch`.
+    fn resign_leadership(&self, epoch: i32) {
         self.log.begin_term(epoch);
         if self.leads_in.swap(-1, Ordering::AcqRel) >= 0 {
-            self.watermark_waits.begin(-1);
-            self.in_sync_waits.begin(-1);
-            self.deletion_waits.begin(-1);
+            self.waiters.begin(-1);
         }
-        self.changed();
+        self.waiters.wake_fetches();
     }
 
-    /// An error unless as many replicas are in sync as `acks=all` needs.
+    /// Fails unless enough replicas are in sync for `acks=all`.
     pub(super) fn check_in_sync(&self, min_insync_replicas: usize) -> Result<(), ReplicaError> {
         let replica = self.replica.lock();
         let image = replica.state.image();
@@ -195,12 +282,12 @@ impl Partition {
         if in_sync < wanted { Err(ReplicaError::NotEnoughReplicas { in_sync, wanted }) } else { Ok(()) }
     }
 
-    /// Other settings of the topic.
+    /// Applies changed topic settings.
     pub(super) fn set_limits(&self, limits: Limits) {
         self.update(|_| {}, Some(limits));
     }
 
-    /// Changes what is known of the replicas, and moves the high watermark if that lets it.
+    /// Changes the replica state, and advances the high watermark if possible.
     pub(super) fn update(&self, change: impl FnOnce(&mut ReplicaState), limits: Option<Limits>) {
         let now = self.now();
         let mut replica = self.replica.lock();
@@ -210,34 +297,29 @@ impl Partition {
         }
         let moved = self.advance_in(&mut replica, now);
         drop(replica);
-        self.show(moved);
+        self.notify_waiters(moved);
     }
 
-    /// Whether this broker copies the partition from the leader of `epoch`.
+    /// Whether this broker follows the leader of `epoch`.
     pub(super) fn follows_in(&self, epoch: i32) -> bool {
-        self.may_copy() && self.leader_epoch() == epoch
+        self.may_replicate() && self.leader_epoch() == epoch
     }
 
-    /// Whether another broker leads and this one copies from it.
-    pub fn follows(&self) -> bool {
-        self.may_copy() && self.replica.lock().state.image().leader >= 0
-    }
-
-    fn may_copy(&self) -> bool {
+    fn may_replicate(&self) -> bool {
         !self.is_gone.load(Ordering::Acquire) && !self.awaits_repair.load(Ordering::Acquire) && !self.leads()
     }
 
-    /// A follower learns how far the leader of `epoch` is committed.
-    pub(super) fn leader_says(&self, epoch: i32, high_watermark: i64) {
+    /// Applies the high watermark that the leader of `epoch` sent to this follower.
+    pub(super) fn update_high_watermark_from_leader(&self, epoch: i32, high_watermark: i64) {
         let moved = {
             let mut replica = self.replica.lock();
             if !self.follows_in(epoch) {
                 return;
             }
-            let moved = replica.state.leader_says(high_watermark, self.log.durable_end_offset());
+            let moved = replica.state.update_high_watermark_from_leader(high_watermark, self.log.durable_end_offset());
             moved.inspect(|moved| self.publish(*moved))
         };
-        self.show(moved);
+        self.notify_waiters(moved);
     }
 
     /// What this follower knows when the leader lacks its records from `offset` on.
@@ -253,8 +335,8 @@ impl Partition {
         }
     }
 
-    /// The log was cut at its end, to what the leader has.
-    pub(super) fn was_cut(&self, log_end: i64) {
+    /// Records that the log was truncated to match the leader's.
+    pub(super) fn truncated(&self, log_end: i64) {
         let mut replica = self.replica.lock();
         replica.state.truncated(log_end);
         self.high_watermark.fetch_min(log_end, Ordering::AcqRel);
@@ -267,8 +349,8 @@ impl Partition {
     fn advance_in(&self, replica: &mut Replica, now: Instant) -> Option<i64> {
         let moved = replica.state.advance(replica.limits, now).inspect(|moved| self.publish(*moved));
         // Under the lock: in a later epoch, offsets above the high watermark may hold other records.
-        self.in_sync_waits.advance(replica.state.in_sync_end());
-        self.deletion_waits.advance(replica.state.low_watermark());
+        self.waiters.in_sync.advance(replica.state.in_sync_end());
+        self.waiters.deleted.advance(replica.state.low_watermark());
         moved
     }
 
@@ -280,31 +362,23 @@ impl Partition {
         self.log.set_high_watermark(end);
     }
 
-    /// Tells those who wait that the high watermark has moved.
-    fn show(&self, moved: Option<i64>) {
+    /// Notifies the waiting requests that the high watermark has moved.
+    fn notify_waiters(&self, moved: Option<i64>) {
         let Some(end) = moved else { return };
         if self.log.transactions_committed(end) {
-            // What a marker shows is not what it adds.
-            self.watchers.changed();
+            // A marker makes its whole transaction visible, not only its own bytes.
+            self.waiters.consumers.changed();
         }
-        self.watermark_waits.advance(end);
-        let shown = self.growth.seen(end);
-        self.watchers.grown(shown);
+        self.waiters.committed.advance(end);
+        let shown = self.waiters.growth.seen(end);
+        self.waiters.consumers.grown(shown);
     }
 
-    /// For tests: moves the high watermark whatever the replicas have.
+    /// Moves the high watermark regardless of the replicas.
     #[cfg(test)]
     pub(super) fn advance(&self, end: i64) {
         self.publish(end);
-        self.show(Some(end));
-    }
-
-    fn went_offline(&self, cause: &str) {
-        let error = ReplicaError::Log(LogError::LogDirOffline { cause: cause.into() });
-        self.watermark_waits.fail(&error);
-        self.in_sync_waits.fail(&error);
-        self.deletion_waits.fail(&error);
-        self.changed();
+        self.notify_waiters(Some(end));
     }
 }
 
@@ -313,32 +387,32 @@ fn inactive(partition: &PartitionImage, image: &MetadataImage) -> BTreeSet<i32> 
     partition.replicas.iter().copied().filter(|broker| !image.is_active(*broker)).collect()
 }
 
-/// Tells a partition how far its log is. Holds it weakly: the log must not keep it alive.
-struct Observer(Weak<Partition>);
+/// Reports a log's progress to its replica. The reference is weak, because the log must not keep the replica alive.
+struct Observer(Weak<Roles>);
 
 impl LogObserver for Observer {
     fn on_append(&self, end: i64) {
-        let Some(partition) = self.0.upgrade() else { return };
-        let bytes = partition.growth.appended(end, partition.log.appended_bytes());
-        if partition.log.config().ack_durability == AckDurability::PageCache {
-            partition.update(|state| state.own_end(end), None);
+        let Some(roles) = self.0.upgrade() else { return };
+        let bytes = roles.waiters.growth.appended(end, roles.log.appended_bytes());
+        if roles.log.config().ack_durability == AckDurability::PageCache {
+            roles.update(|state| state.own_end(end), None);
         }
-        if partition.has_followers.load(Ordering::Acquire) {
-            partition.copiers.grown(bytes);
+        if roles.has_followers.load(Ordering::Acquire) {
+            roles.waiters.followers.grown(bytes);
         }
     }
 
     fn on_durable(&self, end: i64) {
-        if let Some(partition) = self.0.upgrade() {
-            // The news may be older than a cut of the log.
-            let end = end.min(partition.log.log_end_offset());
-            partition.update(|state| state.own_end(end), None);
+        if let Some(roles) = self.0.upgrade() {
+            // The notification may predate a truncation.
+            let end = end.min(roles.log.log_end_offset());
+            roles.update(|state| state.own_end(end), None);
         }
     }
 
     fn on_offline(&self, cause: &str) {
-        if let Some(partition) = self.0.upgrade() {
-            partition.went_offline(cause);
+        if let Some(roles) = self.0.upgrade() {
+            roles.went_offline(cause);
         }
     }
 }

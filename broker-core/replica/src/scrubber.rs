@@ -5,7 +5,8 @@ use std::sync::{Arc, Weak};
 
 use levada_env::time::{Duration, sleep};
 
-use super::{Partition, ReplicaManager};
+use crate::manager::ReplicaManager;
+use crate::partition::Partition;
 
 /// Time before the first pass. A node that has just started has enough to do.
 const FIRST_DELAY: Duration = Duration::from_secs(600);
@@ -24,7 +25,7 @@ pub(super) async fn run(manager: Weak<ReplicaManager>) {
         let partitions: Vec<_> = manager.all_loaded().iter().map(Arc::downgrade).collect();
         drop(manager);
         for partition in partitions.iter().filter_map(Weak::upgrade) {
-            if partition.has_followers.load(Ordering::Acquire) {
+            if partition.roles.has_followers() {
                 scrub(&partition).await;
             }
         }
@@ -36,7 +37,7 @@ pub(super) async fn run(manager: Weak<ReplicaManager>) {
 async fn scrub(partition: &Partition) {
     let log = partition.log();
     let (mut offset, end) = (log.log_start_offset(), partition.high_watermark());
-    while offset < end && !partition.is_gone.load(Ordering::Acquire) {
+    while offset < end && !partition.roles.is_gone() {
         match log.scrub(offset, STEP_BYTES).await {
             Ok(Some((next, bytes))) if next > offset => {
                 offset = next;

@@ -1,14 +1,17 @@
-//! What a broker knows of one partition's replicas, and what follows from it: a pure state machine.
+//! A pure state machine for one partition's replicas.
 //!
-//! It decides the high watermark and when the in-sync set should change; [`super::Partition`] feeds it and carries out what it
-//! says. "End" means how far a replica has the log safely: on disk, or for topics with `ack.durability=page-cache` written.
+//! It decides the high watermark and when the ISR should change. `roles` feeds it and applies its decisions. A
+//! replica's "end" is its durable end offset: on disk, or only written for topics with `ack.durability=page-cache`.
 //!
 //! - Invariant 2: the high watermark never goes back within a leader epoch, and passes only what every member of the
-//!   *maximal* in-sync set has. That set is the committed one and a follower that is about to enter; who is about to leave counts
-//!   until the controller has agreed.
-//! - Invariant 1: nothing is committed while replicas outside of the set are eligible to lead. A leader with enough in-sync replicas first
-//!   has the controller drop them.
+//!   *maximal* ISR has. That is the committed ISR plus a follower that is about to join. A follower that is about to
+//!   leave counts until the controller has agreed.
+//! - Invariant 1: nothing is committed while replicas outside the ISR are eligible to lead. A leader with enough
+//!   in-sync replicas first asks the controller to drop them.
 //! - Invariant 3: metadata of an older partition epoch is ignored, and a follower's fetch counts for its own epoch only.
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,16 +20,16 @@ use levada_env::time::Duration;
 
 use levada_broker_quorum::PartitionImage;
 
-/// How far a follower is, as the leader knows it.
+/// A follower's progress, as the leader knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Follower {
     /// Its end; `None` before its first fetch in this leader epoch.
     end: Option<i64>,
-    /// When it last had everything.
+    /// When it was last caught up.
     caught_up: Option<Instant>,
     /// The leader's end at its last fetch, and when that was.
     last_fetch: Option<(i64, Instant)>,
-    /// Its registration, as it says with each fetch.
+    /// Its broker epoch, which it sends with each fetch.
     broker_epoch: i64,
     /// Its log start offset, as of its last fetch.
     log_start: i64,
@@ -35,7 +38,7 @@ struct Follower {
 }
 
 impl Follower {
-    const UNHEARD: Self = Self {
+    const UNKNOWN: Self = Self {
         end: None,
         caught_up: None,
         last_fetch: None,
@@ -45,41 +48,41 @@ impl Follower {
     };
 }
 
-/// A change of the in-sync set that the controller has not decided yet. Who comes in by it counts for the high watermark
-/// already, who goes still does.
+/// An ISR change that the controller has not decided yet. A joining follower already counts for the high watermark, and
+/// a leaving one still does.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Pending {
     entering: Option<i32>,
-    wanted: WantedIsr,
-    /// Whether an answer is on its way; otherwise the same is asked again.
-    asked: bool,
+    proposal: WantedIsr,
+    /// Whether a request is in flight. If not, the proposal is sent again.
+    in_flight: bool,
 }
 
-/// What the leader asks of the controller.
+/// The ISR that a leader proposes to the controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WantedIsr {
     /// The epoch in which it leads.
     pub leader_epoch: i32,
     /// The partition epoch that it knows.
     pub partition_epoch: i32,
-    /// The set with the broker epoch of each member, as far as the leader has heard it; -1 otherwise.
+    /// The ISR with the broker epoch of each member, or -1 if the leader does not know it.
     pub isr: Vec<(i32, i64)>,
 }
 
-/// How the controller answered.
+/// The controller's response to a proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum IsrAnswer {
-    /// It agreed; the new state comes with the metadata as well.
+    /// The change was accepted. The new state also arrives with the metadata.
     Changed(PartitionImage),
-    /// A follower may not be in sync: the leader goes on with the committed set.
+    /// A follower is not eligible for the ISR. The leader continues with the committed ISR.
     Ineligible,
-    /// What was asked is out of date; the metadata that says so is on its way.
+    /// The proposal was stale, and newer metadata will arrive.
     Outdated,
-    /// No answer: the same is asked again.
+    /// There was no response, and the proposal is sent again.
     Lost,
 }
 
-/// Leads, or follows somebody.
+/// This broker's role in the partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Role {
     Leader { start: i64, end: i64, followers: BTreeMap<i32, Follower>, pending: Option<Pending> },
@@ -91,43 +94,44 @@ enum Role {
 pub(crate) enum Transition {
     /// Nothing changes for this broker's role.
     None,
-    /// It leads from now on, in a new epoch.
+    /// This broker becomes the leader of a new epoch.
     Lead,
-    /// Somebody else does (-1: nobody). Waiting producers are told, and copying starts anew, also from the same leader.
+    /// This broker follows the given one, or nobody if it is -1. Waiting producers fail, and replication restarts even
+    /// if the leader is the same.
     Follow(i32),
 }
 
 /// Limits that a partition's topic sets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Limits {
+pub(crate) struct Limits {
     /// `min.insync.replicas`.
     pub min_insync: usize,
     /// `replica.lag.time.max.ms`.
     pub lag_time: Duration,
 }
 
-/// See the module.
+/// What a follower does with its diverging records.
 #[derive(Debug, Clone)]
-pub struct ReplicaState {
+pub(crate) struct ReplicaState {
     me: i32,
     image: PartitionImage,
     role: Role,
     high_watermark: i64,
     in_sync_end: i64,
-    /// Brokers that are stopped or about to stop: they can't come in sync.
+    /// Brokers that are stopped or stopping, and cannot join the ISR.
     inactive: BTreeSet<i32>,
 }
 
 impl ReplicaState {
-    /// A replica that has just been loaded and follows nobody yet. `high_watermark` is what the checkpoint says, at most the log's
-    /// end.
-    pub fn new(me: i32, high_watermark: i64) -> Self {
+    /// A replica that was just loaded and follows nobody yet. `high_watermark` is the checkpoint's, and at most the log
+    /// end offset.
+    pub(crate) fn new(me: i32, high_watermark: i64) -> Self {
         let image = PartitionImage { leader: -1, leader_epoch: -1, partition_epoch: -1, ..PartitionImage::default() };
         Self { me, image, role: Role::Follower, high_watermark, in_sync_end: 0, inactive: BTreeSet::new() }
     }
 
     /// Exclusive: consumers see what is below.
-    pub fn high_watermark(&self) -> i64 {
+    pub(crate) fn high_watermark(&self) -> i64 {
         self.high_watermark
     }
 
@@ -136,19 +140,19 @@ impl ReplicaState {
         self.in_sync_end
     }
 
-    /// The partition as the metadata had it last.
-    pub fn image(&self) -> &PartitionImage {
+    /// The partition in the latest metadata that was applied.
+    pub(crate) fn image(&self) -> &PartitionImage {
         &self.image
     }
 
     /// Whether this broker leads.
-    pub fn leads(&self) -> bool {
+    pub(crate) fn leads(&self) -> bool {
         matches!(self.role, Role::Leader { .. })
     }
 
-    /// Take in newer metadata. `log_end` is the log's end at this moment, `end` how far it is safe.
-    pub(crate) fn take_in(&mut self, new: &PartitionImage, log_end: i64, end: i64, now: Instant) -> Transition {
-        // What is known already says nothing about a change of the in-sync set that is being asked for.
+    /// Applies newer metadata. `log_end` is the current log end offset, and `end` the durable one.
+    pub(crate) fn apply_image(&mut self, new: &PartitionImage, log_end: i64, end: i64, now: Instant) -> Transition {
+        // Metadata that is already known must not cancel a pending ISR change.
         if new.partition_epoch <= self.image.partition_epoch || new.leader_epoch < self.image.leader_epoch {
             return Transition::None;
         }
@@ -165,14 +169,14 @@ impl ReplicaState {
             Role::Leader { followers, pending, .. } if !newer_leader => {
                 followers.retain(|id, _| new.replicas.contains(id));
                 for id in others() {
-                    followers.entry(id).or_insert(Follower::UNHEARD);
+                    followers.entry(id).or_insert(Follower::UNKNOWN);
                 }
                 *pending = None;
                 Transition::None
             }
             role => {
-                // Members of the set have had everything until now; they get the whole lag time to show up.
-                let follower = |id| Follower { caught_up: new.isr.contains(&id).then_some(now), ..Follower::UNHEARD };
+                // ISR members count as caught up now, and have the whole lag time for their first fetch.
+                let follower = |id| Follower { caught_up: new.isr.contains(&id).then_some(now), ..Follower::UNKNOWN };
                 let followers = others().map(|id| (id, follower(id))).collect();
                 *role = Role::Leader { start: log_end, end, followers, pending: None };
                 self.in_sync_end = 0;
@@ -181,7 +185,7 @@ impl ReplicaState {
         }
     }
 
-    /// Followers in sync that have the log beyond `offset`, as far as the leader has heard.
+    /// The in-sync followers that are known to have the log beyond `offset`.
     pub(crate) fn followers_beyond(&self, offset: i64) -> Vec<i32> {
         let Role::Leader { followers, .. } = &self.role else { return Vec::new() };
         let is_beyond = |(id, known): &(&i32, &Follower)| {
@@ -190,7 +194,8 @@ impl ReplicaState {
         followers.iter().filter(is_beyond).map(|(id, _)| *id).collect()
     }
 
-    /// Says which replicas may not come in sync. One outside of the set holds nothing up then, however recently it was there.
+    /// Sets the replicas that cannot join the ISR. Outside the ISR they do not hold back the high watermark, even if
+    /// they were caught up recently.
     pub(crate) fn set_inactive(&mut self, inactive: BTreeSet<i32>) {
         if let Role::Leader { followers, .. } = &mut self.role {
             // A broker may come back with an empty log. Producers must not wait while it copies.
@@ -201,14 +206,14 @@ impl ReplicaState {
         self.inactive = inactive;
     }
 
-    /// This broker has the log safely up to `end`.
+    /// Records this broker's durable end offset.
     pub(crate) fn own_end(&mut self, end: i64) {
         if let Role::Leader { end: own, .. } = &mut self.role {
             *own = (*own).max(end);
         }
     }
 
-    /// A follower's fetch at `end`: it has everything below. `leader_end` is the log's end.
+    /// Records a follower's fetch at `end`, below which it has everything. `leader_end` is the leader's log end offset.
     pub(crate) fn fetched(&mut self, follower: i32, broker_epoch: i64, end: i64, leader_end: i64, now: Instant) {
         let Role::Leader { followers, .. } = &mut self.role else { return };
         let Some(known) = followers.get_mut(&follower) else { return };
@@ -218,7 +223,7 @@ impl ReplicaState {
         if end >= leader_end {
             known.caught_up = Some(now);
         } else if let Some((_, at)) = known.last_fetch.filter(|(seen, _)| end >= *seen) {
-            // It has all that there was when it asked last.
+            // It has everything that existed at its previous fetch.
             known.caught_up = known.caught_up.max(Some(at));
         }
         known.end = Some(end);
@@ -233,7 +238,7 @@ impl ReplicaState {
         known.and_then(|known| known.last_fetch).is_some_and(|(leader_end, _)| leader_end > end)
     }
 
-    /// A follower's fetch says that its log starts at `log_start`. The leader's starts at `leader_start`.
+    /// Records a follower's log start offset. The leader's is `leader_start`.
     pub(crate) fn follower_starts_at(&mut self, follower: i32, log_start: i64, leader_start: i64) {
         if let Role::Leader { followers, .. } = &mut self.role
             && let Some(known) = followers.get_mut(&follower)
@@ -251,8 +256,8 @@ impl ReplicaState {
         followers.iter().filter(|(id, _)| may_lead(id)).map(|(_, known)| known.log_start).min().unwrap_or(i64::MAX)
     }
 
-    /// Move the high watermark as far as it may go; the new one if it has moved.
-    pub fn advance(&mut self, limits: Limits, now: Instant) -> Option<i64> {
+    /// Advances the high watermark as far as possible. Returns the new value if it moved.
+    pub(crate) fn advance(&mut self, limits: Limits, now: Instant) -> Option<i64> {
         let Role::Leader { end, followers, pending, .. } = &self.role else { return None };
         let mut lowest = *end;
         for (id, follower) in followers {
@@ -279,8 +284,8 @@ impl ReplicaState {
         self.image.isr.len() >= self.image.min_insync(limits.min_insync)
     }
 
-    /// A follower learns how far the leader is: it may show what it has itself.
-    pub(crate) fn leader_says(&mut self, high_watermark: i64, own_end: i64) -> Option<i64> {
+    /// Applies the leader's high watermark on a follower, up to its own durable end. Returns the new value if it moved.
+    pub(crate) fn update_high_watermark_from_leader(&mut self, high_watermark: i64, own_end: i64) -> Option<i64> {
         let new = high_watermark.min(own_end);
         (!self.leads() && new > self.high_watermark).then(|| {
             self.high_watermark = new;
@@ -288,22 +293,22 @@ impl ReplicaState {
         })
     }
 
-    /// The log was cut: below the high watermark only after an election outside of the in-sync set.
+    /// Records a truncation. It goes below the high watermark only after an election outside the ISR.
     pub(crate) fn truncated(&mut self, log_end: i64) {
         self.high_watermark = self.high_watermark.min(log_end);
         self.in_sync_end = self.in_sync_end.min(log_end);
     }
 
-    /// For tests of the checks: whatever the rules say.
+    /// Sets the high watermark against the rules, to test the checks.
     #[cfg(test)]
     pub(super) fn force_high_watermark(&mut self, offset: i64) {
         self.high_watermark = self.high_watermark.max(offset);
     }
 
-    /// The in-sync set that the leader wants now, if it differs from the committed one and no answer is on its way. After a lost
-    /// answer the same set again: the controller may have agreed to it.
-    /// `may_enter` says whether a broker is registered, active and the one that fetches.
-    pub(crate) fn wanted_isr(
+    /// The ISR to propose now, if it differs from the committed one and no request is in flight. After a lost response
+    /// the same ISR is proposed again, since the controller may have accepted it. `may_enter` returns whether a broker
+    /// is registered and active with the given broker epoch.
+    pub(crate) fn propose_isr(
         &mut self,
         limits: Limits,
         now: Instant,
@@ -314,7 +319,7 @@ impl ReplicaState {
         let drops_eligible = self.has_enough_in_sync(limits) && !self.image.eligible.is_empty();
         let Role::Leader { start, end, followers, pending } = &mut self.role else { return None };
         if let Some(pending) = pending {
-            return (!std::mem::replace(&mut pending.asked, true)).then(|| pending.wanted.clone());
+            return (!std::mem::replace(&mut pending.in_flight, true)).then(|| pending.proposal.clone());
         }
         let is_in = |id: &i32| self.image.isr.contains(id);
         let has_all = |follower: &Follower| {
@@ -338,36 +343,36 @@ impl ReplicaState {
             staying
         };
         let with_epoch = |id: i32| (id, followers.get(&id).map_or(-1, |known| known.broker_epoch));
-        let wanted = WantedIsr {
+        let proposal = WantedIsr {
             leader_epoch: self.image.leader_epoch,
             partition_epoch: self.image.partition_epoch,
             isr: isr.into_iter().map(with_epoch).collect(),
         };
-        *pending = Some(Pending { entering, wanted: wanted.clone(), asked: true });
-        Some(wanted)
+        *pending = Some(Pending { entering, proposal: proposal.clone(), in_flight: true });
+        Some(proposal)
     }
 
-    /// The controller's answer to the last [`Self::wanted_isr`].
-    pub(crate) fn answered(&mut self, answer: IsrAnswer) {
+    /// Applies the controller's response to the last [`Self::propose_isr`].
+    pub(crate) fn on_isr_response(&mut self, response: IsrAnswer) {
         let Role::Leader { pending, followers, .. } = &mut self.role else { return };
-        let Some(asked) = pending else { return };
-        match answer {
+        let Some(pending_change) = pending else { return };
+        match response {
             IsrAnswer::Changed(new) if new.leader == self.me && new.leader_epoch == self.image.leader_epoch => {
                 if new.partition_epoch > self.image.partition_epoch {
-                    // One that has gone may come back without data.
+                    // A removed replica may come back without data.
                     followers.retain(|id, _| new.replicas.contains(id));
                     self.image = new;
                     *pending = None;
                 }
             }
-            // An earlier copy of the question may still be on its way and be agreed to. Asking for the set as it is raises the
-            // partition epoch, which makes such a copy void; until then the follower keeps counting.
+            // An earlier copy of the request may still be in flight and be accepted. Proposing the unchanged ISR raises
+            // the partition epoch, which fences that copy. Until then the follower keeps counting.
             IsrAnswer::Ineligible => {
-                asked.asked = false;
-                asked.wanted.isr.retain(|(id, _)| self.image.isr.contains(id));
+                pending_change.in_flight = false;
+                pending_change.proposal.isr.retain(|(id, _)| self.image.isr.contains(id));
             }
-            IsrAnswer::Lost => asked.asked = false,
-            // Newer metadata replaces the whole state; until then who was to come in keeps counting.
+            IsrAnswer::Lost => pending_change.in_flight = false,
+            // Newer metadata replaces the whole state. Until then the joining follower keeps counting.
             IsrAnswer::Changed(_) | IsrAnswer::Outdated => {}
         }
     }

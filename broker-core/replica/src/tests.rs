@@ -1,4 +1,4 @@
-//! Partitions over a log directory that loses files or goes out of service, on the simulated machine.
+//! Partitions in a simulated log directory that loses files or goes offline.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -137,10 +137,11 @@ async fn every_partition_of_a_failed_directory_fails_its_waiters() {
     append(&one).await.unwrap_err();
     let offline = |result| matches!(result, Err(ReplicaError::Log(LogError::LogDirOffline { .. })));
     let limit = levada_env::time::Duration::from_secs(60);
-    let told = levada_env::time::timeout(limit, waiting).await.expect("who waits on the other partition is told");
-    assert!(offline(told.unwrap()));
-    let told = levada_env::time::timeout(limit, other.wait_high_watermark(1)).await.expect("and who comes later");
-    assert!(offline(told));
+    let result = levada_env::time::timeout(limit, waiting).await.expect("the waiter on the other partition fails");
+    assert!(offline(result.unwrap()));
+    let result =
+        levada_env::time::timeout(limit, other.wait_high_watermark(1)).await.expect("a later waiter fails too");
+    assert!(offline(result));
 }
 
 #[tokio::test(start_paused = true)]
@@ -150,7 +151,7 @@ async fn logs_of_a_topic_deleted_just_before_a_crash_go_at_the_next_start() {
     for index in 0..2 {
         append(&replicas.partition(TopicRef::Name("t"), index).await.unwrap()).await.unwrap();
     }
-    // The power goes before anything follows the metadata.
+    // The power fails before the metadata change is applied.
     drop(replicas);
     commit(&quorum, vec![MetadataRecord::RemoveTopic { id: ID }]).await;
     drop((logs, quorum));
@@ -166,7 +167,7 @@ async fn logs_of_a_topic_deleted_just_before_a_crash_go_at_the_next_start() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn logs_the_metadata_never_heard_of_are_set_aside_and_never_deleted() {
+async fn logs_of_unknown_topics_are_set_aside_and_never_deleted() {
     let sim = SimEnv::new(4);
     let (logs, _quorum, replicas) = open(&sim).await;
     let foreign =
@@ -175,7 +176,7 @@ async fn logs_the_metadata_never_heard_of_are_set_aside_and_never_deleted() {
     for log in [&foreign, &nameless] {
         log.flush().await.unwrap();
     }
-    // Needed before the start has looked at what is there: a log of its own, not the foreign one.
+    // The partition is used before startup has checked the directories. It must get a new log, not the foreign one.
     append(&replicas.partition(TopicRef::Name("t"), 0).await.unwrap()).await.unwrap();
     assert_eq!(dirs(&sim, "-stray"), 1);
     replicas.load_existing().await;
@@ -202,7 +203,7 @@ async fn the_disk_reserve_is_for_topics_in_which_this_process_keeps_its_state() 
     }
 }
 
-/// Changes the metadata between a look at the image and whatever the caller does next.
+/// Changes the metadata right after the caller has read the image.
 struct Racing {
     inner: Arc<SingleNodeQuorum>,
     listeners: parking_lot::Mutex<Vec<Arc<dyn ImageListener>>>,
@@ -238,7 +239,7 @@ impl MetadataQuorum for Racing {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_change_is_missed_that_comes_while_the_manager_is_made() {
+async fn misses_no_change_while_the_manager_is_created() {
     let sim = SimEnv::new(6);
     let (logs, quorum) = open_quorum(&sim).await;
     let newer = Arc::new(quorum.image().apply(&topic("late", Uuid::from_u128(0x71))));
@@ -249,15 +250,15 @@ async fn no_change_is_missed_that_comes_while_the_manager_is_made() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_high_watermark_never_goes_back_whatever_order_it_is_told_in() {
+async fn reordered_updates_never_lower_the_high_watermark() {
     let sim = SimEnv::new(3);
     let (_logs, _quorum, replicas) = open(&sim).await;
     let partition = replicas.partition(TopicRef::Name("t"), 0).await.unwrap();
     for _ in 0..3 {
         append(&partition).await.unwrap();
     }
-    // Two syncs that end at once tell their ends in any order.
-    partition.advance(1);
+    // Two syncs that finish together may report in any order.
+    partition.roles.advance(1);
     partition.log().set_high_watermark(1);
     assert_eq!((partition.high_watermark(), partition.log().high_watermark()), (3, 3));
 }
@@ -267,11 +268,11 @@ async fn the_high_watermark_never_goes_back_whatever_order_it_is_told_in() {
 async fn a_high_watermark_beyond_the_log_stops_the_broker() {
     let sim = SimEnv::new(4);
     let (_logs, _quorum, replicas) = open(&sim).await;
-    replicas.partition(TopicRef::Name("t"), 0).await.unwrap().advance(1);
+    replicas.partition(TopicRef::Name("t"), 0).await.unwrap().roles.advance(1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_stops_waiting_leaves_nothing_behind() {
+async fn dropped_requests_leave_no_waiters() {
     let sim = SimEnv::new(5);
     let (_logs, _quorum, replicas) = open(&sim).await;
     let partition = replicas.partition(TopicRef::Name("t"), 0).await.unwrap();
@@ -291,7 +292,7 @@ async fn a_new_leader_applies_the_changes_that_came_while_it_took_over() {
     let (_logs, quorum, replicas) = open(&SimEnv::new(12)).await;
     let partition = replicas.partition(TopicRef::Id(ID), 0).await.unwrap();
     let me = config().node_id;
-    let turn = partition.turn.lock().await;
+    let role_change = partition.roles.role_change.lock().await;
     for (partition_epoch, isr) in [(10, vec![me, 77]), (11, vec![me])] {
         let state = PartitionImage {
             replicas: vec![me, 77],
@@ -304,7 +305,7 @@ async fn a_new_leader_applies_the_changes_that_came_while_it_took_over() {
         commit(&quorum, vec![MetadataRecord::PartitionState { topic_id: ID, index: 0, partition: state }]).await;
         sleep(Duration::from_millis(1)).await;
     }
-    drop(turn);
+    drop(role_change);
     sleep(Duration::from_millis(100)).await;
     assert_eq!((partition.leader_epoch(), partition.in_sync()), (5, vec![me]));
     assert_eq!(append(&partition).await.unwrap(), 0);

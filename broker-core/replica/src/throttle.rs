@@ -1,14 +1,14 @@
-//! Bytes a second for copies that catch up, so that a partition that moves does not crowd out the clients.
+//! Limits the rate at which replicas catch up, so that a reassignment does not crowd out the clients.
 
 use levada_env::Instant;
 use levada_env::time::Duration;
 use parking_lot::Mutex;
 
-/// Says how long to wait after so many bytes.
+/// Converts replicated bytes into pauses.
 #[derive(Debug)]
 pub(super) struct Throttle {
     bytes_per_second: u64,
-    /// When everything so far has been paid for.
+    /// When the bytes counted so far are within the rate again.
     paid_at: Mutex<Option<Instant>>,
 }
 
@@ -17,7 +17,7 @@ impl Throttle {
         Self { bytes_per_second: bytes_per_second.max(1), paid_at: Mutex::default() }
     }
 
-    /// Counts `bytes` that have come, and answers how long to ask for no more.
+    /// Counts `bytes` received, and returns how long to pause before the next fetch.
     pub(super) fn take(&self, bytes: u64, now: Instant) -> Duration {
         let cost = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
         let mut paid_at = self.paid_at.lock();

@@ -8,11 +8,13 @@ pub struct Counter(AtomicU64);
 
 impl Counter {
     /// Adds `amount`.
+    #[inline]
     pub fn add(&self, amount: u64) {
         self.0.fetch_add(amount, Ordering::Relaxed);
     }
 
     /// The current value.
+    #[inline]
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }

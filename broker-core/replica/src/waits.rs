@@ -1,4 +1,4 @@
-//! Requests that wait for an offset to be passed: one ordered list per partition. Who stops waiting leaves the list.
+//! Requests that wait for an offset to be reached, in an ordered list. A request that stops waiting leaves the list.
 
 use std::collections::BTreeMap;
 
@@ -8,75 +8,77 @@ use tokio::sync::oneshot;
 use super::ReplicaError;
 use levada_broker_log::LogError;
 
-type Answer = Result<(), ReplicaError>;
+type WaitResult = Result<(), ReplicaError>;
 
 /// The offset waited for, and the number of the waiter.
-type Place = (i64, u64);
+type WaitKey = (i64, u64);
 
-struct Waiters {
-    queue: BTreeMap<Place, oneshot::Sender<Answer>>,
+struct WaitList {
+    queue: BTreeMap<WaitKey, oneshot::Sender<WaitResult>>,
     next: u64,
-    /// Why no offset will be passed any more.
+    /// The error that fails all further waits.
     failed: Option<ReplicaError>,
-    /// The leader epoch in which this broker leads; -1 while it does not. Who waits does so for records of this epoch.
+    /// The epoch in which this broker leads, or -1. All waiters wait for records of this epoch.
     epoch: i32,
 }
 
-/// Waiters in the order of the offsets they wait for.
+/// WaitList in the order of the offsets they wait for.
 pub(super) struct OffsetWaits {
-    waiters: Mutex<Waiters>,
+    waiters: Mutex<WaitList>,
 }
 
 impl Default for OffsetWaits {
     fn default() -> Self {
-        Self { waiters: Mutex::new(Waiters { queue: BTreeMap::new(), next: 0, failed: None, epoch: -1 }) }
+        Self { waiters: Mutex::new(WaitList { queue: BTreeMap::new(), next: 0, failed: None, epoch: -1 }) }
     }
 }
 
-/// A place in the list, given up when dropped: a caller that disconnects or gives up leaves nothing behind.
+/// An entry in the list. Dropping it removes the entry, so a caller that disconnects or times out leaves nothing
+/// behind.
 pub(super) struct OffsetWait<'a> {
     waits: &'a OffsetWaits,
-    place: Option<Place>,
-    answer: oneshot::Receiver<Answer>,
+    key: Option<WaitKey>,
+    result: oneshot::Receiver<WaitResult>,
 }
 
 impl OffsetWait<'_> {
-    /// Wait for the offset to be passed, or for the news that it will not be.
-    pub(super) async fn passed(mut self) -> Answer {
-        let answer = (&mut self.answer).await;
-        // Whoever answered has taken it off the list.
-        self.place = None;
-        answer.unwrap_or(Err(ReplicaError::Log(LogError::Closed)))
+    /// Waits until the offset is reached or the wait fails.
+    pub(super) async fn passed(mut self) -> WaitResult {
+        let result = (&mut self.result).await;
+        // The sender has removed it from the list.
+        self.key = None;
+        result.unwrap_or(Err(ReplicaError::Log(LogError::Closed)))
     }
 }
 
 impl Drop for OffsetWait<'_> {
     fn drop(&mut self) {
-        if let Some(place) = self.place {
-            self.waits.waiters.lock().queue.remove(&place);
+        if let Some(key) = self.key {
+            self.waits.waiters.lock().queue.remove(&key);
         }
     }
 }
 
 impl OffsetWaits {
-    /// Wait until [`Self::advance`] is called with at least `end_offset`, while this broker leads in `epoch`. The caller must look at the
-    /// offset again after this call, for it may have moved in between. After [`Self::fail`], and in another epoch, the answer is there at once.
+    /// Registers a wait for [`Self::advance`] to reach `end_offset` while this broker leads in `epoch`. The caller must
+    /// check the offset again afterwards, since it may have moved in between. After [`Self::fail`], or in another
+    /// epoch, the wait fails at once.
     pub(super) fn register(&self, epoch: i32, end_offset: i64) -> OffsetWait<'_> {
-        let (sender, answer) = oneshot::channel();
+        let (sender, result) = oneshot::channel();
         let mut waiters = self.waiters.lock();
         let other_epoch = (epoch != waiters.epoch || epoch < 0).then_some(ReplicaError::NotLeader);
         if let Some(error) = waiters.failed.clone().or(other_epoch) {
             drop(waiters);
             drop(sender.send(Err(error)));
-            return OffsetWait { waits: self, place: None, answer };
+            return OffsetWait { waits: self, key: None, result };
         }
         waiters.next += 1;
-        let place = (end_offset, waiters.next);
-        waiters.queue.insert(place, sender);
-        OffsetWait { waits: self, place: Some(place), answer }
+        let key = (end_offset, waiters.next);
+        waiters.queue.insert(key, sender);
+        OffsetWait { waits: self, key: Some(key), result }
     }
 
-    /// Release all who wait for `offset` or less.
+    /// Releases the waiters for `offset` or less.
     pub(super) fn advance(&self, offset: i64) {
         loop {
             // One at a time: waking under the lock would have the woken thread wait for it.
@@ -91,7 +93,7 @@ impl OffsetWaits {
         }
     }
 
-    /// This broker leads in `epoch` from now on; with -1 somebody else does. All who wait are told that their leader is none any more.
+    /// Starts the leader epoch `epoch`, or -1 as a follower. All waiters fail with `NotLeader`.
     pub(super) fn begin(&self, epoch: i32) {
         let deposed = {
             let mut waiters = self.waiters.lock();
@@ -103,7 +105,7 @@ impl OffsetWaits {
         }
     }
 
-    /// Tell all of them, and all who come later, that it will not come. The first reason stays.
+    /// Fails all present and future waiters. Future ones get the first error.
     pub(super) fn fail(&self, error: &ReplicaError) {
         let failed = {
             let mut waiters = self.waiters.lock();
@@ -115,7 +117,7 @@ impl OffsetWaits {
         }
     }
 
-    /// How many wait.
+    /// The number of waiters.
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.waiters.lock().queue.len()
@@ -149,14 +151,14 @@ mod tests {
         let mut late = waits.register(3, 10);
         let mut duplicate = waits.register(3, 5);
         waits.advance(5);
-        assert!(duplicate.answer.try_recv().is_ok());
-        assert!(late.answer.try_recv().is_err());
+        assert!(duplicate.result.try_recv().is_ok());
+        assert!(late.result.try_recv().is_err());
         waits.advance(12);
-        assert!(late.answer.try_recv().is_ok());
+        assert!(late.result.try_recv().is_ok());
     }
 
     #[tokio::test]
-    async fn a_failure_reaches_everyone_and_those_who_come_later() {
+    async fn a_failure_reaches_present_and_future_waiters() {
         let waits = leading();
         let waiter = waits.register(3, 1);
         waits.fail(&ReplicaError::UnknownPartition);
@@ -165,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn who_gives_up_leaves_the_list() {
+    fn a_dropped_wait_leaves_the_list() {
         let waits = leading();
         let kept = waits.register(3, 7);
         for _ in 0..1000 {

@@ -1,8 +1,8 @@
-//! Three to five brokers with one partition, the controller's decisions and a network that loses, doubles and delays: whatever
-//! happens, nothing that was acknowledged is lost, and nothing that a consumer has read changes.
+//! Three to five brokers with one partition, a controller, and a network that loses, duplicates and delays messages. No
+//! acknowledged record may be lost, and no record that a consumer has read may change.
 //!
-//! The logs are lists of numbers here, the controller is one sequence of metadata that brokers learn late. What is tried is
-//! [`ReplicaState`] together with `quorum::cluster`.
+//! Logs are lists of numbers here, and the controller is a sequence of metadata that brokers learn late. The code under
+//! test is [`ReplicaState`] together with `quorum::cluster`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -10,7 +10,7 @@ use levada_env::time::Duration;
 use levada_env::{Instant, Rng, SeededRng};
 use uuid::Uuid;
 
-use super::state::{IsrAnswer, Limits, ReplicaState, Transition, WantedIsr};
+use crate::state::{IsrAnswer, Limits, ReplicaState, Transition, WantedIsr};
 use levada_broker_quorum::cluster::{
     ElectionMode, InSyncReplica, IsrChange, IsrError, LogPosition, Registration, ReplicaReport, TopicRules, alter_isr,
     change_states, elect_by_logs, reassign, register,
@@ -23,11 +23,11 @@ const LAG: Duration = Duration::from_millis(50);
 /// A record: the epoch it was appended in, and a number of its own.
 type Entry = (i32, u64);
 
-/// What is made wrong on purpose, to see that the checks notice.
+/// A bug that is planted to show that the checks detect it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Bug {
     None,
-    /// Followers cut their logs to the high watermark instead of by epochs.
+    /// Followers truncate to the high watermark instead of by epoch.
     CutToHighWatermark,
     /// Followers report what they have written, not what is on disk.
     ReportUnsynced,
@@ -55,8 +55,8 @@ enum Message {
     Fetch { from: i32, to: i32, leader_epoch: i32, end: usize, last_epoch: i32, broker_epoch: i64 },
     Fetched { to: i32, leader_epoch: i32, at: usize, entries: Vec<Entry>, starts: Vec<(i32, usize)>, watermark: i64 },
     Diverges { to: i32, leader_epoch: i32, asked: (usize, i32), epoch: i32, end: usize },
-    Ask { from: i32, wanted: WantedIsr },
-    Answer { to: i32, answer: IsrAnswer },
+    IsrRequest { from: i32, wanted: WantedIsr },
+    IsrResponse { to: i32, response: IsrAnswer },
 }
 
 struct World {
@@ -109,7 +109,7 @@ impl Node {
         }
     }
 
-    fn cut(&mut self, end: usize) {
+    fn truncate(&mut self, end: usize) {
         self.log.truncate(end);
         self.synced = self.synced.min(end);
         self.epochs.retain(|(_, start)| *start < end);
@@ -233,7 +233,7 @@ impl World {
         let node = self.nodes.get_mut(&id).unwrap();
         node.up = false;
         node.waiting.clear();
-        node.cut(kept);
+        node.truncate(kept);
         node.synced = kept;
     }
 
@@ -261,20 +261,20 @@ impl World {
         }
     }
 
-    /// A broker hears of some of the metadata that it has missed.
+    /// A broker receives some of the metadata that it has missed.
     fn learn(&mut self, id: i32) {
         let latest = self.metadata.len() - 1;
         let node = self.nodes.get_mut(&id).unwrap();
         node.seen += self.rng.below((latest - node.seen) as u64 + 1) as usize;
         let image = self.metadata[node.seen].topic("t").unwrap().partition(0).unwrap().clone();
         let (log_end, synced) = (node.log.len() as i64, node.synced as i64);
-        match node.state.take_in(&image, log_end, synced, self.now) {
+        match node.state.apply_image(&image, log_end, synced, self.now) {
             Transition::None => {}
             Transition::Lead => {
                 node.waiting.clear();
                 node.begin_epoch(image.leader_epoch, log_end as usize);
                 self.elections += 1;
-                // One that learns late that it once led lacks what later leaders have acknowledged since.
+                // A broker that learns late of its past leadership lacks what later leaders have acknowledged.
                 let earlier = self.acknowledged.iter().filter(|(_, entry)| entry.0 < image.leader_epoch);
                 for (offset, entry) in earlier {
                     assert_eq!(
@@ -289,7 +289,7 @@ impl World {
                 node.waiting.clear();
                 if self.bug == Bug::CutToHighWatermark {
                     let watermark = node.state.high_watermark().max(0) as usize;
-                    node.cut(watermark.min(node.log.len()));
+                    node.truncate(watermark.min(node.log.len()));
                 }
             }
         }
@@ -315,7 +315,7 @@ impl World {
         let bug = self.bug;
         let node = &self.nodes[&id];
         let image = node.state.image();
-        // A follower asks on only when it has synced what it has (and cut).
+        // A follower fetches again only after it has synced its appends and truncations.
         let ready = node.synced == node.log.len() || bug == Bug::ReportUnsynced;
         if !node.state.leads() && image.leader > 0 && image.replicas.contains(&id) && ready {
             self.network.push_back(Message::Fetch {
@@ -336,8 +336,8 @@ impl World {
         let may_enter = |id: i32, epoch: i64| {
             image.brokers.get(&id).is_some_and(|broker| broker.state == BrokerState::Active && broker.epoch == epoch)
         };
-        if let Some(wanted) = node.state.wanted_isr(limits, self.now, may_enter) {
-            self.network.push_back(Message::Ask { from: id, wanted });
+        if let Some(wanted) = node.state.propose_isr(limits, self.now, may_enter) {
+            self.network.push_back(Message::IsrRequest { from: id, wanted });
         }
     }
 
@@ -353,8 +353,8 @@ impl World {
             self.network.remove(at);
         }
         match message {
-            Message::Ask { from, .. } if fate == 1 => {
-                self.network.push_back(Message::Answer { to: from, answer: IsrAnswer::Lost });
+            Message::IsrRequest { from, .. } if fate == 1 => {
+                self.network.push_back(Message::IsrResponse { to: from, response: IsrAnswer::Lost });
             }
             _ if fate == 1 => {}
             message => self.receive(message),
@@ -409,19 +409,19 @@ impl World {
                     });
                     node.log.push(entry);
                 }
-                node.state.leader_says(watermark, node.log.len() as i64);
+                node.state.update_high_watermark_from_leader(watermark, node.log.len() as i64);
             }
             Message::Diverges { to, leader_epoch, asked, epoch, end } => {
                 let Some(node) = self.follower(to, leader_epoch) else { return };
-                // A follower takes only the answer to its open fetch.
+                // A follower accepts only the response to its outstanding fetch.
                 if asked != (node.log.len(), node.last_epoch()) {
                     return;
                 }
                 let (own, own_end) = node.end_of(epoch);
                 let end = if own == epoch { end.min(own_end) } else { own_end };
-                node.cut(end.min(node.log.len()));
+                node.truncate(end.min(node.log.len()));
             }
-            Message::Ask { from, wanted } => {
+            Message::IsrRequest { from, wanted } => {
                 let isr = wanted
                     .isr
                     .iter()
@@ -435,7 +435,7 @@ impl World {
                     isr: isr.collect(),
                     recovered: false,
                 };
-                let answer = match alter_isr(self.image(), &self.rules, &change) {
+                let response = match alter_isr(self.image(), &self.rules, &change) {
                     Ok(record) => {
                         self.commit(&[record]);
                         IsrAnswer::Changed(self.image().topic("t").unwrap().partition(0).unwrap().clone())
@@ -443,11 +443,11 @@ impl World {
                     Err(IsrError::IneligibleReplica(_)) => IsrAnswer::Ineligible,
                     Err(_) => IsrAnswer::Outdated,
                 };
-                self.network.push_back(Message::Answer { to: from, answer });
+                self.network.push_back(Message::IsrResponse { to: from, response });
             }
-            Message::Answer { to, answer } => {
+            Message::IsrResponse { to, response } => {
                 if let Some(node) = self.nodes.get_mut(&to).filter(|node| node.up) {
-                    node.state.answered(answer);
+                    node.state.on_isr_response(response);
                 }
             }
         }
@@ -458,7 +458,7 @@ impl World {
         (node.up && !node.state.leads() && node.state.image().leader_epoch == leader_epoch).then_some(node)
     }
 
-    /// Moves a leader's high watermark, answers producers, and has a consumer read.
+    /// Advances a leader's high watermark, responds to producers, and lets a consumer read.
     fn follow_watermark(&mut self, id: i32) {
         let limits = self.limits();
         let node = self.nodes.get_mut(&id).unwrap();

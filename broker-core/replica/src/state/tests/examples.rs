@@ -1,9 +1,9 @@
-//! Single rules of [`ReplicaState`] by example. `state_tests` has the random histories.
+//! Single rules of [`ReplicaState`] by example. `histories` has the random histories.
 
 use levada_env::Instant;
 use levada_env::time::Duration;
 
-use super::state::{IsrAnswer, Limits, ReplicaState};
+use crate::state::{IsrAnswer, Limits, ReplicaState};
 use levada_broker_quorum::PartitionImage;
 
 fn limits(min_insync: usize) -> Limits {
@@ -14,7 +14,7 @@ fn limits(min_insync: usize) -> Limits {
 fn leader(isr: &[i32], eligible: &[i32], now: Instant) -> ReplicaState {
     let (isr, eligible) = (isr.to_vec(), eligible.to_vec());
     let mut state = ReplicaState::new(1, 0);
-    state.take_in(
+    state.apply_image(
         &PartitionImage { replicas: vec![1, 2], isr, eligible, leader: 1, ..PartitionImage::default() },
         0,
         0,
@@ -28,11 +28,11 @@ fn leader(isr: &[i32], eligible: &[i32], now: Instant) -> ReplicaState {
 fn a_lowered_minimum_commits_nothing_while_an_absent_replica_may_lead() {
     let now = Instant::now();
     let mut state = leader(&[1], &[2], now);
-    assert_eq!(state.wanted_isr(limits(2), now, |_, _| true), None);
+    assert_eq!(state.propose_isr(limits(2), now, |_, _| true), None);
     assert_eq!(state.advance(limits(1), now), None);
-    assert_eq!(state.wanted_isr(limits(1), now, |_, _| true).unwrap().isr, [(1, -1)]);
+    assert_eq!(state.propose_isr(limits(1), now, |_, _| true).unwrap().isr, [(1, -1)]);
     let agreed = PartitionImage { eligible: Vec::new(), partition_epoch: 1, ..state.image().clone() };
-    state.answered(IsrAnswer::Changed(agreed));
+    state.on_isr_response(IsrAnswer::Changed(agreed));
     assert_eq!(state.advance(limits(1), now), Some(10));
 }
 
@@ -43,7 +43,7 @@ fn a_follower_needs_the_records_acknowledged_below_the_minimum_to_be_in_sync() {
     assert_eq!((state.advance(limits(2), now), state.in_sync_end()), (None, 10));
     for (end, enters) in [(9, false), (10, true)] {
         state.fetched(2, 0, end, 10, now);
-        assert_eq!(state.wanted_isr(limits(2), now, |_, _| true).is_some(), enters);
+        assert_eq!(state.propose_isr(limits(2), now, |_, _| true).is_some(), enters);
     }
 }
 
@@ -53,7 +53,7 @@ fn producers_do_not_wait_for_a_follower_that_comes_back_empty() {
     let mut state = leader(&[1, 2], &[], now);
     state.set_inactive([2].into());
     let without = PartitionImage { isr: vec![1], partition_epoch: 1, ..state.image().clone() };
-    state.take_in(&without, 0, 0, now);
+    state.apply_image(&without, 0, 0, now);
     state.set_inactive([].into());
     state.fetched(2, 1, 0, 10, now);
     assert_eq!(state.advance(limits(1), now), Some(10));
@@ -85,6 +85,6 @@ fn a_follower_joins_the_isr_only_without_the_deleted_records() {
     state.fetched(2, 0, 10, 10, now);
     for (log_start, enters) in [(0, false), (7, true)] {
         state.follower_starts_at(2, log_start, 7);
-        assert_eq!(state.wanted_isr(limits(1), now, |_, _| true).is_some(), enters);
+        assert_eq!(state.propose_isr(limits(1), now, |_, _| true).is_some(), enters);
     }
 }

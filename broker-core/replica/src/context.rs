@@ -1,0 +1,27 @@
+//! What all partitions of a broker share.
+
+use std::sync::Arc;
+
+use levada_broker_quorum::MetadataQuorum;
+use levada_env::{Clock, Instant};
+
+use crate::cluster::ClusterLink;
+
+/// What the partitions of a broker share.
+pub(crate) struct ReplicaContext {
+    /// This broker's id.
+    pub me: i32,
+    /// Cluster metadata.
+    pub quorum: Arc<dyn MetadataQuorum>,
+    /// The link to other brokers and to the controller.
+    pub link: Arc<dyn ClusterLink>,
+    /// Clock of this broker.
+    pub clock: Arc<dyn Clock>,
+}
+
+impl ReplicaContext {
+    /// Monotonic time.
+    pub(crate) fn now(&self) -> Instant {
+        self.clock.now()
+    }
+}

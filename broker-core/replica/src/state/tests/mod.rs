@@ -1,0 +1,4 @@
+//! Tests of the replica state machine.
+
+mod examples;
+mod histories;
