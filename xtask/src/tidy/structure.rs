@@ -4,7 +4,13 @@ use super::{circles, source::SourceFile};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The crates in which a circle or a spread type is a finding. In the others it is a note; add a crate once it has none.
-const STRICT: [&str; 1] = ["connectors/postgres"];
+const STRICT: &[&str] = &[
+    // One crate on each line.
+    "broker-core/config",
+    "broker-core/log",
+    "broker-core/replica",
+    "connectors/postgres",
+];
 /// Most files with an `impl` of one type's own methods.
 const MOST_FILES: usize = 2;
 /// Directories that only decide.
