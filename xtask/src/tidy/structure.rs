@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The crates in which a circle or a spread type is a finding. In the others it is a note; add a crate once it has none.
 const STRICT: &[&str] = &[
-    // One crate on each line.
+    // The tests below use the first entry as a crate with a state machine.
+    "connectors/postgres",
     "broker-core/config",
     "broker-core/log",
     "broker-core/replica",
-    "connectors/postgres",
 ];
 /// Most files with an `impl` of one type's own methods.
 const MOST_FILES: usize = 2;
