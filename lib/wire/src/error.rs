@@ -6,7 +6,7 @@ macro_rules! error_codes {
     (@retriable retriable) => { true };
     (@retriable final) => { false };
     ($($name:ident = $code:literal, $kind:tt, $text:literal;)*) => {
-        /// What an answer says went wrong. The names and numbers are Kafka's.
+        /// The error code of a response. The names and numbers are Kafka's.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(i16)]
         pub enum ErrorCode {
@@ -32,7 +32,7 @@ macro_rules! error_codes {
                 }
             }
 
-            /// A short text for people.
+            /// A short human-readable message.
             pub const fn message(self) -> &'static str {
                 match self {
                     $(Self::$name => $text,)*

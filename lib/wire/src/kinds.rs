@@ -1,42 +1,18 @@
-//! All APIs as enums: the key, any request, any response.
+//! Enums of all requests and of all responses.
 //!
-//! The server decodes a frame's body into a [`RequestKind`] by the header's key and version, a handler answers with the
-//! [`ResponseKind`] of the same API. In-process callers build the same values without any bytes.
+//! The server decodes a frame's body into a [`RequestKind`] by the header's key and version, and a handler returns the
+//! [`ResponseKind`] of the same API. In-process callers build the same values without any encoding.
 
 use bytes::Bytes;
 
 use crate::codec::{DecodeError, EncodeError, Message, Request, VersionRange, Writer};
-use crate::messages::{self, for_each_api};
+use crate::{apis::for_each_api, messages};
+
+pub use crate::api_key::ApiKey;
 
 macro_rules! define {
     ($($name:ident = $key:literal, $request:ident, $response:ident;)*) => {
-        /// Number of an API.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-        #[repr(i16)]
-        #[expect(missing_docs, reason = "the names are Kafka's")]
-        pub enum ApiKey {
-            $($name = $key,)*
-        }
-
         impl ApiKey {
-            /// Every API the codec knows, in the order of their numbers. What is served is in [`crate::versions`].
-            pub const ALL: &[Self] = &[$(Self::$name,)*];
-
-            /// The API with this number.
-            pub const fn from_code(code: i16) -> Option<Self> {
-                match code {
-                    $($key => Some(Self::$name),)*
-                    _ => None,
-                }
-            }
-
-            /// Kafka's name of the API.
-            pub const fn name(self) -> &'static str {
-                match self {
-                    $(Self::$name => stringify!($name),)*
-                }
-            }
-
             /// Versions the codec knows.
             pub const fn codec_versions(self) -> VersionRange {
                 match self {
@@ -152,20 +128,7 @@ macro_rules! define {
 
 for_each_api!(define);
 
-impl ApiKey {
-    /// The number.
-    pub const fn code(self) -> i16 {
-        self as i16
-    }
-}
-
-impl std::fmt::Display for ApiKey {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-/// A request type whose answer can be taken out of a [`ResponseKind`].
+/// A request type whose response can be extracted from a [`ResponseKind`].
 pub trait TypedRequest: Request<Response: TryFrom<ResponseKind, Error = ResponseKind>> + Into<RequestKind> {}
 
 impl<R> TypedRequest for R where R: Request<Response: TryFrom<ResponseKind, Error = ResponseKind>> + Into<RequestKind> {}

@@ -4,6 +4,8 @@
 //! Nothing that arrives from outside can make this crate panic or allocate without bound (invariant 9).
 #![deny(clippy::unwrap_used, clippy::indexing_slicing)]
 
+mod api_key;
+mod apis;
 pub mod codec;
 pub mod error;
 pub mod frame;
@@ -14,9 +16,10 @@ pub mod records;
 pub mod schemas;
 pub mod versions;
 
+pub use api_key::ApiKey;
 pub use codec::{
     CoordinatorRecord, DecodeError, EncodeError, Encoded, External, Message, RecordSet, Request, Segment, VersionRange,
     Writer,
 };
 pub use error::ErrorCode;
-pub use kinds::{ApiKey, RequestKind, ResponseKind};
+pub use kinds::{RequestKind, ResponseKind};

@@ -1,4 +1,4 @@
-//! Which APIs and versions are served: the one place that ApiVersions answers from and that requests are checked against.
+//! The served APIs and versions. ApiVersions responses are built from this table, and requests are checked against it.
 
 use crate::codec::VersionRange;
 use crate::kinds::ApiKey;
@@ -19,7 +19,7 @@ const fn served(api_key: ApiKey, min: i16, max: i16) -> Supported {
 
 /// The served APIs in the order of their keys.
 pub const SUPPORTED: &[Supported] = &[
-    // librdkafka enables compression only if version 0 is advertised; requests below version 3 are refused all the same.
+    // librdkafka enables compression only if version 0 is advertised. Requests below version 3 are rejected anyway.
     served(ApiKey::Produce, 0, 13),
     served(ApiKey::Fetch, 4, 18),
     served(ApiKey::ListOffsets, 1, 11),
@@ -65,7 +65,7 @@ pub const SUPPORTED: &[Supported] = &[
     served(ApiKey::DescribeUserScramCredentials, 0, 0),
     served(ApiKey::AlterUserScramCredentials, 0, 0),
     served(ApiKey::DescribeQuorum, 0, 2),
-    // What Levada's nodes say to each other; refused to everybody else.
+    // Carries requests between Levada's nodes. It is rejected for all other clients.
     served(ApiKey::Envelope, 0, 0),
     served(ApiKey::DescribeCluster, 0, 2),
     served(ApiKey::DescribeProducers, 0, 0),
@@ -77,18 +77,18 @@ pub const SUPPORTED: &[Supported] = &[
     served(ApiKey::DescribeTopicPartitions, 0, 0),
 ];
 
-/// The versions in which requests of this API are answered; `None` if it is not served.
+/// The versions in which this API is served; `None` if it is not served.
 pub fn served_versions(api_key: ApiKey) -> Option<VersionRange> {
     let VersionRange { min, max } = SUPPORTED.iter().find(|served| served.api_key == api_key)?.advertised;
     Some(VersionRange { min: min.max(api_key.codec_versions().min), max })
 }
 
-/// Whether requests of this API and version are answered.
+/// Whether this API is served in this version.
 pub fn is_served(api_key: ApiKey, version: i16) -> bool {
     served_versions(api_key).is_some_and(|versions| versions.contains(version))
 }
 
-/// The rows of an ApiVersions answer.
+/// The rows of an ApiVersions response.
 pub fn api_version_rows() -> Vec<ApiVersion> {
     let row = |served: &Supported| ApiVersion {
         api_key: served.api_key.code(),

@@ -42,7 +42,7 @@ pub(crate) fn run() -> Result<()> {
             selection::files(&definitions)?.into_iter().filter(|file| file.directory == directory).collect::<Vec<_>>();
         files.insert(root.join("lib/wire/src").join(directory).join("mod.rs"), render::index(directory, &members));
     }
-    files.insert(root.join("lib/wire/src/messages/apis.rs"), render::api_list(&definitions)?);
+    files.insert(root.join("lib/wire/src/apis.rs"), render::api_list(&definitions)?);
     clear(&root)?;
     for (path, text) in &files {
         fs::write(path, text).with_context(|| format!("writing {}", path.display()))?;

@@ -77,14 +77,8 @@ pub(super) fn index(directory: &str, files: &[File<'_>]) -> String {
         ),
     };
     let mut out = format!("//! {title}\n//!\n//! {note}\n{HEADER}\n");
-    if directory == "messages" {
-        out.push_str("mod apis;\n");
-    }
     for file in files {
         let _ = writeln!(out, "pub mod {};", file.name);
-    }
-    if directory == "messages" {
-        out.push_str("\npub(crate) use apis::for_each_api;\n");
     }
     for file in files {
         let names: Vec<&str> = file.definitions.iter().map(|d| d.name.as_str()).collect();

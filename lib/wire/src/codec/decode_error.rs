@@ -10,7 +10,7 @@ pub enum DecodeError {
     UnexpectedEnd {
         /// Bytes the field needs.
         needed: usize,
-        /// Bytes that are there.
+        /// Bytes that remain.
         left: usize,
     },
     /// A length below zero where -1 (null) is the only one allowed.
@@ -58,7 +58,7 @@ pub enum DecodeError {
     UnsupportedVersion {
         /// Name of the message.
         message: &'static str,
-        /// The version asked for.
+        /// The requested version.
         version: i16,
     },
     /// No message with this API key is known.

@@ -10,7 +10,7 @@ pub enum EncodeError {
     UnsupportedVersion {
         /// Name of the message.
         message: &'static str,
-        /// The version asked for.
+        /// The requested version.
         version: i16,
     },
     /// A field is set that the version does not carry and that may not be dropped silently.
@@ -20,7 +20,7 @@ pub enum EncodeError {
         message: &'static str,
         /// Name of the field.
         field: &'static str,
-        /// The version asked for.
+        /// The requested version.
         version: i16,
     },
     /// A field is null in a version where it can't be.
@@ -30,10 +30,10 @@ pub enum EncodeError {
         message: &'static str,
         /// Name of the field.
         field: &'static str,
-        /// The version asked for.
+        /// The requested version.
         version: i16,
     },
-    /// A string, array or byte field is longer than its length prefix can say.
+    /// A string, array or byte field is longer than its length prefix can express.
     #[error("length {0} does not fit its prefix")]
     TooLong(usize),
     /// Record data that lives outside memory can't be turned into plain bytes here.

@@ -5,7 +5,7 @@ use uuid::Uuid;
 
 use super::{DecodeError, EncodeError, Reader, RecordSet, Writer};
 
-/// A value that can stand in a message. `flexible` says whether lengths are compact and tagged fields follow.
+/// A field of a message. `flexible` is whether lengths are compact and tagged fields follow.
 pub trait Field: Sized {
     /// Reads a value that is not null.
     fn read(r: &mut Reader, version: i16, flexible: bool) -> Result<Self, DecodeError>;
@@ -13,7 +13,7 @@ pub trait Field: Sized {
     /// Writes the value.
     fn write(&self, w: &mut Writer, version: i16, flexible: bool) -> Result<(), EncodeError>;
 
-    /// Reads a value or null. As given here for structs, which have a byte in front when they can be null.
+    /// Reads a value or null. The default implementation is for structs, which have a marker byte if they are nullable.
     fn read_nullable(r: &mut Reader, version: i16, flexible: bool) -> Result<Option<Self>, DecodeError> {
         let [mark] = r.fixed::<1>()?;
         if (mark as i8) < 0 {
@@ -22,7 +22,7 @@ pub trait Field: Sized {
         Self::read(r, version, flexible).map(Some)
     }
 
-    /// Writes a value or null. As given here for structs.
+    /// Writes a value or null. The default implementation is for structs.
     fn write_nullable(value: Option<&Self>, w: &mut Writer, version: i16, flexible: bool) -> Result<(), EncodeError> {
         let Some(value) = value else {
             w.put_slice(&[0xff]);
@@ -33,7 +33,7 @@ pub trait Field: Sized {
     }
 }
 
-/// Reads a field of the type that is asked for.
+/// Reads a field of type `F`.
 pub(crate) fn get<F: Field>(r: &mut Reader, version: i16, flexible: bool) -> Result<F, DecodeError> {
     F::read(r, version, flexible)
 }
@@ -55,7 +55,8 @@ pub(crate) fn put_required<F: Field>(
     field.ok_or(EncodeError::NullNotAllowed { message, field: field_name, version })?.write(w, version, flexible)
 }
 
-/// Reads a struct that can be null inside a tagged field: there its mark is a variable-length integer and null is 0, unlike elsewhere.
+/// Reads a nullable struct inside a tagged field. Unlike elsewhere, its marker is a variable-length integer, and 0
+/// means null.
 pub(crate) fn get_tagged_struct<F: Field>(r: &mut Reader, version: i16) -> Result<Option<F>, DecodeError> {
     if r.uvarint()? == 0 {
         return Ok(None);
@@ -129,7 +130,7 @@ impl Field for String {
     }
 
     fn write_nullable(value: Option<&Self>, w: &mut Writer, _: i16, flexible: bool) -> Result<(), EncodeError> {
-        // Compact lengths could say more, but a string has at most 32767 bytes in every version.
+        // Compact lengths allow more, but a string has at most 32767 bytes in every version.
         if let Some(text) = value.filter(|text| text.len() > i16::MAX as usize) {
             return Err(EncodeError::TooLong(text.len()));
         }

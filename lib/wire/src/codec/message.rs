@@ -63,7 +63,7 @@ pub trait Message: Field + Default + Clone + Debug + PartialEq + Send + Sync + '
         if bytes.is_empty() { Ok(message) } else { Err(DecodeError::TrailingBytes(bytes.len())) }
     }
 
-    /// The message as one run of bytes.
+    /// The message as contiguous bytes.
     fn to_bytes(&self, version: i16) -> Result<Bytes, EncodeError> {
         let mut w = Writer::inline();
         self.encode(&mut w, version)?;
@@ -93,7 +93,7 @@ pub trait Message: Field + Default + Clone + Debug + PartialEq + Send + Sync + '
 pub trait Request: Message {
     /// The API key.
     const KEY: ApiKey;
-    /// What is answered.
+    /// The response type.
     type Response: Message;
 }
 
@@ -107,7 +107,7 @@ pub trait CoordinatorRecord: Message {
         prefixed(Self::RECORD_TYPE, self, Self::VERSIONS.min)
     }
 
-    /// Reads the key after its record type has been looked at with [`record_type`].
+    /// Reads the key, after [`record_type`] has identified its type.
     fn from_key_bytes(mut bytes: Bytes) -> Result<Self, DecodeError> {
         let found = take_i16(&mut bytes)?;
         if found != Self::RECORD_TYPE {

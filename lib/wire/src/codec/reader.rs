@@ -1,8 +1,8 @@
 //! A bounds-checked cursor over one message.
 //!
-//! Invariants (9): no method panics on any input; a length is believed only after it has been compared with the bytes left; the memory
-//! taken for array elements is bounded by [`BUDGET_FACTOR`] times the message's size plus [`BUDGET_SLACK`], whatever the elements' size
-//! in memory is.
+//! Invariant 9: no method panics on any input; a length is used only after it has been compared with the remaining
+//! bytes; the memory for array elements is bounded by [`BUDGET_FACTOR`] times the message's size plus [`BUDGET_SLACK`],
+//! whatever the elements' size in memory is.
 
 use bytes::Bytes;
 
@@ -26,7 +26,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// A reader over `frame`, which starts with the message and may go on after it.
+    /// A reader over `frame`, which starts with the message and may have more bytes after it.
     pub fn new(frame: Bytes) -> Self {
         let end = frame.len();
         let budget = end.saturating_mul(BUDGET_FACTOR).saturating_add(BUDGET_SLACK);
@@ -38,7 +38,7 @@ impl Reader {
         self.end - self.pos
     }
 
-    /// What has not been read.
+    /// The unread bytes.
     pub fn into_rest(self) -> Bytes {
         self.frame.slice(self.pos..)
     }
@@ -95,8 +95,8 @@ impl Reader {
         signed_length(i64::from(i32::from_be_bytes(self.fixed()?)))
     }
 
-    /// Checks that an array of `claimed` elements of `element_size` bytes in memory is plausible, books its memory, and says how many
-    /// elements to allocate for at first.
+    /// Checks that an array of `claimed` elements of `element_size` bytes in memory is plausible, charges it to the
+    /// budget, and returns the initial capacity.
     pub fn admit_array(&mut self, claimed: usize, element_size: usize) -> Result<usize, DecodeError> {
         let left = self.remaining();
         // Every element takes at least one byte.
@@ -108,8 +108,9 @@ impl Reader {
         Ok(claimed.min(FIRST_ALLOCATION / element_size.max(1) + 1))
     }
 
-    /// Reads a tagged-field section. `read` gets each tag with the reader set to the field's content and answers whether it knows the
-    /// tag; content of an unknown tag is skipped, content of a known one must fill its size.
+    /// Reads a tagged-field section. `read` is called for each tag, with the reader limited to the field's content, and
+    /// returns whether it knows the tag. The content of an unknown tag is skipped; that of a known one must fill its
+    /// size.
     pub fn tags<F>(&mut self, mut read: F) -> Result<(), DecodeError>
     where
         F: FnMut(&mut Self, u32) -> Result<bool, DecodeError>,

@@ -1,4 +1,4 @@
-//! Record data on its way out: bytes in memory, or a handle to data elsewhere.
+//! Outgoing record data: bytes in memory, or a handle to external data.
 
 use std::any::Any;
 use std::fmt;
@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-/// Record batches of one partition in a Fetch answer. The codec never looks inside and never copies them (small ones excepted).
+/// The record batches of one partition in a Fetch response. The codec never parses them, and copies only small ones.
 #[derive(Debug, Clone, PartialEq)]
 pub enum RecordSet {
-    /// One run of bytes; what decoding gives.
+    /// Contiguous bytes. Decoding always returns this variant.
     Bytes(Bytes),
-    /// Several runs that belong together, in order.
+    /// Several chunks, in order.
     Chunks(Vec<Bytes>),
     /// Data that is not in memory, such as a range of a segment file that the server sends with sendfile.
     External(External),
@@ -87,8 +87,8 @@ fn join(chunks: &[Bytes]) -> Bytes {
     all.freeze()
 }
 
-/// A handle to data of known length outside memory. Who made it knows the handle's type and gets it back by [`External::handle`] when
-/// the encoded answer is sent; the codec only needs the length.
+/// A handle to data of known length outside memory. Its creator knows the handle's type, and retrieves it with
+/// [`External::handle`] when the encoded response is sent. The codec needs only the length.
 #[derive(Clone)]
 pub struct External {
     len: usize,

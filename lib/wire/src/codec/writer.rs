@@ -1,4 +1,4 @@
-//! Where encoded messages go: one buffer, with large byte runs and external data spliced in instead of copied.
+//! The output of the encoder: one buffer, with large chunks and external data spliced in instead of copied.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -7,7 +7,7 @@ use super::{EncodeError, External, Field, RecordSet};
 /// Shorter runs are cheaper to copy than to send as a segment of their own.
 const SPLICE_FROM: usize = 1024;
 
-/// Room made at the start of a frame; most answers fit.
+/// The initial capacity of a frame, which fits most responses.
 const FRAME_CAPACITY: usize = 256;
 
 /// A piece of an encoded message, to be sent in order.
@@ -207,7 +207,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Makes room for a 32-bit size at the very start, to be filled by [`Writer::finish_sized`].
+    /// Reserves a 32-bit size at the start, which [`Writer::finish_sized`] fills in.
     pub(crate) fn reserve_size(&mut self) {
         debug_assert!(self.is_empty());
         self.buf.reserve(FRAME_CAPACITY);

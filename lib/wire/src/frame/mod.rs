@@ -1,7 +1,8 @@
-//! Frames: a request or response with its header, as it travels behind a 32-bit size.
+//! Frames: a request or response with its header, prefixed by a 32-bit size.
 //!
-//! The server gives [`RequestFrame::decode`] a frame without its size prefix and sends what [`encode_response`] answers, size included;
-//! a client does the reverse with [`encode_request`] and [`decode_response`].
+//! The server passes a frame without its size prefix to [`RequestFrame::decode`], and sends the result of
+//! [`encode_response`], which includes the size. A client does the reverse with [`encode_request`] and
+//! [`decode_response`].
 
 mod request;
 mod response;

@@ -8,38 +8,39 @@ use crate::kinds::{ApiKey, RequestKind};
 use crate::messages::RequestHeader;
 use crate::versions;
 
-/// A request's header, read, and its body, not read yet.
+/// A request with its header decoded and its body still encoded.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RequestFrame {
     /// The API.
     pub api_key: ApiKey,
-    /// Version of the request and of the answer.
+    /// The version of the request and of its response.
     pub api_version: i16,
-    /// Number the answer repeats.
+    /// The id that the response echoes.
     pub correlation_id: i32,
-    /// Name the client gives itself.
+    /// The client's `client.id`.
     pub client_id: Option<String>,
     /// The encoded request.
     pub body: Bytes,
 }
 
-/// Why a frame is no request that can be answered.
+/// Why a frame is not a request that can be served.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum FrameError {
-    /// ApiVersions in a version that is not served: the one case that gets an answer, see [`super::unsupported_api_versions`].
+    /// ApiVersions in an unsupported version. This is the only case that gets a response; see
+    /// [`super::unsupported_api_versions`].
     #[error("ApiVersions version {version} is not served")]
     UnsupportedApiVersions {
-        /// Version asked for.
+        /// The requested version.
         version: i16,
-        /// Number the answer repeats.
+        /// The id that the response echoes.
         correlation_id: i32,
     },
     /// An API or version that is not served.
     #[error("api key {api_key} version {version} is not served")]
     Unsupported {
-        /// API key asked for.
+        /// The requested API key.
         api_key: i16,
-        /// Version asked for.
+        /// The requested version.
         version: i16,
     },
     /// The header can't be read.

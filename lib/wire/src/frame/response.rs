@@ -14,8 +14,8 @@ fn response_header_version(api_key: ApiKey, version: i16) -> i16 {
     i16::from(api_key != ApiKey::ApiVersions && api_key.is_flexible(version))
 }
 
-/// Encodes a response with size prefix and header. Record data stays where it is: the answer's segments are slices of it, or the
-/// handles it was given as ([`crate::RecordSet::External`]).
+/// Encodes a response with size prefix and header. Record data is not copied: the segments are slices of it, or its
+/// external handles ([`crate::RecordSet::External`]).
 pub fn encode_response(response: &ResponseKind, version: i16, correlation_id: i32) -> Result<Encoded, EncodeError> {
     let mut w = Writer::new();
     w.reserve_size();
@@ -24,7 +24,8 @@ pub fn encode_response(response: &ResponseKind, version: i16, correlation_id: i3
     w.finish_sized()
 }
 
-/// Encodes the answer to an ApiVersions request of a version that is not served: version 0, with the error and the full table.
+/// Encodes the response to an ApiVersions request of an unsupported version: version 0, with the error and the full
+/// table.
 pub fn unsupported_api_versions(correlation_id: i32) -> Result<Encoded, EncodeError> {
     let response = ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),

@@ -1,4 +1,4 @@
-//! Whole batches out of `Bytes`.
+//! Splits `Bytes` into whole batches.
 
 use std::collections::VecDeque;
 
@@ -47,7 +47,7 @@ impl Batch {
         }
     }
 
-    /// Bytes of memory that unpacking the records as a stream may take, whatever they unpack to.
+    /// The maximum memory for decompressing the records as a stream, whatever their decompressed size.
     pub fn walk_memory(&self, limit: usize) -> usize {
         self.header.compression().map_or(0, |codec| decoder_memory(codec, &self.records, limit))
     }
@@ -66,7 +66,8 @@ impl Batch {
     }
 }
 
-/// Batches one after another. Stops at the first error, and quietly at a batch cut off at the end, which a fetch answer may have.
+/// An iterator over batches. It stops at the first error, and silently at a truncated last batch, which a fetch
+/// response may have.
 #[derive(Debug, Clone, Default)]
 pub struct BatchIter {
     chunks: VecDeque<Bytes>,

@@ -1,5 +1,5 @@
-//! Building batches. The embedded worker makes more than a million records a second with this, so a record costs one size computation, one
-//! copy of its head and one each of key and value; buffers are the caller's and come back.
+//! Builds batches. The embedded worker builds more than a million records a second, so a record costs one size
+//! computation and one copy each of its head, key and value. The caller supplies the buffers and gets them back.
 
 use super::header::{attributes, put};
 use super::varint::{Head, len32, len64};
@@ -8,13 +8,13 @@ use super::{
     NO_PRODUCER_ID, NO_SEQUENCE, RecordError, compress,
 };
 
-/// Most bytes a record takes beside key, value and headers.
+/// The maximum size of a record besides its key, value and headers.
 const MAX_RECORD_OVERHEAD: usize = 5 + 1 + 10 + 5 + 5 + 5 + 5;
 
 /// Collects records into one batch.
 #[derive(Debug)]
 pub struct RecordBatchBuilder {
-    /// Room for the header, then the records.
+    /// Space for the header, then the records.
     buffer: Vec<u8>,
     base_offset: i64,
     leader_epoch: i32,
@@ -69,22 +69,22 @@ impl RecordBatchBuilder {
         self.control = control;
     }
 
-    /// Sets what the log otherwise sets at append.
+    /// Sets the base offset and leader epoch, which the log otherwise sets at append.
     pub fn set_position(&mut self, base_offset: i64, leader_epoch: i32) {
         (self.base_offset, self.leader_epoch) = (base_offset, leader_epoch);
     }
 
-    /// Sets the time from which tombstones may go; only the cleaner does. Before the first record.
+    /// Sets the time from which tombstones may be removed. Only the cleaner calls it, before the first record.
     pub fn set_delete_horizon_ms(&mut self, horizon_ms: Option<i64>) {
         self.delete_horizon_ms = horizon_ms;
     }
 
-    /// Makes the broker's time that of all records; only the cleaner does, whose batches had it before.
+    /// Sets the log append time of all records. Only the cleaner calls it, for batches that already had one.
     pub fn set_log_append_time_ms(&mut self, time_ms: Option<i64>) {
         self.log_append_time_ms = time_ms;
     }
 
-    /// Says the batch reached to this delta before records were removed from it; only the cleaner does.
+    /// Keeps the last offset delta from before records were removed. Only the cleaner calls it.
     pub fn set_last_offset_delta(&mut self, delta: i32) {
         self.last_offset_delta = delta;
     }
@@ -104,7 +104,7 @@ impl RecordBatchBuilder {
         self.buffer.len()
     }
 
-    /// At most the size after one more record with this much key and value and no headers.
+    /// An upper bound of the size after another record with this key and value and no headers.
     pub fn size_with(&self, key: usize, value: usize) -> usize {
         self.buffer.len().saturating_add(MAX_RECORD_OVERHEAD).saturating_add(key).saturating_add(value)
     }

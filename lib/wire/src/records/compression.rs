@@ -1,4 +1,4 @@
-//! The five codecs. What comes out of a decoder is bounded by the caller's limit, whatever the input claims.
+//! The five codecs. A decoder's output is bounded by the caller's limit, whatever the input claims.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -91,7 +91,7 @@ pub fn compress(codec: Compression, level: Option<i32>, input: &[u8], out: &mut 
         Compression::Lz4 => lz4_compress(input, out),
         Compression::Zstd => zstd_compress(level.unwrap_or(3), input, out),
     };
-    // Encoders into memory fail only on a defect; the text says which.
+    // Encoding into memory fails only because of a bug, which the message describes.
     done.map_err(|error| RecordError::Decompress { codec, reason: error.to_string() })
 }
 
@@ -177,7 +177,8 @@ fn snappy_decompress(input: &[u8], limit: usize) -> Result<Vec<u8>, RecordError>
 pub(super) fn snappy_block(block: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<(), RecordError> {
     let fail = |error: snap::Error| RecordError::Decompress { codec: Compression::Snappy, reason: error.to_string() };
     let length = snap::raw::decompress_len(block).map_err(fail)?;
-    // Snappy expands at most some 21-fold (a two-byte copy yields 64 bytes), so a larger claim is a lie not worth the memory.
+    // Snappy expands at most about 21-fold (a two-byte copy yields 64 bytes), so a larger claim is rejected before
+    // allocating.
     if out.len().saturating_add(length) > limit {
         return Err(RecordError::DecompressedTooLarge { limit });
     }

@@ -2,12 +2,12 @@
 
 use super::{RecordBatchBuilder, RecordError};
 
-/// What a control record says.
+/// The type of a control record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ControlType {
-    /// The transaction is undone.
+    /// The transaction was aborted.
     Abort,
-    /// The transaction is done.
+    /// The transaction was committed.
     Commit,
 }
 

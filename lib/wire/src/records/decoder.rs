@@ -1,4 +1,4 @@
-//! Decompression as a stream, and how much memory a stream's decoder takes: for passing over records without holding all of them.
+//! Streaming decompression, and the memory that each decoder needs. Used to scan records without holding all of them.
 
 use std::io::{self, Cursor, Read};
 
@@ -7,16 +7,17 @@ use bytes::Bytes;
 use super::compression::{XERIAL_HEADER_LEN, XERIAL_MAGIC, snappy_block};
 use super::{Compression, RecordError};
 
-/// What flate2 keeps.
+/// The memory of flate2's decoder.
 const GZIP_MEMORY: usize = 64 << 10;
 /// A zstd decoder without its window: tables and two blocks.
 const ZSTD_MEMORY: usize = 512 << 10;
-/// The largest window zstd's decoders take unless told otherwise.
+/// The largest window that zstd's decoders accept by default.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
-/// Later frames of one block may have a window of this size, whatever the first has. No producer makes several frames.
+/// Later frames of one block may have a window of this size, whatever the first has. No producer writes several frames.
 const ZSTD_WINDOW_LOG_FREE: u32 = 23;
 
-/// A decoder of `input`. What it gives is not bounded; `block_limit` bounds what snappy, which has no streams, unpacks at once.
+/// A decoder of `input`, whose output is not bounded. `block_limit` bounds one block of snappy, which has no streaming
+/// mode.
 pub(super) fn decoder(
     codec: Compression,
     input: Bytes,
@@ -39,7 +40,7 @@ pub(super) fn decoder(
     })
 }
 
-/// The most memory that a decoder of `input` takes, read off the input's headers.
+/// The maximum memory of a decoder of `input`, derived from the input's headers.
 pub(super) fn decoder_memory(codec: Compression, input: &[u8], block_limit: usize) -> usize {
     match codec {
         Compression::None => 0,
@@ -52,7 +53,7 @@ pub(super) fn decoder_memory(codec: Compression, input: &[u8], block_limit: usiz
     }
 }
 
-/// A decoder's error. What this crate put into one comes out again.
+/// Converts a decoder's error, and unwraps an error that came from this crate.
 pub(super) fn failed(codec: Compression, error: io::Error) -> RecordError {
     match error.downcast::<RecordError>() {
         Ok(ours) => ours,
@@ -66,7 +67,7 @@ fn lz4_memory(input: &[u8]) -> usize {
     let block = match input.get(5).map(|descriptor| descriptor >> 4 & 7) {
         _ if input.starts_with(&LEGACY) => 8 << 20,
         Some(id @ 4..=7) => 1usize << (8 + 2 * id),
-        // Not a block size: the decoder refuses it.
+        // An invalid block size, which the decoder rejects.
         _ => 0,
     };
     3 * block + (64 << 10)
@@ -96,7 +97,7 @@ fn zstd_window_field(input: &[u8]) -> Option<u64> {
     }
 }
 
-/// The largest block, as the blocks claim. Claims above what snappy can expand to are refused before memory is taken.
+/// The largest declared block size. Sizes beyond snappy's maximum expansion are rejected before allocating.
 fn snappy_memory(input: &[u8]) -> usize {
     let block = |block: &[u8]| snap::raw::decompress_len(block).unwrap_or(0).min(block.len().saturating_mul(64));
     let Some(mut rest) = xerial_blocks(input) else { return block(input) };
@@ -186,16 +187,16 @@ mod tests {
     #[test]
     fn memory_is_read_off_the_headers() {
         let content = vec![7; 300_000];
-        let packed = |codec| {
+        let compressed = |codec| {
             let mut out = Vec::new();
             compress(codec, None, &content, &mut out).unwrap();
             out
         };
-        let memory = |codec| decoder_memory(codec, &packed(codec), 1 << 30);
+        let memory = |codec| decoder_memory(codec, &compressed(codec), 1 << 30);
         assert_eq!(memory(Compression::Snappy), 32 << 10);
         assert_eq!(memory(Compression::Lz4), (3 << 16) + (64 << 10));
-        assert_eq!(zstd_window(&packed(Compression::Zstd)), 300_000, "a single segment");
-        // A window of 2^27 bytes, then one that no decoder takes.
+        assert_eq!(zstd_window(&compressed(Compression::Zstd)), 300_000, "a single segment");
+        // A window of 2^27 bytes, then one that no decoder accepts.
         let claim = |exponent: u8| [0x28, 0xB5, 0x2F, 0xFD, 0, (exponent - 10) << 3, 0];
         assert_eq!(zstd_window(&claim(27)), 128 << 20);
         assert_eq!(decoder_memory(Compression::Zstd, &claim(41), 1 << 30), ZSTD_MEMORY + (128 << 20));

@@ -1,16 +1,17 @@
-//! What can be wrong with a batch.
+//! The errors of an invalid batch.
 
 use super::Compression;
 
-/// A batch or record that is not what format version 2 says. Maps to CORRUPT_MESSAGE or INVALID_RECORD, see [`RecordError::is_corruption`].
+/// A batch or record that violates format version 2. Maps to CORRUPT_MESSAGE or INVALID_RECORD; see
+/// [`RecordError::is_corruption`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// Fewer bytes than the batch says it has.
+    /// The batch has fewer bytes than it declares.
     #[error("truncated batch: {needed} bytes needed, {available} there")]
     Truncated {
         /// Bytes the batch claims.
         needed: usize,
-        /// Bytes at hand.
+        /// Bytes available.
         available: usize,
     },
     /// A batch length that no batch can have.
@@ -19,7 +20,7 @@ pub enum RecordError {
     /// Another format version.
     #[error("record batch magic {0} is not supported, only 2")]
     UnsupportedMagic(i8),
-    /// The checksum does not fit the content.
+    /// The checksum does not match the content.
     #[error("crc {stored:#010x} does not match the content, whose crc is {computed:#010x}")]
     CrcMismatch {
         /// Checksum in the header.
@@ -38,7 +39,7 @@ pub enum RecordError {
         /// What is wrong.
         reason: &'static str,
     },
-    /// Attribute bits 0-2 hold a number that is no codec.
+    /// Attribute bits 0-2 do not identify a codec.
     #[error("unknown compression codec {0}")]
     UnknownCodec(u8),
     /// The compressed block is damaged.
@@ -46,7 +47,7 @@ pub enum RecordError {
     Decompress {
         /// Codec of the block.
         codec: Compression,
-        /// The decoder's text.
+        /// The decoder's message.
         reason: String,
     },
     /// The compressed block holds more than allowed.

@@ -180,7 +180,7 @@ impl BatchHeader {
         self.attributes & CONTROL != 0
     }
 
-    /// The time from which tombstones of this batch may go, set by the cleaner.
+    /// The time from which this batch's tombstones may be removed, set by the cleaner.
     pub fn delete_horizon_ms(&self) -> Option<i64> {
         (self.attributes & DELETE_HORIZON != 0).then_some(self.base_timestamp)
     }
@@ -251,7 +251,7 @@ pub fn patch_leader_epoch(batch: &mut [u8], leader_epoch: i32) {
     put(batch, LEADER_EPOCH_OFFSET, leader_epoch.to_be_bytes());
 }
 
-/// Makes the one batch in `batch` carry the broker's time, and its checksum right again.
+/// Sets the log append time of the single batch in `batch`, and updates its checksum.
 pub fn rewrite_log_append_time(batch: &mut [u8], now_ms: i64) -> Result<(), RecordError> {
     let header = BatchHeader::parse(batch)?.with_log_append_time(now_ms);
     put(batch, ATTRIBUTES_OFFSET, header.attributes.to_be_bytes());

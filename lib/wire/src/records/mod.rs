@@ -2,16 +2,17 @@
 //!
 //! - [`BatchHeader`]: the 61 bytes in front, parsed by value; patching in place; CRC-32C.
 //! - [`BatchIter`], [`Batch`]: whole batches out of one or several `Bytes`, without copying.
-//! - [`walk_records`]: structural check of an uncompressed records block without allocation; [`walk_batch`]: of any batch, unpacked as a
-//!   stream ([`RecordScan`]) in memory that does not depend on how far it unpacks.
+//! - [`walk_records`]: a structural check of an uncompressed records block, without allocation. [`walk_batch`]: the
+//!   same for any batch, decompressed as a stream ([`RecordScan`]) in memory that does not depend on its decompressed
+//!   size.
 //! - [`RecordRefIter`], [`RecordIter`]: records of a (decompressed) block, borrowed or as `Bytes`.
-//! - [`RecordStream`]: records decompressed piece by piece, for those who take them from strangers.
+//! - [`RecordStream`]: records decompressed piece by piece, for readers of untrusted batches.
 //! - [`compress`], [`decompress`]: the five codecs, bounded in what they may produce.
 //! - [`RecordBatchBuilder`]: batches from records, into recycled buffers.
 //! - [`control`]: control records (transaction markers).
 //!
-//! Used by the log, the produce and fetch handlers, the client and the coordinators. Bytes come from strangers: nothing here panics,
-//! allocates by a claimed size, or decompresses past a limit (invariant 9).
+//! Used by the log, the produce and fetch handlers, the client and the coordinators. The input is untrusted: nothing
+//! here panics, allocates by a claimed size, or decompresses past a limit (invariant 9).
 
 mod batch;
 mod builder;

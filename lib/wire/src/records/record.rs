@@ -69,7 +69,7 @@ fn read_nullable<'a>(input: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
 }
 
 fn skip_headers(input: &mut &[u8], count: i32) -> Result<(), &'static str> {
-    // Each header takes at least two bytes, so a lying count ends this early.
+    // Each header takes at least two bytes, so an inflated count fails early.
     for _ in 0..count {
         read_nullable(input).flatten().ok_or("header key does not fit or is null")?;
         read_nullable(input).ok_or("header value does not fit")?;
@@ -185,7 +185,7 @@ pub(super) fn timestamp_of(header: &BatchHeader, delta: i64) -> i64 {
     }
 }
 
-/// A record of a batch as a value of its own, sharing the memory of `block`, which it lies in.
+/// Converts a record of a batch to an owned one that shares the memory of `block`.
 pub(super) fn owned(header: &BatchHeader, block: &Bytes, record: &RecordRef<'_>) -> Record {
     let own = |part: &[u8]| block.slice_ref(part);
     let headers = record.headers().map(|(key, value)| RecordHeader { key: own(key), value: value.map(own) });

@@ -1,5 +1,5 @@
-//! Records one after another as they come out of a decoder: what a batch says of each is checked without ever holding all of it, so that
-//! memory does not depend on how far a batch unpacks.
+//! Scans records as they leave a decoder. Each is checked without holding the whole batch, so memory does not depend on
+//! its decompressed size.
 
 use std::io::Read;
 
@@ -8,12 +8,12 @@ use super::record::{RecordRef, timestamp_of};
 use super::varint::{read32, read64};
 use super::{Batch, BatchHeader, Compression, RecordError};
 
-/// Bytes of unpacked records kept at a time; a larger record passes by in pieces.
+/// The size of the buffer for decompressed records. A larger record is scanned in pieces.
 const BUFFER: usize = 32 << 10;
 /// Bytes of the longest varint.
 const LONGEST_INT: usize = 10;
 
-/// What is known of a record that has passed by.
+/// The metadata of a scanned record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordMeta {
     /// Offset minus the batch's base offset.
@@ -30,22 +30,31 @@ pub struct RecordScan {
     codec: Compression,
     source: Box<dyn Read + Send + Sync>,
     buffer: Vec<u8>,
-    /// Where what is not looked at yet begins in `buffer`.
+    /// The start of the unscanned bytes in `buffer`.
     start: usize,
-    unpacked: usize,
+    decompressed_bytes: usize,
     limit: usize,
     next: i32,
 }
 
 impl RecordScan {
-    /// The records of `batch`, of which at most `limit` bytes are unpacked.
+    /// Scans the records of `batch`, decompressing at most `limit` bytes.
     pub fn new(batch: &Batch, limit: usize) -> Result<Self, RecordError> {
         let codec = batch.header.compression()?;
         let source = decoder(codec, batch.records.clone(), limit)?;
-        Ok(Self { header: batch.header, codec, source, buffer: Vec::new(), start: 0, unpacked: 0, limit, next: 0 })
+        Ok(Self {
+            header: batch.header,
+            codec,
+            source,
+            buffer: Vec::new(),
+            start: 0,
+            decompressed_bytes: 0,
+            limit,
+            next: 0,
+        })
     }
 
-    /// That nothing follows the last record.
+    /// Checks that nothing follows the last record.
     pub(super) fn finish(mut self) -> Result<(), RecordError> {
         match self.fill(1)? {
             0 => Ok(()),
@@ -57,7 +66,7 @@ impl RecordScan {
         self.buffer.get(self.start..).unwrap_or_default()
     }
 
-    /// Has at least `wanted` bytes wait, unless the block ends before. Gives how many there are.
+    /// Buffers at least `wanted` bytes, unless the block ends first. Returns the number buffered.
     fn fill(&mut self, wanted: usize) -> Result<usize, RecordError> {
         if self.waiting().len() >= wanted {
             return Ok(self.waiting().len());
@@ -73,8 +82,8 @@ impl RecordScan {
                 None => 0,
             };
             self.buffer.truncate(have + got);
-            self.unpacked += got;
-            if self.unpacked > self.limit {
+            self.decompressed_bytes += got;
+            if self.decompressed_bytes > self.limit {
                 return Err(RecordError::DecompressedTooLarge { limit: self.limit });
             }
             if got == 0 {
@@ -125,7 +134,7 @@ impl Iterator for RecordScan {
     }
 }
 
-/// A record that does not fit the buffer, behind its length.
+/// A record that does not fit the buffer, positioned after its length.
 struct Large<'s> {
     stream: &'s mut RecordScan,
     left: usize,
@@ -147,7 +156,7 @@ impl Large<'_> {
             return Err(self.invalid("negative header count"));
         }
         for _ in 0..headers {
-            // Each takes at least two bytes, so a lying count ends this early.
+            // Each header takes at least two bytes, so an inflated count fails early.
             if !self.skip_nullable("header key does not fit or is null")? {
                 return Err(self.invalid("header key does not fit or is null"));
             }
@@ -171,7 +180,7 @@ impl Large<'_> {
         Ok(value)
     }
 
-    /// Passes over a length and so many bytes; false where they are null.
+    /// Skips a length-prefixed field. Returns false if it is null.
     fn skip_nullable(&mut self, reason: &'static str) -> Result<bool, RecordError> {
         let length = self.int(read32, reason)?;
         if length == -1 {

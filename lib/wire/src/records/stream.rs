@@ -10,7 +10,7 @@ use super::record::owned;
 use super::varint::read32;
 use super::{Batch, BatchHeader, Compression, Record, RecordError, RecordRef};
 
-/// Decompressed bytes that are made at a time.
+/// The number of bytes that are decompressed at a time.
 const PIECE: usize = 128 << 10;
 
 /// Records of one batch with absolute offsets and timestamps. Those of an uncompressed batch share its memory; of a
@@ -32,8 +32,7 @@ impl fmt::Debug for RecordStream {
 }
 
 impl RecordStream {
-    /// The records of `batch`; of a compressed one, one that takes more than
-    /// `record_limit` bytes is an error.
+    /// The records of `batch`. In a compressed batch, a record larger than `record_limit` bytes is an error.
     pub fn new(batch: &Batch, record_limit: usize) -> Result<Self, RecordError> {
         let (piece, rest, record_limit) = match batch.header.compression()? {
             Compression::None => (batch.records.clone(), None, usize::MAX),
@@ -47,7 +46,7 @@ impl RecordStream {
         self.piece.len()
     }
 
-    /// Have the whole next record in memory; how long it is, its length field included.
+    /// Makes the whole next record available in memory, and returns its size including the length field.
     fn prepare(&mut self) -> Result<usize, RecordError> {
         let invalid = |index, reason| RecordError::InvalidRecord { index, reason };
         loop {
@@ -75,7 +74,7 @@ impl RecordStream {
         }
     }
 
-    /// Decompress until `needed` bytes are ready; with less to come, the stream ends.
+    /// Decompresses until `needed` bytes are ready, or the stream ends.
     fn fill(&mut self, needed: usize) -> Result<(), RecordError> {
         let Some(rest) = &mut self.rest else { return Ok(()) };
         let ready = self.piece.get(self.position..).unwrap_or_default();

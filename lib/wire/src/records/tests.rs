@@ -85,7 +85,7 @@ proptest! {
     }
 
     #[test]
-    fn a_stream_says_of_a_block_what_a_walk_over_the_whole_of_it_says(
+    fn streaming_and_in_memory_walks_agree(
         records in vec(model_record(), 1..8), large in 0usize..100_000, codec in 0u8..5,
         damage in option::of((any::<prop::sample::Index>(), any::<u8>(), 0usize..3)),
     ) {
@@ -102,11 +102,11 @@ proptest! {
                 _ => block[at] = byte,
             }
         }
-        let mut packed = Vec::new();
-        compress(codec, None, &block, &mut packed).unwrap();
+        let mut compressed = Vec::new();
+        compress(codec, None, &block, &mut compressed).unwrap();
         let mut header = plain.header;
         header.attributes = i16::from(codec.id());
-        let batch = Batch { header, records: packed.into() };
+        let batch = Batch { header, records: compressed.into() };
         prop_assert_eq!(walk_batch(&batch, LIMIT).ok(), walk_records(&header, &block).ok());
         prop_assert!(walk_batch(&batch, block.len().saturating_sub(1)).is_err() || codec == Compression::None);
     }
@@ -186,11 +186,11 @@ proptest! {
 fn decompression_stops_at_the_limit() {
     let zeros = vec![0u8; 5_000_000];
     for codec in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
-        let mut packed = Vec::new();
-        compress(codec, None, &zeros, &mut packed).unwrap();
-        assert_eq!(decompress(codec, &packed, 5_000_000).unwrap(), zeros, "{codec}");
-        let refused = decompress(codec, &packed, 4_999_999).unwrap_err();
-        assert_eq!(refused, RecordError::DecompressedTooLarge { limit: 4_999_999 }, "{codec}");
+        let mut compressed = Vec::new();
+        compress(codec, None, &zeros, &mut compressed).unwrap();
+        assert_eq!(decompress(codec, &compressed, 5_000_000).unwrap(), zeros, "{codec}");
+        let rejected = decompress(codec, &compressed, 4_999_999).unwrap_err();
+        assert_eq!(rejected, RecordError::DecompressedTooLarge { limit: 4_999_999 }, "{codec}");
     }
 }
 
@@ -231,8 +231,8 @@ fn a_stream_holds_a_piece_and_a_record_whatever_the_batch_expands_to() {
 
 #[test]
 fn raw_snappy_is_read() {
-    let packed = snap::raw::Encoder::new().compress_vec(b"hello hello hello").unwrap();
-    assert_eq!(decompress(Compression::Snappy, &packed, 100).unwrap(), b"hello hello hello");
+    let compressed = snap::raw::Encoder::new().compress_vec(b"hello hello hello").unwrap();
+    assert_eq!(decompress(Compression::Snappy, &compressed, 100).unwrap(), b"hello hello hello");
 }
 
 #[test]
@@ -252,21 +252,21 @@ fn log_append_time_overwrites_all_timestamps_and_keeps_the_checksum_right() {
 }
 
 #[test]
-fn structural_walk_refuses_each_lie() {
+fn structural_walk_rejects_each_inconsistency() {
     let good = build(&[(5, None, Some(vec![1; 10]), vec![]), (6, None, None, vec![])], Compression::None);
     let header = BatchHeader::parse(&good).unwrap();
     let block = &good[HEADER_LEN..];
     walk_records(&header, block).unwrap();
-    let refused = |change: fn(&mut BatchHeader)| {
+    let rejected = |change: fn(&mut BatchHeader)| {
         let mut header = header;
         change(&mut header);
         walk_records(&header, block).is_err()
     };
-    assert!(refused(|h| h.records_count = 0));
-    assert!(refused(|h| h.records_count = 1));
-    assert!(refused(|h| (h.records_count, h.last_offset_delta) = (1, 0)), "bytes left over");
-    assert!(refused(|h| (h.records_count, h.last_offset_delta) = (3, 2)), "a record missing");
-    assert!(refused(|h| (h.records_count, h.last_offset_delta) = (i32::MIN, i32::MAX)));
+    assert!(rejected(|h| h.records_count = 0));
+    assert!(rejected(|h| h.records_count = 1));
+    assert!(rejected(|h| (h.records_count, h.last_offset_delta) = (1, 0)), "bytes left over");
+    assert!(rejected(|h| (h.records_count, h.last_offset_delta) = (3, 2)), "a record missing");
+    assert!(rejected(|h| (h.records_count, h.last_offset_delta) = (i32::MIN, i32::MAX)));
     assert!(walk_records(&header, &block[..block.len() - 1]).is_err());
     let mut builder = RecordBatchBuilder::new(Vec::new());
     builder.append_at(1, 0, None, None, []).unwrap();

@@ -1,4 +1,5 @@
-//! Zig-zag varints as records use them. Decoders consume from the front of a slice and give `None` at anything malformed.
+//! Zig-zag varints as records use them. Decoders consume from the front of a slice, and return `None` for malformed
+//! input.
 
 pub(super) fn zigzag32(value: i32) -> u32 {
     ((value << 1) ^ (value >> 31)) as u32
@@ -109,7 +110,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_and_has_the_length_told(value: i64, small: i32) {
+        fn varints_round_trip_with_the_predicted_length(value: i64, small: i32) {
             let mut head = Head::new();
             head.varlong(value);
             prop_assert_eq!(head.as_slice().len(), len64(value));
@@ -129,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn too_long_and_cut_off_numbers_are_refused() {
+    fn rejects_overlong_and_truncated_varints() {
         assert_eq!(read32(&mut [0xff; 6].as_slice()), None);
         assert_eq!(read32(&mut [0xff, 0xff, 0xff, 0xff, 0x1f].as_slice()), None);
         assert_eq!(read64(&mut [0xff; 11].as_slice()), None);

@@ -3,7 +3,7 @@
 use super::record::{RecordRef, timestamp_of};
 use super::{Batch, BatchHeader, Compression, RecordError, RecordMeta, RecordScan};
 
-/// What a walk learnt.
+/// The result of a walk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WalkSummary {
     /// Largest record timestamp.
@@ -17,7 +17,7 @@ pub struct WalkSummary {
 impl WalkSummary {
     const NOTHING: Self = Self { max_timestamp: i64::MIN, min_timestamp: i64::MAX, first_null_key: None };
 
-    /// Takes in the record at `index`.
+    /// Adds the record at `index`.
     fn add(&mut self, index: i32, record: RecordMeta) -> Result<(), RecordError> {
         if record.offset_delta != index {
             return Err(RecordError::InvalidRecord { index, reason: "offset delta is not sequential" });
@@ -56,8 +56,8 @@ pub fn walk_records(header: &BatchHeader, block: &[u8]) -> Result<WalkSummary, R
     if rest.is_empty() { Ok(summary) } else { Err(RecordError::InvalidBatch("bytes after the last record")) }
 }
 
-/// [`walk_records`] of a batch as it is, compressed or not. At most `limit` bytes are unpacked, and only a little is kept at a time: at most
-/// [`Batch::walk_memory`].
+/// [`walk_records`] for a batch, compressed or not. At most `limit` bytes are decompressed, and at most
+/// [`Batch::walk_memory`] are held at a time.
 pub fn walk_batch(batch: &Batch, limit: usize) -> Result<WalkSummary, RecordError> {
     if batch.header.compression()? == Compression::None {
         return walk_records(&batch.header, &batch.records);

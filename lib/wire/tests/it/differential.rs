@@ -70,7 +70,7 @@ oracles! {
     ConsumerProtocolAssignment
 }
 
-/// Brings both debug texts to the same form: struct names, unknown tags and spelling of keywords differ.
+/// Normalizes both debug strings, which differ in struct names, unknown tags and the spelling of keywords.
 fn plain(debug: &str) -> String {
     let debug =
         debug.replace("unknown_tagged_fields: {}", "").replace("_type:", "type:").replace("enable_2_pc", "enable2_pc");

@@ -23,7 +23,7 @@ fn unsized_frame(frame: &Bytes) -> Bytes {
 }
 
 #[test]
-fn request_comes_back_with_its_header_in_every_version() {
+fn request_round_trips_with_its_header_in_every_version() {
     let requests = [RequestKind::from(HeartbeatRequest::default()), ApiVersionsRequest::default().into()];
     for (request, version) in
         requests.into_iter().flat_map(|request| (0..=4).map(move |version| (request.clone(), version)))
@@ -74,26 +74,28 @@ fn newer_api_versions_request_gets_the_table_in_version_0() {
     frame[7] = 99;
     let error = RequestFrame::decode(unsized_frame(&frame.into())).unwrap_err();
     let FrameError::UnsupportedApiVersions { version: 99, correlation_id: 3 } = error else { panic!("{error}") };
-    let answer = unsized_frame(&unsupported_api_versions(3).unwrap().into_bytes().unwrap());
-    assert_eq!(split_correlation_id(&answer), Ok(3));
-    let ResponseKind::ApiVersions(answer) = decode_response(ApiKey::ApiVersions, 0, answer).unwrap() else { panic!() };
-    assert_eq!(answer.error_code, 35);
-    assert_eq!(answer.api_keys.len(), versions::SUPPORTED.len());
+    let response = unsized_frame(&unsupported_api_versions(3).unwrap().into_bytes().unwrap());
+    assert_eq!(split_correlation_id(&response), Ok(3));
+    let ResponseKind::ApiVersions(response) = decode_response(ApiKey::ApiVersions, 0, response).unwrap() else {
+        panic!()
+    };
+    assert_eq!(response.error_code, 35);
+    assert_eq!(response.api_keys.len(), versions::SUPPORTED.len());
 }
 
 #[test]
-fn unserved_keys_and_versions_are_refused_before_the_body_is_read() {
+fn rejects_unserved_keys_and_versions_before_reading_the_body() {
     let frame = |key: i16, version: i16| {
         Bytes::from([&key.to_be_bytes()[..], &version.to_be_bytes(), &[0, 0, 0, 1, 0xff, 0xff]].concat())
     };
-    let refused = |key, version| {
+    let rejected = |key, version| {
         RequestFrame::decode(frame(key, version)) == Err(FrameError::Unsupported { api_key: key, version })
     };
-    assert!(refused(4, 0), "no such api");
-    assert!(refused(-1, 0));
-    assert!(refused(57, 1), "known to the codec, not served");
-    assert!(refused(0, 2), "advertised for librdkafka, not served");
-    assert!(refused(0, 14));
+    assert!(rejected(4, 0), "no such api");
+    assert!(rejected(-1, 0));
+    assert!(rejected(57, 1), "known to the codec, not served");
+    assert!(rejected(0, 2), "advertised for librdkafka, not served");
+    assert!(rejected(0, 14));
     assert!(RequestFrame::decode(frame(0, 3)).is_ok());
     for end in 0..8 {
         assert!(matches!(
@@ -180,7 +182,7 @@ fn produced_records_are_slices_of_the_frame() {
 }
 
 #[test]
-fn field_missing_in_a_version_is_refused_unless_ignorable() {
+fn rejects_a_field_missing_in_a_version_unless_ignorable() {
     let request = HeartbeatRequest { group_instance_id: Some("static".into()), ..Default::default() };
     let error = request.to_bytes(2).unwrap_err();
     assert_eq!(

@@ -1,4 +1,5 @@
-//! Bytes that no honest peer sends: decoding answers an error or a message, never panics, and stays within its memory (invariant 9).
+//! Malicious input: decoding returns an error or a message, never panics, and stays within its memory budget (invariant
+//! 9).
 
 use bytes::Bytes;
 use levada_wire::frame::RequestFrame;
@@ -12,8 +13,8 @@ use crate::rng::Rng;
 use crate::targets::{self, Target};
 use crate::values::{Choose, Random, encode};
 
-/// The most memory that decoding `len` bytes may take: array elements up to 8 times the bytes and 64 KiB, twice that while a vector
-/// grows into a new block beside the old one and its spare room, and the strings.
+/// The maximum memory for decoding `len` bytes: 8 times the input plus 64 KiB for array elements, twice that while a
+/// vector reallocates, and the strings.
 fn limit(len: usize) -> usize {
     len * 26 + 256 * 1024
 }
@@ -23,7 +24,7 @@ fn decode_bounded(target: &Target, version: i16, bytes: &Bytes, context: &str) {
     assert!(used <= limit(bytes.len()), "{context}: {used} bytes for {} encoded ones", bytes.len());
 }
 
-/// Every message and version with what `spoil` makes of a valid encoding.
+/// Runs every message and version with the corruption that `spoil` applies to a valid encoding.
 fn each_spoiled(seeds: std::ops::Range<u64>, spoil: fn(&mut Vec<u8>, &mut Rng)) {
     let outlines = outline::messages();
     for target in targets::all() {
@@ -119,7 +120,7 @@ fn truncated_messages_are_errors() {
         let outline = outlines.iter().find(|outline| outline.name == target.name).unwrap();
         for version in target.min..=target.max {
             let bytes = Bytes::from(encode(outline, version, &mut Random(&mut Rng::new(7))));
-            // All cuts of short messages, a sample of longer ones' cuts.
+            // Tests every truncation of short messages, and a sample for longer ones.
             for end in (0..bytes.len()).step_by(1 + bytes.len() / 256) {
                 let cut = (target.decode)(bytes.slice(..end), version);
                 assert!(cut.is_err(), "{} version {version} cut at {end} of {}", target.name, bytes.len());
@@ -185,11 +186,11 @@ fn many_short_elements_take_bounded_memory_long() {
 }
 
 #[test]
-fn array_of_two_billion_claimed_elements_is_refused() {
+fn rejects_an_array_of_two_billion_claimed_elements() {
     let claimed = Bytes::from_static(&[0x7f, 0xff, 0xff, 0xff, 0, 0]);
     let used = peak(|| {
-        let answer = MetadataRequest::decode(&mut claimed.clone(), 0);
-        assert_eq!(answer, Err(DecodeError::ArrayTooLong { claimed: 0x7fff_ffff, left: 2 }));
+        let response = MetadataRequest::decode(&mut claimed.clone(), 0);
+        assert_eq!(response, Err(DecodeError::ArrayTooLong { claimed: 0x7fff_ffff, left: 2 }));
     });
     assert!(used < 1024, "{used} bytes");
     let compact = Bytes::from_static(&[0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0]);
@@ -197,7 +198,7 @@ fn array_of_two_billion_claimed_elements_is_refused() {
 }
 
 #[test]
-fn lengths_below_minus_one_are_refused() {
+fn rejects_lengths_below_minus_one() {
     assert_eq!(
         MetadataRequest::decode_exact(Bytes::from_static(&[0xff, 0xff, 0xff, 0xfe]), 1),
         Err(DecodeError::NegativeLength(-2))
@@ -216,7 +217,7 @@ fn null_array_is_all_topics_only_where_the_version_has_null() {
 }
 
 #[test]
-fn unknown_tags_are_skipped_and_doubled_tags_refused() {
+fn skips_unknown_tags_and_rejects_duplicates() {
     let known = ApiVersionsRequest { client_software_name: "a".into(), client_software_version: "1".into() };
     let plain = known.to_bytes(3).unwrap();
     let with_tags = |tags: &[u8]| Bytes::from([&plain[..plain.len() - 1], tags].concat());
@@ -241,7 +242,7 @@ fn content_of_a_known_tag_must_fill_its_size() {
 }
 
 #[test]
-fn bytes_after_a_message_are_left_or_refused() {
+fn trailing_bytes_are_left_or_rejected() {
     let mut bytes = MetadataRequest::default().to_bytes(4).unwrap().to_vec();
     bytes.extend([1, 2, 3]);
     let mut rest = Bytes::from(bytes.clone());
@@ -251,20 +252,20 @@ fn bytes_after_a_message_are_left_or_refused() {
 }
 
 #[test]
-fn passing_over_a_batch_that_unpacks_far_takes_the_memory_that_was_told_and_no_more() {
+fn scanning_a_highly_compressed_batch_stays_within_its_declared_memory() {
     // zstd's memory is not counted here: it is C's.
     for codec in [Compression::Gzip, Compression::Lz4, Compression::Snappy] {
         let mut builder = RecordBatchBuilder::new(Vec::new());
         for i in 0..16u8 {
             builder.append(0, None, Some(&vec![i; 2 << 20]), []).unwrap();
         }
-        let packed = builder.finish_with(codec, None, &mut Vec::new()).unwrap();
-        let batch = Batch::split_from(&mut Bytes::from(packed)).unwrap();
-        let told = batch.walk_memory(1 << 30);
-        assert!(told < 1 << 20, "{codec}: {told}");
+        let compressed = builder.finish_with(codec, None, &mut Vec::new()).unwrap();
+        let batch = Batch::split_from(&mut Bytes::from(compressed)).unwrap();
+        let declared = batch.walk_memory(1 << 30);
+        assert!(declared < 1 << 20, "{codec}: {declared}");
         let used = peak(|| assert!(walk_batch(&batch, 64 << 20).is_ok()));
-        assert!(used <= told + (64 << 10), "{codec}: {used} bytes, {told} told");
+        assert!(used <= declared + (64 << 10), "{codec}: {used} bytes, {declared} told");
         let used = peak(|| assert!(walk_batch(&batch, 1 << 20).is_err()));
-        assert!(used <= told + (64 << 10), "{codec}: {used} bytes, {told} told");
+        assert!(used <= declared + (64 << 10), "{codec}: {used} bytes, {declared} told");
     }
 }

@@ -8,7 +8,7 @@ pub(crate) struct Target {
     pub name: &'static str,
     pub min: i16,
     pub max: i16,
-    /// Decodes from the start of the bytes and encodes again; also gives the debug text.
+    /// Decodes from the start of the bytes and encodes again. Also returns the debug string.
     pub again: fn(Bytes, i16) -> Result<Again, DecodeError>,
     /// Encodes the default value.
     pub encode_default: fn(i16) -> Result<Bytes, EncodeError>,
@@ -33,7 +33,7 @@ fn target<M: Message>() -> Target {
             let encoded = message.to_bytes(version);
             if let Ok(encoded) = &encoded {
                 let second = M::decode_exact(encoded.clone(), version).unwrap();
-                // By their texts where they differ: a number that is none equals nothing.
+                // Falls back to the debug strings, because NaN is not equal to itself.
                 assert!(
                     second == message || format!("{second:?}") == format!("{message:?}"),
                     "{second:?} of {message:?}"

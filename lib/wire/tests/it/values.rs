@@ -1,4 +1,5 @@
-//! Encodes random values straight from the outline, without any of the crate's code: a second reading of the protocol.
+//! Encodes random values directly from the outline, without the crate's code, as an independent implementation of the
+//! protocol.
 
 use crate::outline::{Field, Message};
 use crate::rng::Rng;
