@@ -12,7 +12,7 @@ pub enum ConnectorKind {
     Sink,
 }
 
-/// What a connector says of itself without being started.
+/// The description of a connector, which is available without starting it.
 #[derive(Clone, Debug)]
 pub struct ConnectorInfo {
     /// Class name it is posted under; for a Connect-compatible one the full Java class name.
@@ -47,15 +47,15 @@ pub struct ConnectorContext {
 }
 
 impl ConnectorContext {
-    /// Of a runtime that divides the work only when the connector starts.
+    /// A context for a runtime that computes task configurations only when the connector starts.
     pub fn new(name: impl Into<String>) -> Self {
         Self { name: name.into(), reconfigure: None, raise: None, read_offsets: None }
     }
 
-    /// Of a runtime that divides the work again whenever `ask` was called. It must not block.
+    /// Sets the receiver of [`Self::request_task_reconfiguration`]. It must not block.
     #[must_use]
-    pub fn with_reconfiguration(self, ask: impl Fn() + Send + Sync + 'static) -> Self {
-        Self { reconfigure: Some(Arc::new(ask)), ..self }
+    pub fn with_reconfiguration(self, callback: impl Fn() + Send + Sync + 'static) -> Self {
+        Self { reconfigure: Some(Arc::new(callback)), ..self }
     }
 
     /// Sets the receiver of [`Self::raise_error`]. It must not block.
@@ -90,16 +90,16 @@ impl ConnectorContext {
         }
     }
 
-    /// Asks for new task configurations: the runtime calls `task_configs` soon, and restarts the tasks whose
-    /// configuration has changed. It may get lost while much else happens, so who needs it asks again.
+    /// Requests new task configurations: the runtime soon calls `task_configs`, and restarts the tasks whose
+    /// configuration has changed. Under load the request may be dropped, so repeat it while it is still needed.
     pub fn request_task_reconfiguration(&self) {
-        if let Some(ask) = &self.reconfigure {
-            ask();
+        if let Some(callback) = &self.reconfigure {
+            callback();
         }
     }
 
-    /// Whether [`Self::request_task_reconfiguration`] has an effect: not in a connector of a
-    /// library or a daemon that was made for minor version 4 of the plugin interface.
+    /// Whether [`Self::request_task_reconfiguration`] has an effect. It has none if the library or the daemon was built
+    /// for minor version 4 of the plugin interface.
     pub fn can_request_task_reconfiguration(&self) -> bool {
         self.reconfigure.is_some()
     }
@@ -116,7 +116,7 @@ impl fmt::Debug for ConnectorContext {
 pub enum ExactlyOnceSupport {
     /// It can.
     Supported,
-    /// It cannot, or it does not say (`null` in Java). Its tasks never write in transactions.
+    /// It cannot, or it does not declare its support (`null` in Java). Its tasks never write in transactions.
     Unsupported,
 }
 

@@ -6,9 +6,9 @@ pub type Result<T, E = ConnectorError> = std::result::Result<T, E>;
 /// How the runtime reacts to a [`ConnectorError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ErrorKind {
-    /// The configuration is wrong; never restarted by itself. Shown as HTTP 400 where a request caused it.
+    /// The configuration is invalid, so there is no automatic restart. Returned as HTTP 400 if a request caused it.
     Config,
-    /// The outside world may be better later: the same call is tried again with back-off.
+    /// A transient failure of an external system. The same call is retried with back-off.
     Retriable,
     /// The input can't be handled; the task becomes FAILED.
     Data,
@@ -18,22 +18,22 @@ pub enum ErrorKind {
     Cancelled,
 }
 
-/// A failure of a connector or task: what happened, with the key or file or row that it is about, and
-/// the fix where there is one. Never holds a secret (invariant 12).
+/// A failure of a connector or task: what happened, the key, file or row concerned, and the fix if there is one. It
+/// never contains a secret (invariant 12).
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct ConnectorError {
     /// How the runtime reacts.
     pub kind: ErrorKind,
-    /// Lower-case text without a trailing period.
+    /// A lowercase message without a trailing period.
     pub message: String,
-    /// The cause underneath, shown in the task's trace.
+    /// The underlying cause, shown in the task's trace.
     #[source]
     pub source: Option<Box<dyn std::error::Error + Send + Sync>>,
 }
 
 impl ConnectorError {
-    /// An error of `kind` with a text.
+    /// An error of `kind` with a message.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self { kind, message: message.into(), source: None }
     }
@@ -43,7 +43,7 @@ impl ConnectorError {
         Self::new(ErrorKind::Config, message)
     }
 
-    /// An error worth a retry.
+    /// A retriable error.
     pub fn retriable(message: impl Into<String>) -> Self {
         Self::new(ErrorKind::Retriable, message)
     }
@@ -53,13 +53,13 @@ impl ConnectorError {
         Self::new(ErrorKind::Data, message)
     }
 
-    /// An error nothing fixes by waiting.
+    /// An error that a retry can't fix.
     pub fn fatal(message: impl Into<String>) -> Self {
         Self::new(ErrorKind::Fatal, message)
     }
 
-    /// A connector's own limit of tries is reached: the task becomes FAILED, and since the cause is one that may pass
-    /// the worker's restart policy starts it again later.
+    /// The connector has exhausted its own retries. The task becomes FAILED, and since the cause is transient the
+    /// worker's restart policy starts it again later.
     pub fn retries_used_up(message: impl Into<String>, last: Self) -> Self {
         Self::fatal(message).caused_by(last)
     }
@@ -69,7 +69,7 @@ impl ConnectorError {
         Self::new(ErrorKind::Cancelled, "the task was asked to stop")
     }
 
-    /// Adds the cause underneath.
+    /// Adds the underlying cause.
     pub fn caused_by(mut self, source: impl std::error::Error + Send + Sync + 'static) -> Self {
         self.source = Some(Box::new(source));
         self

@@ -1,4 +1,4 @@
-//! What the author of a connector sees.
+//! The API for connector authors.
 //!
 //! A connector is split the way Kafka Connect splits it: a [`SourceConnector`] or [`SinkConnector`]
 //! checks a configuration and divides the work into task configurations; a [`SourceTask`] or
@@ -13,6 +13,7 @@
 extern crate self as levada_connector_api;
 
 pub mod abi;
+mod batch_codec;
 pub mod config;
 mod connector;
 mod error;
@@ -27,6 +28,7 @@ mod record;
 pub mod schema;
 mod sink;
 mod source;
+mod source_batch;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 mod text;
@@ -37,9 +39,9 @@ pub use bytes::Bytes;
 pub use config::{Config, ConfigDef, ConnectorConfig};
 pub use connector::{ConnectorContext, ConnectorInfo, ConnectorKind, ExactlyOnceSupport, OffsetChange};
 pub use error::{ConnectorError, ErrorKind, Result, StackTrace};
-/// Writes [`config::ConfigEnum`] for an enum of unit variants.
+/// Derives [`config::ConfigEnum`] for an enum of unit variants.
 pub use levada_connector_derive::ConfigEnum;
-/// Writes [`ConnectorConfig`] for a struct of keys; see the derive's own documentation.
+/// Derives [`ConnectorConfig`] for a struct of keys; see the derive's own documentation.
 pub use levada_connector_derive::ConnectorConfig;
 pub use node::NodeSettings;
 pub use offset::{OffsetMap, SourceOffset, SourcePartition};
@@ -51,8 +53,9 @@ pub use record::{Header, Headers, RawHeader, SinkRecord, SourceRecord, Timestamp
 pub use schema::{Field, Schema, SchemaType, logical};
 pub use sink::{Committed, SinkConnector, SinkTask, SinkTaskContext, TopicPartition};
 pub use source::{
-    Checkpoint, Reach, RecordMetadata, SignalCheck, SignalTopic, SourceBatch, SourceConnector, SourceTask,
-    SourceTaskContext, TaskSignal, TransactionEnd,
+    RecordMetadata, SignalCheck, SignalTopic, SourceConnector, SourceTask, SourceTaskContext, TaskSignal,
+    TransactionEnd,
 };
+pub use source_batch::{Checkpoint, Reach, SourceBatch};
 pub use text::Str;
 pub use value::{Struct, Value};

@@ -6,5 +6,5 @@ pub type OffsetMap = serde_json::Map<String, serde_json::Value>;
 /// What a source reads from, for example `{"filename":"/var/log/a.log"}`.
 pub type SourcePartition = OffsetMap;
 
-/// Where in it, for example `{"position":4096}`.
+/// The position in a source partition, for example `{"position":4096}`.
 pub type SourceOffset = OffsetMap;

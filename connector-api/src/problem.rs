@@ -1,36 +1,36 @@
-//! What keeps a task from its work although none of its calls fails.
+//! Problems that block a task although none of its calls fails.
 
 use serde_json::{Value as Json, json};
 
-/// How much of the work a [`Problem`] holds up.
+/// How much of the task's work a [`Problem`] blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// Nothing yet: people should know of it. The connector stays healthy.
+    /// Nothing is blocked, but users should know of it. The connector stays healthy.
     Note,
-    /// A part: the connector is DEGRADED.
+    /// Some work is blocked: the connector is DEGRADED.
     Degraded,
-    /// All of it: the connector is STALLED.
+    /// All work is blocked: the connector is STALLED.
     Stalled,
 }
 
-/// One thing that a task can't get past by itself: a database that does not respond, a file that is not there.
+/// A condition that a task can't resolve by itself, such as an unresponsive database or a missing file.
 ///
-/// The text names the cause and what to do about it. People see it as it is: never a secret (invariant 12).
+/// The message names the cause and the fix. It is shown unchanged, so it must not contain a secret (invariant 12).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// How much of the work it holds up.
+    /// How much of the work it blocks.
     pub severity: Severity,
     /// Cause and fix in one line.
     pub text: String,
 }
 
-/// Problems that are kept of one task (invariant 9).
+/// The maximum number of problems of one task (invariant 9).
 const MAX_PROBLEMS: usize = 100;
-/// Characters that are kept of one problem's text (invariant 9).
+/// The maximum length of a problem's message, in characters (invariant 9).
 const MAX_TEXT: usize = 2000;
 
 impl Severity {
-    /// Name for people and machines: `note`, `degraded` or `stalled`.
+    /// The name in logs and JSON: `note`, `degraded` or `stalled`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Note => "note",
@@ -45,22 +45,22 @@ impl Severity {
 }
 
 impl Problem {
-    /// People should know of it, though all records move.
+    /// A problem that blocks no records.
     pub fn note(text: impl Into<String>) -> Self {
         Self { severity: Severity::Note, text: text.into() }
     }
 
-    /// Some records do not move.
+    /// A problem that blocks some records.
     pub fn degraded(text: impl Into<String>) -> Self {
         Self { severity: Severity::Degraded, text: text.into() }
     }
 
-    /// No record moves.
+    /// A problem that blocks all records.
     pub fn stalled(text: impl Into<String>) -> Self {
         Self { severity: Severity::Stalled, text: text.into() }
     }
 
-    /// Keeps no more problems, and no more of their strings, than may be kept.
+    /// Truncates the list and its messages to their limits.
     pub fn bounded(mut problems: Vec<Self>) -> Vec<Self> {
         problems.truncate(MAX_PROBLEMS);
         for problem in &mut problems {
@@ -71,14 +71,14 @@ impl Problem {
         problems
     }
 
-    /// As the plugin ABI carries a list of them.
+    /// Encodes a list of problems for the plugin ABI.
     pub fn to_json(problems: &[Self]) -> Json {
         let one = |problem: &Self| json!({ "severity": problem.severity.name(), "text": problem.text });
         problems.iter().map(one).collect()
     }
 
-    /// The reverse of [`Problem::to_json`]. An unknown severity, of a later version, counts as [`Severity::Degraded`]; what
-    /// has no text is skipped.
+    /// The reverse of [`Problem::to_json`]. An unknown severity from a later version counts as [`Severity::Degraded`].
+    /// An entry without a message is skipped.
     pub fn from_json(json: &Json) -> Vec<Self> {
         let one = |json: &Json| {
             let severity = json.get("severity").and_then(Json::as_str).and_then(Severity::of_name);
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn problems_survive_their_json() {
+    fn problems_round_trip_through_json() {
         let problems = vec![Problem::note("a"), Problem::degraded("b"), Problem::stalled("c")];
         assert_eq!(Problem::from_json(&Problem::to_json(&problems)), problems);
         let later = json!([{ "severity": "burning", "text": "x" }, { "severity": "note" }, 7]);

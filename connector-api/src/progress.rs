@@ -1,69 +1,69 @@
-//! How far a task has come, as it tells people.
+//! The progress that a task reports to users.
 
 use serde_json::{Map, Value as Json, json};
 
-/// A part of a whole.
+/// A count of completed items out of a total.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Done {
     /// How many are done.
     pub done: u64,
-    /// How many there are; `None` when that is not known, and it may be an estimate.
+    /// The total, which may be an estimate; `None` if it is unknown.
     pub total: Option<u64>,
 }
 
-/// One table, file or the like of a [`Progress`].
+/// The progress of one item, such as a table or a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ItemProgress {
     /// Its name.
     pub name: String,
-    /// Its rows, lines or the like.
+    /// Its rows or lines.
     pub rows: Done,
-    /// Whether nothing of it is left.
+    /// Whether it is complete.
     pub finished: bool,
 }
 
-/// A number of the task's own, which becomes a gauge of `/metrics` as `levada_connect_task_NAME`.
+/// A task's own metric, which `/metrics` exposes as the gauge `levada_connect_task_NAME`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gauge {
-    /// Its name, of small letters, digits and `_`; what else is in it becomes `_`.
+    /// Its name, of lowercase letters, digits and `_`. Any other character becomes `_`.
     pub name: String,
-    /// Labels beside connector and task.
+    /// Labels in addition to connector and task.
     pub labels: Vec<(String, String)>,
     /// The number.
     pub value: i64,
 }
 
-/// How far a task has come. Shown as it is: never a secret (invariant 12).
+/// The progress of a task. It is shown unchanged, so it must not contain a secret (invariant 12).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// What it does now: `snapshot`, `streaming`.
+    /// The current phase, such as `snapshot` or `streaming`.
     pub phase: String,
-    /// Tables, files or the like.
+    /// The count of items, such as tables or files.
     pub tables: Option<Done>,
-    /// Rows of all of them.
+    /// The count of rows in all items.
     pub rows: Option<Done>,
     /// Time until the phase is done, by the task's own estimate.
     pub eta_ms: Option<u64>,
-    /// How old the newest change is that it has handed on.
+    /// The age of the newest change that the task has returned.
     pub lag_ms: Option<u64>,
-    /// How many bytes the outside world holds that it has not handed on.
+    /// The bytes in the external system that the task has not returned yet.
     pub lag_bytes: Option<u64>,
-    /// The parts that are being worked on; those that are not begun or are done may be left out.
+    /// The items in progress. Those that are not started or are complete may be omitted.
     pub items: Vec<ItemProgress>,
-    /// Numbers of its own.
+    /// The task's own metrics.
     pub gauges: Vec<Gauge>,
 }
 
-/// Items that are kept of one progress (invariant 9).
+/// The maximum number of items in one report (invariant 9).
 const MAX_ITEMS: usize = 1000;
-/// Gauges that are kept of one progress (invariant 9).
+/// The maximum number of gauges in one report (invariant 9).
 const MAX_GAUGES: usize = 100;
 
 impl Done {
     /// How much of the whole is done, when that is known.
     pub fn percent(&self) -> Option<f64> {
         let total = self.total?;
-        // An estimate may be passed.
+        // The count may exceed an estimated total.
         Some(if total == 0 { 100.0 } else { (self.done as f64 * 100.0 / total as f64).min(100.0) })
     }
 
@@ -99,14 +99,14 @@ impl Progress {
         by(self.rows).or_else(|| by(self.tables))
     }
 
-    /// Keeps no more items than may be kept.
+    /// Truncates the report to its limits.
     pub fn bounded(mut self) -> Self {
         self.items.truncate(MAX_ITEMS);
         self.gauges.truncate(MAX_GAUGES);
         self
     }
 
-    /// As REST responses and the plugin ABI carry it.
+    /// Encodes the report for REST responses and the plugin ABI.
     pub fn to_json(&self) -> Json {
         let item =
             |item: &ItemProgress| json!({ "name": item.name, "rows": item.rows.json(), "finished": item.finished });
@@ -123,7 +123,7 @@ impl Progress {
         })
     }
 
-    /// The reverse of [`Progress::to_json`]; what is missing or of another type is not known.
+    /// The reverse of [`Progress::to_json`]. A member that is missing or has another type counts as unknown.
     pub fn from_json(json: &Map<String, Json>) -> Self {
         let number = |key: &str| json.get(key).and_then(Json::as_u64);
         let done = |key: &str| json.get(key).and_then(Done::from_json);
@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn progress_survives_its_json() {
+    fn progress_round_trips_through_json() {
         let progress = Progress {
             phase: "snapshot".to_owned(),
             tables: Some(Done { done: 1, total: Some(4) }),
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn estimates_may_be_passed_and_nothing_is_done_at_once() {
+    fn percent_is_capped_and_an_empty_total_is_complete() {
         assert_eq!(Done { done: 5, total: Some(4) }.percent(), Some(100.0));
         assert_eq!(Done { done: 0, total: Some(0) }.percent(), Some(100.0));
         assert_eq!(Done { done: 5, total: None }.percent(), None);

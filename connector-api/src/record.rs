@@ -14,35 +14,34 @@ pub struct Header {
     pub value: Value,
 }
 
-/// Headers in order, which records may share: a clone is a reference, and what changes one copies what is shared. Without an
-/// allocation when there are none.
+/// An ordered list of headers. Clones share the list, which is copied on write. An empty list does not allocate.
 #[derive(Clone, Debug, Default)]
 pub struct Headers(Option<Arc<Vec<Header>>>);
 
 impl Headers {
-    /// None.
+    /// An empty list.
     pub const fn new() -> Self {
         Self(None)
     }
 
-    /// Adds one behind the others.
+    /// Appends a header.
     pub fn push(&mut self, header: Header) {
         self.to_mut().push(header);
     }
 
-    /// The headers for a change.
+    /// Mutable access to the list, which is copied first if it is shared.
     #[inline]
     pub fn to_mut(&mut self) -> &mut Vec<Header> {
         Arc::make_mut(self.0.get_or_insert_default())
     }
 
-    /// Whether others have the same ones in memory.
+    /// Whether the list is shared with a clone.
     #[inline]
     pub fn is_shared(&self) -> bool {
         self.0.as_ref().is_some_and(|headers| Arc::strong_count(headers) > 1)
     }
 
-    /// Whether both are the same in memory, and so surely equal.
+    /// Whether both share the same list, and so are certainly equal.
     #[inline]
     pub fn is_shared_with(&self, other: &Self) -> bool {
         match (&self.0, &other.0) {
@@ -167,13 +166,13 @@ pub struct SinkRecord {
     pub timestamp_type: TimestampType,
     /// Headers.
     pub headers: Headers,
-    /// The topic it was read from, where a transform has changed `topic` (KIP-793). Offsets are always those of this
-    /// one; see [`SinkRecord::original_topic`].
+    /// The topic that the record was read from, if a transform has changed `topic` (KIP-793). Offsets always refer to
+    /// this topic; see [`SinkRecord::original_topic`].
     pub original_topic: Option<Arc<str>>,
 }
 
 impl SinkRecord {
-    /// The topic that `partition` and `offset` belong to: the one it was read from, whatever transforms made of its name.
+    /// The topic that `partition` and `offset` refer to: the one that the record was read from, before any transform.
     #[inline]
     pub fn original_topic(&self) -> &Arc<str> {
         self.original_topic.as_ref().unwrap_or(&self.topic)
@@ -194,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_of_shared_headers_is_nobody_elses() {
+    fn shared_headers_are_copied_on_write() {
         let header = |key: &'static str| Header { key: Str::from_static(key), schema: None, value: Value::Null };
         let first = Headers::from(vec![header("a")]);
         let mut second = first.clone();

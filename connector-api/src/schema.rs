@@ -63,7 +63,7 @@ pub struct Schema {
     pub name: Option<String>,
     /// Version of the named schema.
     pub version: Option<i32>,
-    /// Text for people.
+    /// The documentation.
     pub doc: Option<String>,
     /// Parameters of a logical type (`scale` of a Decimal).
     pub parameters: BTreeMap<String, String>,
@@ -75,7 +75,7 @@ pub struct Schema {
     pub value_schema: Option<Arc<Schema>>,
 }
 
-/// A field of a struct schema; its index is its place in [`Schema::fields`].
+/// A field of a struct schema. Its index is its position in [`Schema::fields`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Field {
     /// Name, unique in its struct.

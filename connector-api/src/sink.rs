@@ -1,4 +1,4 @@
-//! Sinks: from topics to the outside world.
+//! Sinks, which write topics to external systems.
 
 use crate::{
     Config, ConnectorContext, ConnectorError, ConnectorInfo, OffsetChange, OutputRecord, OutputTopic, PlannedWrite,
@@ -15,7 +15,7 @@ pub struct TopicPartition {
     pub partition: i32,
 }
 
-/// A committed position with the text that the sink stored beside it.
+/// A committed position with the metadata that the sink stored with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
     /// Topic partition.
@@ -28,7 +28,7 @@ pub struct Committed {
 
 /// A sink connector: checks configurations and divides the work. See [`crate::SourceConnector`] for the rules.
 pub trait SinkConnector: Send + Sync {
-    /// What it is.
+    /// Describes the connector.
     fn info(&self) -> ConnectorInfo;
 
     /// Starts with a configuration that its [`crate::ConfigDef`] has accepted.
@@ -40,8 +40,8 @@ pub trait SinkConnector: Send + Sync {
     /// A new, not yet started task.
     fn task(&self) -> Box<dyn SinkTask>;
 
-    /// Checks a change of committed offsets, as [`crate::SourceConnector::alter_offsets`]. A sink that keeps offsets of its
-    /// own changes them too; without any partition all of the connector's are to be forgotten.
+    /// Validates a change of committed offsets, like [`crate::SourceConnector::alter_offsets`]. A sink that stores its
+    /// own offsets changes them too. An empty list resets all of the connector's offsets.
     fn alter_offsets(&self, _config: &Config, _changes: &[OffsetChange]) -> Result<bool> {
         Ok(true)
     }
@@ -57,7 +57,7 @@ pub trait SinkConnector: Send + Sync {
         Ok(None)
     }
 
-    /// Releases what `start` took.
+    /// Releases the resources that `start` acquired.
     fn stop(&mut self) {}
 }
 
@@ -69,31 +69,31 @@ pub trait SinkTaskContext: Send + Sync {
     /// The task's number.
     fn task(&self) -> usize;
 
-    /// Asks for a `pre_commit` and commit soon instead of at the next interval.
+    /// Requests an early `pre_commit` and commit, instead of waiting for the next interval.
     fn request_commit(&self);
 
-    /// Sets the wait before a `put` that failed with a retriable error is tried again.
+    /// Sets the delay before a `put` that failed with a retriable error is retried.
     fn set_retry_backoff(&self, backoff: Duration);
 
-    /// True once the task shall stop; long calls check it.
+    /// True once the task must stop. Long calls check it.
     fn cancelled(&self) -> bool;
 
-    /// Tells people something that they should see but that fails nothing. Never a secret (invariant 12).
+    /// Logs a warning that does not fail the task. It must not contain a secret (invariant 12).
     fn warn(&self, text: &str) {
         tracing::warn!(connector = self.connector(), task = self.task(), "{text}");
     }
 
-    /// Hands a record that can't be written to the connector's error handling (Connect's errant record reporter). With
-    /// `Ok` the record counts as handled, by `errors.tolerance=all`, and is in the dead letter queue where there is one:
-    /// the task goes on without it. The error that comes back otherwise is for the task to return from `put`.
+    /// Passes a record that can't be written to the connector's error handling (Connect's errant record reporter). `Ok`
+    /// means that `errors.tolerance=all` has handled it, including the dead letter queue if there is one, and the task
+    /// continues without it. Otherwise the task must return the error from `put`.
     fn report(&self, _record: &SinkRecord, error: ConnectorError) -> Result<()> {
         Err(error)
     }
 
-    /// Waits until the records that were reported, and those that a converter or transform refused, are safe in the dead
-    /// letter queue, where there is one. For a sink that keeps its offsets beside what it writes, to be called before it
-    /// writes one that is past them: otherwise they are waited for before the group's offsets are committed. The error is
-    /// for the task to return.
+    /// Waits until the reported records, and those that a converter or transform rejected, are durable in the dead
+    /// letter queue, if there is one. A sink that stores its offsets with its data calls this before it writes an
+    /// offset past them. For other sinks the runtime waits before it commits the group's offsets. The task must return
+    /// the error.
     fn flush_reports(&self) -> Result<()> {
         Ok(())
     }
@@ -128,9 +128,9 @@ pub trait SinkTaskContext: Send + Sync {
         )))
     }
 
-    /// The id of a topic that the task reads; a topic that is deleted and made again under the same name has another. A sink
-    /// that keeps its offsets beside what it writes keeps the id with them, and refuses in `open` to go on in another topic.
-    /// `None` where it is not known.
+    /// The id of a topic that the task reads; `None` if it is unknown. A topic that is recreated under the same name
+    /// has a new id. So a sink that stores its offsets with its data stores the id too, and fails in `open` if it has
+    /// changed.
     fn topic_id(&self, _topic: &str) -> Option<String> {
         None
     }
@@ -141,12 +141,12 @@ pub trait SinkTaskContext: Send + Sync {
         tracing::error!(connector = self.connector(), task = self.task(), %error, "the task raised an error");
     }
 
-    /// Tells how far the task has come; the last word stands until the next. Cheap enough for once a second, not for each
+    /// Reports the task's progress, replacing the previous report. Cheap enough to call once a second, but not for each
     /// record.
     fn set_progress(&self, _progress: Progress) {}
 
-    /// Reports what keeps the task from its work although none of its calls fails. The list stands in the connector's
-    /// health until the next call replaces it; an empty one says that all is well.
+    /// Reports problems that block the task although none of its calls fails. They appear in the connector's health
+    /// until the next call replaces them; an empty list clears them.
     fn set_problems(&self, _problems: Vec<Problem>) {}
 
     /// Writes records to a topic of the worker's cluster, and waits until they are acknowledged. After a retriable error some
@@ -168,42 +168,42 @@ pub trait SinkTask: Send {
         Ok(())
     }
 
-    /// Takes records in order. They may be buffered; nothing is durable before `pre_commit` says so.
-    /// The same records come again after a retriable error.
+    /// Receives records in order. They may be buffered, and count as durable only once `pre_commit` returns their
+    /// offsets. After a retriable error the same records are passed again.
     fn put(&mut self, records: &[SinkRecord]) -> Result<()>;
 
     /// [`SinkTask::put`] in the [batch layout](crate::abi::batch), for a host that only forwards it.
     #[doc(hidden)]
     fn put_encoded(&mut self, batch: bytes::Bytes) -> Result<()> {
-        self.put(&crate::abi::batch::read_sink(batch)?)
+        self.put(&crate::batch_codec::read_sink(batch)?)
     }
 
-    /// Makes durable what was put and says what to commit: for each partition in `consumed` (the
-    /// next offset after the last `put`) at most that offset, with metadata. Leaving a partition out
-    /// commits nothing for it; an owned partition that is not in `consumed` may be given with the
-    /// offset it has committed already, to store other metadata beside it. All entries are committed by one request.
+    /// Makes the records from `put` durable, and returns the offsets and metadata to commit. `consumed` has the next
+    /// offset of each partition after the last `put`, which a returned offset must not exceed. Nothing is committed for
+    /// an omitted partition. An owned partition that is not in `consumed` may be returned with its already committed
+    /// offset, to store new metadata. All entries are committed in one request.
     fn pre_commit(&mut self, consumed: &[(TopicPartition, i64)]) -> Result<Vec<(TopicPartition, i64, String)>>;
 
-    /// Tells that the last `pre_commit`'s answer is committed.
+    /// Called after the result of the last `pre_commit` has been committed.
     fn committed(&mut self) -> Result<()> {
         Ok(())
     }
 
-    /// Partitions taken away, after a last `pre_commit`. With `lost` they already belong to another
-    /// owner and nothing may be written for them any more.
+    /// Called when partitions are revoked, after a last `pre_commit`. With `lost` they already belong to another owner,
+    /// and nothing more may be written for them.
     fn close(&mut self, _partitions: &[TopicPartition], _lost: bool) -> Result<()> {
         Ok(())
     }
 
     /// A shorter interval between commits than `offset.flush.interval.ms`, for a task whose `pre_commit` is cheap. Lag counts from the
-    /// committed offset, so it then falls as the task writes. Asked once, after `start`.
+    /// committed offset, so it then falls as the task writes. Called once, after `start`.
     fn commit_interval(&self) -> Option<Duration> {
         None
     }
 
     /// With `Some`, the task gets an empty `put` whenever it has had no `put` for this long, so that it can act on time. It also
     /// gets `pre_commit` when nothing new was put: at each commit interval, on request and before `close`. It is never
-    /// suspended. Asked once, after `start`.
+    /// suspended. Called once, after `start`.
     fn idle_put_interval(&self) -> Option<Duration> {
         None
     }
@@ -217,10 +217,10 @@ pub trait SinkTask: Send {
     /// Called on a movable task that is idle and fully committed, so that it can release threads and buffers. Any call may follow.
     fn suspend(&mut self) {}
 
-    /// Called once, last; also after a failed call.
+    /// The last call. It is also made after a call has failed.
     fn stop(&mut self) {}
 
-    /// What it is, for statuses and logs.
+    /// The task's version, for statuses and logs.
     fn version(&self) -> String {
         String::new()
     }

@@ -1,8 +1,8 @@
-//! Sources: from the outside world into topics.
+//! Sources, which read external systems into topics.
 
 use crate::{
     Config, ConnectorContext, ConnectorError, ConnectorInfo, ExactlyOnceSupport, OffsetChange, PreviewLimits, Problem,
-    Progress, Result, SourceOffset, SourcePartition, SourceRecord,
+    Progress, Result, SourceBatch, SourceOffset, SourcePartition, SourceRecord,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -11,7 +11,7 @@ use std::{sync::Arc, time::Duration};
 /// One value serves one configured connector. No call may block for long; the runtime gives each a
 /// deadline and fails the connector when it passes.
 pub trait SourceConnector: Send + Sync {
-    /// What it is.
+    /// Describes the connector.
     fn info(&self) -> ConnectorInfo;
 
     /// Starts with a configuration that its [`crate::ConfigDef`] has accepted.
@@ -34,8 +34,8 @@ pub trait SourceConnector: Send + Sync {
         true
     }
 
-    /// Checks a change of stored offsets; `Ok(true)` when the connector vouches for it, `Ok(false)`
-    /// when it has no opinion, an error when it refuses.
+    /// Validates a change of stored offsets. Returns `Ok(true)` if the connector confirms it, `Ok(false)` if it does
+    /// not check offsets, and an error to reject it.
     fn alter_offsets(&self, _config: &Config, _changes: &[OffsetChange]) -> Result<bool> {
         Ok(false)
     }
@@ -46,60 +46,8 @@ pub trait SourceConnector: Send + Sync {
         Ok(None)
     }
 
-    /// Releases what `start` took.
+    /// Releases the resources that `start` acquired.
     fn stop(&mut self) {}
-}
-
-/// A poll's records and the offsets that become true once they are acknowledged.
-///
-/// Invariant 7: the offset of a [`Checkpoint`] is committed only after the records before it, in this
-/// batch and in all earlier ones, have been acknowledged by the log: all of them, or those of its own
-/// source partition, as its [`Reach`] says.
-#[derive(Debug, Default)]
-pub struct SourceBatch {
-    /// Records in order.
-    pub records: Vec<SourceRecord>,
-    /// Offsets, ordered by `after`.
-    pub checkpoints: Vec<Checkpoint>,
-}
-
-/// "The first `after` records of this batch bring `partition` to `offset`".
-#[derive(Clone, Debug)]
-pub struct Checkpoint {
-    /// How many records of the batch stand before it; may be 0 or all of them.
-    pub after: usize,
-    /// Source partition.
-    pub partition: Arc<SourcePartition>,
-    /// Source offset.
-    pub offset: SourceOffset,
-    /// Which records before it the offset stands for.
-    pub reach: Reach,
-}
-
-impl Checkpoint {
-    /// One that waits for all records before it.
-    pub fn new(after: usize, partition: Arc<SourcePartition>, offset: SourceOffset) -> Self {
-        Self { after, partition, offset, reach: Reach::All }
-    }
-
-    /// The same, but it waits for records of its own partition only: see what [`Reach::Partition`] asks of the task.
-    #[must_use]
-    pub fn of_its_partition(self) -> Self {
-        Self { reach: Reach::Partition, ..self }
-    }
-}
-
-/// Which records a [`Checkpoint`]'s offset waits for.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Reach {
-    /// All that were handed over before it. Always right.
-    #[default]
-    All,
-    /// Only records of its own source partition, so that a topic partition which is stuck holds back no other
-    /// source partition. The task vouches that all records between the checkpoint before this one, of whatever
-    /// partition, and this one belong to this one's partition, and that the offset says nothing of other partitions'
-    /// records.
-    Partition,
 }
 
 /// Where a record was written.
@@ -134,12 +82,12 @@ pub struct TransactionEnd {
 }
 
 impl TransactionEnd {
-    /// Commits after so many records of the batch.
+    /// Commits after the first `after` records of the batch.
     pub fn commit(after: usize) -> Self {
         Self { after, is_abort: false }
     }
 
-    /// Aborts after so many records of the batch.
+    /// Aborts after the first `after` records of the batch.
     pub fn abort(after: usize) -> Self {
         Self { after, is_abort: true }
     }
@@ -156,27 +104,33 @@ pub trait SourceTaskContext: Send + Sync {
     /// The committed offset of each partition, in order; `None` where there is none.
     fn offsets(&self, partitions: &[SourcePartition]) -> Result<Vec<Option<SourceOffset>>>;
 
-    /// True once the task shall stop; a `poll` that waits checks it at least each 100 ms, or waits on
+    /// True once the task must stop. A `poll` that blocks checks it at least every 100 ms, or blocks in
     /// [`SourceTaskContext::wait`].
     fn cancelled(&self) -> bool;
 
-    /// Sleeps up to `timeout` and returns early when the task shall stop, and then with `true`. It may return early for
-    /// other reasons.
+    /// Sleeps for up to `timeout`. Returns `true` early if the task must stop. It may also return early for other
+    /// reasons.
     fn wait(&self, timeout: Duration) -> bool;
 
-    /// Ends a running [`SourceTaskContext::wait`], or the next one, early: for a task that waits for something outside of
-    /// the process, which can so sleep for as long as a poll may. Where there is none a task wakes by itself.
+    /// A function that ends the current or the next [`SourceTaskContext::wait`] early. With it, a task that waits for
+    /// an external event can sleep for the whole poll. With `None` the task must wake up periodically.
     fn waker(&self) -> Option<Arc<dyn Fn() + Send + Sync>> {
         None
     }
 
-    /// Asks for calls of [`SourceTask::acknowledged`]. False where the runtime makes none: [`SourceTask::committed`] is then
-    /// the first word of a record that is in the log.
-    fn tell_acknowledged(&self) -> bool {
+    /// Requests calls of [`SourceTask::acknowledged`]. Returns false if the runtime makes none;
+    /// [`SourceTask::committed`] is then the first notice that a record is in the log.
+    fn request_acknowledged(&self) -> bool {
         false
     }
 
-    /// Asks for calls of [`SourceTask::records_committed`] and [`SourceTask::offsets_flushed`]. Call it in `start`. False if the
+    /// The former name of [`Self::request_acknowledged`].
+    #[deprecated(note = "renamed to `request_acknowledged`")]
+    fn tell_acknowledged(&self) -> bool {
+        self.request_acknowledged()
+    }
+
+    /// Requests calls of [`SourceTask::records_committed`] and [`SourceTask::offsets_flushed`]. Call it in `start`. False if the
     /// runtime makes none.
     fn request_record_metadata(&self) -> bool {
         false
@@ -188,7 +142,7 @@ pub trait SourceTaskContext: Send + Sync {
         false
     }
 
-    /// Tells people something that they should see but that fails nothing. Never a secret (invariant 12).
+    /// Logs a warning that does not fail the task. It must not contain a secret (invariant 12).
     fn warn(&self, text: &str) {
         tracing::warn!(connector = self.connector(), task = self.task(), "{text}");
     }
@@ -199,22 +153,22 @@ pub trait SourceTaskContext: Send + Sync {
         tracing::error!(connector = self.connector(), task = self.task(), %error, "the task raised an error");
     }
 
-    /// Tells how far the task has come; the last word stands until the next. Cheap enough for once a second, not for each
+    /// Reports the task's progress, replacing the previous report. Cheap enough to call once a second, but not for each
     /// record.
     fn set_progress(&self, _progress: Progress) {}
 
-    /// Reports what keeps the task from its work although none of its calls fails. The list stands in the connector's
-    /// health until the next call replaces it; an empty one says that all is well.
+    /// Reports problems that block the task although none of its calls fails. They appear in the connector's health
+    /// until the next call replaces them; an empty list clears them.
     fn set_problems(&self, _problems: Vec<Problem>) {}
 
-    /// Says that the task takes signals from now on, asking for them by [`SourceTaskContext::take_signals`]: those of the
-    /// worker's REST interface, and those of a topic where it is given. An error where the runtime has none.
+    /// Enables signals, which the task then reads with [`SourceTaskContext::take_signals`]. They come from the worker's
+    /// REST interface, and from `topic` if it is given. Fails if the runtime does not support signals.
     fn accept_signals(&self, _topic: Option<&SignalTopic>) -> Result<()> {
         Err(ConnectorError::fatal("this runtime does not deliver signals"))
     }
 
-    /// Gives the runtime a way to say at once that a signal can't be followed, to who asks for it by the REST interface. It
-    /// must not block; what it lets pass may still be refused later.
+    /// Sets a check with which the runtime rejects an invalid signal at once, in the REST response. It must not block.
+    /// The task may still reject a signal that passes it.
     fn check_signals(&self, _check: SignalCheck) {}
 
     /// The signals that came since the last call, in order.
@@ -250,25 +204,25 @@ pub trait SourceTaskContext: Send + Sync {
 pub struct SignalTopic {
     /// Topic.
     pub topic: String,
-    /// Key that its records must have; others are for other tasks.
+    /// The key that signals must have. Records with other keys are for other tasks.
     pub key: String,
-    /// For each partition the offset of the first record that counts. Of partitions that are not named, what comes from
-    /// now on counts; a signal without a text tells where that is.
+    /// The offset of the first signal in each partition. Unlisted partitions are read from their current end, which an
+    /// empty signal then reports.
     pub from: Vec<(i32, i64)>,
 }
 
-/// Tells why a signal can't be followed.
+/// Validates a signal. The error explains why it can't be executed.
 pub type SignalCheck = Arc<dyn Fn(&TaskSignal) -> Result<()> + Send + Sync>;
 
-/// Something that a running task is asked to do.
+/// A command for a running task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskSignal {
     /// Its name, for logs.
     pub id: String,
-    /// What it asks for: JSON, `{"type": ..., "data": {...}}`; empty when it only tells a position.
+    /// The command as JSON, `{"type": ..., "data": {...}}`; empty if the signal only reports a position.
     pub text: String,
-    /// Of a topic's record: its partition and the offset of the next one. The task keeps it with its source offset and
-    /// gives it back by [`SignalTopic::from`].
+    /// For a signal from a topic: its partition and the next offset. The task stores this in its source offset, and
+    /// passes it back in [`SignalTopic::from`].
     pub next: Option<(i32, i64)>,
 }
 
@@ -277,26 +231,27 @@ pub trait SourceTask: Send {
     /// Called once, first.
     fn start(&mut self, context: Arc<dyn SourceTaskContext>, config: Config) -> Result<()>;
 
-    /// The next records. Waits for some, but no longer than about `max_wait`; an empty batch says
+    /// Returns the next records. Waits for records, but no longer than about `max_wait`; an empty batch means that
     /// there are none yet. `max_wait` is a hint that keeps pause, stop and offset commits prompt.
     fn poll(&mut self, max_wait: Duration) -> Result<SourceBatch>;
 
-    /// [`SourceTask::poll`] in the [batch layout](crate::abi::batch), for a host that only forwards it. No bytes are an empty batch.
+    /// [`SourceTask::poll`] in the [batch layout](crate::abi::batch), for a host that only forwards it. An empty result
+    /// is an empty batch.
     #[doc(hidden)]
     fn poll_encoded(&mut self, max_wait: Duration) -> Result<bytes::Bytes> {
         let batch = self.poll(max_wait)?;
         if batch.records.is_empty() && batch.checkpoints.is_empty() {
             return Ok(bytes::Bytes::new());
         }
-        Ok(crate::abi::batch::write_source(&batch)?.into())
+        Ok(crate::batch_codec::write_source(&batch)?.into())
     }
 
-    /// Tells up to which offsets all records are in the log, soon after they are and before the offsets are committed: for a
-    /// task that answers who sent them. The same offset may come again. Called after a poll, and only where
-    /// [`SourceTaskContext::tell_acknowledged`] has asked for it.
+    /// Reports the offsets up to which all records are in the log, soon after they are written and before the offsets
+    /// are committed. It serves a task that must respond to the records' senders. An offset may be reported again.
+    /// Called after a poll, and only after [`SourceTaskContext::request_acknowledged`].
     fn acknowledged(&mut self, _offsets: &[(Arc<SourcePartition>, SourceOffset)]) {}
 
-    /// Tells which offsets are now committed in the offsets topic.
+    /// Called with the offsets that have been committed to the offsets topic.
     fn committed(&mut self, _offsets: &[(Arc<SourcePartition>, SourceOffset)]) -> Result<()> {
         Ok(())
     }
@@ -332,10 +287,10 @@ pub trait SourceTask: Send {
         None
     }
 
-    /// Called once, last; also after a failed call.
+    /// The last call. It is also made after a call has failed.
     fn stop(&mut self) {}
 
-    /// What it is, for statuses and logs.
+    /// The task's version, for statuses and logs.
     fn version(&self) -> String {
         String::new()
     }

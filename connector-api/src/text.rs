@@ -13,7 +13,7 @@ impl Str {
         Self(Bytes::from_static(text.as_bytes()))
     }
 
-    /// Text over `bytes`, checked to be UTF-8; gives the bytes back when they are not.
+    /// Wraps `bytes` if they are valid UTF-8, and otherwise returns them.
     #[inline]
     pub fn from_utf8(bytes: Bytes) -> Result<Self, Bytes> {
         // Below 64 bytes, `simdutf8` calls the standard library's slower check.
@@ -35,13 +35,13 @@ impl Str {
         unsafe { std::str::from_utf8_unchecked(&self.0) }
     }
 
-    /// The bytes behind the text, shared.
+    /// The underlying shared bytes.
     #[inline]
     pub fn as_bytes(&self) -> &Bytes {
         &self.0
     }
 
-    /// The bytes behind the text.
+    /// Converts into the underlying bytes.
     #[inline]
     pub fn into_bytes(self) -> Bytes {
         self.0

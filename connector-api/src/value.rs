@@ -4,10 +4,10 @@ use crate::{Schema, Str};
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// A value; its schema, if it has one, stands beside it in the record.
+/// A value. Its schema, if it has one, is stored next to it in the record.
 ///
-/// Logical types are held by their base type and told by the schema's name: a Decimal is `Bytes`
-/// (unscaled, big-endian two's complement), a Date and a Time are `Int32`, a Timestamp is `Int64`.
+/// A logical type is stored as its base type, and identified by the schema's name: a Decimal is `Bytes` (unscaled,
+/// big-endian two's complement), a Date and a Time are `Int32`, a Timestamp is `Int64`.
 #[derive(Clone, Debug, Default, PartialEq)]
 // A word-sized tag costs no space and aligns every payload. With a one-byte tag, each move through a `Result` is a
 // misaligned copy that stalls on the stores before it.
@@ -30,7 +30,7 @@ pub enum Value {
     Float32(f32),
     /// Double-precision floating point.
     Float64(f64),
-    /// Text.
+    /// A string.
     String(Str),
     /// Raw bytes.
     Bytes(Bytes),
@@ -52,7 +52,7 @@ pub struct Struct {
 }
 
 impl Value {
-    /// Text value.
+    /// A string value.
     pub fn string(text: impl Into<Str>) -> Self {
         Self::String(text.into())
     }

@@ -1,4 +1,4 @@
-//! What `#[config(...)]` says on a field.
+//! Parses the `#[config(...)]` attributes of a field.
 
 use syn::{Attribute, Expr, ExprLit, ExprUnary, Lit, LitStr, Path, Result, Token, UnOp, punctuated::Punctuated};
 
@@ -73,7 +73,7 @@ fn number(expression: &Expr) -> Result<f64> {
     }
 }
 
-/// The doc comment: lines of a paragraph joined, paragraphs apart by a line break.
+/// The doc comment, with the lines of each paragraph joined and a line break between paragraphs.
 fn documentation(attributes: &[Attribute]) -> String {
     let mut text = String::new();
     for attribute in attributes.iter().filter(|attribute| attribute.path().is_ident("doc")) {

@@ -1,4 +1,4 @@
-//! The code behind `#[derive(ConnectorConfig)]`.
+//! Implements `#[derive(ConnectorConfig)]`.
 
 use crate::attributes::FieldAttributes;
 use proc_macro2::TokenStream;
@@ -6,7 +6,7 @@ use quote::{format_ident, quote};
 use std::collections::{HashMap, HashSet};
 use syn::{Data, DeriveInput, Error, Field, Fields, Ident, LitStr, Path, Result, Type, spanned::Spanned};
 
-/// One field with the key it stands for.
+/// A field and its configuration key.
 struct KeyField<'a> {
     ident: &'a Ident,
     kind: &'a Type,
@@ -47,7 +47,7 @@ pub(crate) fn derive(input: &DeriveInput) -> Result<TokenStream> {
             }
 
             fn read(reader: &mut ::levada_connector_api::config::Reader<'_>) -> ::std::option::Option<Self> {
-                // All are read before the first missing one ends it: every error is told at once.
+                // Reads all fields before returning, so that every error is reported at once.
                 #(let #idents = #reads;)*
                 ::std::option::Option::Some(Self { #(#idents: #idents?),* })
             }

@@ -1,4 +1,4 @@
-//! The code behind `#[derive(ConfigEnum)]`.
+//! Implements `#[derive(ConfigEnum)]`.
 
 use proc_macro2::TokenStream;
 use quote::quote;

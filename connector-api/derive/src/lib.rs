@@ -8,7 +8,7 @@ mod enumeration;
 use proc_macro::TokenStream;
 use syn::{DeriveInput, parse_macro_input};
 
-/// Writes `ConnectorConfig` for a struct with named fields.
+/// Derives `ConnectorConfig` for a struct with named fields.
 ///
 /// Each field is a key. Its doc comment is the key's documentation; its type decides Connect's type
 /// (`String`, `bool`, `i16`, `i32`, `i64`, `f64`, `Duration` for milliseconds, `Vec<String>`,
@@ -36,8 +36,8 @@ pub fn connector_config(input: TokenStream) -> TokenStream {
     config::derive(&parse_macro_input!(input as DeriveInput)).unwrap_or_else(syn::Error::into_compile_error).into()
 }
 
-/// Writes `ConfigEnum` for an enum of unit variants: `KeepAll` is `keep-all`, unless
-/// `#[config(name = "...")]` on the variant says otherwise.
+/// Derives `ConfigEnum` for an enum of unit variants. `KeepAll` becomes `keep-all`, unless the variant has
+/// `#[config(name = "...")]`.
 #[proc_macro_derive(ConfigEnum, attributes(config))]
 pub fn config_enum(input: TokenStream) -> TokenStream {
     enumeration::derive(&parse_macro_input!(input as DeriveInput)).unwrap_or_else(syn::Error::into_compile_error).into()

@@ -8,7 +8,7 @@ use std::ffi::c_void;
 pub struct StructDescription {
     /// Its C name.
     pub name: &'static str,
-    /// Its documentation, a line each.
+    /// Its documentation, line by line.
     pub doc: &'static [&'static str],
     /// Its members in order.
     pub members: Vec<MemberDescription>,
@@ -21,7 +21,7 @@ pub struct StructDescription {
 pub struct MemberDescription {
     /// Its name.
     pub name: &'static str,
-    /// Its documentation, a line each.
+    /// Its documentation, line by line.
     pub doc: &'static [&'static str],
     /// Its declaration in C, without the semicolon.
     pub declaration: String,
@@ -65,13 +65,6 @@ impl<T: CType> CType for *mut T {
 impl<T: CType> CType for *const T {
     fn c_name() -> String {
         format!("const {} *", T::c_name())
-    }
-}
-
-/// A pointer to constant pointers: C writes the inner `const` last.
-impl<T: CType> CType for *const super::layout::Pointer<T> {
-    fn c_name() -> String {
-        format!("const {} *const *", T::c_name())
     }
 }
 

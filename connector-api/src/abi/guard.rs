@@ -1,4 +1,4 @@
-//! What stands around every call that comes in over the boundary, on either side.
+//! The guard around every incoming call at the boundary, on either side.
 
 use crate::{
     ConnectorError, Result,
@@ -12,17 +12,17 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
-/// Runs `body` and puts its result, or the text of its error or panic, into `out`.
+/// Runs `body`, and writes its result or the message of its error or panic to `out`.
 ///
 /// # Safety
-/// `out` is null or points to a buffer that may be written; what it held needs no release.
+/// `out` is null or points to a writable buffer whose previous content needs no release.
 pub(super) unsafe fn guard(out: *mut Buffer, body: impl FnOnce() -> Result<Vec<u8>>) -> Status {
     let (status, bytes) = match caught(body) {
         Ok(bytes) => (status::OK, bytes),
         Err(error) => (status::of_error(&error), status::text_of(&error).into_bytes()),
     };
     if !out.is_null() && !bytes.is_empty() {
-        // SAFETY: the caller vouches for `out`.
+        // SAFETY: the caller guarantees that `out` is writable.
         unsafe { out.write(Buffer::of(bytes)) };
     }
     status
@@ -32,7 +32,7 @@ pub(super) unsafe fn guard(out: *mut Buffer, body: impl FnOnce() -> Result<Vec<u
 pub(super) fn caught<T>(body: impl FnOnce() -> Result<T>) -> Result<T> {
     catch_unwind(AssertUnwindSafe(body)).unwrap_or_else(|payload| {
         let text = panic_text(&*payload);
-        // A payload may panic when it is dropped; that one is kept.
+        // Dropping a panic payload may panic again. The second payload is leaked.
         if let Err(second) = catch_unwind(AssertUnwindSafe(|| drop(payload))) {
             std::mem::forget(second);
         }

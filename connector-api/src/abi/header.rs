@@ -1,5 +1,5 @@
-//! Prints `connector.h` from [`super::layout`]. `cargo xtask header` writes it; a test holds the committed
-//! file to it.
+//! Generates `connector.h` from [`super::layout`]. `cargo xtask header` writes it, and a test checks the committed
+//! file.
 
 use super::{
     describe::StructDescription,
@@ -103,15 +103,15 @@ extern \"C\" {
 ";
 
 const STATUSES: &str = "
-/* What calls return. On LEVADA_OK `out` holds the result, else an error string: the message, then after a
- * zero byte each the causes underneath. CONFIG: the configuration is wrong. RETRIABLE: the same call may
+/* Status codes. On LEVADA_OK `out` holds the result, else an error string: the message, followed by its
+ * causes, each after a zero byte. CONFIG: the configuration is wrong. RETRIABLE: the same call may
  * work later. DATA: the input can't be handled. FATAL: anything else. CANCELLED: the task was asked to stop. */
 #define LEVADA_OK 0
 ";
 
 const CAUSED_BY: &str = "
-/* A failure whose first cause is of a kind of its own (minor version 5; before, it counts as LEVADA_FATAL):
- * LEVADA_CAUSED_BY(LEVADA_FATAL, LEVADA_RETRIABLE) fails the task after its own tries are used up, and the
+/* A failure whose first cause has its own kind (minor version 5; older daemons treat it as LEVADA_FATAL):
+ * LEVADA_CAUSED_BY(LEVADA_FATAL, LEVADA_RETRIABLE) fails the task once its own retries are exhausted, and the
  * daemon's restart policy starts it again later. */
 #define LEVADA_CAUSED_BY(failure, cause) ((failure) | (cause) << 8)
 ";

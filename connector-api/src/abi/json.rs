@@ -1,5 +1,5 @@
-//! What crosses as JSON: configurations, what a connector says of itself, offsets, partitions. Small and
-//! rare things; records have a layout of their own ([`super::batch`]).
+//! The JSON forms of configurations, connector descriptions, offsets and partitions. These are small and rare; records
+//! have a binary layout ([`super::batch`]).
 
 pub(super) mod v7;
 
@@ -11,17 +11,17 @@ use crate::{
 use serde_json::{Map, Value as Json, json};
 use std::sync::Arc;
 
-/// What can't be read as what it should be.
+/// The error for a value that does not have the expected form.
 fn misfit(what: &str) -> ConnectorError {
     ConnectorError::fatal(format!("the other side of the plugin interface returned {what} in an unreadable form"))
 }
 
-/// Reads JSON of any bytes; no bytes are `empty`.
+/// Parses untrusted JSON. Empty input is allowed.
 pub fn parse(bytes: &[u8], what: &str) -> Result<Json> {
     serde_json::from_slice(bytes).map_err(|error| misfit(what).caused_by(error))
 }
 
-/// Text of a JSON value.
+/// Serializes a JSON value.
 pub fn bytes(value: &Json) -> Vec<u8> {
     value.to_string().into_bytes()
 }
@@ -47,7 +47,7 @@ pub fn to_configs(value: Json) -> Result<Vec<Config>> {
     list.into_iter().map(to_config).collect()
 }
 
-/// What a connector says of itself.
+/// Encodes a connector's description.
 pub fn of_info(info: &ConnectorInfo) -> Json {
     json!({
         "class": info.class,
@@ -57,7 +57,7 @@ pub fn of_info(info: &ConnectorInfo) -> Json {
     })
 }
 
-/// Reads [`of_info`]; what a writer left out has its usual value.
+/// Reads [`of_info`]. A missing member has its default.
 pub fn to_info(value: &Json, kind: ConnectorKind) -> Result<ConnectorInfo> {
     let class = text(value, "class").filter(|class| !class.trim().is_empty()).ok_or_else(|| misfit("its class"))?;
     let keys = match value.get("config") {
@@ -74,7 +74,7 @@ pub fn to_info(value: &Json, kind: ConnectorKind) -> Result<ConnectorInfo> {
     })
 }
 
-/// A topic of signals.
+/// Encodes a signal topic.
 pub fn of_signal_topic(topic: Option<&SignalTopic>) -> Json {
     topic.map_or(Json::Null, |topic| json!({ "topic": topic.topic, "key": topic.key, "from": topic.from }))
 }
@@ -97,7 +97,7 @@ fn place(value: &Json) -> Option<(i32, i64)> {
     Some((i32::try_from(partition).ok()?, offset))
 }
 
-/// Signals.
+/// Encodes signals.
 pub fn of_signals(signals: &[TaskSignal]) -> Json {
     signals.iter().map(|signal| json!({ "id": signal.id, "text": signal.text, "next": signal.next })).collect()
 }
@@ -138,7 +138,7 @@ fn of_key(key: &Key) -> Json {
     })
 }
 
-/// A function can't cross; the library's own `validate` tells what it finds.
+/// A function can't cross the boundary, so the library's own `validate` reports its errors.
 fn of_check(check: &Check) -> Json {
     match check {
         Check::Any | Check::Custom(_) => Json::Null,
@@ -204,7 +204,7 @@ fn named<T: Copy>(all: &[T], name: fn(T) -> &'static str, text: &str) -> Option<
     all.iter().copied().find(|known| name(*known).eq_ignore_ascii_case(text))
 }
 
-/// What is wrong with a configuration.
+/// Encodes the errors of a configuration.
 pub fn of_key_errors(errors: &[KeyError]) -> Json {
     errors.iter().map(|error| json!({ "key": error.key, "message": error.message })).collect()
 }
@@ -271,7 +271,7 @@ fn to_topic_partition(value: &Json) -> Result<TopicPartition> {
     Ok(TopicPartition { topic: Arc::from(topic), partition: partition.ok_or_else(|| misfit("a partition"))? })
 }
 
-/// Partitions gained, and all that are held.
+/// Encodes the newly assigned partitions and all owned ones.
 pub fn of_open(added: &[Committed], owned: &[TopicPartition]) -> Json {
     let added: Json = added
         .iter()

@@ -1,8 +1,8 @@
-//! The structs that cross the boundary. `connector.h` is printed from this file.
+//! The structs that cross the boundary. `connector.h` is generated from this file.
 //!
-//! Rules that make it last: a struct only grows at its end and says its size first, so each side knows
-//! how much the other has; a call that may be missing is null; nobody frees what the other allocated,
-//! but calls its `release`; no panic and no C++ exception crosses.
+//! Compatibility rules: a struct grows only at its end and starts with its size, so each side knows which members the
+//! other has. An optional function is null if absent. Memory is freed only through its allocator's `release`. No panic
+//! and no C++ exception crosses the boundary.
 
 mod v7;
 
@@ -12,7 +12,7 @@ pub use v7::{
     ConnectorContextV7, ConnectorV7, Log, SignalCheck, SinkContextV7, SinkTaskV7, SourceContextV7, SourceTaskV7,
 };
 
-/// First eight bytes of the entry: `LEVADA` and two bytes that no text has.
+/// The first eight bytes of the entry: `LEVADA` and two bytes that do not occur in text.
 pub const MAGIC: u64 = u64::from_le_bytes(*b"LEVADA\x01\xFE");
 /// The ABI's major version; a library with another one is rejected. It stays 0 until a second placement
 /// and a connector other than the file connectors have used it.
@@ -29,19 +29,26 @@ pub const KIND_SOURCE: u32 = 1;
 /// [`Connector::kind`] of a sink.
 pub const KIND_SINK: u32 = 2;
 
-/// What a call returns: 0, or how it failed, and maybe why ([`super::status`]).
+/// The result of a call: 0, or the kind of the failure and perhaps of its cause ([`super::status`]).
 pub type Status = i32;
 
 /// A `*const T` inside an array of pointers.
 #[repr(transparent)]
 pub struct Pointer<T>(pub *const T);
 
+/// A pointer to constant pointers: C writes the inner `const` last.
+impl<T: CType> CType for *const Pointer<T> {
+    fn c_name() -> String {
+        format!("const {} *const *", T::c_name())
+    }
+}
+
 /// An instance, opaque to the other side.
 pub type Handle = *mut c_void;
 
 abi_struct! {
-    /// Bytes that belong to the caller and are valid until the call returns. Text is UTF-8 without a
-    /// closing zero. `data` may be null when `len` is 0.
+    /// Bytes that belong to the caller and are valid until the call returns. Strings are UTF-8 without a terminating
+    /// zero. `data` may be null when `len` is 0.
     #[derive(Clone, Copy, Debug)]
     struct Slice = "levada_slice" {
         /// First byte.
@@ -50,28 +57,28 @@ abi_struct! {
         len: usize,
     } calls {}
 
-    /// Bytes handed over. Who receives it calls `release(owner, data, len)` once, on any thread, when it
-    /// needs the bytes no more; a null `release` says that there is nothing to free (static data).
-    /// A receiver hands in a buffer of zeros to be filled.
+    /// Bytes whose ownership is transferred. The receiver calls `release(owner, data, len)` once, on any thread, when
+    /// it no longer needs them. A null `release` means that there is nothing to free (static data). The receiver passes
+    /// in a zeroed buffer to be filled.
     #[derive(Debug)]
     struct Buffer = "levada_buffer" {
         /// First byte.
         data: *mut u8,
         /// Number of bytes.
         len: usize,
-        /// Whatever `release` needs.
+        /// An opaque argument for `release`.
         owner: *mut c_void,
     } calls {
         /// Frees the bytes.
         release(owner: *mut c_void, data: *mut u8, len: usize) -> ();
     }
 
-    /// What the daemon offers a source task. It belongs to the task from `start` on, also when `start`
-    /// fails, and is valid until the task calls `release`. All calls may come from any thread.
+    /// The daemon's services for a source task. The task owns it from `start` on, even if `start` fails, and it is
+    /// valid until the task calls `release`. All functions may be called from any thread.
     struct SourceContext = "levada_source_context" {
         /// Size of this struct in the daemon.
         struct_size: u32,
-        /// Number of the task.
+        /// The task's index.
         task: u32,
         /// First argument of the calls.
         handle: *mut c_void,
@@ -81,74 +88,76 @@ abi_struct! {
         /// Committed offsets. `partitions`: JSON array of source partitions. Result: JSON array of as many
         /// offsets, null where there is none.
         offsets(handle: *mut c_void, partitions: Slice, out: *mut Buffer) -> i32;
-        /// 1 once the task shall stop, 0 before. Long calls ask at least each 100 ms.
+        /// Returns 1 once the task must stop, and 0 before. Long calls check it at least every 100 ms.
         cancelled(handle: *mut c_void) -> i32;
-        /// Sleeps up to `timeout_ms`; returns 1, and early, when the task shall stop.
+        /// Sleeps for up to `timeout_ms`. Returns 1 early if the task must stop.
         wait(handle: *mut c_void, timeout_ms: u64) -> i32;
-        /// Tells people something that fails nothing. Never a secret.
+        /// Logs a warning that does not fail the task. It must not contain a secret.
         warn(handle: *mut c_void, text: Slice) -> ();
-        /// Gives the context back; nothing of it may be used after that.
+        /// Releases the context, which must not be used afterwards.
         release(handle: *mut c_void) -> ();
-        /// May be missing (minor version 2). Tells how far the task has come: JSON object {"phase", "tables", "rows",
+        /// May be missing (minor version 2). Reports the task's progress: JSON object {"phase", "tables", "rows",
         /// "eta_ms", "lag_ms", "lag_bytes", "items"}, each of them optional (docs/reference/plugin-abi.md).
         progress(handle: *mut c_void, progress: Slice) -> ();
-        /// May be missing (minor version 4). The task takes signals from now on. `topic`: JSON null, or an object {"topic",
-        /// "key", "from": [[partition, offset]]}: that topic's records with that key are signals too, from these offsets on.
+        /// May be missing (minor version 4). Enables signals for the task. `topic`: JSON null, or an object {"topic",
+        /// "key", "from": [[partition, offset]]}. That topic's records with that key are then signals too, starting at
+        /// these offsets.
         accept_signals(handle: *mut c_void, topic: Slice, out: *mut Buffer) -> i32;
         /// May be missing (minor version 4). The signals since the last call: JSON array of {"id", "text", "next":
-        /// [partition, offset] or null}; one without a text only tells a position.
+        /// [partition, offset] or null}. A signal with an empty "text" only reports a position.
         take_signals(handle: *mut c_void, out: *mut Buffer) -> i32;
-        /// May be missing (minor version 6). What keeps the task from its work although no call fails: JSON array of
-        /// {"severity": "note", "degraded" or "stalled", "text": cause and fix}. It stands in the connector's health until
-        /// the next call replaces it; an empty array says that all is well.
+        /// May be missing (minor version 6). Reports problems that block the task although no call fails: JSON array of
+        /// {"severity": "note", "degraded" or "stalled", "text": cause and fix}. They appear in the connector's health
+        /// until the next call replaces them; an empty array clears them.
         problems(handle: *mut c_void, problems: Slice) -> ();
     }
 
-    /// What the daemon offers a sink task; the rules are those of the source's context.
+    /// The daemon's services for a sink task. The rules are those of the source's context.
     struct SinkContext = "levada_sink_context" {
         /// Size of this struct in the daemon.
         struct_size: u32,
-        /// Number of the task.
+        /// The task's index.
         task: u32,
         /// First argument of the calls.
         handle: *mut c_void,
         /// Name of the connector; valid until `release`.
         connector: Slice,
     } calls {
-        /// Asks for `pre_commit` and a commit soon.
+        /// Requests an early `pre_commit` and commit.
         request_commit(handle: *mut c_void) -> ();
-        /// Sets the wait before a `put` that failed with LEVADA_RETRIABLE is tried again.
+        /// Sets the delay before a `put` that failed with LEVADA_RETRIABLE is retried.
         set_retry_backoff(handle: *mut c_void, backoff_ms: u64) -> ();
-        /// 1 once the task shall stop, 0 before.
+        /// Returns 1 once the task must stop, and 0 before.
         cancelled(handle: *mut c_void) -> i32;
-        /// Tells people something that fails nothing. Never a secret.
+        /// Logs a warning that does not fail the task. It must not contain a secret.
         warn(handle: *mut c_void, text: Slice) -> ();
-        /// Gives the context back; nothing of it may be used after that.
+        /// Releases the context, which must not be used afterwards.
         release(handle: *mut c_void) -> ();
-        /// May be missing (minor version 2). Hands a record that can't be written to the connector's error handling:
-        /// `record` is a sink batch of that record, `status` and `text` say how it failed, as a call of the task would.
-        /// With 0 the record counts as handled; another status, with its text in `out`, is for `put` to return.
+        /// May be missing (minor version 2). Passes a record that can't be written to the connector's error handling.
+        /// `record` is a sink batch with that record; `status` and `text` describe the failure, as for a call of the
+        /// task. If it returns 0 the record counts as handled. Otherwise `put` must return that status, with the
+        /// message in `out`.
         report(handle: *mut c_void, record: Slice, status: i32, text: Slice, out: *mut Buffer) -> i32;
-        /// May be missing (minor version 2). Tells how far the task has come: JSON object {"phase", "tables", "rows",
+        /// May be missing (minor version 2). Reports the task's progress: JSON object {"phase", "tables", "rows",
         /// "eta_ms", "lag_ms", "lag_bytes", "items"}, each of them optional (docs/reference/plugin-abi.md).
         progress(handle: *mut c_void, progress: Slice) -> ();
-        /// May be missing (minor version 3). Reading continues at `offset` in an assigned partition, whatever its group has
-        /// committed, before the next `put`. Before minor version 7 it may be called in `open` only. Another status than 0,
-        /// with its text in `out`, rejects.
+        /// May be missing (minor version 3). Moves an assigned partition to `offset` before the next `put`, whatever
+        /// its group has committed. Before minor version 7 it may be called only in `open`. A status other than 0 means
+        /// that the seek was rejected, with the message in `out`.
         seek(handle: *mut c_void, topic: Slice, partition: i32, offset: i64, out: *mut Buffer) -> i32;
-        /// May be missing (minor version 5). Waits until the records that were reported, and those that a converter or
-        /// transform rejected, are safe in the dead letter queue. A sink that keeps its offsets itself calls it before it
-        /// writes one that is past them; another status than 0, with its text in `out`, is for the task to return.
+        /// May be missing (minor version 5). Waits until the reported records, and those that a converter or transform
+        /// rejected, are durable in the dead letter queue. A sink that stores its own offsets calls it before it writes
+        /// an offset past them. The task must return a status other than 0, with the message in `out`.
         flush_reports(handle: *mut c_void, out: *mut Buffer) -> i32;
-        /// May be missing (minor version 6). As the source's.
+        /// May be missing (minor version 6). The same as in the source's context.
         problems(handle: *mut c_void, problems: Slice) -> ();
-        /// May be missing (minor version 6). The id of a topic that the task reads, as text; no bytes where it is not known.
-        /// A topic that is deleted and made again has another: a sink that keeps its offsets itself keeps the id with them,
-        /// and fails in `open` if the topic is another one.
+        /// May be missing (minor version 6). The id of a topic that the task reads, as a string; empty if it is
+        /// unknown. A recreated topic has a new id. So a sink that stores its own offsets stores the id with them, and
+        /// fails in `open` if it has changed.
         topic_id(handle: *mut c_void, topic: Slice, out: *mut Buffer) -> i32;
     }
 
-    /// A source's tasks. Calls to one task come one at a time, from whatever thread.
+    /// The functions of a source's tasks. Calls to one task are sequential, but may come from any thread.
     struct SourceTask = "levada_source_task" {
         /// Size of this struct in the library.
         struct_size: u32,
@@ -157,20 +166,20 @@ abi_struct! {
     } calls {
         /// First call. `config`: JSON object of strings.
         start(task: *mut c_void, context: *const SourceContext, config: Slice, out: *mut Buffer) -> i32;
-        /// Next records, as a source batch. Waits for some, but not much longer than `max_wait_ms`. No bytes
-        /// at all mean: none yet.
+        /// Returns the next records, as a source batch. Waits for records, but not much longer than `max_wait_ms`. An
+        /// empty result means that there are none yet.
         poll(task: *mut c_void, max_wait_ms: u64, out: *mut Buffer) -> i32;
         /// May be null. Offsets now committed: JSON array of [partition, offset] pairs.
         committed(task: *mut c_void, offsets: Slice, out: *mut Buffer) -> i32;
-        /// Last call, also after a failed one.
+        /// The last call. It is also made after a call has failed.
         stop(task: *mut c_void, out: *mut Buffer) -> i32;
-        /// May be null. The task's version as text.
+        /// May be null. The task's version as a string.
         version(task: *mut c_void, out: *mut Buffer) -> i32;
         /// Frees the task.
         release(task: *mut c_void) -> ();
     }
 
-    /// A sink's tasks. Calls to one task come one at a time, from whatever thread.
+    /// The functions of a sink's tasks. Calls to one task are sequential, but may come from any thread.
     struct SinkTask = "levada_sink_task" {
         /// Size of this struct in the library.
         struct_size: u32,
@@ -179,31 +188,31 @@ abi_struct! {
     } calls {
         /// First call. `config`: JSON object of strings.
         start(task: *mut c_void, context: *const SinkContext, config: Slice, out: *mut Buffer) -> i32;
-        /// May be null. Partitions gained and held: JSON object {"added": [{"topic", "partition", "offset" or
-        /// null, "metadata"}], "owned": [{"topic", "partition"}]}.
+        /// May be null. The newly assigned and all owned partitions: JSON object {"added": [{"topic", "partition",
+        /// "offset" or null, "metadata"}], "owned": [{"topic", "partition"}]}.
         open(task: *mut c_void, partitions: Slice, out: *mut Buffer) -> i32;
         /// Takes a sink batch. The task may keep the buffer by copying the struct and setting the original to
         /// zeros; otherwise the caller releases it.
         put(task: *mut c_void, batch: *mut Buffer, out: *mut Buffer) -> i32;
-        /// Makes durable what was put. `consumed`: JSON array of {"topic", "partition", "offset"}. Result: JSON
-        /// array of {"topic", "partition", "offset", "metadata"} to commit; no bytes commit nothing.
+        /// Makes the records from `put` durable. `consumed`: JSON array of {"topic", "partition", "offset"}. Result:
+        /// JSON array of {"topic", "partition", "offset", "metadata"} to commit; an empty result commits nothing.
         pre_commit(task: *mut c_void, consumed: Slice, out: *mut Buffer) -> i32;
         /// May be null. The result of the last `pre_commit` is committed.
         committed(task: *mut c_void, out: *mut Buffer) -> i32;
-        /// May be null. Partitions taken away: JSON array of {"topic", "partition"}. With `lost` 1 they belong to
-        /// another owner already.
+        /// May be null. The revoked partitions: JSON array of {"topic", "partition"}. If `lost` is 1 they already
+        /// belong to another owner.
         close(task: *mut c_void, partitions: Slice, lost: i32, out: *mut Buffer) -> i32;
-        /// Last call, also after a failed one.
+        /// The last call. It is also made after a call has failed.
         stop(task: *mut c_void, out: *mut Buffer) -> i32;
-        /// May be null. The task's version as text.
+        /// May be null. The task's version as a string.
         version(task: *mut c_void, out: *mut Buffer) -> i32;
         /// Frees the task.
         release(task: *mut c_void) -> ();
     }
 
-    /// What the daemon offers a connector (minor version 5). It belongs to the connector from `start_in` on, also when that
-    /// fails, and is valid until the connector calls `release`, at the latest when it is released itself. All calls may
-    /// come from any thread.
+    /// The daemon's services for a connector (minor version 5). The connector owns it from `start_in` on, even if that
+    /// fails. It is valid until the connector calls `release`, at the latest when the connector itself is released. All
+    /// functions may be called from any thread.
     struct ConnectorContext = "levada_connector_context" {
         /// Size of this struct in the daemon.
         struct_size: u32,
@@ -212,76 +221,78 @@ abi_struct! {
         /// First argument of the calls.
         handle: *mut c_void,
     } calls {
-        /// Asks for `task_configs` soon; then tasks whose configuration has changed restart. Returns at once. It may get
-        /// lost while much else happens, so who needs it asks again.
+        /// Requests a call of `task_configs`, after which tasks whose configuration has changed are restarted. Returns
+        /// at once. Under load the request may be dropped, so repeat it while it is still needed.
         request_task_reconfiguration(handle: *mut c_void) -> ();
-        /// Gives the context back; nothing of it may be used after that.
+        /// Releases the context, which must not be used afterwards.
         release(handle: *mut c_void) -> ();
     }
 
-    /// A connector class. `info`, `create` and `validate` may be called at any time from several threads;
-    /// calls to one instance come one at a time, from whatever thread. A failing call puts an error text
-    /// into `out`: the message, then after a zero byte each the causes underneath.
+    /// A connector class. `info`, `create` and `validate` may be called at any time from several threads. Calls to one
+    /// instance are sequential, but may come from any thread. A failing call writes an error string to `out`: the
+    /// message, followed by its causes, each after a zero byte.
     struct Connector = "levada_connector" {
         /// Size of this struct in the library.
         struct_size: u32,
         /// LEVADA_SOURCE or LEVADA_SINK.
         kind: u32,
-        /// Calls to its tasks, for a source; null for a sink.
+        /// The functions of its tasks, for a source; null for a sink.
         source_task: *const SourceTask,
-        /// Calls to its tasks, for a sink; null for a source.
+        /// The functions of its tasks, for a sink; null for a source.
         sink_task: *const SinkTask,
     } calls {
-        /// What it is, without being started: JSON object {"class", "aliases", "version", "config"}, where
+        /// Describes the class without starting it: JSON object {"class", "aliases", "version", "config"}, where
         /// "config" is an array of keys (docs/reference/plugin-abi.md).
         info(out: *mut Buffer) -> i32;
-        /// Makes an instance.
+        /// Creates an instance.
         create(connector: *mut *mut c_void, out: *mut Buffer) -> i32;
-        /// Starts it. `config`: JSON object of strings, accepted by the keys and by `validate`.
+        /// Starts the instance. `config`: JSON object of strings, which has passed the key definitions and `validate`.
         start(connector: *mut c_void, name: Slice, config: Slice, out: *mut Buffer) -> i32;
         /// Task configurations: JSON array of objects of strings, at most `max_tasks`.
         task_configs(connector: *mut c_void, max_tasks: u32, out: *mut Buffer) -> i32;
-        /// Makes a task, not started.
+        /// Creates a task without starting it.
         create_task(connector: *mut c_void, task: *mut *mut c_void, out: *mut Buffer) -> i32;
-        /// Releases what `start` took.
+        /// Releases the resources that `start` acquired.
         stop(connector: *mut c_void, out: *mut Buffer) -> i32;
         /// Frees the instance.
         release(connector: *mut c_void) -> ();
-        /// May be null. What is wrong with `config`, beside what the keys say: JSON array of {"key", "message"}.
+        /// May be null. The errors of `config`, beyond those that the key definitions detect: JSON array of {"key",
+        /// "message"}.
         validate(config: Slice, out: *mut Buffer) -> i32;
-        /// May be null, then no. Sources: 1 into `supported` when exactly-once works with `config`.
+        /// May be null, which means unsupported. Sources: sets `supported` to 1 if exactly-once works with `config`.
         exactly_once(connector: *mut c_void, config: Slice, supported: *mut i32, out: *mut Buffer) -> i32;
-        /// May be null. Checks a change of offsets, JSON array of [partition, offset or null] pairs: 1 into
-        /// `vouched` when the connector vouches for it. An error rejects.
+        /// May be null. Validates a change of offsets, a JSON array of [partition, offset or null] pairs. Sets
+        /// `vouched` to 1 if the connector confirms the change. An error rejects it.
         alter_offsets(connector: *mut c_void, config: Slice, changes: Slice, vouched: *mut i32, out: *mut Buffer) -> i32;
-        /// May be null or missing (minor version 5), then `start` is called. The same with what the daemon offers.
+        /// May be null or missing (minor version 5), in which case `start` is called. Like `start`, with the daemon's
+        /// context.
         start_in(connector: *mut c_void, context: *const ConnectorContext, name: Slice, config: Slice, out: *mut Buffer) -> i32;
     }
 
-    /// The one symbol of a library, `levada_plugin_entry`. It is data, read before anything is called.
+    /// The entry symbol of a library, `levada_plugin_entry`. It is data, and is read before any function is called.
     struct PluginEntry = "levada_plugin" {
         /// LEVADA_MAGIC.
         magic: u64,
         /// Size of this struct in the library.
         struct_size: u32,
-        /// LEVADA_ABI_MAJOR that the library was made for.
+        /// LEVADA_ABI_MAJOR that the library was built for.
         abi_major: u16,
-        /// LEVADA_ABI_MINOR that the library was made for.
+        /// LEVADA_ABI_MINOR that the library was built for.
         abi_minor: u16,
-        /// Name of the library, for people.
+        /// Display name of the library.
         name: Slice,
         /// Version of the library.
         version: Slice,
         /// The connector classes.
         connectors: *const Pointer<Connector>,
-        /// How many.
+        /// The number of classes.
         connector_count: u32,
         /// Zero.
         reserved: u32,
     } calls {}
 
-    /// A transform class (minor version 7). `info` and `create` may be called from several threads at once;
-    /// calls to one instance come one at a time, from whatever thread. No call may be null.
+    /// A transform class (minor version 7). `info` and `create` may be called from several threads at once. Calls to
+    /// one instance are sequential, but may come from any thread. No function may be null.
     struct Transform = "levada_transform" {
         /// Size of this struct in the library.
         struct_size: u32,
@@ -317,14 +328,14 @@ abi_struct! {
         version: Slice,
         /// The transform classes.
         transforms: *const Pointer<Transform>,
-        /// How many.
+        /// The number of classes.
         transform_count: u32,
         /// Zero.
         reserved: u32,
     } calls {}
 }
 
-// SAFETY: the tables are constants; nothing behind their pointers is ever written.
+// SAFETY: the tables are constants, and nothing that they point to is ever written.
 unsafe impl Sync for Connector {}
 // SAFETY: as above.
 unsafe impl Sync for PluginEntry {}

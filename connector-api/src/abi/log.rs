@@ -8,7 +8,7 @@ use super::{
 use std::sync::atomic::{AtomicBool, Ordering};
 use tracing::{Level, Metadata, level_filters::LevelFilter};
 
-/// Whether this copy of the crate is the daemon's. Its events would come back to it without end.
+/// Whether this copy of the crate is the daemon's. Forwarding its events would loop forever.
 static IS_HOST: AtomicBool = AtomicBool::new(false);
 
 static LOG: Log = Log { struct_size: size_of::<Log>() as u32, reserved: 0, write: Some(write) };
@@ -20,7 +20,7 @@ pub(super) fn of_host() -> &'static Log {
 }
 
 unsafe extern "C" fn write(level: u32, module: Slice, message: Slice) {
-    // There is no place for an error.
+    // The call can't return an error.
     let _ = super::guard::caught(|| {
         // SAFETY: the slices live as long as this call.
         let (module, message) = unsafe { (module.bytes(), message.bytes()) };
@@ -62,7 +62,7 @@ impl Destination for Log {
             Level::WARN => 2,
             _ => 3,
         };
-        // SAFETY: the table is valid for ever, and the slices live as long as the call.
+        // SAFETY: the table is valid forever, and the slices live as long as the call.
         unsafe { write(level, Slice::of(metadata.target().as_bytes()), Slice::of(line.as_bytes())) }
     }
 }

@@ -3,13 +3,13 @@
 //! - [`layout`]: the structs of the boundary, from which `connector.h` is printed ([`header`]).
 //! - [`batch`]: records as bytes; [`json`]: everything else that has structure.
 //! - [`stage`]: transforms, predicates and converters outside of the daemon.
-//! - [`plugin`]: the library's side, behind [`crate::export_connectors!`].
-//! - [`host`]: the daemon's side: libraries become the traits of this crate again, and nothing above
-//!   knows where a connector lives.
+//! - [`plugin`]: the library's side, which [`crate::export_connectors!`] uses.
+//! - [`host`]: the daemon's side. It implements this crate's traits for libraries, so the runtime need not know where a
+//!   connector lives.
 //!
-//! Invariants: nothing unwinds across; who allocates frees, by `release`; whatever comes in is held
-//! against its bounds before it is used (invariant 9); libraries are never unloaded. What no check can
-//! cover is a library whose pointers lie: libraries run in the daemon only when the operator trusts them.
+//! Invariants: nothing unwinds across the boundary; memory is freed by its allocator, through `release`; all input is
+//! bounds-checked before use (invariant 9); libraries are never unloaded. No check can detect invalid pointers, so
+//! libraries run in the daemon only if the operator trusts them.
 
 #![deny(clippy::unwrap_used, clippy::indexing_slicing)]
 

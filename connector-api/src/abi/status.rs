@@ -1,16 +1,16 @@
-//! Errors as the ABI carries them: a status, and a text whose parts are divided by zero bytes.
+//! Errors as the ABI carries them: a status, and a string whose parts are separated by zero bytes.
 //!
-//! The status has the kind in its low byte and, since minor version 5, that of the first cause in the next one, where
-//! restart policies look for it. Who does not know that takes the number for a fatal failure, so it is sent with those only.
+//! The status has the kind in its low byte. Since minor version 5 the next byte has the kind of the first cause, which
+//! restart policies use. Older readers treat such a status as fatal, so only fatal errors carry the second byte.
 
 use super::layout::Status;
 use crate::{ConnectorError, ErrorKind};
 use std::fmt;
 
-/// The call did what it should.
+/// The call succeeded.
 pub(super) const OK: Status = 0;
 
-/// Causes beneath an error that are carried; a chain may have no end.
+/// The maximum number of causes that are carried, since a chain may be endless.
 const MAX_CAUSES: usize = 16;
 
 /// Names and numbers of the failures, as `connector.h` lists them.
@@ -22,7 +22,7 @@ pub(super) const FAILURES: &[(&str, ErrorKind, Status)] = &[
     ("CANCELLED", ErrorKind::Cancelled, 5),
 ];
 
-/// Bits of the first cause's kind.
+/// The bit position of the first cause's kind.
 const CAUSE: u32 = 8;
 
 fn number(kind: ErrorKind) -> Status {
@@ -33,7 +33,7 @@ fn kind(number: Status) -> Option<ErrorKind> {
     FAILURES.iter().find(|(_, _, known)| *known == number).map(|(_, kind, _)| *kind)
 }
 
-/// The number of an error.
+/// The status of an error.
 pub(super) fn of_error(error: &ConnectorError) -> Status {
     let own = number(error.kind);
     let cause = error.source.as_ref().and_then(|cause| cause.downcast_ref::<ConnectorError>());
@@ -43,7 +43,7 @@ pub(super) fn of_error(error: &ConnectorError) -> Status {
     }
 }
 
-/// The kinds of an error and of its first cause; a number that nobody knows is fatal.
+/// The kinds of an error and of its first cause. An unknown status is fatal.
 fn kinds_of(status: Status) -> (ErrorKind, Option<ErrorKind>) {
     let cause = status >> CAUSE;
     match kind(status & 0xFF) {
@@ -53,7 +53,7 @@ fn kinds_of(status: Status) -> (ErrorKind, Option<ErrorKind>) {
     }
 }
 
-/// The text of an error and of its causes.
+/// The messages of an error and of its causes.
 pub(super) fn text_of(error: &ConnectorError) -> String {
     let mut text = error.message.replace('\0', " ");
     let mut cause = std::error::Error::source(error);
@@ -66,7 +66,7 @@ pub(super) fn text_of(error: &ConnectorError) -> String {
     text
 }
 
-/// The error behind a status and a text of any bytes.
+/// Reconstructs an error from a status and untrusted message bytes.
 pub(super) fn error_of(status: Status, text: &[u8]) -> ConnectorError {
     let text = String::from_utf8_lossy(text);
     let mut parts = text.split('\0');
@@ -143,7 +143,7 @@ mod tests {
             let cause = back.source.as_ref().unwrap().downcast_ref::<ConnectorError>().unwrap();
             assert_eq!((back.kind, cause.kind), (ErrorKind::Fatal, ErrorKind::Retriable));
         }
-        // An interface before that knows one kind for a number; it must not be another than fatal.
+        // Older ABI versions read an unknown status as fatal, so only a fatal error may carry its cause's kind.
         let error = ConnectorError::retriable("later").caused_by(ConnectorError::fatal("x"));
         assert_eq!(of_error(&error), 2);
     }

@@ -1,4 +1,4 @@
-//! The definition of keys: what is known of a configuration before one is seen.
+//! The definitions of configuration keys.
 
 use super::{Config, KeyError};
 use std::{fmt, sync::Arc};
@@ -8,7 +8,7 @@ use std::{fmt, sync::Arc};
 pub enum Type {
     /// `true` or `false`, any case.
     Boolean,
-    /// Text.
+    /// A string.
     String,
     /// 32-bit integer.
     Int,
@@ -22,7 +22,7 @@ pub enum Type {
     List,
     /// Name of a plugin class.
     Class,
-    /// Secret text; never shown.
+    /// A secret string, which is never shown.
     Password,
 }
 
@@ -74,7 +74,7 @@ impl Importance {
 /// Width of an input field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Width {
-    /// Not said.
+    /// Unspecified.
     #[default]
     None,
     /// Short.
@@ -97,24 +97,24 @@ impl Width {
     }
 }
 
-/// What a value must be, beyond its type.
+/// A constraint on a value, beyond its type.
 #[derive(Clone, Debug, Default)]
 pub enum Check {
-    /// Anything of the type.
+    /// Any value of the type.
     #[default]
     Any,
-    /// Not the empty text.
+    /// Not the empty string.
     NonEmpty,
     /// A number within bounds, both inclusive.
     Range {
-        /// Least value.
+        /// The minimum.
         min: Option<f64>,
-        /// Greatest value.
+        /// The maximum.
         max: Option<f64>,
     },
     /// One of these strings; each of them, for a list.
     OneOf(Vec<String>),
-    /// Whatever the function accepts; its error says what is wrong.
+    /// Whatever the function accepts. Its error describes the problem.
     Custom(fn(&str) -> Result<(), String>),
     /// All of these; the first that rejects is reported.
     All(Vec<Check>),
@@ -129,21 +129,21 @@ pub struct Key {
     pub kind: Type,
     /// Whether it must be given.
     pub required: bool,
-    /// Value when it is not given, as text.
+    /// The default value, as a string.
     pub default: Option<String>,
-    /// What it may be.
+    /// The constraint on its value.
     pub check: Check,
     /// How much it matters.
     pub importance: Importance,
-    /// Text for people.
+    /// The documentation for users.
     pub documentation: String,
     /// Group it is shown in.
     pub group: Option<String>,
-    /// Place in the group; -1 without one.
+    /// The position in the group; -1 without a group.
     pub order_in_group: i32,
     /// Width of its input field.
     pub width: Width,
-    /// Name for people.
+    /// The display name.
     pub display_name: String,
     /// Keys whose meaning depends on this one.
     pub dependents: Vec<String>,
@@ -175,7 +175,7 @@ impl Key {
     }
 }
 
-/// A rule over several keys; what it finds is reported beside the errors of single keys.
+/// A rule over several keys. Its errors are reported with those of single keys.
 #[derive(Clone)]
 pub struct Rule {
     check: Arc<RuleFn>,
@@ -185,13 +185,13 @@ pub struct Rule {
 type RuleFn = dyn Fn(&Config) -> Vec<KeyError> + Send + Sync;
 
 impl Rule {
-    /// A rule that is only asked when every key for itself is right.
+    /// A rule that runs only if every single key is valid.
     pub fn new(check: impl Fn(&Config) -> Vec<KeyError> + Send + Sync + 'static) -> Self {
         Self { check: Arc::new(check), always: false }
     }
 
-    /// A rule that is always asked; what it says of a key that is wrong for itself is skipped. For
-    /// checks of single keys that live elsewhere, as those of a plugin library do.
+    /// A rule that always runs. Its errors for a key that is already invalid are skipped. Use it for checks of single
+    /// keys that live elsewhere, such as in a plugin library.
     pub fn always(check: impl Fn(&Config) -> Vec<KeyError> + Send + Sync + 'static) -> Self {
         Self { check: Arc::new(check), always: true }
     }
@@ -200,7 +200,7 @@ impl Rule {
         all_right || self.always
     }
 
-    pub(super) fn ask(&self, config: &Config) -> Vec<KeyError> {
+    pub(super) fn evaluate(&self, config: &Config) -> Vec<KeyError> {
         (self.check)(config)
     }
 }
@@ -218,7 +218,7 @@ pub struct ConfigDef {
     pub keys: Vec<Key>,
     /// Rules over several keys.
     pub rules: Vec<Rule>,
-    /// What may be unintended, or better otherwise, though it works: asked only where somebody wants to know.
+    /// Rules that warn about valid but questionable settings. They run only on request.
     pub advice: Vec<Rule>,
 }
 
@@ -228,7 +228,7 @@ impl ConfigDef {
         self.keys.iter().find(|key| key.name == name)
     }
 
-    /// What a configuration's key of that name is an instance of: the key itself, or else the family that covers it.
+    /// The definition that applies to a key name: the key itself, or else the family that covers it.
     pub fn key_or_family(&self, name: &str) -> Option<&Key> {
         self.key(name).or_else(|| self.keys.iter().find(|key| key.covers(name)))
     }
@@ -245,8 +245,8 @@ impl ConfigDef {
         self
     }
 
-    /// What may be unintended in a configuration that has no errors, each with the key that it is about.
+    /// Warnings about a configuration that has no errors, each with the key that it concerns.
     pub fn advice(&self, config: &Config) -> Vec<KeyError> {
-        self.advice.iter().flat_map(|rule| rule.ask(config)).collect()
+        self.advice.iter().flat_map(|rule| rule.evaluate(config)).collect()
     }
 }

@@ -1,24 +1,24 @@
-//! What is wrong with a configuration.
+//! Configuration errors.
 
 use crate::ConnectorError;
 use std::fmt;
 
-/// What is wrong with one key.
+/// The error of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyError {
     /// Key.
     pub key: String,
-    /// Text that names the value (never a secret) and the fix.
+    /// A message that names the value (never a secret) and the fix.
     pub message: String,
 }
 
 impl KeyError {
-    /// An error of `key` in Kafka's own form: the value, the key, what is wrong with it.
+    /// An error of `key` in Kafka's format: the value, the key and the reason.
     pub fn invalid(key: &str, value: &str, reason: &str) -> Self {
         Self { key: key.to_owned(), message: format!("Invalid value {value} for configuration {key}: {reason}") }
     }
 
-    /// A required key that is not given, in Kafka's own words.
+    /// The error for a missing required key, in Kafka's wording.
     pub fn missing(key: &str) -> Self {
         let message = format!("Missing required configuration \"{key}\" which has no default value.");
         Self { key: key.to_owned(), message }
@@ -31,7 +31,7 @@ impl fmt::Display for KeyError {
     }
 }
 
-/// Everything that is wrong with a configuration, in order of the keys. Never empty.
+/// All errors of a configuration, in the order of the keys. Never empty.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct ConfigErrors(pub Vec<KeyError>);
 

@@ -1,7 +1,7 @@
-//! Keys of which only the form is known beforehand, as `column.mask.with.5.chars`.
+//! Key families: keys of which only the pattern is known in advance, such as `column.mask.with.5.chars`.
 //!
-//! They are declared once, by Debezium's way to name them: what differs from key to key stands in parentheses, as in
-//! `column.mask.with.(d+).chars`. Any text that is not empty may stand there; what it must be is up to a rule.
+//! A family is declared once, in Debezium's notation: the variable part is in parentheses, as in
+//! `column.mask.with.(d+).chars`. It matches any non-empty string; a rule can restrict it further.
 
 use super::{ConfigField, Key, Type};
 
@@ -20,30 +20,30 @@ impl ConfigField for KeyFamily {
 }
 
 impl Key {
-    /// Whether it stands for all keys of a form.
+    /// Whether this definition is a key family.
     pub fn is_family(&self) -> bool {
         self.name.contains('(')
     }
 
-    /// Whether a key of this name is of the form that it stands for.
+    /// Whether a key of this name matches the family's pattern.
     pub fn covers(&self, name: &str) -> bool {
         let parts: Vec<_> = self.fixed_parts().collect();
-        // A key that is no family is one part.
+        // An ordinary key has only one part.
         let [first, middle @ .., last] = parts.as_slice() else { return false };
         let mut rest = name.strip_prefix(first);
         for part in middle {
-            rest = rest.and_then(behind_one).and_then(|rest| rest.split_once(part)).map(|(_, rest)| rest);
+            rest = rest.and_then(skip_first_char).and_then(|rest| rest.split_once(part)).map(|(_, rest)| rest);
         }
-        rest.and_then(behind_one).is_some_and(|rest| rest.ends_with(last))
+        rest.and_then(skip_first_char).is_some_and(|rest| rest.ends_with(last))
     }
 
-    /// The form as a regular expression over the whole of a key's name.
+    /// The family's pattern as a regular expression over the whole key name.
     pub(super) fn pattern(&self) -> String {
         let escaped = |part: &str| part.replace('.', "\\.");
         format!("^{}$", self.fixed_parts().map(escaped).collect::<Vec<_>>().join(".+"))
     }
 
-    /// What stands before, between and behind the parentheses.
+    /// The fixed parts before, between and after the parentheses.
     fn fixed_parts(&self) -> impl Iterator<Item = &str> {
         self.name.split('(').enumerate().map(|(place, part)| match part.split_once(')') {
             Some((_, fixed)) if place > 0 => fixed,
@@ -52,8 +52,8 @@ impl Key {
     }
 }
 
-/// The text behind its first character, which stands for what differs.
-fn behind_one(text: &str) -> Option<&str> {
+/// Skips the first character, since a variable part has at least one.
+fn skip_first_char(text: &str) -> Option<&str> {
     let mut characters = text.chars();
     characters.next()?;
     Some(characters.as_str())

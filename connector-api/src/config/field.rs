@@ -1,4 +1,4 @@
-//! How a field's Rust type reads a key's text.
+//! Parses a key's value into the Rust type of its field.
 
 use super::{Check, Type};
 use std::{fmt, time::Duration};
@@ -7,16 +7,16 @@ use std::{fmt, time::Duration};
 pub trait ConfigField: Sized {
     /// Connect's type of the key.
     const TYPE: Type;
-    /// Whether a key without value and without default is fine.
+    /// Whether the key may have neither a value nor a default.
     const OPTIONAL: bool = false;
 
-    /// What the type itself asks of the value.
+    /// The constraint that the type itself puts on the value.
     fn check() -> Check {
         Check::Any
     }
 
-    /// Reads the value; `None` when it is neither given nor has a default. The error says what the
-    /// text is not, without repeating it.
+    /// Parses the value, which is `None` if it is not set and has no default. The error describes the expected form
+    /// without repeating the value.
     fn read(text: Option<&str>) -> Result<Self, String>;
 }
 
@@ -93,12 +93,12 @@ impl<T: ConfigField> ConfigField for Option<T> {
     }
 }
 
-/// Text that must never be shown: its `Debug` and `Display` hide it (invariant 12).
+/// A string that must never be shown: its `Debug` and `Display` hide it (invariant 12).
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(String);
 
 impl Secret {
-    /// The text itself, for the one place that needs it.
+    /// The secret itself. Call it only where the value is needed.
     pub fn reveal(&self) -> &str {
         &self.0
     }
@@ -129,9 +129,9 @@ impl ConfigField for Secret {
     }
 }
 
-/// An enum whose variants are named by strings; `#[derive(ConfigEnum)]` writes it.
+/// An enum whose variants are named by strings. `#[derive(ConfigEnum)]` implements it.
 pub trait ConfigEnum: Sized + Copy + 'static {
-    /// Text and variant, in order of declaration.
+    /// The name and value of each variant, in order of declaration.
     const VARIANTS: &'static [(&'static str, Self)];
 }
 

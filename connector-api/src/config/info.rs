@@ -5,8 +5,7 @@ use serde_json::{Value as Json, json};
 use std::fmt::Write;
 
 impl Key {
-    /// Connect's definition object. The place in the group stands under both of the names that
-    /// Connect has used for it.
+    /// Connect's definition object. The position in the group appears under both names that Connect has used for it.
     pub fn info(&self) -> Json {
         let default = self.default.as_deref().map(|text| if self.is_secret() { HIDDEN } else { text });
         json!({
@@ -43,7 +42,7 @@ impl KeyState<'_> {
 }
 
 impl super::Check {
-    /// The values to offer, when only some are right.
+    /// The values to recommend, if only some are valid.
     pub fn recommended(&self) -> Vec<String> {
         match self {
             Self::OneOf(names) => names.clone(),

@@ -4,8 +4,8 @@
 //! from it come validation ([`ConfigDef::validate`]), Connect's ConfigDef responses ([`Key::info`]),
 //! the JSON Schema ([`ConfigDef::json_schema`]), and the reference docs ([`ConfigDef::reference`]).
 //!
-//! Invariants: every error of a configuration is reported at once, and no text made here ever holds the
-//! value of a secret key (invariant 12).
+//! Invariants: every error of a configuration is reported at once, and no message from this module contains the value
+//! of a secret key (invariant 12).
 
 mod def;
 mod error;
@@ -27,5 +27,5 @@ pub use validate::{HIDDEN, KeyState, Validated};
 
 use indexmap::IndexMap;
 
-/// A connector's or task's configuration: text to text, in the order it was posted.
+/// A connector's or task's configuration: a map of strings, in the order in which it was posted.
 pub type Config = IndexMap<String, String>;

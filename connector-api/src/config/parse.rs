@@ -1,17 +1,17 @@
-//! From a configuration to the connector's own typed struct. The derive writes the trait's two
-//! required functions; everything else is here.
+//! Parses a configuration into the connector's typed struct. The derive macro generates the trait's two required
+//! functions; everything else is here.
 
 use super::{Config, ConfigDef, ConfigErrors, ConfigField, HIDDEN, Key, KeyError};
 
-/// A struct whose fields are the keys of a connector. Made by `#[derive(ConnectorConfig)]`.
+/// A struct whose fields are the keys of a connector. `#[derive(ConnectorConfig)]` implements it.
 pub trait ConnectorConfig: Sized {
     /// The keys.
     fn config_def() -> ConfigDef;
 
-    /// Reads every field; `None` when at least one could not be, which `reader` then knows of.
+    /// Reads every field. Returns `None` if any failed; `reader` then has the errors.
     fn read(reader: &mut Reader<'_>) -> Option<Self>;
 
-    /// The typed configuration, or all that is wrong with it.
+    /// Returns the typed configuration, or all its errors.
     fn parse(config: &Config) -> Result<Self, ConfigErrors> {
         let def = Self::config_def();
         def.check(config)?;
@@ -23,7 +23,7 @@ pub trait ConnectorConfig: Sized {
     }
 }
 
-/// Hands typed values to the code that the derive writes.
+/// Supplies typed values to the derived code.
 pub struct Reader<'a> {
     def: &'a ConfigDef,
     config: &'a Config,

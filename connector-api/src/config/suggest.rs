@@ -1,4 +1,4 @@
-//! Which known name was meant by an unknown one.
+//! Suggests the known name that a misspelt one was meant to be.
 
 use super::{Config, ConfigDef};
 
@@ -7,7 +7,7 @@ use super::{Config, ConfigDef};
 pub struct UnknownKey {
     /// The key as given.
     pub key: String,
-    /// The known key it looks like, if there is one.
+    /// The most similar known key, if there is one.
     pub meant: Option<String>,
 }
 
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_the_key_behind_a_slip() {
+    fn suggests_the_key_for_a_typo() {
         let keys = ["topic", "batch.size", "file", "max.line.bytes"];
         for (slip, meant) in
             [("topci", "topic"), ("batch_size", "batch.size"), ("bacth.size", "batch.size"), ("flie", "file")]

@@ -3,10 +3,10 @@
 use super::{Check, Config, ConfigDef, ConfigErrors, ConfigField, Key, KeyError, Secret, Type, field::list_items};
 use indexmap::IndexMap;
 
-/// What stands in the place of a secret.
+/// The placeholder that replaces a secret.
 pub const HIDDEN: &str = "[hidden]";
 
-/// A key of a definition as one configuration has it.
+/// The value and errors of one defined key in a configuration.
 #[derive(Clone, Debug)]
 pub struct KeyState<'a> {
     /// Key.
@@ -17,38 +17,37 @@ pub struct KeyState<'a> {
     pub errors: Vec<String>,
 }
 
-/// What a definition says of a configuration.
+/// The result of validating a configuration.
 #[derive(Clone, Debug)]
 pub struct Validated<'a> {
-    /// Every key with its value and everything that is wrong with it, in order of declaration.
+    /// Every key with its value and errors, in order of declaration.
     pub states: Vec<KeyState<'a>>,
-    /// What rules say of keys that the definition does not know.
+    /// The errors that rules report for undefined keys.
     pub strays: Vec<KeyError>,
 }
 
 impl Validated<'_> {
-    /// Everything that is wrong, in order of the keys.
+    /// Returns all errors, in the order of the keys.
     pub fn errors(self) -> Vec<KeyError> {
-        let told = |state: KeyState<'_>| {
+        let reported = |state: KeyState<'_>| {
             let key = &state.key.name;
             state.errors.into_iter().map(|message| KeyError { key: key.clone(), message }).collect::<Vec<_>>()
         };
-        self.states.into_iter().flat_map(told).chain(self.strays).collect()
+        self.states.into_iter().flat_map(reported).chain(self.strays).collect()
     }
 }
 
 impl ConfigDef {
-    /// What is to be said of `config`.
+    /// Validates `config`.
     ///
-    /// Keys of `config` that the definition does not know are none of its business (Connect keeps
-    /// them); see [`ConfigDef::unknown_keys`].
+    /// Keys that are not in the definition are ignored, since Connect keeps them; see [`ConfigDef::unknown_keys`].
     pub fn validate(&self, config: &Config) -> Validated<'_> {
         let mut states: Vec<_> = self.keys.iter().map(|key| key.state(config.get(&key.name))).collect();
         let mut strays = Vec::new();
         let wrong: Vec<bool> = states.iter().map(|state| !state.errors.is_empty()).collect();
         let all_right = !wrong.contains(&true);
         let rules = self.rules.iter().filter(|rule| rule.applies(all_right));
-        for error in rules.flat_map(|rule| rule.ask(config)) {
+        for error in rules.flat_map(|rule| rule.evaluate(config)) {
             let named = self.key_or_family(&error.key).map(|key| &key.name);
             match states.iter_mut().zip(&wrong).find(|(state, _)| Some(&state.key.name) == named) {
                 Some((state, false)) => {
@@ -62,7 +61,7 @@ impl ConfigDef {
         Validated { states, strays }
     }
 
-    /// Everything that is wrong, in order of the keys.
+    /// Returns all errors, in the order of the keys.
     pub fn check(&self, config: &Config) -> Result<(), ConfigErrors> {
         let errors = self.validate(config).errors();
         if errors.is_empty() { Ok(()) } else { Err(ConfigErrors(errors)) }
@@ -79,7 +78,7 @@ impl ConfigDef {
 }
 
 impl Key {
-    /// This key as a configuration gives it (`None`: not at all).
+    /// Validates this key's value, which is `None` if it is not set.
     pub fn state(&self, given: Option<&String>) -> KeyState<'_> {
         let mut state = KeyState { key: self, value: None, errors: Vec::new() };
         let Some(text) = given.or(self.default.as_ref()) else {
@@ -91,22 +90,22 @@ impl Key {
         let secret = self.is_secret().then_some(text.as_str());
         match self.kind.check(text) {
             Ok(shown) => state.value = Some(if secret.is_some() { HIDDEN.to_owned() } else { shown }),
-            Err(reason) => return self.refused(state, text, &reason),
+            Err(reason) => return self.rejected(state, text, &reason),
         }
         match self.check.accepts(self.kind, text) {
             Ok(()) => state,
-            Err(reason) => self.refused(state, text, &without(reason, secret)),
+            Err(reason) => self.rejected(state, text, &without(reason, secret)),
         }
     }
 
-    fn refused<'a>(&self, mut state: KeyState<'a>, text: &str, reason: &str) -> KeyState<'a> {
+    fn rejected<'a>(&self, mut state: KeyState<'a>, text: &str, reason: &str) -> KeyState<'a> {
         let shown = if self.is_secret() { HIDDEN } else { text };
         state.errors.push(KeyError::invalid(&self.name, shown, reason).message);
         state
     }
 }
 
-/// `message` with no trace of `secret` (invariant 12): the check that made it is not ours.
+/// Removes `secret` from `message` (invariant 12), which comes from a connector's own check.
 fn without(message: String, secret: Option<&str>) -> String {
     match secret.map(str::trim) {
         Some(secret) if !secret.is_empty() => message.replace(secret, HIDDEN),
@@ -115,7 +114,7 @@ fn without(message: String, secret: Option<&str>) -> String {
 }
 
 impl Type {
-    /// The value as Connect shows it, or what it is not.
+    /// Returns the value as Connect shows it, or an error that names the expected type.
     fn check(self, text: &str) -> Result<String, String> {
         fn shown<T: ConfigField + ToString>(text: &str) -> Result<String, String> {
             T::read(Some(text)).map(|value| value.to_string())
@@ -134,7 +133,7 @@ impl Type {
 }
 
 impl Check {
-    /// Whether a value that is of the key's type passes; the error says what it must be.
+    /// Checks a value that already has the key's type. The error describes the constraint.
     pub fn accepts(&self, kind: Type, text: &str) -> Result<(), String> {
         let text = text.trim();
         match self {
@@ -152,7 +151,7 @@ impl Check {
 }
 
 impl Check {
-    /// A value as its key's names spell it, when it differs from them in case: Kafka's connectors take either.
+    /// Normalizes the case of a value to that of the allowed names, since Kafka's connectors accept any case.
     pub(super) fn spelled(&self, kind: Type, text: &str) -> Option<String> {
         let name = |names: &[String], text: &str| {
             let found = names.iter().find(|name| *name == text);

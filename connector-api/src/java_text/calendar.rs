@@ -1,9 +1,13 @@
-//! Dates as Java prints them.
+//! The proleptic Gregorian calendar, and dates as Java prints them.
+//!
+//! [`civil`] and [`days_from_civil`] are the workspace's only conversions between dates and day counts. `jiff` ends at the year
+//! 9999, while PostgreSQL's dates and Connect's `Date` reach millions of years.
 
 use std::io;
 
 /// Milliseconds of a day.
-pub(super) const DAY_MS: i64 = 86_400_000;
+#[doc(hidden)]
+pub const DAY_MS: i64 = 86_400_000;
 
 const WEEKDAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
 const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
@@ -21,6 +25,18 @@ pub fn civil(days: i64) -> (i64, u32, u32) {
     let day = day_of_year - (153 * month_index + 2) / 5 + 1;
     let month = if month_index < 10 { month_index + 3 } else { month_index - 9 };
     (year_of_era + era * 400 + i64::from(month <= 2), month as u32, day as u32)
+}
+
+/// Days from 1970-01-01 to a date: the inverse of [`civil`]. The year before 1 is 0, and `month` is 1 to 12. A `day` outside
+/// the month carries into the adjacent months.
+#[doc(hidden)]
+#[inline]
+pub fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
+    // Years start in March, so that the leap day comes last. An era is 400 years.
+    let year = year - i64::from(month <= 2);
+    let (era, year_of_era) = (year.div_euclid(400), year.rem_euclid(400));
+    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
+    era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468
 }
 
 /// `java.util.Date.toString` in UTC: `Thu Jan 01 00:00:00 UTC 1970`. Before 1582 Java counts by the Julian calendar,

@@ -2,16 +2,16 @@
 
 use num_bigint::BigInt;
 
-/// Bytes beyond which numbers are not made text, since that takes quadratic time (invariant 9): 10,000 digits.
-const MOST_BYTES: usize = 4152;
+/// The size beyond which numbers are not printed, since that takes quadratic time (invariant 9): 10,000 digits.
+const MAX_BYTES: usize = 4152;
 
-/// The integer behind big-endian two's complement bytes; `None` beyond some 10,000 digits.
+/// Prints big-endian two's complement bytes as an integer; `None` beyond about 10,000 digits.
 pub fn integer(bytes: &[u8]) -> Option<String> {
     if bytes.len() <= size_of::<i128>() {
         let sign = if bytes.first().is_some_and(|byte| byte & 0x80 != 0) { -1 } else { 0 };
         return Some(bytes.iter().fold(sign, |number: i128, byte| number << 8 | i128::from(*byte)).to_string());
     }
-    (bytes.len() <= MOST_BYTES).then(|| BigInt::from_signed_bytes_be(bytes).to_string())
+    (bytes.len() <= MAX_BYTES).then(|| BigInt::from_signed_bytes_be(bytes).to_string())
 }
 
 /// The decimal number of unscaled bytes and a scale; `None` as [`integer`].

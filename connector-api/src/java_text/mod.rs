@@ -1,11 +1,11 @@
-//! Values as text, the way Java's `String.valueOf` gives them: what Apache's string converter and
-//! file sink write, and what users of them expect to find.
+//! Values as strings, as Java's `String.valueOf` prints them. Apache's string converter and file sink write this form,
+//! and their users expect it.
 
 mod calendar;
 mod decimal;
 mod number;
 
-pub use calendar::{civil, write_date};
+pub use calendar::{DAY_MS, civil, days_from_civil, write_date};
 pub use decimal::{decimal, integer};
 pub use number::{Double, Float};
 
@@ -13,7 +13,7 @@ use crate::{Schema, Struct, Value, schema::logical};
 use std::io::Write;
 
 impl Value {
-    /// Appends the text of the value. `schema` tells logical types from their base types.
+    /// Appends the value as a string. `schema` distinguishes logical types from their base types.
     ///
     /// A struct is `Struct{a=1,b=x}` without its null fields, a map `{a=1, b=2}`, a list `[1, 2]`.
     /// Bytes, for which Java would give the address of an object, are UTF-8 text.
@@ -60,12 +60,12 @@ impl Value {
     pub fn to_text(&self, schema: Option<&Schema>) -> String {
         let mut text = Vec::new();
         self.write_text(schema, &mut text);
-        // Nothing but text is ever written.
+        // Only UTF-8 is ever written.
         String::from_utf8(text).unwrap_or_default()
     }
 }
 
-/// Writes the text of a logical type's value; false when it is none, and then its base type counts.
+/// Writes the value of a logical type. Returns false if it is not one, in which case its base type applies.
 fn write_logical(value: &Value, schema: &Schema, out: &mut Vec<u8>) -> bool {
     let millis = match (schema.name.as_deref(), value) {
         (Some(logical::DECIMAL), Value::Bytes(bytes)) => {
@@ -73,7 +73,7 @@ fn write_logical(value: &Value, schema: &Schema, out: &mut Vec<u8>) -> bool {
             out.extend_from_slice(text.as_deref().unwrap_or_default().as_bytes());
             return text.is_some();
         }
-        (Some(logical::DATE), Value::Int32(days)) => i64::from(*days) * calendar::DAY_MS,
+        (Some(logical::DATE), Value::Int32(days)) => i64::from(*days) * DAY_MS,
         (Some(logical::TIME), Value::Int32(millis)) => i64::from(*millis),
         (Some(logical::TIMESTAMP), Value::Int64(millis)) => *millis,
         _ => return false,

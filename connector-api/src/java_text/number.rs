@@ -26,9 +26,10 @@ impl fmt::Display for Float {
     }
 }
 
-/// Writes a decimal point always, and powers of ten outside of 0.001 to 10,000,000. `shortest` are the shortest digits
-/// that mean the number, as Rust writes them (`1.25e-7`); `nearest` gives the number to so many digits behind the first
-/// where that means it too, ties to even. Java takes the nearest of the shortest and prefers two digits to one.
+/// Always writes a decimal point, and uses an exponent outside of 0.001 to 10,000,000. `shortest` has the shortest
+/// digits that round-trip, as Rust writes them (`1.25e-7`). `nearest` rounds the number, ties to even, to a given count
+/// of digits after the first, if that round-trips too. Java takes the nearest of the shortest forms, and prefers two
+/// digits to one.
 fn write(
     f: &mut fmt::Formatter<'_>,
     value: f64,
@@ -48,10 +49,11 @@ fn write(
         return f.write_str("0.0");
     }
     let (mantissa, _) = shortest.split_once('e').unwrap_or((shortest, "0"));
-    // One digit and the point, or more digits; those that end in an even one are Java's already.
-    let behind = mantissa.len().saturating_sub(2);
+    // The mantissa is one digit, or a digit, a point and more digits. If it ends in an even digit it already matches
+    // Java's.
+    let fraction_digits = mantissa.len().saturating_sub(2);
     let odd = mantissa.bytes().last().is_some_and(|digit| digit % 2 == 1);
-    let better = if behind == 0 || odd { nearest(behind.max(1)) } else { None };
+    let better = if fraction_digits == 0 || odd { nearest(fraction_digits.max(1)) } else { None };
     let (mantissa, exponent) = better.as_deref().unwrap_or(shortest).split_once('e').unwrap_or((shortest, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);
     let (first, rest) = mantissa.split_once('.').unwrap_or((mantissa, "0"));

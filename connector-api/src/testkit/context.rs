@@ -18,7 +18,7 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Committed source offsets; they outlive the tasks that made them.
+/// Committed source offsets, which outlive the tasks that produced them.
 #[derive(Clone, Debug, Default)]
 pub struct Offsets(Arc<Mutex<BTreeMap<String, SourceOffset>>>);
 
@@ -28,7 +28,7 @@ impl Offsets {
         lock(&self.0).get(&key(partition)).cloned()
     }
 
-    /// Commits.
+    /// Commits an offset.
     pub fn set(&self, partition: &SourcePartition, offset: SourceOffset) {
         lock(&self.0).insert(key(partition), offset);
     }
@@ -55,7 +55,7 @@ struct Stop {
 }
 
 impl Stop {
-    fn ask(&self) {
+    fn request(&self) {
         *lock(&self.asked) = true;
         self.changed.notify_all();
     }
@@ -133,32 +133,32 @@ impl SourceContext {
         lock(&self.signals).push(signal);
     }
 
-    /// The topic that the task takes signals of.
+    /// The topic from which the task reads signals.
     pub fn signal_topic(&self) -> Option<SignalTopic> {
         lock(&self.accepted).clone()
     }
 
-    /// What the task last said keeps it from its work.
+    /// The problems that the task last reported.
     pub fn problems(&self) -> Vec<Problem> {
         lock(&self.problems).clone()
     }
 
-    /// How far the task last said it is.
+    /// The progress that the task last reported.
     pub fn progress(&self) -> Option<Progress> {
         lock(&self.progress).clone()
     }
 
-    /// Over committed offsets.
+    /// A context with these committed offsets.
     pub fn new(offsets: Offsets) -> Arc<Self> {
         Arc::new(Self { offsets, ..Self::default() })
     }
 
     /// Asks the task to stop.
     pub fn cancel(&self) {
-        self.stop.ask();
+        self.stop.request();
     }
 
-    /// What the task reported.
+    /// The warnings that the task logged.
     pub fn warnings(&self) -> Vec<String> {
         lock(&self.warnings).clone()
     }
@@ -185,7 +185,7 @@ impl SourceTaskContext for SourceContext {
         self.stop.wait(timeout)
     }
 
-    fn tell_acknowledged(&self) -> bool {
+    fn request_acknowledged(&self) -> bool {
         true
     }
 
@@ -289,12 +289,12 @@ impl SinkContext {
         self.tolerant.store(true, Ordering::SeqCst);
     }
 
-    /// Records that the task reported and that count as handled, each with its error's text.
+    /// The records that the task reported and that count as handled, each with its error message.
     pub fn reported(&self) -> Vec<(SinkRecord, String)> {
         lock(&self.reported).clone()
     }
 
-    /// From now on, or no longer, the dead letter queue rejects what it was handed.
+    /// Sets whether the dead letter queue rejects the reported records.
     pub fn lose_reports(&self, lose: bool) {
         self.lossy.store(lose, Ordering::SeqCst);
     }
@@ -304,24 +304,24 @@ impl SinkContext {
         *lock(&self.topic_id) = Some(id.to_owned());
     }
 
-    /// Where the task asked to read on, in order.
+    /// The seeks that the task requested, in order.
     pub fn seeks(&self) -> Vec<(TopicPartition, i64)> {
         lock(&self.seeks).clone()
     }
 
-    /// What the task last said keeps it from its work.
+    /// The problems that the task last reported.
     pub fn problems(&self) -> Vec<Problem> {
         lock(&self.problems).clone()
     }
 
-    /// How far the task last said it is.
+    /// The progress that the task last reported.
     pub fn progress(&self) -> Option<Progress> {
         lock(&self.progress).clone()
     }
 
     /// Asks the task to stop.
     pub fn cancel(&self) {
-        self.stop.ask();
+        self.stop.request();
     }
 
     /// How often the task asked for a commit.
@@ -329,7 +329,7 @@ impl SinkContext {
         self.commits.load(Ordering::SeqCst)
     }
 
-    /// What the task reported.
+    /// The warnings that the task logged.
     pub fn warnings(&self) -> Vec<String> {
         lock(&self.warnings).clone()
     }

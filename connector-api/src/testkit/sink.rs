@@ -7,7 +7,7 @@ use crate::{
 };
 use std::{collections::BTreeMap, sync::Arc};
 
-/// What a consumer group has committed: offset and metadata of each partition.
+/// The committed offset and metadata of each partition of a consumer group.
 pub type GroupOffsets = BTreeMap<TopicPartition, (i64, String)>;
 
 /// A started sink task that owns some partitions.
@@ -18,12 +18,12 @@ pub struct SinkRun {
     pub task: Box<dyn SinkTask>,
     /// Next offset after the last put, of each partition.
     pub consumed: BTreeMap<TopicPartition, i64>,
-    /// What the partitions had committed when they were given.
+    /// The committed offsets of the partitions when they were assigned.
     given: BTreeMap<TopicPartition, i64>,
 }
 
 impl SinkRun {
-    /// Starts the connector and its first task, and gives it `partitions` with what `group` holds.
+    /// Starts the connector and its first task, and assigns `partitions` with the offsets in `group`.
     pub fn start(
         connector: &mut dyn SinkConnector,
         config: Config,
@@ -42,7 +42,7 @@ impl SinkRun {
         Ok(run)
     }
 
-    /// Gives the task more partitions.
+    /// Assigns more partitions to the task.
     pub fn open(&mut self, added: &[TopicPartition], owned: &[TopicPartition], group: &GroupOffsets) -> Result<()> {
         for partition in added {
             self.given.remove(partition);
@@ -70,19 +70,19 @@ impl SinkRun {
         Ok(())
     }
 
-    /// Asks what to commit and checks that it may be.
+    /// Calls `pre_commit`, and checks that its offsets are valid.
     pub fn pre_commit(&mut self) -> Result<Vec<(TopicPartition, i64, String)>> {
         let consumed: Vec<_> = self.consumed.iter().map(|(partition, offset)| (partition.clone(), *offset)).collect();
-        let answer = self.task.pre_commit(&consumed)?;
-        for (partition, offset, metadata) in &answer {
+        let response = self.task.pre_commit(&consumed)?;
+        for (partition, offset, metadata) in &response {
             let put = self.consumed.get(partition).or(self.given.get(partition)).copied().unwrap_or(-1);
             assert!(*offset <= put, "{partition:?}: {offset} is past what was put or committed before ({put})");
             assert!(metadata.len() <= 4096, "metadata has at most 4096 bytes");
         }
-        Ok(answer)
+        Ok(response)
     }
 
-    /// Commits what the task says is durable.
+    /// Commits the offsets that the task reports as durable.
     pub fn commit(&mut self, group: &mut GroupOffsets) -> Result<()> {
         for (partition, offset, metadata) in self.pre_commit()? {
             group.insert(partition, (offset, metadata));

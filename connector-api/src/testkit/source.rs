@@ -7,9 +7,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long a harness waits before it says that a task hangs. Not a measure: far above what is needed.
+/// The time after which a harness considers a task hung. It is far above what any task needs.
 const HANG: Duration = Duration::from_secs(180);
-/// The wait a poll is given.
+/// The `max_wait` of each poll.
 const POLL: Duration = Duration::from_millis(20);
 
 /// A started source task with its offsets.
@@ -18,7 +18,7 @@ pub struct SourceRun {
     pub context: Arc<SourceContext>,
     /// The task.
     pub task: Box<dyn SourceTask>,
-    /// What was polled since the last commit, in order.
+    /// The checkpoints that were polled since the last commit, in order.
     pub pending: Vec<Checkpoint>,
     offsets: Offsets,
 }
@@ -56,7 +56,7 @@ impl SourceRun {
         Ok(Self { context, task, offsets: offsets.clone(), pending: Vec::new() })
     }
 
-    /// One poll. Checks what every batch must keep to.
+    /// Polls once, and checks the invariants of the batch.
     pub fn poll(&mut self) -> Result<Vec<SourceRecord>> {
         let batch = self.task.poll(POLL)?;
         let mut last = 0;
@@ -69,7 +69,7 @@ impl SourceRun {
         Ok(batch.records)
     }
 
-    /// Polls until there are `count` records; panics when there are more, or none for very long.
+    /// Polls until there are `count` records. Panics if there are more, or on a timeout.
     pub fn take(&mut self, count: usize) -> Result<Vec<SourceRecord>> {
         let (mut records, mut since) = (Vec::new(), Instant::now());
         while records.len() < count {
@@ -84,13 +84,13 @@ impl SourceRun {
         Ok(records)
     }
 
-    /// The values of [`SourceRun::take`], as text.
+    /// The values of [`SourceRun::take`], as strings.
     pub fn take_texts(&mut self, count: usize) -> Vec<String> {
         let records = self.take(count).unwrap_or_else(|error| panic!("poll failed: {error}"));
         records.iter().map(|record| text(&record.value)).collect()
     }
 
-    /// Polls some times, for what should not bring records, and panics if it does.
+    /// Polls several times, and panics if any record is returned.
     pub fn expect_nothing(&mut self) {
         for _ in 0..5 {
             let records = self.poll().unwrap_or_else(|error| panic!("poll failed: {error}"));
@@ -98,7 +98,7 @@ impl SourceRun {
         }
     }
 
-    /// Polls until `done` says so; panics when it never does.
+    /// Polls until `done` returns true. Panics on a timeout.
     pub fn poll_until(&mut self, mut done: impl FnMut(&Self) -> bool) -> Vec<SourceRecord> {
         let (mut records, since) = (Vec::new(), Instant::now());
         while !done(self) {
@@ -108,7 +108,7 @@ impl SourceRun {
         records
     }
 
-    /// Polls until it fails and gives the error's text.
+    /// Polls until the task fails, and returns the error.
     pub fn take_error(&mut self) -> crate::ConnectorError {
         let since = Instant::now();
         loop {
@@ -119,7 +119,7 @@ impl SourceRun {
         }
     }
 
-    /// Everything polled so far is acknowledged: its offsets are committed.
+    /// Acknowledges everything polled so far, and commits its offsets.
     pub fn commit(&mut self) -> Result<()> {
         let pending = std::mem::take(&mut self.pending);
         let committed: Vec<_> =

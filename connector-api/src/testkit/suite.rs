@@ -1,4 +1,4 @@
-//! The acceptance suite: what holds for every connector, wherever it runs.
+//! The acceptance suite: the behaviour that every connector must have, wherever it runs.
 
 use super::{GroupOffsets, Offsets, SinkRun, SourceRun};
 use crate::{Config, ConnectorContext, ConnectorInfo, SinkConnector, SinkRecord, SourceConnector, TopicPartition};
@@ -9,45 +9,45 @@ use std::{
     time::Duration,
 };
 
-/// A wait that only a hanging task lives through.
+/// A timeout that only a hung task reaches.
 const HANG: Duration = Duration::from_secs(180);
 
-/// A source and its outside world.
+/// A source and its external system.
 pub struct SourceCase<'a> {
-    /// Makes the connector, in whatever placement is tested.
+    /// Creates the connector, in the placement under test.
     pub new: &'a dyn Fn() -> Box<dyn SourceConnector>,
     /// A configuration that works.
     pub config: Config,
-    /// One that is wrong in the keys of `wrong`.
+    /// A configuration in which the keys of `wrong` are invalid.
     pub broken: Config,
     /// Keys of `broken` that must all be reported.
     pub wrong: &'a [&'a str],
-    /// Adds that many records' worth of input to the outside world.
+    /// Adds input for that many records to the external system.
     pub feed: &'a mut dyn FnMut(usize),
 }
 
-/// A sink and its outside world.
+/// A sink and its external system.
 pub struct SinkCase<'a> {
-    /// Makes the connector, in whatever placement is tested.
+    /// Creates the connector, in the placement under test.
     pub new: &'a dyn Fn() -> Box<dyn SinkConnector>,
     /// A configuration that works.
     pub config: Config,
-    /// One that is wrong in the keys of `wrong`.
+    /// A configuration in which the keys of `wrong` are invalid.
     pub broken: Config,
     /// Keys of `broken` that must all be reported.
     pub wrong: &'a [&'a str],
     /// A record of that partition and offset; no two may look the same to `read`.
     pub record: &'a dyn Fn(i32, i64) -> SinkRecord,
-    /// What the outside world holds, in order.
+    /// The content of the external system, in order.
     pub read: &'a dyn Fn() -> Vec<String>,
     /// What `read` shows for a record.
     pub shown: &'a dyn Fn(&SinkRecord) -> String,
-    /// Whether a crash must leave no doubles.
+    /// Whether a crash must leave no duplicates.
     pub exactly_once: bool,
 }
 
-/// What a connector says of itself is whole and consistent, and a broken configuration is reported with
-/// all that is wrong with it at once.
+/// Checks that a connector's description is complete and consistent, and that all errors of a broken configuration are
+/// reported at once.
 pub fn check_info(info: &ConnectorInfo, config: &Config, broken: &Config, wrong: &[&str]) {
     assert!(!info.class.is_empty() && !info.version.is_empty(), "class and version are given");
     let mut names = BTreeSet::new();
@@ -63,20 +63,20 @@ pub fn check_info(info: &ConnectorInfo, config: &Config, broken: &Config, wrong:
     if let Err(errors) = info.config_def.check(config) {
         panic!("the valid configuration is rejected: {errors}");
     }
-    let told: BTreeSet<String> = match info.config_def.check(broken) {
+    let reported: BTreeSet<String> = match info.config_def.check(broken) {
         Ok(()) => panic!("the invalid configuration is accepted"),
         Err(errors) => errors.0.into_iter().map(|error| error.key).collect(),
     };
     for key in wrong {
-        assert!(told.contains(*key), "{key} is invalid but not reported; reported are {told:?}");
+        assert!(reported.contains(*key), "{key} is invalid but not reported; reported are {reported:?}");
     }
 }
 
-/// Runs a source through its life.
+/// Tests the whole lifecycle of a source.
 pub fn accept_source(case: &mut SourceCase<'_>) {
     let info = (case.new)().info();
     check_info(&info, &case.config, &case.broken, case.wrong);
-    source_refuses_broken_configuration(case);
+    source_rejects_broken_configuration(case);
     let offsets = Offsets::default();
     source_moves_and_resumes(case, &offsets);
     source_repeats_what_was_not_committed(case, &offsets);
@@ -84,7 +84,7 @@ pub fn accept_source(case: &mut SourceCase<'_>) {
     source_stops_when_asked(case, &offsets);
 }
 
-fn source_refuses_broken_configuration(case: &SourceCase<'_>) {
+fn source_rejects_broken_configuration(case: &SourceCase<'_>) {
     let mut connector = (case.new)();
     let context = ConnectorContext::new("test");
     assert!(connector.start(context, case.broken.clone()).is_err(), "start accepts an invalid configuration");
@@ -127,7 +127,7 @@ fn source_repeats_what_was_not_committed(case: &mut SourceCase<'_>, offsets: &Of
     (case.feed)(5);
     let mut run = start_source(case, offsets);
     take(&mut run, 5);
-    // As a crash does it: neither commit nor stop.
+    // Simulates a crash: no commit and no stop.
     drop(run);
     let mut run = start_source(case, offsets);
     take(&mut run, 5);
@@ -177,7 +177,7 @@ fn source_stops_when_asked(case: &SourceCase<'_>, offsets: &Offsets) {
     assert!(poller.join().is_ok(), "stop did not panic");
 }
 
-/// Runs a sink through its life.
+/// Tests the whole lifecycle of a sink.
 pub fn accept_sink(case: &SinkCase<'_>) {
     let info = (case.new)().info();
     check_info(&info, &case.config, &case.broken, case.wrong);
@@ -192,7 +192,7 @@ pub fn accept_sink(case: &SinkCase<'_>) {
     sink.survives_a_crash();
 }
 
-/// The story of a sink with two partitions.
+/// A test scenario for a sink with two partitions.
 struct SinkStory<'a> {
     case: &'a SinkCase<'a>,
     group: GroupOffsets,
@@ -249,7 +249,7 @@ impl SinkStory<'_> {
     fn survives_a_crash(&mut self) {
         let (mut run, before) = (self.start(), (self.next, self.expected.clone()));
         self.put(&mut run, 3);
-        // Durable, but the answer never became a commit: the crash came between.
+        // Simulates a crash after the data became durable and before the offsets were committed.
         drop(run.pre_commit().unwrap_or_else(|error| panic!("pre_commit failed: {error}")));
         drop(run);
         // The group still holds the old offsets, so the same records come again.

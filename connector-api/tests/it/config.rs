@@ -1,4 +1,4 @@
-//! The config derive: definition, validation, typed values, Connect's answers, JSON Schema.
+//! The config derive: definition, validation, typed values, Connect's responses, JSON Schema.
 
 use levada_connector_api::{
     Config, ConfigEnum, ConnectorConfig, ConnectorError, ErrorKind,
@@ -99,7 +99,7 @@ fn reads_defaults_and_given_values() {
 }
 
 #[test]
-fn tells_every_error_at_once_in_kafkas_words() {
+fn reports_all_errors_at_once_in_kafkas_wording() {
     let found = errors(&[
         ("batch.size", "abc"),
         ("long.lines", "chop"),
@@ -134,7 +134,7 @@ fn tells_every_error_at_once_in_kafkas_words() {
 }
 
 #[test]
-fn rules_over_several_keys_are_asked_once_each_key_is_right() {
+fn rules_run_only_when_each_key_is_valid() {
     let same = [("topic", "t"), ("pattern", "t")];
     assert_eq!(errors(&same), ["Invalid value t for configuration pattern: must differ from topic"]);
     assert_eq!(errors(&[("topic", "t"), ("pattern", "t"), ("even", "1")]).len(), 1);
@@ -146,9 +146,9 @@ fn shows_no_secret_anywhere() {
     let found = TestConfig::parse(&given).unwrap_err().to_string();
     assert_eq!(found, "Invalid value [hidden] for configuration password: '[hidden]' is too short");
     let def = TestConfig::config_def();
-    let answers: Vec<_> = def.validate(&given).states.iter().map(|state| state.info().to_string()).collect();
-    assert!(!answers.concat().contains("hunter2"));
-    assert!(!answers.concat().contains("no secret at all"), "not even a default");
+    let responses: Vec<_> = def.validate(&given).states.iter().map(|state| state.info().to_string()).collect();
+    assert!(!responses.concat().contains("hunter2"));
+    assert!(!responses.concat().contains("no secret at all"), "not even a default");
     assert!(!def.json_schema("test").to_string().contains("no secret at all"));
     assert_eq!(def.redacted(&given)["password"], HIDDEN);
     let typed = TestConfig::parse(&config(&[("topic", "t"), ("password", "correct horse")])).unwrap();
@@ -210,16 +210,16 @@ fn a_family_of_keys_is_known_by_its_form() {
 }
 
 #[test]
-fn what_a_rule_says_of_a_key_without_definition_is_told() {
+fn reports_rule_errors_of_undefined_keys() {
     let mut def = FamilyConfig::config_def();
     def.rules.push(Rule::new(|_| vec![KeyError::invalid("elsewhere", "a", "\"a\" is no number")]));
-    let told = def.check(&Config::new()).unwrap_err().0;
-    assert_eq!(told.iter().map(|error| error.key.as_str()).collect::<Vec<_>>(), ["elsewhere"]);
-    assert!(told[0].message.contains("is no number"), "{told:?}");
+    let reported = def.check(&Config::new()).unwrap_err().0;
+    assert_eq!(reported.iter().map(|error| error.key.as_str()).collect::<Vec<_>>(), ["elsewhere"]);
+    assert!(reported[0].message.contains("is no number"), "{reported:?}");
 }
 
 #[test]
-fn unknown_keys_are_kept_and_told_with_what_was_meant() {
+fn unknown_keys_are_kept_and_reported_with_a_suggestion() {
     let given = config(&[("topic", "t"), ("bacth.size", "1"), ("tasks.max", "1"), ("colour", "red")]);
     let unknown = TestConfig::config_def().unknown_keys(&given, |key| key == "tasks.max");
     let meant = |key: &str, meant: Option<&str>| UnknownKey { key: key.into(), meant: meant.map(Into::into) };

@@ -1,4 +1,4 @@
-//! Texts of numbers and dates against what Java prints, captured by `tests/data/JavaTexts.java`.
+//! Compares formatted numbers and dates with Java's output, captured by `tests/data/JavaTexts.java`.
 
 use levada_connector_api::java_text::{Double, Float, decimal, integer, write_date};
 
@@ -35,7 +35,7 @@ fn numbers_and_dates_are_javas() {
 }
 
 #[test]
-fn a_number_too_large_to_be_written_quickly_is_refused() {
+fn rejects_a_number_too_large_to_print() {
     assert_eq!(integer(&vec![1; 1_000_000]), None);
     assert_eq!(decimal(&vec![1; 1_000_000], 3), None);
     assert_eq!(integer(&[]).as_deref(), Some("0"));

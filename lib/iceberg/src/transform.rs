@@ -2,7 +2,7 @@
 
 use crate::{Type, literal};
 use bytes::Bytes;
-use levada_connector_api::Value;
+use levada_connector_api::{Value, java_text::civil};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -83,12 +83,8 @@ impl Transform {
 
 /// Months since January 1970 in the proleptic Gregorian calendar. Calendar libraries end at the year 9999; columns do not.
 fn months(days: i64) -> i64 {
-    // Years begin on 1 March here, so that a leap day is the last of its year. An era has 400 years.
-    let shifted = days + 719_468;
-    let (era, day_of_era) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    (era * 400 + year_of_era - 1970) * 12 + (5 * day_of_year + 2) / 153 + 2
+    let (year, month, _) = civil(days);
+    (year - 1970) * 12 + i64::from(month) - 1
 }
 
 fn hash(kind: &Type, value: &Value) -> Option<u32> {

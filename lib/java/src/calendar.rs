@@ -1,23 +1,9 @@
 //! The proleptic Gregorian calendar, and dates and times in UTC as ISO 8601 strings.
 //!
-//! [`civil`] and [`days_from_civil`] are the only conversions between dates and day counts. `jiff` ends at the year 9999, while
-//! PostgreSQL's dates and Connect's `Date` reach millions of years. A test compares both conversions with `jiff` in its range.
+//! The conversions between dates and day counts are implemented in `levada-connector-api`, the lowest crate that needs them. The
+//! tests here compare them with `jiff` in its range.
 
-pub use levada_connector_api::java_text::civil;
-
-/// Milliseconds in a day.
-pub const DAY_MS: i64 = 86_400_000;
-
-/// Days from 1970-01-01 to a date: the inverse of [`civil`]. The year before 1 is 0, and `month` is 1 to 12. A `day` outside
-/// the month carries into the adjacent months; [`days`] rejects it instead.
-#[inline]
-pub fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-    // Years start in March, so that the leap day comes last. An era is 400 years.
-    let year = year - i64::from(month <= 2);
-    let (era, year_of_era) = (year.div_euclid(400), year.rem_euclid(400));
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468
-}
+pub use levada_connector_api::java_text::{DAY_MS, civil, days_from_civil};
 
 /// Days from 1970-01-01 to a date; `None` if the date does not exist.
 #[inline]

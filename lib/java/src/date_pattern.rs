@@ -18,7 +18,7 @@ pub(crate) const MONTHS: [&str; 12] = [
     "November",
     "December",
 ];
-/// From Monday on.
+/// Starts with Monday.
 pub(crate) const WEEKDAYS: [&str; 7] = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
 
 /// A piece of a pattern.

@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn integers_survive_both_ways() {
+    fn integers_round_trip() {
         for text in
             ["0", "1", "-1", "127", "128", "-128", "-129", "123456789012345678901234567890", "-98765432109876543210"]
         {

@@ -12,11 +12,12 @@ pub mod decimal;
 #[cfg(feature = "connect")]
 pub mod java_time;
 pub mod properties;
-#[cfg(all(test, feature = "connect"))]
-mod property_tests;
 #[cfg(feature = "connect")]
 pub mod regex;
 #[cfg(feature = "connect")]
 pub mod simple_date;
 #[cfg(feature = "connect")]
 pub mod values;
+
+#[cfg(all(test, feature = "connect"))]
+mod tests;

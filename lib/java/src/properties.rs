@@ -2,8 +2,8 @@
 
 const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 
-/// Reads the text of a file as `java.util.Properties` does: comments with `#` or `!`, `=`, `:` or blanks behind the key,
-/// a backslash at a line's end to go on, `\uXXXX`. Where a key stands twice, both come, the later one last.
+/// Parses a file as `java.util.Properties` does: comments start with `#` or `!`; `=`, `:` or blanks follow the key; a
+/// trailing backslash continues a line; `\uXXXX` is an escape. A duplicate key is returned twice, in file order.
 pub fn parse(text: &str) -> Vec<(String, String)> {
     let mut entries = Vec::new();
     let mut lines = text.lines();
@@ -13,7 +13,7 @@ pub fn parse(text: &str) -> Vec<(String, String)> {
             continue;
         }
         let mut whole = line.to_owned();
-        while goes_on(&whole) {
+        while is_continued(&whole) {
             whole.pop();
             let Some(next) = lines.next() else { break };
             whole.push_str(next.trim_start_matches(BLANKS));
@@ -24,8 +24,8 @@ pub fn parse(text: &str) -> Vec<(String, String)> {
     entries
 }
 
-/// Whether a line ends with a backslash that none before it escapes.
-fn goes_on(line: &str) -> bool {
+/// Whether a line ends with an unescaped backslash.
+fn is_continued(line: &str) -> bool {
     line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }
 
@@ -43,7 +43,7 @@ fn split(line: &str) -> (&str, &str) {
     (key, value.trim_start_matches(BLANKS))
 }
 
-/// Half a character that stands alone, and `\u` without four digits, become U+FFFD.
+/// An unpaired surrogate, and `\u` without four digits, become U+FFFD.
 fn unescape(text: &str) -> String {
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut chars = text.chars();

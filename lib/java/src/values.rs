@@ -1,6 +1,6 @@
-//! Guesses the type of a text as Connect's `Values.parseString` does. Used for headers.
+//! Infers the type of a string as Connect's `Values.parseString` does. Used for headers.
 //!
-//! Texts come from strangers: nesting is bounded, and what does not parse as a whole is a string.
+//! The input is untrusted, so nesting is bounded. Anything that does not parse completely is a string.
 
 use super::{calendar, decimal};
 use bytes::Bytes;
@@ -16,10 +16,10 @@ pub struct SchemaAndValue {
     pub value: Value,
 }
 
-/// Nesting beyond which a text is a string.
+/// The nesting depth beyond which the input is treated as a string.
 const MAX_DEPTH: usize = 64;
 
-/// Value and schema of a text that is not empty.
+/// Infers the value and schema of a non-empty string.
 pub fn parse(text: &str) -> SchemaAndValue {
     let trimmed = text.trim();
     if trimmed.starts_with(['[', '{']) {
@@ -47,7 +47,7 @@ fn named(kind: SchemaType, name: &str, value: Value) -> SchemaAndValue {
     SchemaAndValue { schema: Some(Arc::new(schema)), value }
 }
 
-/// Everything but containers and quoted texts.
+/// Parses anything except containers and quoted strings.
 fn scalar(text: &str) -> Option<SchemaAndValue> {
     match text {
         "null" => return Some(SchemaAndValue::default()),
@@ -144,7 +144,7 @@ impl Parser<'_> {
         let rest = self.rest();
         let end = rest.find([',', ']', '}', '[', '{', '"']).unwrap_or(rest.len());
         let token = rest.get(..end)?;
-        // A time or a timestamp holds colons; anything else ends at one.
+        // A time or a timestamp contains colons. Any other token ends at a colon.
         let token = match scalar(token.trim()) {
             Some(_) => token,
             None => token.split(':').next().unwrap_or(token),

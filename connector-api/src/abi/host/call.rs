@@ -14,19 +14,19 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Instance(pub Handle);
 
-// SAFETY: calls to one instance come one at a time but from whatever thread, by contract of the tables.
+// SAFETY: by the tables' contract, calls to one instance are sequential but may come from any thread.
 unsafe impl Send for Instance {}
 
-/// Makes a call with a place for its result; an error has the library's kind and text.
+/// Makes a call with an output buffer for its result. An error has the library's kind and message.
 ///
 /// # Safety
-/// `body` gives the place to a call of a library's table and to nothing else.
+/// `body` passes the output pointer only to a function of a library's table.
 pub(super) unsafe fn call(body: impl FnOnce(*mut Buffer) -> Status) -> Result<OwnedBuffer> {
     let mut out = Buffer::EMPTY;
     let status = body(&raw mut out);
-    // SAFETY: still empty, or filled by the library as a buffer is.
-    let answer = unsafe { out.take() };
-    if status == status::OK { Ok(answer) } else { Err(status::error_of(status, answer.as_ref())) }
+    // SAFETY: the buffer is still empty, or the library has filled it according to the contract of `Buffer`.
+    let response = unsafe { out.take() };
+    if status == status::OK { Ok(response) } else { Err(status::error_of(status, response.as_ref())) }
 }
 
 /// A call of an instance without arguments, which a table may lack.
@@ -36,7 +36,7 @@ impl Instance {
     /// The JSON result of a call; `None` if the call is missing or returns no bytes.
     ///
     /// # Safety
-    /// `query` is of this instance's table.
+    /// `query` belongs to this instance's table.
     pub(super) unsafe fn query(&self, query: Query, what: &str) -> Result<Option<serde_json::Value>> {
         let Some(query) = query else { return Ok(None) };
         // SAFETY: by contract.
@@ -54,7 +54,7 @@ impl Instance {
     }
 }
 
-/// A call that the table leaves out though it must not; loading rejects such tables.
+/// The error for a required function that the table lacks. Loading rejects such tables.
 pub(super) fn missing(call: &str) -> ConnectorError {
     ConnectorError::fatal(format!("the library has no `{call}`"))
 }

@@ -1,4 +1,4 @@
-//! A connector of a library behind [`SourceConnector`] or [`SinkConnector`].
+//! Implements [`SourceConnector`] and [`SinkConnector`] for a library's connector.
 
 use super::{
     call::{Instance, call, missing},
@@ -26,11 +26,11 @@ use std::{
 pub(super) fn attach(table: &ConnectorV7) -> Result<()> {
     let Some(attach) = table.attach else { return Ok(()) };
     let settings = json::bytes(&NodeSettings::installed().map(NodeSettings::to_json).unwrap_or_default());
-    // SAFETY: the settings outlive the call, and the log lives for ever.
+    // SAFETY: the settings outlive the call, and the log is static.
     unsafe { call(|out| attach(Slice::of(&settings), crate::abi::log::of_host(), out)) }.map(drop)
 }
 
-/// One instance. Calls to it come one at a time, as the table asks.
+/// One instance. Calls to it are sequential, as the table requires.
 pub(super) struct HostConnector {
     table: &'static ConnectorV7,
     instance: Mutex<Instance>,
@@ -43,7 +43,7 @@ impl HostConnector {
         let create = table.create.ok_or_else(|| missing("create"))?;
         attach(table)?;
         let mut handle: Handle = ptr::null_mut();
-        // SAFETY: the places go to the table's call.
+        // SAFETY: the output pointers are passed only to the table's function.
         unsafe { call(|out| create(&raw mut handle, out)) }?;
         if handle.is_null() {
             return Err(ConnectorError::fatal(format!("the library of {} created no instance", info.class)));
@@ -61,11 +61,12 @@ impl HostConnector {
         let instance = self.instance();
         if let Some(start_in) = self.table.start_in.filter(|_| context.can_request_task_reconfiguration()) {
             let (name, offered) = (Slice::of(context.name.as_bytes()), context::connector(context.clone()));
-            // SAFETY: the instance is of this table, the arguments outlive the call, the context is the connector's now.
+            // SAFETY: the instance belongs to this table, the arguments outlive the call, and the connector now owns
+            // the context.
             return unsafe { call(|out| start_in(instance.0, offered, name, Slice::of(&config), out)) }.map(drop);
         }
         let start = self.table.start.ok_or_else(|| missing("start"))?;
-        // SAFETY: the instance is of this table, and the arguments outlive the call.
+        // SAFETY: the instance belongs to this table, and the arguments outlive the call.
         unsafe { call(|out| start(instance.0, Slice::of(context.name.as_bytes()), Slice::of(&config), out)) }.map(drop)
     }
 
@@ -73,16 +74,16 @@ impl HostConnector {
         let task_configs = self.table.task_configs.ok_or_else(|| missing("task_configs"))?;
         let max_tasks = u32::try_from(max_tasks).unwrap_or(u32::MAX);
         let instance = self.instance();
-        // SAFETY: the instance is of this table.
-        let answer = unsafe { call(|out| task_configs(instance.0, max_tasks, out)) }?;
-        json::to_configs(json::parse(answer.as_ref(), "task configurations")?)
+        // SAFETY: the instance belongs to this table.
+        let response = unsafe { call(|out| task_configs(instance.0, max_tasks, out)) }?;
+        json::to_configs(json::parse(response.as_ref(), "task configurations")?)
     }
 
     fn create_task(&self) -> Result<Instance> {
         let create_task = self.table.create_task.ok_or_else(|| missing("create_task"))?;
         let mut task: Handle = ptr::null_mut();
         let instance = self.instance();
-        // SAFETY: the instance is of this table, and the places go to its call.
+        // SAFETY: the instance belongs to this table, and the output pointers are passed only to its function.
         unsafe { call(|out| create_task(instance.0, &raw mut task, out)) }?;
         if task.is_null() {
             return Err(ConnectorError::fatal(format!("the library of {} created no task", self.info.class)));
@@ -97,7 +98,8 @@ impl HostConnector {
         let changes = json::bytes(&json::of_offsets(changes));
         let mut vouched = 0;
         let instance = self.instance();
-        // SAFETY: the instance is of this table, the arguments outlive the call and the places go to it.
+        // SAFETY: the instance belongs to this table, the arguments outlive the call, and only it gets the output
+        // pointers.
         unsafe {
             call(|out| alter_offsets(instance.0, Slice::of(&config), Slice::of(&changes), &raw mut vouched, out))
         }?;
@@ -109,18 +111,20 @@ impl HostConnector {
         let config = json::bytes(&json::of_config(config));
         let mut supported = 0;
         let instance = self.instance();
-        // SAFETY: the instance is of this table, the arguments outlive the call and the places go to it.
+        // SAFETY: the instance belongs to this table, the arguments outlive the call, and only it gets the output
+        // pointers.
         unsafe { call(|out| exactly_once(instance.0, Slice::of(&config), &raw mut supported, out)) }?;
         Ok(supported != 0)
     }
 
     fn transaction_boundaries(&self, config: &Config) -> Result<bool> {
-        let Some(ask) = self.table.transaction_boundaries else { return Ok(true) };
+        let Some(callback) = self.table.transaction_boundaries else { return Ok(true) };
         let config = json::bytes(&json::of_config(config));
         let mut supported = 0;
         let instance = self.instance();
-        // SAFETY: the instance is of this table, the arguments outlive the call and the places go to it.
-        unsafe { call(|out| ask(instance.0, Slice::of(&config), &raw mut supported, out)) }?;
+        // SAFETY: the instance belongs to this table, the arguments outlive the call, and only it gets the output
+        // pointers.
+        unsafe { call(|out| callback(instance.0, Slice::of(&config), &raw mut supported, out)) }?;
         Ok(supported != 0)
     }
 
@@ -130,7 +134,8 @@ impl HostConnector {
         let (config, limits, records) = (Slice::of(&config), Slice::of(&limits), Slice::of(records));
         let mut supported = 0;
         let instance = self.instance();
-        // SAFETY: the instance is of this table, the arguments outlive the call and the places go to it.
+        // SAFETY: the instance belongs to this table, the arguments outlive the call, and only it gets the output
+        // pointers.
         let result = unsafe { call(|out| preview(instance.0, config, limits, records, &raw mut supported, out)) }?;
         Ok((supported != 0).then_some(result))
     }
@@ -138,7 +143,7 @@ impl HostConnector {
     fn stop(&self) {
         let Some(stop) = self.table.stop else { return };
         let instance = self.instance();
-        // SAFETY: the instance is of this table.
+        // SAFETY: the instance belongs to this table.
         if let Err(error) = unsafe { call(|out| stop(instance.0, out)) } {
             tracing::warn!(class = self.info.class, %error, "connector did not shut down gracefully");
         }
@@ -148,7 +153,7 @@ impl HostConnector {
 impl Drop for HostConnector {
     fn drop(&mut self) {
         if let Some(release) = self.table.release {
-            // SAFETY: the instance is of this table, and this is its last call.
+            // SAFETY: the instance belongs to this table, and this is its last call.
             unsafe { release(self.instance().0) }
         }
     }
@@ -168,7 +173,7 @@ impl SourceConnector for HostConnector {
     }
 
     fn task(&self) -> Box<dyn SourceTask> {
-        // SAFETY: null, or a copy in the form of this version that lives for ever.
+        // SAFETY: null, or a static copy in this version's layout.
         match (unsafe { self.table.source_task.cast::<SourceTaskV7>().as_ref() }, self.create_task()) {
             (Some(table), Ok(instance)) => Box::new(HostSourceTask::new(table, instance)),
             (None, _) => Box::new(NoTask(Some(missing("source_task")))),
@@ -222,7 +227,7 @@ impl SinkConnector for HostConnector {
     }
 
     fn task(&self) -> Box<dyn SinkTask> {
-        // SAFETY: null, or a copy in the form of this version that lives for ever.
+        // SAFETY: null, or a static copy in this version's layout.
         match (unsafe { self.table.sink_task.cast::<SinkTaskV7>().as_ref() }, self.create_task()) {
             (Some(table), Ok(instance)) => Box::new(HostSinkTask::new(table, instance)),
             (None, _) => Box::new(NoTask(Some(missing("sink_task")))),
@@ -249,7 +254,7 @@ impl SinkConnector for HostConnector {
     }
 }
 
-/// Stands for a task that the library could not make: the traits have no error there, so `start` tells it.
+/// Stands in for a task that the library could not create. The trait can't return that error, so `start` does.
 struct NoTask(Option<ConnectorError>);
 
 impl NoTask {

@@ -26,14 +26,14 @@ struct Held<T: ?Sized, Raw> {
     raw: Raw,
     connector: String,
     context: Arc<T>,
-    /// A source's waker, once the library has asked for it.
+    /// A source's waker, once the library has requested it.
     waker: OnceLock<Option<Arc<dyn Fn() + Send + Sync>>>,
 }
 
 type HeldSource = Held<dyn SourceTaskContext, layout::SourceContextV7>;
 type HeldSink = Held<dyn SinkTaskContext, layout::SinkContextV7>;
 
-/// The table of a source's context; whoever takes it releases it.
+/// The table of a source's context. The receiver must release it.
 pub(super) fn source(context: Arc<dyn SourceTaskContext>) -> *const layout::SourceContext {
     let raw = layout::SourceContext {
         struct_size: size_of::<layout::SourceContextV7>() as u32,
@@ -56,7 +56,7 @@ pub(super) fn source(context: Arc<dyn SourceTaskContext>) -> *const layout::Sour
         context,
         waker: OnceLock::new(),
     }));
-    // SAFETY: made a moment ago, and not shared yet.
+    // SAFETY: just allocated, and not shared yet.
     unsafe {
         (*held).raw.base.handle = held.cast();
         (*held).raw.base.connector = Slice::of((*held).connector.as_bytes());
@@ -64,7 +64,7 @@ pub(super) fn source(context: Arc<dyn SourceTaskContext>) -> *const layout::Sour
     }
 }
 
-/// The table of a sink's context; whoever takes it releases it.
+/// The table of a sink's context. The receiver must release it.
 pub(super) fn sink(context: Arc<dyn SinkTaskContext>) -> *const layout::SinkContext {
     let raw = layout::SinkContext {
         struct_size: size_of::<layout::SinkContextV7>() as u32,
@@ -89,7 +89,7 @@ pub(super) fn sink(context: Arc<dyn SinkTaskContext>) -> *const layout::SinkCont
         context,
         waker: OnceLock::new(),
     }));
-    // SAFETY: made a moment ago, and not shared yet.
+    // SAFETY: just allocated, and not shared yet.
     unsafe {
         (*held).raw.base.handle = held.cast();
         (*held).raw.base.connector = Slice::of((*held).connector.as_bytes());
@@ -103,7 +103,7 @@ struct HeldConnector {
     context: ConnectorContext,
 }
 
-/// The table of a connector's context; whoever takes it releases it.
+/// The table of a connector's context. The receiver must release it.
 pub(super) fn connector(context: ConnectorContext) -> *const layout::ConnectorContext {
     let raw = layout::ConnectorContext {
         struct_size: size_of::<layout::ConnectorContextV7>() as u32,
@@ -113,7 +113,7 @@ pub(super) fn connector(context: ConnectorContext) -> *const layout::ConnectorCo
         release: Some(connector_release),
     };
     let held = Box::into_raw(Box::new(HeldConnector { raw: v7::connector(raw), context }));
-    // SAFETY: made a moment ago, and not shared yet.
+    // SAFETY: just allocated, and not shared yet.
     unsafe {
         (*held).raw.base.handle = held.cast();
         (&raw const (*held).raw).cast()
@@ -122,30 +122,30 @@ pub(super) fn connector(context: ConnectorContext) -> *const layout::ConnectorCo
 
 unsafe extern "C" fn request_task_reconfiguration(handle: *mut c_void) {
     let body = || {
-        // SAFETY: the handle is one of ours.
+        // SAFETY: this side created the handle.
         if let Some(held) = unsafe { handle.cast::<HeldConnector>().as_ref() } {
             held.context.request_task_reconfiguration();
         }
         Ok(())
     };
-    // There is no place for an error.
+    // The call can't return an error.
     let _ = caught(body);
 }
 
 unsafe extern "C" fn connector_release(handle: *mut c_void) {
     let body = || {
         if !handle.is_null() {
-            // SAFETY: made in `connector`, released once.
+            // SAFETY: allocated in `connector`, and released once.
             drop(unsafe { Box::from_raw(handle.cast::<HeldConnector>()) });
         }
         Ok(())
     };
-    // There is no place for an error.
+    // The call can't return an error.
     let _ = caught(body);
 }
 
 /// # Safety
-/// `handle` is null or that of a context made above which was not released.
+/// `handle` is null, or belongs to a context that was created above and has not been released.
 unsafe fn context<'a, T: ?Sized, Raw: 'a>(handle: *mut c_void) -> Result<&'a T> {
     // SAFETY: by contract.
     let held = unsafe { handle.cast::<Held<T, Raw>>().as_ref() };
@@ -187,87 +187,87 @@ fn offsets_of(
 
 unsafe extern "C" fn offsets(handle: *mut c_void, partitions: Slice, out: *mut Buffer) -> Status {
     let body = || {
-        // SAFETY: the handle is one of ours, the slice lives as long as this call.
+        // SAFETY: this side created the handle, the slice lives as long as this call.
         let (context, partitions) = unsafe { (source_context(handle)?, partitions.bytes()) };
         offsets_of(partitions, |asked| context.offsets(asked))
     };
-    // SAFETY: `out` is the caller's place for the answer.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 unsafe extern "C" fn source_cancelled(handle: *mut c_void) -> i32 {
-    // SAFETY: the handle is one of ours.
+    // SAFETY: this side created the handle.
     caught(|| Ok(i32::from(unsafe { source_context(handle)? }.cancelled()))).unwrap_or(1)
 }
 
 unsafe extern "C" fn wait(handle: *mut c_void, timeout_ms: u64) -> i32 {
-    // SAFETY: the handle is one of ours.
+    // SAFETY: this side created the handle.
     caught(|| Ok(i32::from(unsafe { source_context(handle)? }.wait(Duration::from_millis(timeout_ms))))).unwrap_or(1)
 }
 
 unsafe extern "C" fn source_warn(handle: *mut c_void, text: Slice) {
     let body = || {
-        // SAFETY: the handle is one of ours, the text lives as long as this call.
+        // SAFETY: this side created the handle, the text lives as long as this call.
         unsafe { warned(text, |text| source_context(handle).into_iter().for_each(|context| context.warn(text))) };
         Ok(())
     };
-    // There is no place for an error.
+    // The call can't return an error.
     let _ = caught(body);
 }
 
 unsafe extern "C" fn source_release(handle: *mut c_void) {
     let body = || {
         if !handle.is_null() {
-            // SAFETY: made in `source`, released once.
+            // SAFETY: allocated in `source`, and released once.
             drop(unsafe { Box::from_raw(handle.cast::<HeldSource>()) });
         }
         Ok(())
     };
-    // There is no place for an error.
+    // The call can't return an error.
     let _ = caught(body);
 }
 
 unsafe extern "C" fn request_commit(handle: *mut c_void) {
-    // SAFETY: the handle is one of ours. There is no place for an error.
+    // SAFETY: this side created the handle. The call can't return an error.
     let _ = caught(|| unsafe { sink_context(handle) }.map(|context| context.request_commit()));
 }
 
 unsafe extern "C" fn set_retry_backoff(handle: *mut c_void, backoff_ms: u64) {
     let backoff = Duration::from_millis(backoff_ms);
-    // SAFETY: the handle is one of ours. There is no place for an error.
+    // SAFETY: this side created the handle. The call can't return an error.
     let _ = caught(|| unsafe { sink_context(handle) }.map(|context| context.set_retry_backoff(backoff)));
 }
 
 unsafe extern "C" fn sink_cancelled(handle: *mut c_void) -> i32 {
-    // SAFETY: the handle is one of ours.
+    // SAFETY: this side created the handle.
     caught(|| Ok(i32::from(unsafe { sink_context(handle)? }.cancelled()))).unwrap_or(1)
 }
 
 unsafe extern "C" fn sink_warn(handle: *mut c_void, text: Slice) {
     let body = || {
-        // SAFETY: the handle is one of ours, the text lives as long as this call.
+        // SAFETY: this side created the handle, the text lives as long as this call.
         unsafe { warned(text, |text| sink_context(handle).into_iter().for_each(|context| context.warn(text))) };
         Ok(())
     };
-    // There is no place for an error.
+    // The call can't return an error.
     let _ = caught(body);
 }
 
 unsafe extern "C" fn sink_release(handle: *mut c_void) {
     let body = || {
         if !handle.is_null() {
-            // SAFETY: made in `sink`, released once.
+            // SAFETY: allocated in `sink`, and released once.
             drop(unsafe { Box::from_raw(handle.cast::<HeldSink>()) });
         }
         Ok(())
     };
-    // There is no place for an error.
+    // The call can't return an error.
     let _ = caught(body);
 }
 
 unsafe extern "C" fn report(handle: *mut c_void, record: Slice, status: i32, text: Slice, out: *mut Buffer) -> Status {
     let body = || {
-        // SAFETY: the handle is one of ours, the slices live as long as this call.
+        // SAFETY: this side created the handle, the slices live as long as this call.
         let (context, record, text) = unsafe { (sink_context(handle)?, record.bytes(), text.bytes()) };
         let records = batch::read_sink(Bytes::copy_from_slice(record))?;
         let [record] = &records[..] else {
@@ -276,39 +276,39 @@ unsafe extern "C" fn report(handle: *mut c_void, record: Slice, status: i32, tex
         context.report(record, status::error_of(status, text))?;
         Ok(Vec::new())
     };
-    // SAFETY: `out` is the caller's place for the answer.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 unsafe extern "C" fn seek(handle: *mut c_void, topic: Slice, partition: i32, offset: i64, out: *mut Buffer) -> Status {
     let body = || {
-        // SAFETY: the handle is one of ours, the slice lives as long as this call.
+        // SAFETY: this side created the handle, the slice lives as long as this call.
         let (context, topic) = unsafe { (sink_context(handle)?, topic.bytes()) };
         let topic = std::str::from_utf8(topic).map_err(|_| ConnectorError::fatal("a topic is not valid UTF-8"))?;
         context.seek(&TopicPartition { topic: topic.into(), partition }, offset)?;
         Ok(Vec::new())
     };
-    // SAFETY: `out` is the caller's place for the answer.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 unsafe extern "C" fn topic_id(handle: *mut c_void, topic: Slice, out: *mut Buffer) -> Status {
     let body = || {
-        // SAFETY: the handle is one of ours, the slice lives as long as this call.
+        // SAFETY: this side created the handle, the slice lives as long as this call.
         let (context, topic) = unsafe { (sink_context(handle)?, topic.bytes()) };
         Ok(context.topic_id(&String::from_utf8_lossy(topic)).unwrap_or_default().into_bytes())
     };
-    // SAFETY: `out` is the caller's place for the answer.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 unsafe extern "C" fn flush_reports(handle: *mut c_void, out: *mut Buffer) -> Status {
     let body = || {
-        // SAFETY: the handle is one of ours.
+        // SAFETY: this side created the handle.
         unsafe { sink_context(handle)? }.flush_reports()?;
         Ok(Vec::new())
     };
-    // SAFETY: `out` is the caller's place for the answer.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
@@ -323,7 +323,7 @@ unsafe fn read_progress(progress: Slice) -> Result<Progress> {
 }
 
 unsafe extern "C" fn source_progress(handle: *mut c_void, progress: Slice) {
-    // SAFETY: the handle is one of ours, the text lives as long as this call. There is no place for an error.
+    // SAFETY: this side created the handle, the text lives as long as this call. The call can't return an error.
     let _ = caught(|| unsafe {
         source_context(handle)?.set_progress(read_progress(progress)?);
         Ok(())
@@ -332,24 +332,24 @@ unsafe extern "C" fn source_progress(handle: *mut c_void, progress: Slice) {
 
 unsafe extern "C" fn accept_signals(handle: *mut c_void, topic: Slice, out: *mut Buffer) -> Status {
     let body = || {
-        // SAFETY: the handle is one of ours, the slice lives as long as this call.
+        // SAFETY: this side created the handle, the slice lives as long as this call.
         let (context, topic) = unsafe { (source_context(handle)?, topic.bytes()) };
         context.accept_signals(json::to_signal_topic(&json::parse(topic, "signal topic")?)?.as_ref())?;
         Ok(Vec::new())
     };
-    // SAFETY: `out` is the caller's place for the answer.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 unsafe extern "C" fn take_signals(handle: *mut c_void, out: *mut Buffer) -> Status {
-    // SAFETY: the handle is one of ours.
+    // SAFETY: this side created the handle.
     let body = || Ok(json::bytes(&json::of_signals(&unsafe { source_context(handle)? }.take_signals())));
-    // SAFETY: `out` is the caller's place for the answer.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 unsafe extern "C" fn sink_progress(handle: *mut c_void, progress: Slice) {
-    // SAFETY: the handle is one of ours, the text lives as long as this call. There is no place for an error.
+    // SAFETY: this side created the handle, the text lives as long as this call. The call can't return an error.
     let _ = caught(|| unsafe {
         sink_context(handle)?.set_progress(read_progress(progress)?);
         Ok(())
@@ -364,7 +364,7 @@ unsafe fn read_problems(problems: Slice) -> Result<Vec<Problem>> {
 }
 
 unsafe extern "C" fn source_problems(handle: *mut c_void, problems: Slice) {
-    // SAFETY: the handle is one of ours, the text lives as long as this call. There is no place for an error.
+    // SAFETY: this side created the handle, the text lives as long as this call. The call can't return an error.
     let _ = caught(|| unsafe {
         source_context(handle)?.set_problems(read_problems(problems)?);
         Ok(())
@@ -372,7 +372,7 @@ unsafe extern "C" fn source_problems(handle: *mut c_void, problems: Slice) {
 }
 
 unsafe extern "C" fn sink_problems(handle: *mut c_void, problems: Slice) {
-    // SAFETY: the handle is one of ours, the text lives as long as this call. There is no place for an error.
+    // SAFETY: this side created the handle, the text lives as long as this call. The call can't return an error.
     let _ = caught(|| unsafe {
         sink_context(handle)?.set_problems(read_problems(problems)?);
         Ok(())

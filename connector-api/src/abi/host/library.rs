@@ -1,4 +1,4 @@
-//! What a library exports, checked.
+//! Validates the connectors that a library exports.
 
 use super::{
     call::call,
@@ -18,7 +18,7 @@ use crate::{
 };
 use std::mem::offset_of;
 
-/// Connectors that one library may have.
+/// The maximum number of connectors in one library.
 const MAX_CONNECTORS: u32 = 1024;
 
 /// Why a library can't be used. The messages appear in logs and in the list of plugins.
@@ -27,13 +27,13 @@ pub enum LibraryError {
     /// The file could not be loaded.
     #[error("it can't be loaded as a library: {0}")]
     Load(String),
-    /// It is a library of something else.
+    /// The library does not export the entry symbol.
     #[error("it has no symbol `levada_plugin_entry`, so it is not a connector library")]
     NoEntry,
-    /// The symbol is something else.
+    /// The symbol lacks the magic number.
     #[error("its `levada_plugin_entry` does not start with the magic number of a plugin entry")]
     Magic,
-    /// Made for another interface.
+    /// The library was built for an incompatible ABI version.
     #[error(
         "it was built for version {major}.{minor} of the plugin interface; this daemon has {ABI_MAJOR}.{ABI_MINOR}: build it against the daemon's version"
     )]
@@ -43,33 +43,33 @@ pub enum LibraryError {
         /// Its minor version.
         minor: u16,
     },
-    /// A struct is smaller than its version says.
+    /// A struct is smaller than its version requires.
     #[error("its {what} has {found} bytes where version 0.1 has {needed}")]
     Size {
         /// Which struct.
         what: &'static str,
         /// Its size.
         found: u32,
-        /// Size it needs.
+        /// The required size.
         needed: usize,
     },
-    /// Its tables contradict themselves.
+    /// A connector's tables are inconsistent.
     #[error("connector {index}: {what}")]
     Table {
-        /// Place in the list of connectors.
+        /// The index in the list of connectors.
         index: u32,
         /// What is wrong.
         what: String,
     },
-    /// It has none.
+    /// The number of connectors is out of range.
     #[error("it has {0} connectors; 1 to {MAX_CONNECTORS} are possible")]
     Count(u32),
-    /// A connector does not say what it is.
+    /// A connector's `info` call failed.
     #[error("connector {index} does not describe itself: {cause}")]
     Info {
-        /// Place in the list of connectors.
+        /// The index in the list of connectors.
         index: u32,
-        /// Why.
+        /// The cause.
         cause: ConnectorError,
     },
 }
@@ -81,7 +81,7 @@ pub struct Library {
     pub name: String,
     /// Its version.
     pub version: String,
-    /// The version of the interface it was made for.
+    /// The ABI version that it was built for.
     pub abi: (u16, u16),
     /// Its connector classes.
     pub connectors: Vec<LibraryConnector>,
@@ -90,7 +90,7 @@ pub struct Library {
 /// A connector class of a library.
 #[derive(Clone, Debug)]
 pub struct LibraryConnector {
-    /// What it says of itself. Rules in it ask the library.
+    /// Its description. The validation rules in it call the library.
     pub info: ConnectorInfo,
     table: &'static ConnectorV7,
 }
@@ -108,11 +108,11 @@ impl std::fmt::Debug for ConnectorV7 {
 }
 
 impl Library {
-    /// Checks an entry and asks its connectors what they are.
+    /// Validates an entry, and calls `info` on each of its connectors.
     ///
     /// # Safety
-    /// `entry` points to at least the 16 bytes before its `name`; if these are those of a plugin entry,
-    /// then all of it is as [`PluginEntry`] describes, and stays so for the life of the process.
+    /// `entry` points to at least the 16 bytes before its `name`. If these are those of a plugin entry, then all of it
+    /// is as [`PluginEntry`] describes, and stays so for the life of the process.
     pub unsafe fn from_entry(entry: *const PluginEntry) -> Result<Self, LibraryError> {
         // SAFETY: the first fields are there, by contract.
         let (magic, size, major, minor) = unsafe {
@@ -128,14 +128,14 @@ impl Library {
             return Err(LibraryError::Version { major, minor });
         }
         sized("entry", size, ENTRY)?;
-        // SAFETY: it is a plugin entry of our major version and has so many bytes.
+        // SAFETY: it is a plugin entry of this major version, and has that many bytes.
         let entry: PluginEntry = unsafe { first_bytes(entry, size as usize) };
         if entry.connector_count == 0 || entry.connector_count > MAX_CONNECTORS || entry.connectors.is_null() {
             return Err(LibraryError::Count(entry.connector_count));
         }
         let mut connectors = Vec::new();
         for index in 0..entry.connector_count {
-            // SAFETY: the array has that many pointers, each null or to a table for ever.
+            // SAFETY: the array has that many pointers, each null or to a static table.
             let table = unsafe { whole((*entry.connectors.add(index as usize)).0, index)? };
             connectors.push(LibraryConnector::check(table, index)?);
         }
@@ -155,11 +155,11 @@ const CONNECTOR: usize = offset_of!(Connector, start_in);
 const SOURCE_TASK: usize = offset_of!(SourceTask, release) + size_of::<usize>();
 const SINK_TASK: usize = offset_of!(SinkTask, release) + size_of::<usize>();
 
-/// A connector's table with its tables of tasks as this version has them: calls that came after the library's version are
-/// missing.
+/// Copies a connector's table and its task tables into this version's layout. Functions that are newer than the library
+/// are null.
 ///
 /// # Safety
-/// `table` is null or a table for ever, by contract of the entry.
+/// `table` is null or points to a static table, by contract of the entry.
 unsafe fn whole(table: *const Connector, index: u32) -> Result<&'static ConnectorV7, LibraryError> {
     if table.is_null() {
         return Err(LibraryError::Table { index, what: "its table is null".to_owned() });
@@ -167,7 +167,7 @@ unsafe fn whole(table: *const Connector, index: u32) -> Result<&'static Connecto
     // SAFETY: by contract.
     let mut whole =
         unsafe { copied(table.cast::<ConnectorV7>(), CONNECTOR) }.map_err(too_small("connector table", CONNECTOR))?;
-    // SAFETY: null, or a table for ever, by contract of the entry.
+    // SAFETY: null or a static table, by contract of the entry.
     unsafe {
         whole.base.source_task = tasks(whole.source_task.cast::<SourceTaskV7>(), SOURCE_TASK)?.cast();
         whole.base.sink_task = tasks(whole.sink_task.cast::<SinkTaskV7>(), SINK_TASK)?.cast();
@@ -177,7 +177,7 @@ unsafe fn whole(table: *const Connector, index: u32) -> Result<&'static Connecto
 }
 
 /// # Safety
-/// `table` is null or a table for ever which begins with its size.
+/// `table` is null or points to a static table that begins with its size.
 unsafe fn tasks<T>(table: *const T, least: usize) -> Result<*const T, LibraryError> {
     if table.is_null() {
         return Ok(table);
@@ -201,7 +201,7 @@ macro_rules! first_missing {
 impl LibraryConnector {
     fn check(table: &'static ConnectorV7, index: u32) -> Result<Self, LibraryError> {
         let wrong = |what: String| LibraryError::Table { index, what };
-        // SAFETY: null, or a table that `whole` has made for ever.
+        // SAFETY: null, or a table that `whole` has leaked.
         let (source, sink) = unsafe { (table.source_task.as_ref(), table.sink_task.as_ref()) };
         let missing = match (table.kind, source, sink) {
             (KIND_SOURCE, Some(tasks), _) => first_missing!(tasks, start, poll, stop, release),
@@ -213,7 +213,7 @@ impl LibraryConnector {
         if let Some(call) = missing.or(calls) {
             return Err(wrong(format!("its call `{call}` is missing")));
         }
-        let info = ask_info(table).map_err(|cause| LibraryError::Info { index, cause })?;
+        let info = query_info(table).map_err(|cause| LibraryError::Info { index, cause })?;
         Ok(Self { info, table })
     }
 
@@ -234,13 +234,13 @@ impl LibraryConnector {
     }
 }
 
-fn ask_info(table: &'static ConnectorV7) -> Result<ConnectorInfo> {
+fn query_info(table: &'static ConnectorV7) -> Result<ConnectorInfo> {
     let info = table.info.ok_or_else(|| super::call::missing("info"))?;
     attach(table)?;
-    // SAFETY: the place goes to the table's call.
-    let answer = unsafe { call(|out| info(out)) }?;
+    // SAFETY: the output pointer is passed only to the table's function.
+    let response = unsafe { call(|out| info(out)) }?;
     let kind = if table.kind == KIND_SOURCE { ConnectorKind::Source } else { ConnectorKind::Sink };
-    let mut info = json::to_info(&json::parse(answer.as_ref(), "its description")?, kind)?;
+    let mut info = json::to_info(&json::parse(response.as_ref(), "its description")?, kind)?;
     if table.validate.is_some() {
         let first = info.config_def.keys.first().map(|key| key.name.clone());
         info.config_def.rules.push(Rule::always(move |config| {
@@ -265,10 +265,10 @@ fn findings(
     config: &[u8],
 ) -> Result<Vec<KeyError>> {
     let Some(validate) = validate else { return Ok(Vec::new()) };
-    // SAFETY: the place goes to the table's call, and the configuration outlives it.
-    let answer = unsafe { call(|out| validate(Slice::of(config), out)) }?;
-    if answer.as_ref().is_empty() {
+    // SAFETY: the output pointer is passed only to the table's function, and the configuration outlives the call.
+    let response = unsafe { call(|out| validate(Slice::of(config), out)) }?;
+    if response.as_ref().is_empty() {
         return Ok(Vec::new());
     }
-    json::to_key_errors(&json::parse(answer.as_ref(), "the errors of a configuration")?)
+    json::to_key_errors(&json::parse(response.as_ref(), "the errors of a configuration")?)
 }

@@ -1,4 +1,4 @@
-//! Gets the entries out of a file.
+//! Loads a shared library and finds its entries.
 
 use super::{Library, LibraryError, TransformLibrary};
 use crate::abi::{
@@ -8,12 +8,12 @@ use crate::abi::{
 use libloading::os::unix::{Library as Handle, RTLD_LOCAL, RTLD_NOW};
 use std::path::Path;
 
-/// Loads a library for the life of the process and checks it. Runs the library's constructors: do it for
-/// the first time in a process that may die of it. A library that has only transforms has no connectors here.
+/// Loads a library for the life of the process, and validates it. This runs the library's constructors, so load it
+/// first in a process that may crash. A library that has only transforms has no connectors here.
 ///
 /// # Safety
-/// The library's constructors are sound, and if it has the symbol `levada_plugin_entry` or `levada_transforms_entry` with an
-/// entry's mark, then that is one.
+/// The library's constructors are sound. If it has the symbol `levada_plugin_entry` or `levada_transforms_entry` with
+/// the magic number, that symbol is a valid entry.
 pub unsafe fn load(path: &Path) -> Result<Library, LibraryError> {
     // SAFETY: by contract.
     unsafe {
@@ -45,18 +45,18 @@ pub unsafe fn load_transforms(path: &Path) -> Result<Vec<StageClass>, LibraryErr
 unsafe fn symbol<T>(path: &Path, name: &str) -> Result<Option<*const T>, LibraryError> {
     // A bare name would be looked for in the system's directories.
     let path = std::path::absolute(path).map_err(|error| LibraryError::Load(error.to_string()))?;
-    // All symbols now, so that one that is missing shows here and not in a task; none of them for others.
-    // SAFETY: by contract.
+    // Resolves all symbols now, so that a missing one fails here and not in a task, and keeps them local. SAFETY: by
+    // contract.
     let library = unsafe { Handle::open(Some(&path), RTLD_NOW | RTLD_LOCAL) };
     let library = library.map_err(|error| LibraryError::Load(error_text(&error)))?;
     // SAFETY: the symbol is data; only its address is taken here.
     let entry = unsafe { library.get::<*const T>(name).map(|symbol| *symbol) };
-    // Tasks, buffers and thread-locals may point into it for ever.
+    // Tasks, buffers and thread-locals may point into it until the process ends.
     std::mem::forget(library);
     Ok(entry.ok().filter(|entry| !entry.is_null()))
 }
 
-/// The loader's own text, which names the cause.
+/// The dynamic loader's message, which names the cause.
 fn error_text(error: &libloading::Error) -> String {
     let cause = std::error::Error::source(error).map(ToString::to_string);
     cause.unwrap_or_else(|| error.to_string())

@@ -1,7 +1,7 @@
-//! The daemon's side: a library's tables behind the traits of this crate.
+//! The daemon's side: implements this crate's traits over a library's tables.
 //!
-//! [`Library::from_entry`] checks all that can be checked before anything is called;
-//! [`load`] (feature `host`) gets the entry out of a file.
+//! [`Library::from_entry`] validates as much as possible before anything is called. [`load`] (feature `host`) finds the
+//! entry in a file.
 
 mod call;
 mod connector;

@@ -1,4 +1,4 @@
-//! A sink task of a library behind [`SinkTask`].
+//! Implements [`SinkTask`] for a library's task.
 
 use super::{
     call::{Instance, call, missing},
@@ -23,7 +23,7 @@ pub(super) struct HostSinkTask {
 }
 
 impl HostSinkTask {
-    /// A task that the library made.
+    /// Wraps a task that the library created.
     pub(super) fn new(table: &'static layout::SinkTaskV7, instance: Instance) -> Self {
         Self { table, instance, options: TaskOptions::default() }
     }
@@ -31,7 +31,7 @@ impl HostSinkTask {
     fn put_batch(&mut self, batch: Vec<u8>) -> Result<()> {
         let put = self.table.put.ok_or_else(|| missing("put"))?;
         let mut batch = Buffer::of(batch);
-        // SAFETY: the instance is of this table, and the batch is a buffer that the library may take over.
+        // SAFETY: the instance belongs to this table, and the batch is a buffer that the library may take over.
         let result = unsafe { call(|out| put(self.instance.0, &raw mut batch, out)) };
         // SAFETY: what is left is our own buffer, or zeros.
         drop(unsafe { batch.take() });
@@ -44,9 +44,9 @@ impl SinkTask for HostSinkTask {
         let start = self.table.start.ok_or_else(|| missing("start"))?;
         let config = json::bytes(&json::of_config(&config));
         let context = context::sink(context);
-        // SAFETY: the instance is of this table, the configuration outlives the call, the context is the task's now.
+        // SAFETY: the instance belongs to this table, the configuration outlives the call, the task now owns the context.
         unsafe { call(|out| start(self.instance.0, context, Slice::of(&config), out)) }?;
-        // SAFETY: the call is of this table.
+        // SAFETY: the call belongs to this table.
         self.options = unsafe { self.instance.options(self.table.options) }?;
         Ok(())
     }
@@ -54,7 +54,7 @@ impl SinkTask for HostSinkTask {
     fn open(&mut self, added: &[Committed], owned: &[TopicPartition]) -> Result<()> {
         let Some(open) = self.table.open else { return Ok(()) };
         let partitions = json::bytes(&json::of_open(added, owned));
-        // SAFETY: the instance is of this table, and the partitions outlive the call.
+        // SAFETY: the instance belongs to this table, and the partitions outlive the call.
         unsafe { call(|out| open(self.instance.0, Slice::of(&partitions), out)) }.map(drop)
     }
 
@@ -69,24 +69,24 @@ impl SinkTask for HostSinkTask {
     fn pre_commit(&mut self, consumed: &[(TopicPartition, i64)]) -> Result<Vec<(TopicPartition, i64, String)>> {
         let pre_commit = self.table.pre_commit.ok_or_else(|| missing("pre_commit"))?;
         let consumed = json::bytes(&json::of_positions(consumed.iter().map(|(at, offset)| (at, *offset, ""))));
-        // SAFETY: the instance is of this table, and the positions outlive the call.
-        let answer = unsafe { call(|out| pre_commit(self.instance.0, Slice::of(&consumed), out)) }?;
-        if answer.as_ref().is_empty() {
+        // SAFETY: the instance belongs to this table, and the positions outlive the call.
+        let response = unsafe { call(|out| pre_commit(self.instance.0, Slice::of(&consumed), out)) }?;
+        if response.as_ref().is_empty() {
             return Ok(Vec::new());
         }
-        json::to_positions(&json::parse(answer.as_ref(), "positions")?)
+        json::to_positions(&json::parse(response.as_ref(), "positions")?)
     }
 
     fn committed(&mut self) -> Result<()> {
         let Some(committed) = self.table.committed else { return Ok(()) };
-        // SAFETY: the instance is of this table.
+        // SAFETY: the instance belongs to this table.
         unsafe { call(|out| committed(self.instance.0, out)) }.map(drop)
     }
 
     fn close(&mut self, partitions: &[TopicPartition], lost: bool) -> Result<()> {
         let Some(close) = self.table.close else { return Ok(()) };
         let partitions = json::bytes(&json::of_topic_partitions(partitions));
-        // SAFETY: the instance is of this table, and the partitions outlive the call.
+        // SAFETY: the instance belongs to this table, and the partitions outlive the call.
         unsafe { call(|out| close(self.instance.0, Slice::of(&partitions), i32::from(lost), out)) }.map(drop)
     }
 
@@ -103,7 +103,7 @@ impl SinkTask for HostSinkTask {
     }
 
     fn suspend(&mut self) {
-        // SAFETY: the call is of this table.
+        // SAFETY: the call belongs to this table.
         if let Err(error) = unsafe { self.instance.query(self.table.suspend, "a result") } {
             tracing::warn!(%error, "sink task could not release its idle resources");
         }
@@ -111,7 +111,7 @@ impl SinkTask for HostSinkTask {
 
     fn stop(&mut self) {
         let Some(stop) = self.table.stop else { return };
-        // SAFETY: the instance is of this table.
+        // SAFETY: the instance belongs to this table.
         if let Err(error) = unsafe { call(|out| stop(self.instance.0, out)) } {
             tracing::warn!(%error, "sink task did not shut down gracefully");
         }
@@ -119,16 +119,16 @@ impl SinkTask for HostSinkTask {
 
     fn version(&self) -> String {
         let Some(version) = self.table.version else { return String::new() };
-        // SAFETY: the instance is of this table.
-        let answer = unsafe { call(|out| version(self.instance.0, out)) };
-        answer.map(|text| String::from_utf8_lossy(text.as_ref()).into_owned()).unwrap_or_default()
+        // SAFETY: the instance belongs to this table.
+        let response = unsafe { call(|out| version(self.instance.0, out)) };
+        response.map(|text| String::from_utf8_lossy(text.as_ref()).into_owned()).unwrap_or_default()
     }
 }
 
 impl Drop for HostSinkTask {
     fn drop(&mut self) {
         if let Some(release) = self.table.release {
-            // SAFETY: the instance is of this table, and this is its last call.
+            // SAFETY: the instance belongs to this table, and this is its last call.
             unsafe { release(self.instance.0) }
         }
     }

@@ -1,4 +1,4 @@
-//! A source task of a library behind [`SourceTask`].
+//! Implements [`SourceTask`] for a library's task.
 
 use super::{
     call::{Instance, call, missing},
@@ -26,7 +26,7 @@ pub(super) struct HostSourceTask {
 }
 
 impl HostSourceTask {
-    /// A task that the library made.
+    /// Wraps a task that the library created.
     pub(super) fn new(table: &'static layout::SourceTaskV7, instance: Instance) -> Self {
         Self { table, instance, is_movable: false, failure: None }
     }
@@ -42,9 +42,9 @@ impl SourceTask for HostSourceTask {
         let start = self.table.start.ok_or_else(|| missing("start"))?;
         let config = json::bytes(&json::of_config(&config));
         let context = context::source(context);
-        // SAFETY: the instance is of this table, the configuration outlives the call, the context is the task's now.
+        // SAFETY: the instance belongs to this table, the configuration outlives the call, the task now owns the context.
         unsafe { call(|out| start(self.instance.0, context, Slice::of(&config), out)) }?;
-        // SAFETY: the call is of this table.
+        // SAFETY: the call belongs to this table.
         self.is_movable = unsafe { self.instance.options(self.table.options) }?.is_movable;
         Ok(())
     }
@@ -57,13 +57,13 @@ impl SourceTask for HostSourceTask {
         self.failure.take().map_or(Ok(()), Err)?;
         let poll = self.table.poll.ok_or_else(|| missing("poll"))?;
         let max_wait = u64::try_from(max_wait.as_millis()).unwrap_or(u64::MAX);
-        // SAFETY: the instance is of this table.
-        let answer = unsafe { call(|out| poll(self.instance.0, max_wait, out)) }?;
-        Ok(answer.into_bytes())
+        // SAFETY: the instance belongs to this table.
+        let response = unsafe { call(|out| poll(self.instance.0, max_wait, out)) }?;
+        Ok(response.into_bytes())
     }
 
     fn take_transaction_ends(&mut self) -> Vec<TransactionEnd> {
-        // SAFETY: the call is of this table.
+        // SAFETY: the call belongs to this table.
         let ends = unsafe { self.instance.query(self.table.transaction_ends, "transaction ends") };
         let ends = ends.and_then(|ends| ends.as_ref().map(v7::to_transaction_ends).transpose());
         self.defer("transaction_ends", ends).flatten().unwrap_or_default()
@@ -73,7 +73,7 @@ impl SourceTask for HostSourceTask {
         let Some(acknowledged) = self.table.acknowledged else { return };
         let offsets = offsets.iter().map(|(partition, offset)| (&**partition, Some(offset)));
         let offsets = json::bytes(&json::of_offsets(offsets));
-        // SAFETY: the instance is of this table, and the offsets outlive the call.
+        // SAFETY: the instance belongs to this table, and the offsets outlive the call.
         let result = unsafe { call(|out| acknowledged(self.instance.0, Slice::of(&offsets), out)) };
         self.defer("acknowledged", result);
     }
@@ -81,13 +81,13 @@ impl SourceTask for HostSourceTask {
     fn records_committed(&mut self, records: &[Option<RecordMetadata>]) {
         let Some(committed) = self.table.records_committed else { return };
         let records = json::bytes(&v7::of_metadata(records));
-        // SAFETY: the instance is of this table, and the records outlive the call.
+        // SAFETY: the instance belongs to this table, and the records outlive the call.
         let result = unsafe { call(|out| committed(self.instance.0, Slice::of(&records), out)) };
         self.defer("records_committed", result);
     }
 
     fn offsets_flushed(&mut self) -> Result<()> {
-        // SAFETY: the call is of this table.
+        // SAFETY: the call belongs to this table.
         unsafe { self.instance.query(self.table.offsets_flushed, "a result") }.map(drop)
     }
 
@@ -96,7 +96,7 @@ impl SourceTask for HostSourceTask {
     }
 
     fn suspend(&mut self) -> Option<Duration> {
-        // SAFETY: the call is of this table.
+        // SAFETY: the call belongs to this table.
         let result = unsafe { self.instance.query(self.table.suspend, "a suspension") };
         let millis = self.defer("suspend", result)??.as_u64()?;
         self.failure.is_none().then_some(Duration::from_millis(millis))
@@ -106,13 +106,13 @@ impl SourceTask for HostSourceTask {
         let Some(committed) = self.table.committed else { return Ok(()) };
         let offsets = offsets.iter().map(|(partition, offset)| (&**partition, Some(offset)));
         let offsets = json::bytes(&json::of_offsets(offsets));
-        // SAFETY: the instance is of this table, and the offsets outlive the call.
+        // SAFETY: the instance belongs to this table, and the offsets outlive the call.
         unsafe { call(|out| committed(self.instance.0, Slice::of(&offsets), out)) }.map(drop)
     }
 
     fn stop(&mut self) {
         let Some(stop) = self.table.stop else { return };
-        // SAFETY: the instance is of this table.
+        // SAFETY: the instance belongs to this table.
         if let Err(error) = unsafe { call(|out| stop(self.instance.0, out)) } {
             tracing::warn!(%error, "source task did not shut down gracefully");
         }
@@ -120,16 +120,16 @@ impl SourceTask for HostSourceTask {
 
     fn version(&self) -> String {
         let Some(version) = self.table.version else { return String::new() };
-        // SAFETY: the instance is of this table.
-        let answer = unsafe { call(|out| version(self.instance.0, out)) };
-        answer.map(|text| String::from_utf8_lossy(text.as_ref()).into_owned()).unwrap_or_default()
+        // SAFETY: the instance belongs to this table.
+        let response = unsafe { call(|out| version(self.instance.0, out)) };
+        response.map(|text| String::from_utf8_lossy(text.as_ref()).into_owned()).unwrap_or_default()
     }
 }
 
 impl Drop for HostSourceTask {
     fn drop(&mut self) {
         if let Some(release) = self.table.release {
-            // SAFETY: the instance is of this table, and this is its last call.
+            // SAFETY: the instance belongs to this table, and this is its last call.
             unsafe { release(self.instance.0) }
         }
     }

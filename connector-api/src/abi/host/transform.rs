@@ -1,4 +1,4 @@
-//! The transforms that a library exports, checked.
+//! Validates the transforms that a library exports.
 
 use super::{
     LibraryError,
@@ -16,7 +16,7 @@ use crate::{
 use bytes::Bytes;
 use std::{mem::offset_of, ptr, sync::Arc};
 
-/// Transforms that one library may have.
+/// The maximum number of transforms in one library.
 const MAX_TRANSFORMS: u32 = 1024;
 /// Sizes of the structs in minor version 7, which added them.
 const ENTRY: usize = offset_of!(TransformsEntry, reserved) + size_of::<u32>();
@@ -37,7 +37,7 @@ pub struct TransformLibrary {
 }
 
 impl TransformLibrary {
-    /// Checks an entry and asks its transforms what they are.
+    /// Validates an entry, and calls `info` on each of its transforms.
     ///
     /// # Safety
     /// `entry` points to at least the 16 bytes before its `name`. If these are those of an entry, then all of it is as
@@ -60,7 +60,7 @@ impl TransformLibrary {
         if !(1..=MAX_TRANSFORMS).contains(&count) {
             return Err(invalid(format!("it lists {count} transforms; 1 to {MAX_TRANSFORMS} are possible")));
         }
-        // SAFETY: the array has that many pointers, each null or to a table that lives for ever.
+        // SAFETY: the array has that many pointers, each null or to a table that lives forever.
         let classes = (0..count).map(|index| unsafe { class((*entry.transforms.add(index as usize)).0, index) });
         let classes = classes.collect::<Result<_, _>>()?;
         // SAFETY: both are constants of the library.
@@ -79,7 +79,7 @@ fn invalid(reason: impl Into<String>) -> LibraryError {
 }
 
 /// # Safety
-/// `table` is null or a table that lives for ever.
+/// `table` is null or a table that lives forever.
 unsafe fn class(table: *const Transform, index: u32) -> Result<StageClass, LibraryError> {
     if table.is_null() {
         return Err(invalid(format!("the table of transform {index} is null")));
@@ -90,7 +90,7 @@ unsafe fn class(table: *const Transform, index: u32) -> Result<StageClass, Libra
     let (Some(info), Some(_), Some(_), Some(_)) = (table.info, table.create, table.apply, table.release) else {
         return Err(invalid(format!("transform {index} lacks one of `info`, `create`, `apply` and `release`")));
     };
-    // SAFETY: the place goes to the table's call.
+    // SAFETY: the output pointer is passed only to the table's function.
     let described = unsafe { call(|out| info(out)) }.and_then(|response| {
         StageInfo::from_json(&json::parse(response.as_ref(), "its description")?, StageKind::Transformation)
     });
@@ -112,7 +112,7 @@ impl LibraryTransform {
     fn create(table: Arc<Transform>, config: &Config) -> Result<Self> {
         let create = table.create.ok_or_else(|| missing("create"))?;
         let (config, mut handle) = (json::bytes(&json::of_config(config)), ptr::null_mut());
-        // SAFETY: the places go to the table's call, and the configuration outlives it.
+        // SAFETY: the output pointers are passed only to the table's function, and the configuration outlives the call.
         unsafe { call(|out| create(Slice::of(&config), &raw mut handle, out)) }?;
         Ok(Self { table, instance: Instance(handle) })
     }
@@ -121,7 +121,8 @@ impl LibraryTransform {
 impl RawStage for LibraryTransform {
     fn apply(&mut self, batch: &[u8]) -> Result<Bytes> {
         let apply = self.table.apply.ok_or_else(|| missing("apply"))?;
-        // SAFETY: the instance is this table's, the place goes to its call, and the batch outlives it.
+        // SAFETY: the instance belongs to this table, only its function gets the output pointer, and the batch outlives
+        // the call.
         Ok(unsafe { call(|out| apply(self.instance.0, Slice::of(batch), out)) }?.into_bytes())
     }
 }

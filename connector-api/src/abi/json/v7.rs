@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use std::{sync::Arc, time::Duration};
 
-/// What a task says about how it is to be called.
+/// A task's options for how the runtime calls it.
 #[derive(Debug, Default)]
 pub(in crate::abi) struct TaskOptions {
     pub is_movable: bool,

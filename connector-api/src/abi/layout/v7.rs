@@ -1,7 +1,8 @@
 //! The calls of minor version 7.
 //!
-//! In C they are further members of the existing structs. In Rust each is a struct of its own that starts with the one that it
-//! extends, because a new public field would break struct literals. `struct_size` says whether the extension is there.
+//! In C they are further members of the existing structs. In Rust each is a separate struct that starts with the one
+//! that it extends, because a new public field would break struct literals. `struct_size` shows whether the extension
+//! is present.
 
 use super::{Buffer, Connector, ConnectorContext, SinkContext, SinkTask, Slice, SourceContext, SourceTask};
 use crate::abi::describe::abi_struct;
@@ -15,7 +16,8 @@ abi_struct! {
         /// Zero.
         reserved: u32,
     } calls {
-        /// Writes a line. `level`: 1 error, 2 warning, 3 info, 4 debug. `module` names its origin. Never a secret.
+        /// Writes a line. `level`: 1 error, 2 warning, 3 info, 4 debug. `module` names its origin. It must not contain
+        /// a secret.
         write(level: u32, module: Slice, message: Slice) -> ();
     }
 
@@ -42,11 +44,12 @@ abi_struct! {
         /// May be missing (minor version 7, as are all that follow). Fails the task from outside of a call, with a status and
         /// an error string.
         raise_error(handle: *mut c_void, status: i32, text: Slice) -> ();
-        /// Asks for calls of `acknowledged`; 1 if they will come.
+        /// Requests calls of `acknowledged`. Returns 1 if they will be made.
         request_acknowledged(handle: *mut c_void) -> i32;
-        /// In `start`: asks for calls of `records_committed` and `offsets_flushed`; 1 if they will come.
+        /// In `start`: requests calls of `records_committed` and `offsets_flushed`. Returns 1 if they will be made.
         request_record_metadata(handle: *mut c_void) -> i32;
-        /// In `start`: asks that only `transaction_ends` ends transactions; 1 with transaction.boundary=connector.
+        /// In `start`: requests that only `transaction_ends` ends transactions. Returns 1 with
+        /// transaction.boundary=connector.
         define_transactions(handle: *mut c_void) -> i32;
         /// Announces calls of `wake`, so that polls may be given longer waits; 1 if `wake` has an effect.
         request_waker(handle: *mut c_void) -> i32;
@@ -54,7 +57,7 @@ abi_struct! {
         wake(handle: *mut c_void) -> ();
         /// Sets the check for signals that come through the REST interface. The daemon releases it.
         check_signals(handle: *mut c_void, check: *const SignalCheck) -> ();
-        /// The size above which a record for the topic fails the task; 0 if it is unknown. Asks the cluster.
+        /// The size above which a record for the topic fails the task; 0 if it is unknown. Queries the cluster.
         max_record_bytes(handle: *mut c_void, topic: Slice) -> u64;
         /// All committed offsets of the connector: JSON array of [partition, offset] pairs.
         stored_offsets(handle: *mut c_void, out: *mut Buffer) -> i32;
@@ -69,7 +72,7 @@ abi_struct! {
         /// The earlier members.
         base: SinkContext,
     } calls {
-        /// May be missing (minor version 7, as are all that follow). As the source's.
+        /// May be missing (minor version 7, as are all that follow). The same as in the source's context.
         raise_error(handle: *mut c_void, status: i32, text: Slice) -> ();
         /// 1 if the connector has a dead letter topic or errors.log.enable=true.
         has_error_reporter(handle: *mut c_void) -> i32;
@@ -87,15 +90,15 @@ abi_struct! {
         /// The earlier members.
         base: SourceTask,
     } calls {
-        /// May be null or missing (minor version 7, as are all that follow). Asked after `start`: JSON object {"movable"}. A
-        /// movable task may be polled while its last batch is converted, and may be suspended.
+        /// May be null or missing (minor version 7, as are all that follow). Called after `start`: JSON object
+        /// {"movable"}. A movable task may be polled while its last batch is converted, and may be suspended.
         options(task: *mut c_void, out: *mut Buffer) -> i32;
-        /// The task has been idle. Result: the milliseconds for which it needs no poll unless it calls `wake`, as a JSON
-        /// number; no bytes to be polled as before.
+        /// The task has been idle. Result: the milliseconds for which it needs no poll unless it calls `wake`, as a
+        /// JSON number; empty to be polled as before.
         suspend(task: *mut c_void, out: *mut Buffer) -> i32;
         /// Offsets up to which all records are in the log, in the form of `committed`.
         acknowledged(task: *mut c_void, offsets: Slice, out: *mut Buffer) -> i32;
-        /// Asked after each poll: JSON array of {"after": records of the batch before the end, "abort": boolean}.
+        /// Called after each poll: JSON array of {"after": records of the batch before the end, "abort": boolean}.
         transaction_ends(task: *mut c_void, out: *mut Buffer) -> i32;
         /// The outcome of the next polled records, in order: JSON array of [topic, partition, offset, timestamp], with null for
         /// a record that was dropped, skipped or aborted.
@@ -109,8 +112,8 @@ abi_struct! {
         /// The earlier members.
         base: SinkTask,
     } calls {
-        /// May be null or missing (minor version 7, as are all that follow). Asked after `start`: JSON object {"movable",
-        /// "commit_interval_ms", "idle_put_interval_ms"}, each of them optional.
+        /// May be null or missing (minor version 7, as are all that follow). Called after `start`: JSON object
+        /// {"movable", "commit_interval_ms", "idle_put_interval_ms"}, each of them optional.
         options(task: *mut c_void, out: *mut Buffer) -> i32;
         /// The movable task is idle and fully committed, and may release threads and buffers.
         suspend(task: *mut c_void, out: *mut Buffer) -> i32;
@@ -135,13 +138,14 @@ abi_struct! {
         /// May be null or missing (minor version 7, as are all that follow). Called before `info` and before each `create`, on any
         /// thread. `settings`: the node's settings as a JSON object, or JSON null.
         attach(settings: Slice, log: *const Log, out: *mut Buffer) -> i32;
-        /// What may be unintended in a valid `config`, in the form of `validate`.
+        /// Warnings about a valid `config`, in the form of `validate`.
         advice(config: Slice, out: *mut Buffer) -> i32;
-        /// Sources: 1 into `supported` if transaction.boundary=connector works with `config`. Without the call it does.
+        /// Sources: sets `supported` to 1 if transaction.boundary=connector works with `config`. Without this function
+        /// it counts as supported.
         transaction_boundaries(connector: *mut c_void, config: Slice, supported: *mut i32, out: *mut Buffer) -> i32;
-        /// Previews without side effects, on an instance that is not started; 1 into `supported` if it can. `limits`: JSON object
-        /// {"records", "bytes", "timeout_ms"}. A source returns a source batch. A sink gets a sink batch in `records`, and returns
-        /// a JSON array of {"records": indexes, "target", "detail", "error"}.
+        /// Previews without side effects, on an instance that is not started; sets `supported` to 1 if it can.
+        /// `limits`: JSON object {"records", "bytes", "timeout_ms"}. A source returns a source batch. A sink gets a
+        /// sink batch in `records`, and returns a JSON array of {"records": indexes, "target", "detail", "error"}.
         preview(connector: *mut c_void, config: Slice, limits: Slice, records: Slice, supported: *mut i32, out: *mut Buffer) -> i32;
     }
 }

@@ -21,11 +21,10 @@ pub enum OfSource {}
 #[derive(Debug)]
 pub enum OfSink {}
 
-/// The instance behind a handle.
+/// The instance that a handle refers to.
 ///
 /// # Safety
-/// `handle` is null or comes from `create` of the same table and was not released; no other call is
-/// going on for it.
+/// `handle` is null, or comes from `create` of the same table and was not released. No other call on it is in progress.
 unsafe fn instance<'a, C>(handle: Handle) -> Result<&'a mut C> {
     // SAFETY: by contract.
     unsafe { handle.cast::<C>().as_mut() }.ok_or_else(|| ConnectorError::fatal("the connector's handle is null"))
@@ -59,12 +58,12 @@ macro_rules! common_calls {
             use super::*;
 
             pub(crate) unsafe extern "C" fn info<C: $trait + Default>(out: *mut Buffer) -> Status {
-                // SAFETY: `out` is the caller's place for the answer.
+                // SAFETY: `out` is the caller's output buffer.
                 unsafe { guard(out, || Ok(info_bytes(&C::default().info()))) }
             }
 
             pub(crate) unsafe extern "C" fn create<C: Default>(connector: *mut Handle, out: *mut Buffer) -> Status {
-                // SAFETY: both are the caller's places for answers.
+                // SAFETY: both are the caller's output pointers.
                 unsafe { guard(out, || put(connector, Box::into_raw(Box::<C>::default()).cast::<c_void>())) }
             }
 
@@ -74,7 +73,7 @@ macro_rules! common_calls {
                 config: Slice,
                 out: *mut Buffer,
             ) -> Status {
-                // SAFETY: what this call is given, and no context.
+                // SAFETY: passes on this call's arguments, with a null context.
                 unsafe { start_in::<C>(connector, ptr::null(), name, config, out) }
             }
 
@@ -86,7 +85,7 @@ macro_rules! common_calls {
                 out: *mut Buffer,
             ) -> Status {
                 let body = || {
-                    // SAFETY: the context now belongs to the connector, the handle is one of ours, the slices live as
+                    // SAFETY: the context now belongs to the connector, this side created the handle, the slices live as
                     // long as this call.
                     let (offered, connector, name, config) = unsafe {
                         let offered = super::super::context::ConnectorContext::take(context);
@@ -94,12 +93,12 @@ macro_rules! common_calls {
                     };
                     let mut context = ConnectorContext::new(String::from_utf8_lossy(name));
                     if let Some(offered) = offered {
-                        context = offered.behind(context);
+                        context = offered.connect_to(context);
                     }
                     connector.start(context, json::to_config(json::parse(config, "a configuration")?)?)?;
                     Ok(Vec::new())
                 };
-                // SAFETY: `out` is the caller's place for the answer.
+                // SAFETY: `out` is the caller's output buffer.
                 unsafe { guard(out, body) }
             }
 
@@ -109,11 +108,11 @@ macro_rules! common_calls {
                 out: *mut Buffer,
             ) -> Status {
                 let body = || {
-                    // SAFETY: the handle is one of ours.
+                    // SAFETY: this side created the handle.
                     let configs = unsafe { instance::<C>(connector)? }.task_configs(max_tasks as usize)?;
                     Ok(json::bytes(&configs.iter().map(json::of_config).collect()))
                 };
-                // SAFETY: `out` is the caller's place for the answer.
+                // SAFETY: `out` is the caller's output buffer.
                 unsafe { guard(out, body) }
             }
 
@@ -122,34 +121,34 @@ macro_rules! common_calls {
                 out_task: *mut Handle,
                 out: *mut Buffer,
             ) -> Status {
-                // SAFETY: the handle is one of ours, the rest are the caller's places for answers.
+                // SAFETY: this module created the handle, and the rest are the caller's output pointers.
                 unsafe { guard(out, || put(out_task, task::into_handle(instance::<C>(connector)?.task()))) }
             }
 
             pub(crate) unsafe extern "C" fn stop<C: $trait>(connector: Handle, out: *mut Buffer) -> Status {
                 let body = || {
-                    // SAFETY: the handle is one of ours.
+                    // SAFETY: this side created the handle.
                     unsafe { instance::<C>(connector)? }.stop();
                     Ok(Vec::new())
                 };
-                // SAFETY: `out` is the caller's place for the answer.
+                // SAFETY: `out` is the caller's output buffer.
                 unsafe { guard(out, body) }
             }
 
             pub(crate) unsafe extern "C" fn release<C>(connector: Handle) {
                 let body = || {
                     if !connector.is_null() {
-                        // SAFETY: made by `create`, released once, no call is going on.
+                        // SAFETY: allocated by `create` and released once, with no call in progress.
                         drop(unsafe { Box::from_raw(connector.cast::<C>()) });
                     }
                     Ok(Vec::new())
                 };
-                // SAFETY: no place for an answer is given.
+                // SAFETY: the output pointer is null.
                 unsafe { guard(ptr::null_mut(), body) };
             }
 
             pub(crate) unsafe extern "C" fn validate<C: $trait + Default>(config: Slice, out: *mut Buffer) -> Status {
-                // SAFETY: the slice lives as long as this call, and `out` is the place for the answer.
+                // SAFETY: the slice lives as long as this call, and `out` is the caller's output buffer.
                 unsafe { guard(out, || validated(&C::default().info(), config.bytes())) }
             }
 
@@ -159,7 +158,7 @@ macro_rules! common_calls {
                     let config = json::to_config(json::parse(unsafe { config.bytes() }, "a configuration")?)?;
                     Ok(json::bytes(&json::of_key_errors(&C::default().info().config_def.advice(&config))))
                 };
-                // SAFETY: `out` is the caller's place for the result.
+                // SAFETY: `out` is the caller's output buffer.
                 unsafe { guard(out, body) }
             }
 
@@ -171,17 +170,17 @@ macro_rules! common_calls {
                 out: *mut Buffer,
             ) -> Status {
                 let body = || {
-                    // SAFETY: the handle is one of ours.
+                    // SAFETY: this side created the handle.
                     let connector = unsafe { instance::<C>(connector)? };
                     // SAFETY: the slices live as long as this call.
                     let (config, changes) = unsafe { (config.bytes(), changes.bytes()) };
                     let config = json::to_config(json::parse(config, "a configuration")?)?;
                     let changes = json::to_offsets(json::parse(changes, "offsets")?)?;
                     let yes = connector.alter_offsets(&config, &changes)?;
-                    // SAFETY: the caller's place for an answer.
+                    // SAFETY: this is the caller's output pointer.
                     unsafe { put(vouched, i32::from(yes)) }
                 };
-                // SAFETY: `out` is the caller's place for the answer.
+                // SAFETY: `out` is the caller's output buffer.
                 unsafe { guard(out, body) }
             }
         }
@@ -199,14 +198,14 @@ unsafe extern "C" fn exactly_once<C: SourceConnector>(
     out: *mut Buffer,
 ) -> Status {
     let body = || {
-        // SAFETY: the slice lives as long as this call; the handle is one of ours.
+        // SAFETY: the slice lives as long as this call; this side created the handle.
         let (connector, config) = unsafe { (instance::<C>(connector)?, config.bytes()) };
         let config = json::to_config(json::parse(config, "a configuration")?)?;
         let yes = connector.exactly_once_support(&config) == ExactlyOnceSupport::Supported;
-        // SAFETY: the caller's place for an answer.
+        // SAFETY: this is the caller's output pointer.
         unsafe { put(supported, i32::from(yes)) }
     };
-    // SAFETY: `out` is the caller's place for the answer.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
@@ -217,14 +216,14 @@ unsafe extern "C" fn transaction_boundaries<C: SourceConnector>(
     out: *mut Buffer,
 ) -> Status {
     let body = || {
-        // SAFETY: the slice lives as long as this call; the handle is one of ours.
+        // SAFETY: the slice lives as long as this call; this side created the handle.
         let (connector, config) = unsafe { (instance::<C>(connector)?, config.bytes()) };
         let yes =
             connector.can_define_transaction_boundaries(&json::to_config(json::parse(config, "a configuration")?)?);
-        // SAFETY: the caller's place for a result.
+        // SAFETY: this is the caller's output pointer.
         unsafe { put(supported, i32::from(yes)) }
     };
-    // SAFETY: `out` is the caller's place for the result.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
@@ -245,11 +244,11 @@ unsafe extern "C" fn attach<const FORWARDS_LOGS: bool>(
         }
         Ok(Vec::new())
     };
-    // SAFETY: `out` is the caller's place for the result.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
-/// The shim of `preview` for one kind of connector; `$body` gives the encoded result, if there is one.
+/// The shim of `preview` for one kind of connector. `$body` returns the encoded result, if there is one.
 macro_rules! preview {
     ($name:ident, $trait:ident, |$connector:ident, $config:ident, $limits:ident, $records:ident| $body:expr) => {
         unsafe extern "C" fn $name<C: $trait>(
@@ -262,16 +261,16 @@ macro_rules! preview {
         ) -> Status {
             let body = || {
                 let ($connector, config, limits, $records) =
-                    // SAFETY: the handle is one of ours, the slices live as long as this call.
+                    // SAFETY: this side created the handle, the slices live as long as this call.
                     unsafe { (instance::<C>(connector)?, config.bytes(), limits.bytes(), records.bytes()) };
                 let $config = json::to_config(json::parse(config, "a configuration")?)?;
                 let $limits = v7::to_limits(&json::parse(limits, "preview limits")?)?;
                 let result: Option<Vec<u8>> = $body;
-                // SAFETY: the caller's place for a result.
+                // SAFETY: this is the caller's output pointer.
                 unsafe { put(supported, i32::from(result.is_some())) }?;
                 Ok(result.unwrap_or_default())
             };
-            // SAFETY: `out` is the caller's place for the result.
+            // SAFETY: `out` is the caller's output buffer.
             unsafe { guard(out, body) }
         }
     };

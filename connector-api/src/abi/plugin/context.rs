@@ -1,4 +1,4 @@
-//! The daemon's context as the task sees it: callbacks behind the usual traits.
+//! Implements the context traits over the daemon's callbacks, for a task in a library.
 
 use crate::{
     ConnectorError, OutputRecord, OutputTopic, Problem, Progress, Result, SignalCheck, SignalTopic, SinkRecord,
@@ -18,9 +18,9 @@ use std::{
     time::Duration,
 };
 
-/// Context of a source task; gives the context back when the last reference is dropped.
+/// The context of a source task. It releases the daemon's context when the last reference is dropped.
 pub(super) struct SourceContext {
-    /// A copy of the daemon's table, so that calls a later version adds may be missing in it.
+    /// A copy of the daemon's table, in which the functions that the daemon lacks are null.
     raw: layout::SourceContextV7,
     /// For wakers, which must neither outlive the daemon's context nor keep it alive.
     this: Weak<Self>,
@@ -48,7 +48,7 @@ unsafe impl Sync for SinkContext {}
 macro_rules! context {
     ($name:ident, $table:ident, $least:expr $(, $field:ident)?) => {
         impl $name {
-            /// Takes the context over.
+            /// Takes ownership of the context.
             ///
             /// # Safety
             /// `raw` is null or a context as the layout describes it, which now belongs to this value.
@@ -58,7 +58,7 @@ macro_rules! context {
                 }
                 // SAFETY: by contract; a call that is missing is all zeros.
                 let table = unsafe { copied(raw.cast::<layout::$table>(), $least) };
-                // A daemon of an earlier minor version has no calls after the first ones.
+                // A daemon of an earlier minor version has only the first functions.
                 let table = table
                     .map_err(|_| ConnectorError::fatal("the daemon's context is older than this library supports"))?;
                 // SAFETY: the name is valid until `release`.
@@ -83,7 +83,7 @@ macro_rules! context {
     };
 }
 
-/// The context of a connector, for [`crate::ConnectorContext`]; gives it back when it is dropped.
+/// The context of a connector, for [`crate::ConnectorContext`]. It releases the daemon's context when it is dropped.
 pub(super) struct ConnectorContext {
     /// A copy of the daemon's table.
     raw: layout::ConnectorContextV7,
@@ -95,7 +95,7 @@ unsafe impl Send for ConnectorContext {}
 unsafe impl Sync for ConnectorContext {}
 
 impl ConnectorContext {
-    /// Takes the context over; `None` where there is none.
+    /// Takes ownership of the context; `None` if the pointer is null.
     ///
     /// # Safety
     /// `raw` is null or a context as the layout describes it, which now belongs to this value.
@@ -109,18 +109,18 @@ impl ConnectorContext {
     }
 
     /// Connects the calls of `context` to the daemon's.
-    pub(super) fn behind(self, context: crate::ConnectorContext) -> crate::ConnectorContext {
+    pub(super) fn connect_to(self, context: crate::ConnectorContext) -> crate::ConnectorContext {
         let daemon = Arc::new(self);
         let (raising, reading) = (Arc::clone(&daemon), Arc::clone(&daemon));
         context
             .with_reconfiguration(move || daemon.request_task_reconfiguration())
-            // SAFETY: the call and the handle are of a valid context.
+            // SAFETY: the function and the handle belong to a valid context.
             .with_error_handler(move |error| unsafe { raise(raising.raw.raise_error, raising.raw.handle, &error) })
             // SAFETY: as above.
             .with_offset_reader(move |asked| unsafe { read_offsets(reading.raw.offsets, reading.raw.handle, asked) })
     }
 
-    /// Asks for new task configurations.
+    /// Requests new task configurations.
     fn request_task_reconfiguration(&self) {
         if let Some(call) = self.raw.request_task_reconfiguration {
             // SAFETY: the context is valid.
@@ -149,7 +149,7 @@ impl SourceContext {
         })
     }
 
-    /// A call of the table that returns yes or no; no if it is missing.
+    /// Calls a function of the table that returns a boolean; false if it is missing.
     fn flag(&self, call: Option<unsafe extern "C" fn(Handle) -> i32>) -> bool {
         // SAFETY: the context is valid.
         call.is_some_and(|call| unsafe { call(self.raw.handle) } != 0)
@@ -168,17 +168,17 @@ type Request = Option<unsafe extern "C" fn(Handle, Slice, *mut Buffer) -> Status
 /// The result or the error of a call.
 ///
 /// # Safety
-/// `body` gives the place to a call of the daemon's table and to nothing else.
+/// `body` passes the output pointer only to a function of the daemon's table.
 unsafe fn result_of(body: impl FnOnce(*mut Buffer) -> Status) -> Result<OwnedBuffer> {
     let mut out = Buffer::EMPTY;
     let status = body(&raw mut out);
-    // SAFETY: still empty, or filled by the daemon as a buffer is.
+    // SAFETY: the buffer is still empty, or the daemon has filled it according to the contract of `Buffer`.
     let bytes = unsafe { out.take() };
     if status == status::OK { Ok(bytes) } else { Err(status::error_of(status, bytes.as_ref())) }
 }
 
 /// # Safety
-/// The call and the handle are of a valid context.
+/// The function and the handle belong to a valid context.
 unsafe fn request(call: Request, name: &str, handle: Handle, argument: &[u8]) -> Result<OwnedBuffer> {
     let call = call.ok_or_else(|| missing(name))?;
     // SAFETY: by contract; the argument lives as long as the call.
@@ -216,12 +216,12 @@ unsafe extern "C" fn run_check(handle: Handle, signals: Slice, out: *mut Buffer)
         json::to_signals(&json::parse(signals, "signals")?).iter().try_for_each(&**check)?;
         Ok(Vec::new())
     };
-    // SAFETY: `out` is the caller's place for the result.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 unsafe extern "C" fn release_check(handle: Handle) {
-    // There is no place for an error.
+    // The call can't return an error.
     let _ = caught(|| {
         // SAFETY: the box of `check_signals`, released once.
         drop(unsafe { Box::from_raw(handle.cast::<SignalCheck>()) });
@@ -274,7 +274,7 @@ impl SourceTaskContext for SourceContext {
         usize::try_from(bytes).ok().filter(|bytes| *bytes > 0)
     }
 
-    fn tell_acknowledged(&self) -> bool {
+    fn request_acknowledged(&self) -> bool {
         self.flag(self.raw.request_acknowledged)
     }
 
@@ -352,21 +352,21 @@ impl SourceTaskContext for SourceContext {
         let call = self.raw().accept_signals.ok_or_else(|| missing("accept_signals"))?;
         let topic = json::bytes(&json::of_signal_topic(topic));
         let mut out = Buffer::EMPTY;
-        // SAFETY: the arguments live as long as the call, and `out` is filled as a buffer is.
-        let (status, answer) = unsafe { (call(self.raw().handle, Slice::of(&topic), &raw mut out), out.take()) };
-        if status == status::OK { Ok(()) } else { Err(status::error_of(status, answer.as_ref())) }
+        // SAFETY: the arguments live as long as the call, and `out` is a valid buffer after it.
+        let (status, response) = unsafe { (call(self.raw().handle, Slice::of(&topic), &raw mut out), out.take()) };
+        if status == status::OK { Ok(()) } else { Err(status::error_of(status, response.as_ref())) }
     }
 
     fn take_signals(&self) -> Vec<TaskSignal> {
         let Some(call) = self.raw().take_signals else { return Vec::new() };
         let mut out = Buffer::EMPTY;
-        // SAFETY: `out` is filled as a buffer is.
-        let (status, answer) = unsafe { (call(self.raw().handle, &raw mut out), out.take()) };
+        // SAFETY: `out` is a valid buffer after it.
+        let (status, response) = unsafe { (call(self.raw().handle, &raw mut out), out.take()) };
         if status != status::OK {
             return Vec::new();
         }
-        // The daemon writes them by `of_signals`; what is none is left out.
-        json::parse(answer.as_ref(), "signals").map(|signals| json::to_signals(&signals)).unwrap_or_default()
+        // The daemon encodes them with `of_signals`. Malformed entries are skipped.
+        json::parse(response.as_ref(), "signals").map(|signals| json::to_signals(&signals)).unwrap_or_default()
     }
 }
 
@@ -411,20 +411,20 @@ impl SinkTaskContext for SinkContext {
         let text = status::text_of(&error);
         let (batch, text) = (Slice::of(&batch), Slice::of(text.as_bytes()));
         let mut out = Buffer::EMPTY;
-        // SAFETY: the arguments live as long as the call, and `out` is filled as a buffer is.
-        let (answer, bytes) =
+        // SAFETY: the arguments live as long as the call, and `out` is a valid buffer after it.
+        let (response, bytes) =
             unsafe { (call(self.raw().handle, batch, status::of_error(&error), text, &raw mut out), out.take()) };
-        if answer == status::OK { Ok(()) } else { Err(status::error_of(answer, bytes.as_ref())) }
+        if response == status::OK { Ok(()) } else { Err(status::error_of(response, bytes.as_ref())) }
     }
 
     fn seek(&self, partition: &TopicPartition, offset: i64) -> Result<()> {
         let call = self.raw().seek.ok_or_else(|| missing("seek"))?;
         let topic = Slice::of(partition.topic.as_bytes());
         let mut out = Buffer::EMPTY;
-        // SAFETY: the arguments live as long as the call, and `out` is filled as a buffer is.
-        let (answer, bytes) =
+        // SAFETY: the arguments live as long as the call, and `out` is a valid buffer after it.
+        let (response, bytes) =
             unsafe { (call(self.raw().handle, topic, partition.partition, offset, &raw mut out), out.take()) };
-        if answer == status::OK { Ok(()) } else { Err(status::error_of(answer, bytes.as_ref())) }
+        if response == status::OK { Ok(()) } else { Err(status::error_of(response, bytes.as_ref())) }
     }
 
     fn pause(&self, partitions: &[TopicPartition]) -> Result<()> {
@@ -459,19 +459,19 @@ impl SinkTaskContext for SinkContext {
     fn topic_id(&self, topic: &str) -> Option<String> {
         let call = self.raw().topic_id?;
         let mut out = Buffer::EMPTY;
-        // SAFETY: the topic lives as long as the call, and `out` is filled as a buffer is.
+        // SAFETY: the topic lives as long as the call, and `out` is a valid buffer after it.
         let (status, id) = unsafe { (call(self.raw().handle, Slice::of(topic.as_bytes()), &raw mut out), out.take()) };
         let id = String::from_utf8_lossy(id.as_ref()).into_owned();
         (status == status::OK && !id.is_empty()).then_some(id)
     }
 
     fn flush_reports(&self) -> Result<()> {
-        // A runtime without it waits for them before it commits the group's offsets.
+        // A runtime without this function waits for the reports before it commits the group's offsets.
         let Some(call) = self.raw().flush_reports else { return Ok(()) };
         let mut out = Buffer::EMPTY;
-        // SAFETY: the context is valid, and `out` is filled as a buffer is.
-        let (answer, bytes) = unsafe { (call(self.raw().handle, &raw mut out), out.take()) };
-        if answer == status::OK { Ok(()) } else { Err(status::error_of(answer, bytes.as_ref())) }
+        // SAFETY: the context is valid, and `out` is a valid buffer after it.
+        let (response, bytes) = unsafe { (call(self.raw().handle, &raw mut out), out.take()) };
+        if response == status::OK { Ok(()) } else { Err(status::error_of(response, bytes.as_ref())) }
     }
 
     fn set_progress(&self, progress: Progress) {

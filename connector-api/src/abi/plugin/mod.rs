@@ -1,7 +1,7 @@
-//! The library's side: makes the tables of a connector written in Rust.
+//! The library's side: builds the tables of a connector written in Rust.
 //!
-//! [`crate::export_connectors!`] is all that an author needs of it. Every shim catches panics, so that
-//! none crosses the boundary; it becomes a fatal error with the panic's text (invariant 10).
+//! Authors need only [`crate::export_connectors!`]. Every shim catches panics, so that none crosses the boundary; a
+//! panic becomes a fatal error with its message (invariant 10).
 
 mod connector;
 mod context;
@@ -15,7 +15,7 @@ use super::layout::{ABI_MAJOR, ABI_MINOR, Connector, MAGIC, PluginEntry, Pointer
 pub use connector::{OfSink, OfSource};
 pub use transform::ExportTransform;
 
-/// A type that is a connector; `Kind` is found by inference, as no type is both.
+/// A connector type. `Kind` is inferred, since no type is both a source and a sink.
 pub trait Export<Kind> {
     /// Its table as of minor version 6.
     const CONNECTOR: &'static Connector;
@@ -82,7 +82,7 @@ macro_rules! plugin_entry {
 #[macro_export]
 macro_rules! export_connectors {
     ($($connectors:tt)+) => {
-        /// What the daemon reads first.
+        /// The entry that the daemon reads first.
         #[unsafe(no_mangle)]
         #[allow(non_upper_case_globals)]
         pub static levada_plugin_entry: $crate::abi::layout::PluginEntry = $crate::plugin_entry!($($connectors)+);

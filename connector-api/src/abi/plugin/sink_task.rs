@@ -32,19 +32,19 @@ const BASE: layout::SinkTask = layout::SinkTask {
 
 unsafe extern "C" fn open(handle: Handle, partitions: Slice, out: *mut Buffer) -> Status {
     let body = || {
-        // SAFETY: the handle is one of ours, the slice lives as long as this call.
+        // SAFETY: this side created the handle, the slice lives as long as this call.
         let (task, partitions) = unsafe { (task::<Task>(handle)?, partitions.bytes()) };
         let (added, owned) = json::to_open(&json::parse(partitions, "partitions")?)?;
         task.open(&added, &owned)?;
         Ok(Vec::new())
     };
-    // SAFETY: `out` is the caller's place for the answer.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 unsafe extern "C" fn put(handle: Handle, batch: *mut Buffer, out: *mut Buffer) -> Status {
     let body = || {
-        // SAFETY: the handle is one of ours; the batch is a filled buffer that may be kept.
+        // SAFETY: this side created the handle; the batch is a filled buffer that may be kept.
         let (task, bytes) = unsafe {
             let batch = batch.as_mut().ok_or_else(|| ConnectorError::fatal("the batch is null"))?;
             (task::<Task>(handle)?, batch.take().into_bytes())
@@ -52,43 +52,43 @@ unsafe extern "C" fn put(handle: Handle, batch: *mut Buffer, out: *mut Buffer) -
         task.put(&batch::read_sink(bytes)?)?;
         Ok(Vec::new())
     };
-    // SAFETY: `out` is the caller's place for the answer.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 unsafe extern "C" fn pre_commit(handle: Handle, consumed: Slice, out: *mut Buffer) -> Status {
     let body = || {
-        // SAFETY: the handle is one of ours, the slice lives as long as this call.
+        // SAFETY: this side created the handle, the slice lives as long as this call.
         let (task, consumed) = unsafe { (task::<Task>(handle)?, consumed.bytes()) };
         let consumed = json::to_positions(&json::parse(consumed, "positions")?)?;
         let consumed: Vec<_> = consumed.into_iter().map(|(at, offset, _)| (at, offset)).collect();
-        let answer = task.pre_commit(&consumed)?;
-        let answer = answer.iter().map(|(at, offset, metadata)| (at, *offset, metadata.as_str()));
-        Ok(json::bytes(&json::of_positions(answer)))
+        let response = task.pre_commit(&consumed)?;
+        let response = response.iter().map(|(at, offset, metadata)| (at, *offset, metadata.as_str()));
+        Ok(json::bytes(&json::of_positions(response)))
     };
-    // SAFETY: `out` is the caller's place for the answer.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 unsafe extern "C" fn committed(handle: Handle, out: *mut Buffer) -> Status {
-    // SAFETY: the handle is one of ours, `out` is the caller's place for the answer.
+    // SAFETY: this side created the handle, `out` is the caller's output buffer.
     unsafe { guard(out, || task::<Task>(handle)?.committed().map(|()| Vec::new())) }
 }
 
 unsafe extern "C" fn close(handle: Handle, partitions: Slice, lost: i32, out: *mut Buffer) -> Status {
     let body = || {
-        // SAFETY: the handle is one of ours, the slice lives as long as this call.
+        // SAFETY: this side created the handle, the slice lives as long as this call.
         let (task, partitions) = unsafe { (task::<Task>(handle)?, partitions.bytes()) };
         task.close(&json::to_topic_partitions(&json::parse(partitions, "partitions")?)?, lost != 0)?;
         Ok(Vec::new())
     };
-    // SAFETY: `out` is the caller's place for the answer.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 unsafe extern "C" fn options(handle: Handle, out: *mut Buffer) -> Status {
     let body = || {
-        // SAFETY: the handle is one of ours.
+        // SAFETY: this side created the handle.
         let task = unsafe { task::<Task>(handle)? };
         let options = TaskOptions {
             is_movable: task.is_movable(),
@@ -97,11 +97,11 @@ unsafe extern "C" fn options(handle: Handle, out: *mut Buffer) -> Status {
         };
         Ok(json::bytes(&options.to_json()))
     };
-    // SAFETY: `out` is the caller's place for the result.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 unsafe extern "C" fn suspend(handle: Handle, out: *mut Buffer) -> Status {
-    // SAFETY: the handle is one of ours, `out` is the caller's place for the result.
+    // SAFETY: this side created the handle, `out` is the caller's output buffer.
     unsafe { guard(out, || task::<Task>(handle).map(SinkTask::suspend).map(|()| Vec::new())) }
 }

@@ -40,21 +40,21 @@ const BASE: layout::SourceTask = layout::SourceTask {
 
 unsafe extern "C" fn poll(handle: Handle, max_wait_ms: u64, out: *mut Buffer) -> Status {
     let body = || {
-        // SAFETY: the handle is one of ours.
+        // SAFETY: this side created the handle.
         Ok(unsafe { task::<Task>(handle)? }.poll_encoded(Duration::from_millis(max_wait_ms))?.into())
     };
-    // SAFETY: `out` is the caller's place for the answer.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 unsafe extern "C" fn committed(handle: Handle, offsets: Slice, out: *mut Buffer) -> Status {
     let body = || {
-        // SAFETY: the handle is one of ours, the slice lives as long as this call.
+        // SAFETY: this side created the handle, the slice lives as long as this call.
         let (task, offsets) = unsafe { (task::<Task>(handle)?, offsets.bytes()) };
         task.committed(&read_offsets(offsets)?)?;
         Ok(Vec::new())
     };
-    // SAFETY: `out` is the caller's place for the answer.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
@@ -65,47 +65,47 @@ fn read_offsets(offsets: &[u8]) -> Result<Vec<(Arc<SourcePartition>, SourceOffse
 
 unsafe extern "C" fn acknowledged(handle: Handle, offsets: Slice, out: *mut Buffer) -> Status {
     let body = || {
-        // SAFETY: the handle is one of ours, the slice lives as long as this call.
+        // SAFETY: this side created the handle, the slice lives as long as this call.
         let (task, offsets) = unsafe { (task::<Task>(handle)?, offsets.bytes()) };
         task.acknowledged(&read_offsets(offsets)?);
         Ok(Vec::new())
     };
-    // SAFETY: `out` is the caller's place for the result.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 unsafe extern "C" fn options(handle: Handle, out: *mut Buffer) -> Status {
     let body = || {
-        // SAFETY: the handle is one of ours.
+        // SAFETY: this side created the handle.
         let is_movable = unsafe { task::<Task>(handle)? }.is_movable();
         Ok(json::bytes(&TaskOptions { is_movable, ..TaskOptions::default() }.to_json()))
     };
-    // SAFETY: `out` is the caller's place for the result.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 unsafe extern "C" fn suspend(handle: Handle, out: *mut Buffer) -> Status {
-    // SAFETY: the handle is one of ours, `out` is the caller's place for the result.
+    // SAFETY: this side created the handle, `out` is the caller's output buffer.
     unsafe { guard(out, || Ok(json::bytes(&task::<Task>(handle)?.suspend().map(v7::millis).into()))) }
 }
 
 unsafe extern "C" fn transaction_ends(handle: Handle, out: *mut Buffer) -> Status {
-    // SAFETY: the handle is one of ours, `out` is the caller's place for the result.
+    // SAFETY: this side created the handle, `out` is the caller's output buffer.
     unsafe { guard(out, || Ok(json::bytes(&v7::of_transaction_ends(&task::<Task>(handle)?.take_transaction_ends())))) }
 }
 
 unsafe extern "C" fn records_committed(handle: Handle, records: Slice, out: *mut Buffer) -> Status {
     let body = || {
-        // SAFETY: the handle is one of ours, the slice lives as long as this call.
+        // SAFETY: this side created the handle, the slice lives as long as this call.
         let (task, records) = unsafe { (task::<Task>(handle)?, records.bytes()) };
         task.records_committed(&v7::to_metadata(&json::parse(records, "record metadata")?)?);
         Ok(Vec::new())
     };
-    // SAFETY: `out` is the caller's place for the result.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 unsafe extern "C" fn offsets_flushed(handle: Handle, out: *mut Buffer) -> Status {
-    // SAFETY: the handle is one of ours, `out` is the caller's place for the result.
+    // SAFETY: this side created the handle, `out` is the caller's output buffer.
     unsafe { guard(out, || task::<Task>(handle)?.offsets_flushed().map(|()| Vec::new())) }
 }

@@ -12,26 +12,23 @@ use crate::{
 };
 use std::ptr;
 
-/// A kind of task, as its shims need it.
+/// The operations that the shims need from either kind of task.
 pub(super) trait Task {
-    /// What the daemon hands to its start.
+    /// The raw context that the daemon passes to `start`.
     type Raw;
-    /// The same as the task sees it.
+    /// The context as the task sees it.
     type Context;
 
-    /// Takes a context over, so that it is given back whatever comes.
+    /// Takes ownership of a context, so that it is released on every path.
     ///
     /// # Safety
     /// `raw` is null or as the layout describes it.
     unsafe fn take(raw: *const Self::Raw) -> Result<Self::Context>;
 
-    /// Starts it.
     fn start(&mut self, context: Self::Context, config: Config) -> Result<()>;
 
-    /// Ends it.
     fn stop(&mut self);
 
-    /// What it is.
     fn version(&self) -> String;
 }
 
@@ -64,15 +61,16 @@ macro_rules! task {
 task!(SourceTask, SourceContext);
 task!(SinkTask, SinkContext);
 
-/// Hands a task out.
+/// Converts a task to an opaque handle.
 pub(super) fn into_handle<T: ?Sized>(task: Box<T>) -> Handle {
     Box::into_raw(Box::new(task)).cast()
 }
 
-/// The task behind a handle.
+/// The task that a handle refers to.
 ///
 /// # Safety
-/// `handle` is null or comes from [`into_handle`] with the same `T`, was not released, and no other call is going on.
+/// `handle` is null, or comes from [`into_handle`] with the same `T` and was not released. No other call on it is in
+/// progress.
 pub(super) unsafe fn task<'a, T: ?Sized + 'a>(handle: Handle) -> Result<&'a mut T> {
     // SAFETY: by contract.
     let task = unsafe { handle.cast::<Box<T>>().as_mut() };
@@ -89,34 +87,34 @@ pub(super) unsafe extern "C" fn start<T: Task + ?Sized>(
         // SAFETY: the context now belongs to the task, the slice lives as long as this call.
         let (context, config) = unsafe { (T::take(context)?, config.bytes()) };
         let config = json::to_config(json::parse(config, "a configuration")?)?;
-        // SAFETY: the handle is one of ours.
+        // SAFETY: this side created the handle.
         unsafe { task::<T>(handle)? }.start(context, config)?;
         Ok(Vec::new())
     };
-    // SAFETY: `out` is the caller's place for the answer.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 pub(super) unsafe extern "C" fn stop<T: Task + ?Sized>(handle: Handle, out: *mut Buffer) -> Status {
-    // SAFETY: the handle is one of ours.
+    // SAFETY: this side created the handle.
     let body = || unsafe { task::<T>(handle) }.map(|task| task.stop()).map(|()| Vec::new());
-    // SAFETY: `out` is the caller's place for the answer.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 pub(super) unsafe extern "C" fn version<T: Task + ?Sized>(handle: Handle, out: *mut Buffer) -> Status {
-    // SAFETY: the handle is one of ours, `out` is the caller's place for the answer.
+    // SAFETY: this side created the handle, `out` is the caller's output buffer.
     unsafe { guard(out, || Ok(task::<T>(handle)?.version().into_bytes())) }
 }
 
 pub(super) unsafe extern "C" fn release<T: ?Sized>(handle: Handle) {
     let body = || {
         if !handle.is_null() {
-            // SAFETY: made by `into_handle`, released once, no call is going on.
+            // SAFETY: allocated by `into_handle` and released once, with no call in progress.
             drop(unsafe { Box::from_raw(handle.cast::<Box<T>>()) });
         }
         Ok(Vec::new())
     };
-    // SAFETY: no place for an answer is given.
+    // SAFETY: the output pointer is null.
     unsafe { guard(ptr::null_mut(), body) };
 }

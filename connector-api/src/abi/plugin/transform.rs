@@ -96,7 +96,7 @@ unsafe extern "C" fn info<T: Transform>(out: *mut Buffer) -> Status {
         let TransformInfo { class, aliases, version, config_def } = T::info();
         Ok(json::bytes(&StageInfo { kind: StageKind::Transformation, class, aliases, version, config_def }.to_json()))
     };
-    // SAFETY: `out` is the caller's place for the response.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
@@ -110,11 +110,11 @@ unsafe extern "C" fn create<T: Transform>(config: Slice, transform: *mut Handle,
         // Checks that are functions do not cross the boundary, so the daemon has not run them.
         T::info().config_def.check(&config)?;
         let instance = Box::new(T::new(&config)?);
-        // SAFETY: the caller's place for the instance, and not null.
+        // SAFETY: this is the caller's output pointer for the instance, and it is not null.
         unsafe { transform.write(Box::into_raw(instance).cast::<c_void>()) };
         Ok(Vec::new())
     };
-    // SAFETY: `out` is the caller's place for the response.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
@@ -131,7 +131,7 @@ unsafe extern "C" fn apply<T: Transform>(transform: Handle, batch: Slice, out: *
             apply_all(batch, |record| apply_to_source(transform, record))
         }
     };
-    // SAFETY: `out` is the caller's place for the response.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
@@ -143,7 +143,7 @@ unsafe extern "C" fn release<T>(transform: Handle) {
         }
         Ok(Vec::new())
     };
-    // SAFETY: no place for a response is given.
+    // SAFETY: the output pointer is null.
     unsafe { guard(ptr::null_mut(), body) };
 }
 

@@ -70,7 +70,7 @@ impl StageInfo {
     }
 }
 
-/// Asks for an instance. It has no `Debug`, because the configuration may hold secrets.
+/// A request for an instance. It has no `Debug`, because the configuration may hold secrets.
 #[derive(Clone)]
 pub struct StageRequest {
     /// What it does.
@@ -112,7 +112,7 @@ pub trait RawStage: Send {
 /// decides about the process that it runs in.
 pub type OpenStage = Arc<dyn Fn(&Config, &StageRequest) -> Result<Box<dyn RawStage>> + Send + Sync>;
 
-/// A stage class and the way to its instances.
+/// A stage class and the factory of its instances.
 #[derive(Clone)]
 pub struct StageClass {
     /// Its description.

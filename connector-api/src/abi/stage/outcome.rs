@@ -159,7 +159,7 @@ fn read_failure(bytes: &mut Bytes) -> Result<ConnectorError> {
     }
     let mut error = status::error_of(status, text.as_bytes());
     if error.kind == ErrorKind::Cancelled {
-        // Nobody asks a stage to stop, and the record must not pass for handled.
+        // Stages are never cancelled, and the record must not count as handled.
         error.kind = ErrorKind::Fatal;
     }
     Ok(error)

@@ -1,4 +1,4 @@
-//! Any batch that the traits allow.
+//! Generates arbitrary valid batches.
 
 use levada_connector_api::{
     Bytes, Checkpoint, Field, Header, Reach, Schema, SchemaType, SinkRecord, SourceBatch, SourceRecord, Str,

@@ -1,4 +1,4 @@
-//! Batches come back as they went, and no bytes whatever break a reader (invariant 9).
+//! Batches round-trip, and no input breaks a reader (invariant 9).
 
 use super::arbitrary::{sink_records, source_batch};
 use levada_connector_api::{
@@ -9,7 +9,7 @@ use levada_connector_api::{
 use proptest::{collection::vec, prelude::*};
 use std::sync::Arc;
 
-/// All that a value holds; unlike `==` it also tells a NaN from another.
+/// The debug form of a value. Unlike `==`, comparing it also works for NaN.
 fn shown<T: std::fmt::Debug>(value: &T) -> String {
     format!("{value:?}")
 }
@@ -25,19 +25,19 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn source_batches_come_back_as_they_went(batch in source_batch()) {
+    fn source_batches_round_trip(batch in source_batch()) {
         let bytes = write_source(&batch).unwrap();
         prop_assert_eq!(shown(&read_source(bytes.into()).unwrap()), shown(&batch));
     }
 
     #[test]
-    fn sink_batches_come_back_as_they_went(records in sink_records()) {
+    fn sink_batches_round_trip(records in sink_records()) {
         let bytes = write_sink(&records).unwrap();
         prop_assert_eq!(shown(&read_sink(bytes.into()).unwrap()), shown(&records));
     }
 
     #[test]
-    fn a_cut_batch_is_refused(batch in source_batch(), cut in any::<proptest::sample::Index>()) {
+    fn rejects_a_truncated_batch(batch in source_batch(), cut in any::<proptest::sample::Index>()) {
         let bytes = write_source(&batch).unwrap();
         let cut = cut.index(bytes.len());
         prop_assume!(cut > 0);
@@ -68,7 +68,7 @@ proptest! {
         read(&bytes);
     }
 
-    /// Small numbers, as counts and indexes are, get further in than random ones.
+    /// Small numbers resemble counts and indexes, so they reach deeper into the reader than random ones.
     #[test]
     fn small_numbers_never_panic(kind in 1_u8..3, numbers in vec(0_u8..16, 0..200)) {
         let mut bytes = b"LVB1".to_vec();
@@ -86,7 +86,7 @@ fn error_of(bytes: Vec<u8>) -> String {
     error.message
 }
 
-/// A source batch without topics that goes on as given.
+/// A source batch without topics, followed by the given bytes.
 fn batch_with(rest: &[&[u8]]) -> Vec<u8> {
     let mut bytes = b"LVB1\x01\x01\0\0\0\0\0\0".to_vec();
     bytes.extend(rest.concat());
@@ -114,8 +114,8 @@ fn claimed_counts_allocate_nothing() {
 }
 
 #[test]
-fn what_is_wrong_is_told() {
-    for (bytes, told) in [
+fn errors_describe_the_malformed_part() {
+    for (bytes, reported) in [
         (b"PK\x03\x04".to_vec(), "LVB1"),
         (b"LVB1\x02\x01\0\0".to_vec(), "other kind"),
         (b"LVB1\x01\x02\0\0".to_vec(), "layout version 2"),
@@ -123,7 +123,7 @@ fn what_is_wrong_is_told() {
         (batch_with(&[&[0; 16], b"x"]), "after its end"),
     ] {
         let message = error_of(bytes);
-        assert!(message.contains(told), "{message}");
+        assert!(message.contains(reported), "{message}");
     }
 }
 
@@ -146,9 +146,9 @@ fn depth_is_bounded_on_both_sides() {
     assert!(write_sink(&[sink_record(Some(deep(MAX_DEPTH + 2)), Value::Null)]).is_err());
 }
 
-/// 40 schemas, each with the one before it as both of its fields: small as bytes, endless as a tree.
+/// 40 schemas, each with the previous one as both of its fields: small as bytes, but exponential as a tree.
 #[test]
-fn a_schema_of_endless_size_is_refused() {
+fn rejects_an_exponentially_large_schema() {
     let doubled = (0..40).fold(Arc::new(Schema::new(SchemaType::Int8)), |inner, _| {
         Arc::new(Schema::structure([("a", Arc::clone(&inner)), ("b", inner)]))
     });
@@ -181,7 +181,7 @@ fn a_struct_that_does_not_fit_its_schema_is_not_written() {
     assert_eq!(write_sink(&[sink_record(None, value)]).unwrap_err().kind, ErrorKind::Data);
 }
 
-/// The layout of this version, byte by byte: what a library of today writes must be read for ever.
+/// Pins the layout byte by byte, because batches from existing libraries must stay readable.
 #[test]
 fn the_layout_is_as_documented() {
     let schema = Arc::new(Schema::new(SchemaType::Int32).optional());

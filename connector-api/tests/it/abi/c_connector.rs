@@ -1,4 +1,4 @@
-//! The connector in C that stands in examples/, compiled and driven as the daemon drives it.
+//! The C connector in examples/, compiled and driven as the daemon drives it.
 
 use levada_connector_api::{
     ConnectorKind, TopicPartition, Value,
@@ -28,7 +28,7 @@ fn compiled_with(directory: &Path, header: &Path) -> Library {
     unsafe { load(&library) }.unwrap()
 }
 
-/// The interface 0.5 is released: what was built for it goes on loading, whatever is added.
+/// Interface 0.5 is released, so libraries built for it must keep loading.
 #[test]
 fn a_library_of_the_first_released_interface_works() {
     let (directory, header) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -48,7 +48,7 @@ fn a_library_of_the_first_released_interface_works() {
 }
 
 #[test]
-fn a_library_says_what_it_has() {
+fn a_library_lists_its_connectors() {
     let directory = tempfile::tempdir().unwrap();
     let library = compiled(directory.path());
     assert_eq!((library.name.as_str(), library.version.as_str(), library.abi), ("c-connector", "1.0", (0, 7)));
@@ -58,17 +58,17 @@ fn a_library_says_what_it_has() {
 }
 
 #[test]
-fn its_keys_and_its_own_checks_are_told_together() {
+fn reports_key_errors_and_custom_checks_together() {
     let directory = tempfile::tempdir().unwrap();
     let library = compiled(directory.path());
     let def = &library.connectors[0].info.config_def;
-    let told = |pairs: &[(&str, &str)]| {
+    let reported = |pairs: &[(&str, &str)]| {
         let errors = def.check(&config(pairs.iter().copied()));
         errors.err().map_or_else(Vec::new, |errors| errors.0.into_iter().map(|error| error.message).collect())
     };
-    assert!(told(&[("topic", "t"), ("count", "5")]).is_empty());
-    assert_eq!(told(&[("topic", "t"), ("count", "13")]), ["13 brings bad luck"]);
-    assert_eq!(told(&[("count", "13")]).len(), 2, "beside a key that is wrong for itself");
+    assert!(reported(&[("topic", "t"), ("count", "5")]).is_empty());
+    assert_eq!(reported(&[("topic", "t"), ("count", "13")]), ["13 brings bad luck"]);
+    assert_eq!(reported(&[("count", "13")]).len(), 2, "beside a key that is wrong for itself");
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn the_sink_is_accepted() {
 }
 
 #[test]
-fn the_sink_refuses_what_it_cant_write() {
+fn the_sink_rejects_what_it_cannot_write() {
     let directory = tempfile::tempdir().unwrap();
     let library = compiled(directory.path());
     let path = directory.path().join("out");

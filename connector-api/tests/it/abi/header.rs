@@ -1,4 +1,4 @@
-//! `connector.h` is what the Rust structs are.
+//! `connector.h` matches the Rust structs.
 
 use levada_connector_api::abi::header::{render, structs};
 use std::{fmt::Write, fs, process::Command};

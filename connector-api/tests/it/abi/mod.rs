@@ -4,7 +4,7 @@ mod arbitrary;
 mod batch;
 mod c_connector;
 mod header;
-mod refused;
+mod rejected;
 mod rust_connector;
 mod shims;
 mod transforms;

@@ -1,4 +1,4 @@
-//! The connector in Rust that stands in examples/ and in docs/guides/writing-a-connector.md, through its own exported entry.
+//! The Rust connector in examples/ and in docs/guides/writing-a-connector.md, called through its exported entry.
 
 #[path = "../../../../examples/rust-connector/numbers.rs"]
 mod numbers;
@@ -10,7 +10,7 @@ use levada_connector_api::{
 
 #[test]
 fn it_counts_and_resumes() {
-    // SAFETY: made by the macro.
+    // SAFETY: created by the macro.
     let library = unsafe { Library::from_entry(&raw const numbers::levada_plugin_entry) }.unwrap();
     let class = &library.connectors[0];
     assert_eq!(class.info.class, "example.Numbers");

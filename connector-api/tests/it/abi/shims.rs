@@ -1,5 +1,5 @@
-//! A connector in Rust through its tables: every call and callback arrives as it left, and what goes
-//! wrong inside comes out as an error (invariant 10).
+//! A Rust connector called through its tables: arguments and results arrive unchanged, and failures become errors
+//! (invariant 10).
 
 use levada_connector_api::{
     Committed, Config, ConfigDef, ConnectorConfig, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind,
@@ -29,9 +29,9 @@ pub(super) const fn entry() -> PluginEntry {
     levada_connector_api::plugin_entry!(Source, Sink)
 }
 
-/// The two connectors, behind the tables.
+/// The two connectors, called through their tables.
 fn connectors() -> [LibraryConnector; 2] {
-    // SAFETY: made by the macro.
+    // SAFETY: created by the macro.
     let library = unsafe { Library::from_entry(&raw const ENTRY) }.unwrap();
     library.connectors.try_into().unwrap()
 }
@@ -215,7 +215,7 @@ impl SinkConnector for Sink {
     }
 }
 
-/// Answers `pre_commit` with its log, as metadata.
+/// Returns its log from `pre_commit`, as metadata.
 impl SinkTask for Task {
     fn start(&mut self, context: Arc<dyn SinkTaskContext>, config: Config) -> Result<()> {
         context.request_commit();
@@ -277,7 +277,7 @@ fn started(happens: &str) -> Result<(Box<dyn SourceTask>, Arc<SourceContext>)> {
 }
 
 #[test]
-fn a_connector_is_what_it_is_in_rust() {
+fn connector_info_survives_the_boundary() {
     let [source, sink] = connectors();
     let (there, here) = (&source.info, info("t.Source", ConnectorKind::Source));
     assert_eq!(
@@ -300,7 +300,7 @@ fn a_connector_is_what_it_is_in_rust() {
 }
 
 #[test]
-fn a_connector_asks_for_its_work_to_be_divided_anew() {
+fn a_connector_requests_task_reconfiguration() {
     let asked = Arc::new(AtomicUsize::new(0));
     let context = {
         let asked = Arc::clone(&asked);
@@ -317,7 +317,7 @@ fn a_connector_asks_for_its_work_to_be_divided_anew() {
     assert_eq!(Arc::strong_count(&asked), 1, "the context was given back");
 }
 
-/// A library of minor version 4 has a shorter table, behind which may be anything.
+/// A library of minor version 4 has a shorter table, which arbitrary bytes may follow.
 #[test]
 fn a_library_of_an_earlier_minor_version_works_without_what_came_later() {
     unsafe extern "C" fn never(
@@ -337,7 +337,7 @@ fn a_library_of_an_earlier_minor_version_works_without_what_came_later() {
     let table: &'static Connector = Box::leak(Box::new(table));
     let tables = Box::leak(Box::new([Pointer(&raw const *table)]));
     let entry = Box::leak(Box::new(PluginEntry { abi_minor: 4, ..PluginEntry::new("x", "1", tables) }));
-    // SAFETY: the entry and its tables live for ever.
+    // SAFETY: the entry and its tables live forever.
     let library = unsafe { Library::from_entry(&raw const *entry) }.unwrap();
     assert_eq!(library.abi, (0, 4));
     let mut connector = library.connectors[0].source().unwrap();
@@ -347,7 +347,7 @@ fn a_library_of_an_earlier_minor_version_works_without_what_came_later() {
 }
 
 #[test]
-fn validation_tells_the_same_on_both_sides() {
+fn validation_agrees_on_both_sides() {
     let (there, here) = (&connectors()[0].info.config_def, Keys::config_def());
     for pairs in [
         &[("even", "ab")][..],
@@ -379,8 +379,8 @@ fn errors_keep_kind_text_and_causes_and_panics_become_fatal() {
     assert_eq!((error.kind, error.message.as_str()), (ErrorKind::Fatal, "panicked: boom 7"));
     connector.stop();
 
-    for (happens, told) in [("error", "not now"), ("panic", "panicked: boom 7")] {
-        assert_eq!(started(happens).err().unwrap().message, told);
+    for (happens, reported) in [("error", "not now"), ("panic", "panicked: boom 7")] {
+        assert_eq!(started(happens).err().unwrap().message, reported);
     }
     let mut connector = connectors()[0].source().unwrap();
     connector.start(ConnectorContext::new("no task"), Config::new()).unwrap();
@@ -430,9 +430,9 @@ fn a_sink_task_gets_what_the_runtime_gives() {
     task.put(&records).unwrap();
     task.committed().unwrap();
     task.close(&owned[..1], true).unwrap();
-    let told = task.pre_commit(&[(at(1), i64::MAX)]).unwrap();
-    assert!(told.iter().all(|(partition, offset, _)| (partition, *offset) == (&at(1), i64::MAX)));
-    let log: Vec<_> = told.into_iter().map(|(_, _, line)| line).collect();
+    let reported = task.pre_commit(&[(at(1), i64::MAX)]).unwrap();
+    assert!(reported.iter().all(|(partition, offset, _)| (partition, *offset) == (&at(1), i64::MAX)));
+    let log: Vec<_> = reported.into_iter().map(|(_, _, line)| line).collect();
     let expected = [
         "test 0 false".to_owned(),
         format!("{added:?} {owned:?}"),
@@ -445,7 +445,7 @@ fn a_sink_task_gets_what_the_runtime_gives() {
 }
 
 #[test]
-fn a_sink_task_says_where_to_read_on() {
+fn a_sink_task_seeks() {
     let mut task = connectors()[1].sink().unwrap().task();
     let context = Arc::new(SinkContext::default());
     task.start(Arc::clone(&context) as _, Config::new()).unwrap();
@@ -458,7 +458,7 @@ fn a_sink_task_says_where_to_read_on() {
 }
 
 #[test]
-fn a_sink_task_reports_records_and_both_tell_their_progress() {
+fn tasks_report_errant_records_and_progress() {
     let mut task = connectors()[1].sink().unwrap().task();
     let context = Arc::new(SinkContext::default());
     task.start(Arc::clone(&context) as _, Config::new()).unwrap();
@@ -483,8 +483,8 @@ fn a_sink_task_reports_records_and_both_tell_their_progress() {
 }
 
 #[test]
-fn nothing_is_kept() {
-    // Other tests make such values meanwhile; each round would leave several behind if one did.
+fn nothing_is_leaked() {
+    // Other tests create such values concurrently. A leak would leave several behind in each round.
     let context = {
         let (mut task, context) = started("").unwrap();
         assert!(Arc::strong_count(&context) > 1, "the task holds it");

@@ -19,7 +19,7 @@ use std::{fs, path::Path, process::Command};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// Does what each value says.
+/// Behaves as each record's value specifies.
 struct Scripted;
 
 impl Transform for Scripted {
@@ -56,7 +56,7 @@ fn stage_of(class: &StageClass, keys: Config) -> Stage {
 fn scripted() -> Stage {
     const TABLES: &[Pointer<layout::Transform>] = &[Pointer(<Scripted as ExportTransform>::TRANSFORM)];
     static ENTRY: TransformsEntry = TransformsEntry::new("test", "1", TABLES);
-    // SAFETY: made by its constructor.
+    // SAFETY: created by its constructor.
     let library = unsafe { TransformLibrary::from_entry(&raw const ENTRY) }.unwrap();
     stage_of(&library.classes[0], Config::new())
 }
@@ -77,7 +77,7 @@ fn shown<R>(outcomes: &[Outcome<R>], value: impl Fn(&R) -> &Value) -> Vec<String
 
 #[test]
 fn the_rust_example_keeps_its_state_between_batches() {
-    // SAFETY: made by the macro.
+    // SAFETY: created by the macro.
     let library = unsafe { TransformLibrary::from_entry(&raw const sequence::levada_transforms_entry) }.unwrap();
     let class = &library.classes[0];
     assert_eq!(

@@ -105,7 +105,7 @@ impl SinkConnector for Sink {
     }
 }
 
-/// Returns what it was told as its version.
+/// Returns the calls that it has received as its version.
 #[derive(Default)]
 struct Task {
     log: Vec<String>,
@@ -117,7 +117,7 @@ impl SourceTask for Task {
             wake();
             return Ok(());
         }
-        let flags = (context.tell_acknowledged(), context.request_record_metadata(), context.define_transactions());
+        let flags = (context.request_acknowledged(), context.request_record_metadata(), context.define_transactions());
         let values = (context.max_record_bytes("t"), context.unresolved_value("a"), context.unresolved_value("b"));
         self.log.push(format!("{flags:?} {values:?}"));
         for (partition, offset) in context.stored_offsets()? {

@@ -52,7 +52,7 @@ impl<'t> Groups<'t> {
 /// Why a pattern, a replacement or a match failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegexError {
-    /// The pattern is none, or uses what this engine lacks.
+    /// The pattern is invalid, or uses a feature that this engine lacks.
     #[error("\"{pattern}\" is not a valid regular expression: {reason}")]
     Pattern {
         /// As given.
@@ -60,7 +60,7 @@ pub enum RegexError {
         /// What is wrong with it.
         reason: String,
     },
-    /// The replacement names a group that is not there, or ends in the middle of something.
+    /// The replacement refers to a missing group, or is incomplete.
     #[error("replacement \"{replacement}\": {reason}")]
     Replacement {
         /// As given.
@@ -80,7 +80,7 @@ pub enum RegexError {
 #[derive(Clone, Debug)]
 pub struct JavaRegex {
     pattern: String,
-    /// The pattern bound to both ends, for Java's `matches()`.
+    /// The pattern anchored at both ends, for Java's `matches()`.
     whole: fancy_regex::Regex,
     /// The pattern as it is, for `find()`.
     part: fancy_regex::Regex,
@@ -135,7 +135,7 @@ impl JavaRegex {
         replaced.map(std::borrow::Cow::into_owned).map_err(|_| self.too_many_steps())
     }
 
-    /// Java's `replaceFirst`: the first part of the text that matches gives way to the replacement.
+    /// Java's `replaceFirst`.
     pub fn replace_first(&self, text: &str, replacement: &Replacement) -> Result<String, RegexError> {
         let Some(captures) = self.part.captures(text).map_err(|_| self.too_many_steps())? else {
             return Ok(text.to_owned());
@@ -148,7 +148,7 @@ impl JavaRegex {
         Ok(out)
     }
 
-    /// Reads a replacement for this pattern.
+    /// Parses a replacement for this pattern.
     pub fn replacement(&self, text: &str) -> Result<Replacement, RegexError> {
         let names: Vec<&str> = self.part.capture_names().flatten().collect();
         Replacement::parse(text, self.part.captures_len(), &names)
@@ -221,7 +221,7 @@ mod tests {
         assert_eq!(given("(a)", "$11", "a").as_deref(), Some("a1"));
         assert_eq!(given("(a)|b", "x$1", "b").as_deref(), Some("x"));
         assert_eq!(given("a", r"\$1\\", "a").as_deref(), Some(r"$1\"));
-        // As in Java the first match is replaced, even where all of the text matches in another way.
+        // As in Java, the first match is replaced, even if another alternative matches the whole input.
         assert_eq!(given("a|ab", "X", "ab").as_deref(), Some("Xb"));
         assert_eq!(given("b", "X", "a"), None);
         assert_eq!(given(".*", "x-$0", "abc").as_deref(), Some("x-abc"));
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_replacements_are_refused() {
+    fn rejects_invalid_replacements() {
         let regex = JavaRegex::new("(?<n>a)").unwrap();
         for text in ["$2", "${m}", "$", r"\", "${n", "$x", "${}"] {
             let error = regex.replacement(text).unwrap_err();
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_patterns_are_refused() {
+    fn rejects_invalid_patterns() {
         for pattern in ["(", "[a", r"\p{Nonsense}", "*a"] {
             assert!(matches!(JavaRegex::new(pattern), Err(RegexError::Pattern { .. })), "{pattern}");
         }

@@ -1,4 +1,4 @@
-//! Replacement texts of Java's `Matcher`: `$1`, `${name}`, `\` before any character.
+//! Replacement strings of Java's `Matcher`: `$1`, `${name}`, `\` before any character.
 
 /// A piece of a replacement.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -8,14 +8,14 @@ enum Piece {
     Name(String),
 }
 
-/// A replacement that fits its pattern.
+/// A replacement that was validated against its pattern.
 #[derive(Clone, Debug)]
 pub struct Replacement {
     pieces: Vec<Piece>,
 }
 
 impl Replacement {
-    /// Reads a text for a pattern with `groups` groups (the whole match counted) of which some have names.
+    /// Parses a replacement for a pattern with `groups` groups, including the whole match, of which some have names.
     pub(super) fn parse(text: &str, groups: usize, names: &[&str]) -> Result<Self, String> {
         let mut pieces = Vec::new();
         let mut literal = String::new();
@@ -81,7 +81,7 @@ impl fancy_regex::Replacer for &Replacement {
     }
 }
 
-/// The longest run of digits that is a group's number; the first digit alone must be one.
+/// Parses the longest run of digits that is a group's number. The first digit alone must be a valid one.
 fn number(chars: &mut std::iter::Peekable<std::str::Chars<'_>>, groups: usize) -> Result<usize, String> {
     let digit = |c: char| c.to_digit(10).map(|digit| digit as usize);
     let mut number = chars.next().and_then(digit).unwrap_or(0);

@@ -1,9 +1,8 @@
-//! From Java's pattern syntax to that of the engine: where the two mean different things by the same text, the text is
-//! changed.
+//! Translates Java's pattern syntax to the engine's, rewriting the constructs whose meaning differs.
 
 use std::{fmt::Write as _, iter::Peekable, str::Chars};
 
-/// The pattern in the engine's syntax; the error says what is wrong with it.
+/// The pattern in the engine's syntax, or the reason why it is invalid.
 pub(super) fn translate(pattern: &str, unicode_classes: bool) -> Result<String, String> {
     let mut translator = Translator {
         chars: pattern.chars().peekable(),
@@ -38,7 +37,7 @@ impl Translator<'_> {
                     if let Some(not) = self.chars.next_if_eq(&'^') {
                         self.out.push(not);
                     }
-                    // A bracket right at the start stands for itself.
+                    // A bracket at the start of a class is literal.
                     if self.chars.next_if_eq(&']').is_some() {
                         self.out.push_str(r"\]");
                     }
@@ -61,7 +60,8 @@ impl Translator<'_> {
         if self.depth > 0 { Err("unclosed character class".to_owned()) } else { Ok(()) }
     }
 
-    /// Flags that Java has and the engine has not, or not with the same meaning: `d`, `u` and `U` are left out.
+    /// Translates the start of a group. Omits Java's flags `d`, `u` and `U`, which the engine lacks or interprets
+    /// differently.
     fn group(&mut self) {
         self.out.push('(');
         self.outer.push(self.unicode_classes);
@@ -83,7 +83,7 @@ impl Translator<'_> {
         }
         let kept: String = flags.chars().filter(|flag| !matches!(flag, 'd' | 'u' | 'U')).collect();
         let kept = kept.trim_end_matches('-');
-        // What is read here stands in `kept` or is left out.
+        // Skips the flags, which are either in `kept` or omitted.
         for _ in 0..flags.len() + 2 {
             self.chars.next();
         }
@@ -143,7 +143,7 @@ impl Translator<'_> {
         Ok(())
     }
 
-    /// A class by its members; inside of another class a nested one.
+    /// Writes a character class, nested if another one is open.
     fn set(&mut self, members: &str, not: bool) {
         let _ = write!(self.out, "[{}{members}]", if not { "^" } else { "" });
     }
@@ -154,9 +154,9 @@ impl Translator<'_> {
         Ok(())
     }
 
-    fn digits(&mut self, radix: u32, most: usize) -> Result<u32, String> {
+    fn digits(&mut self, radix: u32, max_digits: usize) -> Result<u32, String> {
         let (mut code, mut count) = (0, 0);
-        while count < most
+        while count < max_digits
             && let Some(digit) = self.chars.peek().and_then(|c| c.to_digit(radix))
         {
             code = code * radix + digit;
@@ -166,7 +166,7 @@ impl Translator<'_> {
         if count == 0 { Err("a character code without digits".to_owned()) } else { Ok(code) }
     }
 
-    /// `\Q..\E`; without an end it goes to the end of the pattern.
+    /// Translates `\Q..\E`. Without `\E` it extends to the end of the pattern.
     fn quoted(&mut self) {
         while let Some(c) = self.chars.next() {
             if c == '\\' && self.chars.next_if_eq(&'E').is_some() {

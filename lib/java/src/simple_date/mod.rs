@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_patterns_are_refused() {
+    fn rejects_invalid_patterns() {
         for pattern in ["yyyy-bb", "'open", "XXXX"] {
             assert!(SimpleDate::parse_pattern(pattern).is_err(), "{pattern}");
         }

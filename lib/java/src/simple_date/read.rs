@@ -7,7 +7,7 @@ use crate::{
 };
 
 /// Larger numbers are rejected, so that sums of fields cannot overflow.
-const MOST: i64 = 10_000_000_000;
+const MAX_NUMBER: i64 = 10_000_000_000;
 
 /// See [`super::SimpleDate`] and [`super::StrictDate`].
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -89,7 +89,8 @@ fn is_number(letter: char, count: usize) -> bool {
 
 impl Fields {
     fn read_number(&mut self, letter: char, count: usize, digits: &str) -> Option<()> {
-        let add = |value: i64, digit: u8| Some(value * 10 + i64::from(digit - b'0')).filter(|value| *value <= MOST);
+        let add =
+            |value: i64, digit: u8| Some(value * 10 + i64::from(digit - b'0')).filter(|value| *value <= MAX_NUMBER);
         let value = digits.bytes().try_fold(0, add).filter(|_| !digits.is_empty())?;
         let strict = self.mode == Mode::Strict;
         match letter {

@@ -55,29 +55,30 @@ unsafe fn text<'a>(slice: Slice) -> Cow<'a, str> {
     String::from_utf8_lossy(unsafe { slice.bytes() })
 }
 
-/// A yes or no; a failure is a no.
+/// Converts a boolean result for C. An error becomes 0.
 fn flag(body: impl FnOnce() -> Result<bool>) -> i32 {
     i32::from(caught(body).unwrap_or(false))
 }
 
 unsafe extern "C" fn source_raise_error(handle: Handle, status: i32, text: Slice) {
-    // SAFETY: the handle is one of ours, the text lives as long as this call. There is no place for an error.
+    // SAFETY: this side created the handle, the text lives as long as this call. The call can't return an error.
     let _ =
         caught(|| unsafe { source_context(handle).map(|it| it.raise_error(status::error_of(status, text.bytes()))) });
 }
 
+#[expect(deprecated, reason = "the former name reaches contexts that implement either name")]
 unsafe extern "C" fn request_acknowledged(handle: Handle) -> i32 {
-    // SAFETY: the handle is one of ours.
+    // SAFETY: this side created the handle.
     flag(|| Ok(unsafe { source_context(handle)? }.tell_acknowledged()))
 }
 
 unsafe extern "C" fn request_record_metadata(handle: Handle) -> i32 {
-    // SAFETY: the handle is one of ours.
+    // SAFETY: this side created the handle.
     flag(|| Ok(unsafe { source_context(handle)? }.request_record_metadata()))
 }
 
 unsafe extern "C" fn define_transactions(handle: Handle) -> i32 {
-    // SAFETY: the handle is one of ours.
+    // SAFETY: this side created the handle.
     flag(|| Ok(unsafe { source_context(handle)? }.define_transactions()))
 }
 
@@ -90,12 +91,12 @@ unsafe fn waker<'a>(handle: Handle) -> Option<&'a (dyn Fn() + Send + Sync)> {
 }
 
 unsafe extern "C" fn request_waker(handle: Handle) -> i32 {
-    // SAFETY: the handle is one of ours.
+    // SAFETY: this side created the handle.
     flag(|| Ok(unsafe { waker(handle) }.is_some()))
 }
 
 unsafe extern "C" fn wake(handle: Handle) {
-    // SAFETY: the handle is one of ours. There is no place for an error.
+    // SAFETY: this side created the handle. The call can't return an error.
     let _ = caught(|| Ok(unsafe { waker(handle) }.map(|wake| wake())));
 }
 
@@ -126,13 +127,13 @@ impl Drop for LibraryCheck {
 }
 
 unsafe extern "C" fn check_signals(handle: Handle, check: *const SignalCheck) {
-    // There is no place for an error.
+    // The call can't return an error.
     let _ = caught(|| {
         // SAFETY: it is a table that starts with its size.
         let table = (!check.is_null()).then(|| unsafe { copied(check, size_of::<SignalCheck>()) });
         if let Some(Ok(table)) = table {
             let check = LibraryCheck(table);
-            // SAFETY: the handle is one of ours.
+            // SAFETY: this side created the handle.
             unsafe { source_context(handle)? }.check_signals(Arc::new(move |signal| check.check(signal)));
         }
         Ok(())
@@ -140,46 +141,46 @@ unsafe extern "C" fn check_signals(handle: Handle, check: *const SignalCheck) {
 }
 
 unsafe extern "C" fn max_record_bytes(handle: Handle, topic: Slice) -> u64 {
-    // SAFETY: the handle is one of ours, the topic lives as long as this call.
+    // SAFETY: this side created the handle, the topic lives as long as this call.
     let limit = caught(|| unsafe { Ok(source_context(handle)?.max_record_bytes(&text(topic))) });
     limit.ok().flatten().map_or(0, |bytes| bytes as u64)
 }
 
 unsafe extern "C" fn stored_offsets(handle: Handle, out: *mut Buffer) -> Status {
     let body = || {
-        // SAFETY: the handle is one of ours.
+        // SAFETY: this side created the handle.
         let stored = unsafe { source_context(handle)? }.stored_offsets()?;
         Ok(json::bytes(&json::of_offsets(stored.iter().map(|(partition, offset)| (partition, Some(offset))))))
     };
-    // SAFETY: `out` is the caller's place for the result.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 unsafe extern "C" fn store_offsets(handle: Handle, changes: Slice, out: *mut Buffer) -> Status {
     let body = || {
-        // SAFETY: the handle is one of ours, the slice lives as long as this call.
+        // SAFETY: this side created the handle, the slice lives as long as this call.
         let (context, changes) = unsafe { (source_context(handle)?, changes.bytes()) };
         for (partition, offset) in json::to_offsets(json::parse(changes, "offsets")?)? {
             context.store_offset(&partition, offset.as_ref())?;
         }
         Ok(Vec::new())
     };
-    // SAFETY: `out` is the caller's place for the result.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
 unsafe extern "C" fn unresolved_value(handle: Handle, key: Slice, out: *mut Buffer) -> Status {
-    // SAFETY: the handle is one of ours, the key lives as long as this call, `out` is the caller's place for the result.
+    // SAFETY: this side created the handle, the key lives as long as this call, `out` is the caller's output buffer.
     unsafe { guard(out, || Ok(source_context(handle)?.unresolved_value(&text(key)).unwrap_or_default().into_bytes())) }
 }
 
 unsafe extern "C" fn sink_raise_error(handle: Handle, status: i32, text: Slice) {
-    // SAFETY: the handle is one of ours, the text lives as long as this call. There is no place for an error.
+    // SAFETY: this side created the handle, the text lives as long as this call. The call can't return an error.
     let _ = caught(|| unsafe { sink_context(handle).map(|it| it.raise_error(status::error_of(status, text.bytes()))) });
 }
 
 unsafe extern "C" fn has_error_reporter(handle: Handle) -> i32 {
-    // SAFETY: the handle is one of ours.
+    // SAFETY: this side created the handle.
     flag(|| Ok(unsafe { sink_context(handle)? }.has_error_reporter()))
 }
 
@@ -191,24 +192,24 @@ unsafe fn read_partitions(partitions: Slice) -> Result<Vec<TopicPartition>> {
 }
 
 unsafe extern "C" fn pause(handle: Handle, partitions: Slice, out: *mut Buffer) -> Status {
-    // SAFETY: the handle is one of ours, the slice lives as long as this call, `out` is the caller's place for the result.
+    // SAFETY: this side created the handle, the slice lives as long as this call, `out` is the caller's output buffer.
     unsafe { guard(out, || sink_context(handle)?.pause(&read_partitions(partitions)?).map(|()| Vec::new())) }
 }
 
 unsafe extern "C" fn resume(handle: Handle, partitions: Slice, out: *mut Buffer) -> Status {
-    // SAFETY: the handle is one of ours, the slice lives as long as this call, `out` is the caller's place for the result.
+    // SAFETY: this side created the handle, the slice lives as long as this call, `out` is the caller's output buffer.
     unsafe { guard(out, || sink_context(handle)?.resume(&read_partitions(partitions)?).map(|()| Vec::new())) }
 }
 
 unsafe extern "C" fn publish(handle: Handle, topic: Slice, records: Slice, out: *mut Buffer) -> Status {
     let body = || {
-        // SAFETY: the handle is one of ours, the slices live as long as this call.
+        // SAFETY: this side created the handle, the slices live as long as this call.
         let (context, topic, records) = unsafe { (sink_context(handle)?, topic.bytes(), records.bytes()) };
         let topic = json::v7::to_output_topic(&json::parse(topic, "an output topic")?)?;
         context.publish(&topic, &json::v7::read_output(records)?)?;
         Ok(Vec::new())
     };
-    // SAFETY: `out` is the caller's place for the result.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { guard(out, body) }
 }
 
@@ -221,13 +222,13 @@ unsafe fn connector_context<'a>(handle: Handle) -> Result<&'a ConnectorContext> 
 }
 
 unsafe extern "C" fn connector_raise_error(handle: Handle, status: i32, text: Slice) {
-    // SAFETY: the handle is one of ours, the text lives as long as this call. There is no place for an error.
+    // SAFETY: this side created the handle, the text lives as long as this call. The call can't return an error.
     let _ = caught(|| unsafe {
         connector_context(handle).map(|it| it.raise_error(status::error_of(status, text.bytes())))
     });
 }
 
 unsafe extern "C" fn connector_offsets(handle: Handle, partitions: Slice, out: *mut Buffer) -> Status {
-    // SAFETY: the handle is one of ours, the slice lives as long as this call, `out` is the caller's place for the result.
+    // SAFETY: this side created the handle, the slice lives as long as this call, `out` is the caller's output buffer.
     unsafe { guard(out, || offsets_of(partitions.bytes(), |asked| connector_context(handle)?.offsets(asked))) }
 }

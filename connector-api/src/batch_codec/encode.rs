@@ -12,7 +12,7 @@ use crate::{
 use serde_json::Value as Json;
 use std::sync::Arc;
 
-/// The most that is allocated on the evidence of one record.
+/// The maximum size to reserve based on the first record.
 const MAX_RESERVED_BYTES: usize = 4 << 20;
 
 /// The tables a batch starts with, and its rows.
@@ -85,8 +85,8 @@ impl Writer {
         self.topics.intern(Arc::as_ptr(topic).cast::<u8>(), || topic.as_bytes().to_vec())
     }
 
-    /// Follows each record. The first usually brings all topics and schemas, and predicts the size of the others, so that the batch
-    /// is neither moved nor reallocated later.
+    /// Called after each record. The first usually introduces all topics and schemas, and predicts the size of the
+    /// others, so that the batch is neither moved nor reallocated later.
     fn record_written(&mut self) -> Result<()> {
         if self.head_bytes == 0 {
             let expected = self.rows.len().saturating_mul(self.records - 1).min(MAX_RESERVED_BYTES);
@@ -96,7 +96,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Puts what precedes the records in front of them, in place of an earlier version.
+    /// Writes the header and tables in front of the records, replacing an earlier version.
     fn write_head(&mut self) -> Result<()> {
         let mut head = [MAGIC, [self.kind, VERSION, 0, 0]].concat();
         self.topics.write_list(&mut head)?;

@@ -10,7 +10,7 @@ pub(super) fn count(out: &mut Vec<u8>, count: usize) -> Result<()> {
     Ok(())
 }
 
-/// Length and bytes.
+/// Writes length-prefixed bytes.
 pub(super) fn bytes(out: &mut Vec<u8>, bytes: &[u8]) -> Result<()> {
     count(out, bytes.len())?;
     out.extend_from_slice(bytes);

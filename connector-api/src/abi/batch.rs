@@ -1,4 +1,4 @@
-//! Record batches as bytes: how many records cross the boundary in one call.
+//! The binary layout of record batches, which lets many records cross the boundary in one call.
 //!
 //! All numbers are little-endian and nothing is aligned. `text` and `bytes` are a `u32` length and as
 //! many bytes; text is UTF-8. A list is a `u32` count and its items. An index that is `0xFFFFFFFF`
@@ -41,65 +41,11 @@
 //!            reach u8 (0 all records before it, 1 those of its own partition)
 //! ```
 //!
-//! A schema refers to earlier schemas only. Whoever reads skips what a `length` holds beyond what it
-//! knows; that is where later minor versions put new things.
+//! A schema refers only to earlier schemas. A reader skips unknown bytes at the end of a part that has a `length`;
+//! later minor versions add fields there.
 //!
-//! Invariant 9: readers face any bytes. Every length is held against the bytes that are there, nothing
-//! is allocated by a claimed count, and depth is bounded ([`MAX_DEPTH`], [`MAX_SCHEMA_NODES`]).
+//! Invariant 9: readers accept untrusted input. Every length is checked against the remaining bytes, nothing is
+//! allocated by a declared count, and depth is bounded ([`MAX_DEPTH`], [`MAX_SCHEMA_NODES`]).
 
-mod decode;
-mod encode;
-mod read;
-mod read_schema;
-mod schemas;
-mod write;
-
-pub use decode::{read_sink, read_source};
-pub(super) use encode::write_source_records;
-pub use encode::{write_sink, write_source};
-
-/// Whether a batch says that it has sink records.
-pub(super) fn is_sink_batch(batch: &[u8]) -> bool {
-    batch.get(MAGIC.len()) == Some(&SINK)
-}
-
-/// Values and schemas nested deeper than this are rejected, since they are read, compared and dropped
-/// by recursion.
-pub const MAX_DEPTH: u32 = 128;
-/// Nodes a schema may have when written out as a tree; shared parts of schemas count as often as they
-/// are used, so that a small batch can't describe a schema of endless size.
-pub const MAX_SCHEMA_NODES: u64 = 65_536;
-
-const MAGIC: [u8; 4] = *b"LVB1";
-const VERSION: u8 = 1;
-const SOURCE: u8 = 1;
-const SINK: u8 = 2;
-const NONE: u32 = u32::MAX;
-const NO_TIMESTAMP: i64 = i64::MIN;
-
-mod flag {
-    pub(super) const OPTIONAL: u8 = 1;
-    pub(super) const DEFAULT: u8 = 2;
-    pub(super) const NAME: u8 = 4;
-    pub(super) const VERSION: u8 = 8;
-    pub(super) const DOC: u8 = 16;
-    pub(super) const ALL: u8 = 31;
-}
-
-use crate::SchemaType;
-
-/// Schema types by their number.
-const TYPES: [SchemaType; 12] = [
-    SchemaType::Int8,
-    SchemaType::Int16,
-    SchemaType::Int32,
-    SchemaType::Int64,
-    SchemaType::Float32,
-    SchemaType::Float64,
-    SchemaType::Boolean,
-    SchemaType::String,
-    SchemaType::Bytes,
-    SchemaType::Array,
-    SchemaType::Map,
-    SchemaType::Struct,
-];
+pub use crate::batch_codec::{MAX_DEPTH, MAX_SCHEMA_NODES, read_sink, read_source, write_sink, write_source};
+pub(super) use crate::batch_codec::{is_sink_batch, write_source_records};

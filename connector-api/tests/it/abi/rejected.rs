@@ -1,4 +1,4 @@
-//! Libraries that can't be used are refused with the cause, before anything of them is called.
+//! Unusable libraries are rejected with the cause, before any of their functions is called.
 
 use super::shims;
 use levada_connector_api::abi::{
@@ -38,23 +38,23 @@ fn source_table() -> Connector {
 }
 
 /// The error of a library with this table, changed by `change`.
-fn refused(change: impl FnOnce(&mut Connector)) -> String {
+fn rejected(change: impl FnOnce(&mut Connector)) -> String {
     let mut table = source_table();
     change(&mut table);
     let table: &'static Connector = Box::leak(Box::new(table));
-    refused_entry(PluginEntry::new("x", "1", Box::leak(Box::new([Pointer(&raw const *table)]))))
+    rejected_entry(PluginEntry::new("x", "1", Box::leak(Box::new([Pointer(&raw const *table)]))))
 }
 
-fn refused_entry(entry: PluginEntry) -> String {
+fn rejected_entry(entry: PluginEntry) -> String {
     let entry = Box::leak(Box::new(entry));
-    // SAFETY: the entry and its tables live for ever.
+    // SAFETY: the entry and its tables live forever.
     unsafe { Library::from_entry(&raw const *entry) }.unwrap_err().to_string()
 }
 
 #[test]
-fn entries_that_are_none() {
+fn rejects_invalid_entries() {
     let entry = || PluginEntry::new("x", "1", &[]);
-    for (entry, told) in [
+    for (entry, reported) in [
         (PluginEntry { magic: 7, ..entry() }, "magic number"),
         (PluginEntry { abi_major: 7, abi_minor: 3, ..entry() }, "version 7.3"),
         (PluginEntry { struct_size: 24, ..entry() }, "24 bytes"),
@@ -62,44 +62,44 @@ fn entries_that_are_none() {
         (PluginEntry { connector_count: 1_000_000, ..entry() }, "1000000 connectors"),
         (PluginEntry::new("x", "1", &[Pointer(ptr::null())]), "null"),
     ] {
-        let text = refused_entry(entry);
-        assert!(text.contains(told), "{text}");
+        let text = rejected_entry(entry);
+        assert!(text.contains(reported), "{text}");
     }
 }
 
-/// Structs only grow: what a later minor version has at their ends is not looked at.
+/// Structs only grow, and the members of a later minor version are ignored.
 #[test]
 fn a_later_minor_version_is_accepted() {
     let (struct_size, abi_minor) = (size_of::<PluginEntry>() as u32 + 64, 9);
     let entry = Box::leak(Box::new(PluginEntry { struct_size, abi_minor, ..shims::entry() }));
-    // SAFETY: the entry and its tables live for ever.
+    // SAFETY: the entry and its tables live forever.
     let library = unsafe { Library::from_entry(&raw const *entry) }.unwrap();
     assert_eq!((library.abi, library.connectors.len()), ((0, 9), 2));
 }
 
 #[test]
-fn tables_that_contradict_themselves() {
-    for (text, told) in [
-        (refused(|table| table.struct_size = 8), "connector table has 8 bytes"),
-        (refused(|table| table.kind = 9), "kind 9"),
-        (refused(|table| table.kind = KIND_SINK), "no table of tasks"),
-        (refused(|table| table.source_task = ptr::null()), "no table of tasks"),
-        (refused(|table| table.create = None), "`create` is missing"),
-        (refused(|_| ()), "does not describe itself: panicked: no connector today"),
-        (refused(|table| table.info = Some(bad_info)), "unreadable form"),
+fn rejects_inconsistent_tables() {
+    for (text, reported) in [
+        (rejected(|table| table.struct_size = 8), "connector table has 8 bytes"),
+        (rejected(|table| table.kind = 9), "kind 9"),
+        (rejected(|table| table.kind = KIND_SINK), "no table of tasks"),
+        (rejected(|table| table.source_task = ptr::null()), "no table of tasks"),
+        (rejected(|table| table.create = None), "`create` is missing"),
+        (rejected(|_| ()), "does not describe itself: panicked: no connector today"),
+        (rejected(|table| table.info = Some(bad_info)), "unreadable form"),
     ] {
-        assert!(text.contains(told), "{text}");
+        assert!(text.contains(reported), "{text}");
     }
 }
 
 unsafe extern "C" fn bad_info(out: *mut Buffer) -> i32 {
-    // SAFETY: the place is the caller's.
+    // SAFETY: `out` is the caller's output buffer.
     unsafe { out.write(Buffer::of(b"{\"class\":".to_vec())) };
     0
 }
 
 #[test]
-fn files_that_are_no_connector_library() {
+fn rejects_files_that_are_not_connector_libraries() {
     let directory = tempfile::tempdir().unwrap();
     let text = directory.path().join("text.so");
     fs::write(&text, "no library").unwrap();

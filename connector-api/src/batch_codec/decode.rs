@@ -1,4 +1,4 @@
-//! Reads batches out of bytes that nobody vouches for (invariant 9).
+//! Decodes batches from untrusted bytes (invariant 9).
 
 use super::{MAGIC, NO_TIMESTAMP, SINK, SOURCE, VERSION, read::Reader, read_schema::SchemaTable};
 use crate::{
@@ -8,17 +8,17 @@ use crate::{
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// Fewest bytes of a record.
-const LEAST_RECORD: usize = 34;
+/// The minimum size of a record.
+const MIN_RECORD_BYTES: usize = 34;
 
-/// Reads a source batch; no bytes are an empty one.
+/// Reads a source batch. Empty input is an empty batch.
 pub fn read_source(bytes: Bytes) -> Result<SourceBatch> {
     if bytes.is_empty() {
         return Ok(SourceBatch::default());
     }
     let mut reader = Reader::new(bytes);
     let tables = Tables::read(&mut reader, SOURCE)?;
-    let count = reader.count(LEAST_RECORD)?;
+    let count = reader.count(MIN_RECORD_BYTES)?;
     let mut records = Vec::with_capacity(count);
     for _ in 0..count {
         let end = reader.end()?;
@@ -30,14 +30,14 @@ pub fn read_source(bytes: Bytes) -> Result<SourceBatch> {
     Ok(SourceBatch { records, checkpoints })
 }
 
-/// Reads a sink batch; no bytes are an empty one.
+/// Reads a sink batch. Empty input is an empty batch.
 pub fn read_sink(bytes: Bytes) -> Result<Vec<SinkRecord>> {
     if bytes.is_empty() {
         return Ok(Vec::new());
     }
     let mut reader = Reader::new(bytes);
     let tables = Tables::read(&mut reader, SINK)?;
-    let count = reader.count(LEAST_RECORD)?;
+    let count = reader.count(MIN_RECORD_BYTES)?;
     let mut records = Vec::with_capacity(count);
     for _ in 0..count {
         let end = reader.end()?;
@@ -52,7 +52,7 @@ fn finished(reader: &Reader) -> Result<()> {
     if reader.left() == 0 { Ok(()) } else { Err(reader.broken("there are bytes after its end")) }
 }
 
-/// What stands once for the whole batch.
+/// The tables that all records of a batch share.
 struct Tables {
     topics: Vec<Arc<str>>,
     schemas: SchemaTable,
@@ -111,7 +111,7 @@ impl Tables {
         let (key_schema, key) = self.valued(reader)?;
         let (value_schema, value) = self.valued(reader)?;
         let headers = self.headers(reader)?;
-        // Left out where no transform has changed the topic, and by writers that know none.
+        // Omitted if no transform has changed the topic, and by older writers.
         let original_topic = if reader.left_before(end) >= 4 { Some(self.topic(reader)?) } else { None };
         Ok(SinkRecord {
             topic,

@@ -1,23 +1,22 @@
-//! Reads numbers, strings and values out of bytes that nobody vouches for.
+//! Reads numbers, strings and values from untrusted bytes.
 
 use super::{MAX_DEPTH, NONE, read_schema::SchemaTable};
 use crate::{ConnectorError, Result, Schema, Str, Value};
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// A place in a batch.
+/// A cursor over a batch.
 pub(super) struct Reader {
     bytes: Bytes,
     at: usize,
 }
 
 impl Reader {
-    /// At the start.
     pub(super) fn new(bytes: Bytes) -> Self {
         Self { bytes, at: 0 }
     }
 
-    /// The error for what is wrong here.
+    /// The error for malformed input at the current position.
     pub(super) fn broken(&self, what: &str) -> ConnectorError {
         ConnectorError::fatal(format!("the record batch is malformed at byte {}: {what}", self.at))
     }
@@ -34,27 +33,23 @@ impl Reader {
         Ok(array)
     }
 
-    /// One byte.
     pub(super) fn u8(&mut self) -> Result<u8> {
         self.array::<1>().map(u8::from_le_bytes)
     }
 
-    /// Four bytes.
     pub(super) fn u32(&mut self) -> Result<u32> {
         self.array().map(u32::from_le_bytes)
     }
 
-    /// Four bytes.
     pub(super) fn i32(&mut self) -> Result<i32> {
         self.array().map(i32::from_le_bytes)
     }
 
-    /// Eight bytes.
     pub(super) fn i64(&mut self) -> Result<i64> {
         self.array().map(i64::from_le_bytes)
     }
 
-    /// Length and bytes.
+    /// Reads length-prefixed bytes.
     pub(super) fn bytes(&mut self) -> Result<Bytes> {
         let len = self.u32()? as usize;
         if len > self.left() {
@@ -65,14 +60,14 @@ impl Reader {
         Ok(bytes)
     }
 
-    /// Length and UTF-8.
+    /// Reads a length-prefixed UTF-8 string.
     pub(super) fn text(&mut self) -> Result<Str> {
         let bytes = self.bytes()?;
         Str::from_utf8(bytes).map_err(|_| self.broken("a string is not valid UTF-8"))
     }
 
-    /// Count of items of at least `least` bytes each: never more than the bytes that are left can hold,
-    /// so that it may be allocated.
+    /// Reads a count of items of at least `least` bytes each. It is checked against the remaining bytes, so it is safe
+    /// to allocate.
     pub(super) fn count(&mut self, least: usize) -> Result<usize> {
         let count = self.u32()? as usize;
         if count > self.left() / least.max(1) {
@@ -81,7 +76,7 @@ impl Reader {
         Ok(count)
     }
 
-    /// End of a part whose length stands here.
+    /// Reads the length of a part, and returns the position of its end.
     pub(super) fn end(&mut self) -> Result<usize> {
         let len = self.u32()? as usize;
         if len > self.left() {
@@ -95,7 +90,7 @@ impl Reader {
         end.saturating_sub(self.at)
     }
 
-    /// Continues to the end of a part; what is unknown there is skipped.
+    /// Skips the unknown remainder of a part.
     pub(super) fn leave(&mut self, end: usize) -> Result<()> {
         if self.at > end {
             return Err(self.broken("a part is longer than its length"));
@@ -158,7 +153,7 @@ impl Reader {
     }
 
     fn values(&mut self, schemas: &SchemaTable, count: usize, depth: u32) -> Result<Vec<Value>> {
-        // Grown as values are found, not by the count: a null is one byte there and forty here.
+        // Grows as values are read, not by the count: a null takes one byte in the batch and forty in memory.
         let mut values = Vec::with_capacity(count.min(64));
         for _ in 0..count {
             values.push(self.value(schemas, depth + 1)?);

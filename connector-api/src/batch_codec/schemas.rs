@@ -7,8 +7,8 @@ use std::{collections::HashMap, sync::Arc};
 /// The length of [`Schemas::first`].
 const FIRST: usize = 8;
 
-/// Schemas seen so far, each written once. Lives while the batch is borrowed: it knows schemas by
-/// their address, and equal ones at different addresses by their bytes.
+/// The schemas seen so far, each written once. It must not outlive the borrow of the batch, because it identifies
+/// schemas by address, and equal ones at different addresses by their bytes.
 #[derive(Default)]
 pub(super) struct Schemas {
     /// The first few addresses again. Most batches have no more, and searching them is cheaper than hashing.
@@ -113,7 +113,7 @@ pub(super) struct Texts<K> {
 }
 
 impl<K: Copy + Eq + std::hash::Hash> Texts<K> {
-    /// Index of the text that `key`, an address while the batch is borrowed, stands for.
+    /// The index of the string that `key` identifies. The key is an address, valid while the batch is borrowed.
     pub(super) fn intern(&mut self, key: K, text: impl FnOnce() -> Vec<u8>) -> Result<u32> {
         if let Some((_, index)) = self.last.filter(|(last, _)| *last == key) {
             return Ok(index);

@@ -19,7 +19,7 @@ struct Extent {
 }
 
 impl Extent {
-    /// Takes in a part that stands `below` levels further down.
+    /// Adds a part that is nested `below` levels deeper.
     fn add(&mut self, part: Self, below: u32) {
         self.depth = self.depth.max(part.depth.saturating_add(below));
         self.nodes = self.nodes.saturating_add(part.nodes);
@@ -94,7 +94,7 @@ impl SchemaTable {
         Ok((Arc::new(schema), extent))
     }
 
-    /// A schema that this one refers to: one that stands before it.
+    /// Reads a reference to an earlier schema.
     fn part(&self, reader: &mut Reader, extent: &mut Extent) -> Result<Option<Arc<Schema>>> {
         let index = reader.u32()?;
         if index == NONE {
