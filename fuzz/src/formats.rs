@@ -53,7 +53,7 @@ fn avro_data(input: &[u8]) {
     }
 }
 
-/// Reads the first records only: a small file may rightly hold a great many.
+/// Reads only the first records, because a small valid file may hold a great many.
 fn read_file(format: &ReadFormat, file: &[u8]) {
     if let Ok(mut reader) = format.reader(Box::new(Cursor::new(file.to_vec())), Some(Compression::None)) {
         (0..1000).map_while(|_| reader.next().ok()?).for_each(drop);

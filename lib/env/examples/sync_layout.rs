@@ -1,6 +1,6 @@
-//! Compares two ways to make acknowledged appends durable: one file per partition, each with its own
-//! `fdatasync` or all with one `syncfs`, against one shared write-ahead log. Prints all three for 1, 6,
-//! 100 and 1,000 active partitions; the numbers behind docs/adr/0002.
+//! Compares ways to make acknowledged appends durable: one file per partition, synced by one `fdatasync` each or by one
+//! `syncfs`, and one shared write-ahead log. Prints all three for 1, 6, 100 and 1,000 active partitions. docs/adr/0002
+//! is based on these numbers.
 //!
 //! `cargo run --release -p levada-env --example sync_layout -- [DIR] [SECONDS]`
 

@@ -20,9 +20,8 @@ impl Wake for Signal {
     }
 }
 
-/// Runs `future` to its end on this thread, with the runtime's timers. Unlike
-/// `Handle::block_on` it may be called from anywhere, also by a connector that has a runtime of its
-/// own around the call (which must not make this process panic).
+/// Runs `future` to completion on this thread, with the runtime's timers. Unlike `Handle::block_on`, it does not panic
+/// when a connector calls it from inside a runtime of its own.
 pub fn block_on<F: Future>(runtime: &tokio::runtime::Handle, future: F) -> F::Output {
     let _entered = runtime.enter();
     let signal = Arc::new(Signal::default());
@@ -51,12 +50,12 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let inner = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let handle = runtime.handle().clone();
-        let answer = inner.block_on(async move {
+        let response = inner.block_on(async move {
             block_on(&handle, async {
                 crate::time::sleep(Duration::from_millis(1)).await;
                 7
             })
         });
-        assert_eq!(answer, 7);
+        assert_eq!(response, 7);
     }
 }

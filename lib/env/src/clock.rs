@@ -24,7 +24,7 @@ impl Clock for RealClock {
     fn wall_ms(&self) -> i64 {
         match SystemTime::now().duration_since(UNIX_EPOCH) {
             Ok(since) => i64::try_from(since.as_millis()).unwrap_or(i64::MAX),
-            // A clock set before 1970 is a broken machine, not a reason to stop: it only makes records look old.
+            // A clock before 1970 is not a reason to stop: it only makes records look old.
             Err(_) => 0,
         }
     }

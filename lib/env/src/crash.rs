@@ -53,7 +53,7 @@ impl FatalSignal {
     }
 }
 
-/// Says whose code the current thread runs, until it is dropped.
+/// Labels the current thread with the owner of the code that it runs, until it is dropped.
 #[derive(Debug)]
 pub struct ThreadLabel(NonNull<str>);
 

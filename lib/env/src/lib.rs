@@ -1,4 +1,4 @@
-//! The seams to the operating system: time, randomness, disk, network, threads and signals.
+//! Abstractions over the operating system: time, randomness, disk, network, threads and signals.
 //!
 //! The broker, client, streams library and daemon reach the machine through an [`Env`], so that a whole broker can run in one thread on a simulated
 //! clock, disk and network ([`sim`]) with the same seed giving the same trace. They do not use `std::fs`, sockets, threads,
@@ -42,7 +42,7 @@ pub struct Env {
 }
 
 impl Env {
-    /// The machine itself.
+    /// The real environment of this machine.
     pub fn real() -> Self {
         Self { clock: Arc::new(RealClock), rng: Arc::new(SystemRng), disk: Arc::new(RealDisk::new()) }
     }

@@ -1,28 +1,28 @@
-//! Memory that is free inside of the process and could be the system's again.
+//! Returns the allocator's free memory to the operating system, and finds the process's memory limit.
 //!
-//! An allocator keeps what a thread frees for that thread's next needs, and looks at it only while the thread works. So a
-//! thread that comes to rest says so; the program that chose the allocator decides what that means.
+//! An allocator caches the memory that a thread frees, and trims that cache only while the thread is active. So a
+//! thread reports when it becomes idle, and the program that chose the allocator decides what to do.
 
 use std::path::Path;
 use std::sync::OnceLock;
 
 static GIVE_BACK: OnceLock<fn()> = OnceLock::new();
 
-/// Sets what [`give_back`] does. Once, by the program; further calls change nothing.
+/// Sets the implementation of [`give_back`]. Only the first call has an effect.
 pub fn set_give_back(how: fn()) {
-    // Whoever came first has chosen the allocator too.
+    // The first caller is the one that chose the allocator.
     let _ = GIVE_BACK.set(how);
 }
 
-/// Called by a thread that comes to rest after work: gives back what it has freed. May take a millisecond.
+/// Releases the calling thread's freed memory. Call it when the thread becomes idle; it may take a millisecond.
 pub fn give_back() {
     if let Some(how) = GIVE_BACK.get() {
         how();
     }
 }
 
-/// Bytes of memory that this process may use: the machine's, or what its control groups allow, whichever is less. `None` where the system does
-/// not say.
+/// The memory that this process may use, in bytes: the machine's or its control groups' limit, whichever is less.
+/// `None` if the system does not report it.
 pub fn limit_bytes() -> Option<u64> {
     let read = |path: &Path| std::fs::read_to_string(path).ok();
     limit(&read)
@@ -45,7 +45,7 @@ fn limit(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
             }
             _ => return Vec::new(),
         };
-        // A group is bound by those it is in, too. In a container the path may be one of the machine outside.
+        // The limits of parent groups apply too. In a container the path may be that of the host.
         let inside = Path::new(path.trim_start_matches('/'));
         let limits = inside.ancestors().filter_map(|group| read(&Path::new(root).join(group).join(file)));
         limits.filter_map(|text| text.trim().parse::<u64>().ok()).collect()
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn this_machine_says_what_it_has() {
+    fn reads_the_memory_limit_of_this_machine() {
         assert!(limit_bytes().is_some_and(|bytes| bytes > 1 << 20));
     }
 }

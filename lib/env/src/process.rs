@@ -17,17 +17,17 @@ use std::{
 /// How a child ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// By itself, with this exit code.
+    /// It exited with this code.
     Exited(i32),
-    /// By a signal, as a crash does it.
+    /// A signal ended it, as in a crash.
     Signalled(i32),
-    /// It was still there after its time, and was killed.
+    /// It exceeded its timeout, and was killed.
     TimedOut,
-    /// It printed more than it may, and was killed.
+    /// It exceeded its output limit, and was killed.
     Flooded,
 }
 
-/// What became of a child.
+/// The result of running a child.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
     /// How it ended.
@@ -41,10 +41,10 @@ pub fn open_files_limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// Raises that limit to the most that the system lets this process have. Returns the limit in force.
+/// Raises that limit to the maximum that the system allows. Returns the limit in force.
 pub fn raise_open_files_limit() -> u64 {
     let limit = getrlimit(Resource::Nofile);
-    // Where it is refused the old one stays in force.
+    // If this fails, the old limit stays in force.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
     open_files_limit()
 }
@@ -56,7 +56,7 @@ pub fn is_out_of_descriptors(error: &io::Error) -> bool {
 
 /// An environment variable of this process; `None` when it is not set or not UTF-8.
 pub fn variable(name: &str) -> Option<String> {
-    // What can't be a name makes the standard library panic on some systems.
+    // An invalid name makes the standard library panic on some systems.
     let valid = !name.is_empty() && !name.contains(['=', '\0']);
     valid.then(|| std::env::var(name).ok()).flatten()
 }
@@ -85,20 +85,20 @@ pub fn run_bounded(
         Ok(output) => wait(&mut child, output.as_ref(), time, output_limit),
         Err(cause) => Err(cause),
     };
-    // Gone already in the usual case; whatever failed above, no child is left behind.
+    // It has usually exited already. This makes sure that no child is left behind after an error.
     let _ = child.kill();
     let _ = child.wait();
     outcome
 }
 
-/// The output's end is the sign that the child ended: waiting for it needs no polling.
+/// The end of the output signals that the child has exited, so waiting needs no polling.
 fn read_in_background(stdout: impl Read + Send + 'static, limit: u64) -> io::Result<mpsc::Receiver<Vec<u8>>> {
     let (send, receive) = mpsc::channel();
     crate::thread::spawn("child-output", move || {
         let mut output = Vec::new();
-        // What came before an error is what there is.
+        // After an error, the output read so far is used.
         let _ = stdout.take(limit).read_to_end(&mut output);
-        // The receiver has gone when the time was over.
+        // The receiver is dropped after a timeout.
         let _ = send.send(output);
     })?;
     Ok(receive)
@@ -116,7 +116,7 @@ fn wait(
     if output.len() as u64 >= limit {
         return Ok(Outcome { ended: Ended::Flooded, output });
     }
-    // It has closed its output: it ends now, or it closed it on purpose and is killed.
+    // The child has closed its output. Either it is about to exit, or it closed it on purpose and is killed.
     for _ in 0..200 {
         if let Some(status) = child.try_wait()? {
             return Ok(Outcome { ended: ended(status), output });
@@ -134,8 +134,8 @@ fn ended(status: ExitStatus) -> Ended {
     }
 }
 
-/// Replaces this process by a new one of the same program, with its arguments and `more`. All its threads end, whatever
-/// they do, and its files are closed. Comes back only with the cause why that can't be.
+/// Replaces this process with a new instance of the same program, with the same arguments plus `more`. All threads end
+/// immediately, and all files are closed. Returns only if that fails.
 pub fn start_anew(more: impl IntoIterator<Item = impl AsRef<OsStr>>) -> io::Error {
     match current_program() {
         Ok(program) => Command::new(program).args(std::env::args_os().skip(1)).args(more).exec(),
@@ -148,17 +148,16 @@ unsafe extern "C" {
     safe fn _exit(code: std::ffi::c_int) -> !;
 }
 
-/// Ends this process at once, without the end routines of its libraries: one of them may hang, or wait for a thread
-/// that does.
+/// Exits immediately, without the libraries' exit handlers, which may hang or wait for a thread that does.
 pub fn end(code: u8) -> ! {
     _exit(code.into())
 }
 
-/// Bounds this process: its address space, no core file, and the whole of its life, after which it aborts even
-/// when its parent is gone. For children that run code nobody vouches for.
+/// Limits this process: its address space, no core file, and a lifetime after which it aborts even if its parent is
+/// gone. For children that run untrusted code.
 pub fn bound_own_process(address_space: u64, life: Duration) -> io::Result<()> {
     use rustix::process::{Resource, Rlimit, setrlimit};
-    let limit = |most: u64| Rlimit { current: Some(most), maximum: Some(most) };
+    let limit = |max: u64| Rlimit { current: Some(max), maximum: Some(max) };
     setrlimit(Resource::As, limit(address_space))?;
     setrlimit(Resource::Core, limit(0))?;
     crate::thread::spawn("end-of-life", move || {
@@ -177,14 +176,14 @@ mod tests {
     }
 
     #[test]
-    fn output_and_end_are_told() {
+    fn reports_output_and_exit_status() {
         assert_eq!(shell("echo hi; exit 3", 100), Outcome { ended: Ended::Exited(3), output: b"hi\n".to_vec() });
         assert_eq!(shell("kill -SEGV $$", 100).ended, Ended::Signalled(11));
         assert!(run_bounded("/no/such/program", [""; 0], Duration::from_secs(1), 1).is_err());
     }
 
     #[test]
-    fn a_child_that_stays_or_talks_without_end_is_killed() {
+    fn kills_a_child_that_exceeds_its_time_or_output_limit() {
         let outcome = run_bounded("/bin/sleep", ["600"], Duration::from_millis(50), 100).unwrap();
         assert_eq!(outcome.ended, Ended::TimedOut);
         assert_eq!(shell("yes", 100_000).ended, Ended::Flooded);

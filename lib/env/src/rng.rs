@@ -62,7 +62,7 @@ impl Rng for SystemRng {
     }
 }
 
-/// A generator that gives the same numbers for the same seed (splitmix64).
+/// A generator that returns the same numbers for the same seed (splitmix64).
 #[derive(Debug)]
 pub struct SeededRng(Mutex<u64>);
 

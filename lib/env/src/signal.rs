@@ -4,7 +4,7 @@ use std::{fs, io};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Waits for SIGTERM or SIGINT. Make it early: from then on the process does not die of them.
+/// Waits for SIGTERM or SIGINT. Install it early: from then on these signals do not kill the process.
 #[derive(Debug)]
 pub struct StopSignal {
     term: Signal,
@@ -26,8 +26,8 @@ impl StopSignal {
     }
 }
 
-/// Waits for SIGHUP, which means one thing to a process of a terminal and another to a service. Make it early: from then
-/// on the process does not die of it.
+/// Waits for SIGHUP, whose meaning differs between a terminal process and a service. Install it early: from then on the
+/// signal does not kill the process.
 #[derive(Debug)]
 pub struct HangUp {
     signal: Option<Signal>,
@@ -42,7 +42,7 @@ impl HangUp {
         Ok(Self { signal, terminal: fs::File::open("/dev/tty").is_ok() })
     }
 
-    /// Whether the signal says that the terminal has gone. A service gets it to read its configuration anew.
+    /// Whether the signal means that the terminal has closed. For a service it means to reload the configuration.
     pub fn means_stop(&self) -> bool {
         self.terminal
     }
@@ -56,7 +56,7 @@ impl HangUp {
     }
 }
 
-/// Whether this process ignores a signal; false where the system does not say.
+/// Whether this process ignores a signal; false if the system does not report it.
 fn is_ignored(number: u32) -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());

@@ -12,20 +12,20 @@ use reqwest::{
 use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 
-/// A token is renewed so long before it expires, or earlier than that by a tenth of its life when it is short.
+/// A token is renewed this long before it expires. A short-lived token uses a tenth of its lifetime instead.
 const SKEW: Duration = Duration::from_secs(30);
 
-/// How requests say who sends them.
+/// How requests are authenticated.
 #[derive(Clone, Debug, Default)]
 pub enum Auth {
-    /// They don't.
+    /// No authentication.
     #[default]
     None,
-    /// By a header.
+    /// With a header.
     Header(HeaderName, Secret),
-    /// By a parameter of the URL.
+    /// With a URL parameter.
     Parameter(String, Secret),
-    /// By a token of a token server (OAuth 2.0, client credentials).
+    /// With a token from a token server (OAuth 2.0, client credentials).
     Oauth(Box<OauthSettings>),
 }
 
@@ -42,7 +42,7 @@ impl Auth {
     }
 }
 
-/// A token with the time from which it is not used any more.
+/// A token and the time at which it must be renewed.
 #[derive(Clone)]
 struct Token {
     header: HeaderValue,
@@ -52,9 +52,9 @@ struct Token {
 /// Credentials in use.
 pub(super) struct Credentials {
     auth: Auth,
-    /// Held while a token is fetched, so that one request of many in flight fetches it.
+    /// Held while a token is fetched, so that only one of many concurrent requests fetches it.
     token: Mutex<Option<Token>>,
-    /// What must not stand in any text.
+    /// The values that must not appear in any message.
     secrets: Lock<Vec<String>>,
 }
 
@@ -76,7 +76,7 @@ impl Credentials {
         Self { auth, token: Mutex::new(None), secrets: Lock::new(secrets) }
     }
 
-    /// Adds the credentials to a request; with a token, tells which.
+    /// Adds the credentials to a request, and returns the token that it used, if any.
     pub(super) async fn apply(
         &self,
         client: &Client,
@@ -85,7 +85,7 @@ impl Credentials {
         match &self.auth {
             Auth::None => Ok((request, None)),
             Auth::Header(name, secret) => Ok((request.header(name, sensitive(secret.reveal())?), None)),
-            // Added behind the other parameters, whatever they are.
+            // Appended after any other parameters.
             Auth::Parameter(name, secret) => {
                 let (client, request) = request.build_split();
                 let mut request = request.map_err(|error| CallError::Credentials(error.without_url().to_string()))?;
@@ -99,12 +99,12 @@ impl Credentials {
         }
     }
 
-    /// Whether an answer of this status says that the token is not taken any more.
+    /// Whether a response with this status means that the token has expired.
     pub(super) fn expires_with(&self, status: u16) -> bool {
         matches!(&self.auth, Auth::Oauth(settings) if settings.renew_on.contains(status))
     }
 
-    /// Forgets a token, unless another request has a new one already.
+    /// Discards a token, unless another request has already replaced it.
     pub(super) async fn forget(&self, used: &HeaderValue) {
         let mut token = self.token.lock().await;
         if token.as_ref().is_some_and(|token| token.header == *used) {
@@ -112,12 +112,12 @@ impl Credentials {
         }
     }
 
-    /// `text` without the credentials and without `more`.
+    /// Masks the credentials and the values of `more` in `text`.
     pub(super) fn hide(&self, text: String, more: &[String]) -> String {
         secrets::hide(text, self.secrets.lock().iter().chain(more))
     }
 
-    /// The same for a body: servers repeat what they reject. It may be cut within a character.
+    /// Masks them in a body, since servers echo what they reject. The body may be truncated within a character.
     pub(super) fn hide_in(&self, body: &[u8], more: &[String]) -> Bytes {
         self.hide(String::from_utf8_lossy(body).into_owned(), more).into()
     }
@@ -132,7 +132,7 @@ impl Credentials {
         let issued = request_token(client, settings).await.map_err(|error| self.grant_failed(error, settings))?;
         let (text, life) = (issued.value.reveal(), issued.expires_in);
         {
-            // The last two: answers to requests with the one before may still come.
+            // Keeps the last two tokens, because responses to requests with the previous one may still arrive.
             let mut secrets = self.secrets.lock();
             if secrets.len() > 2 {
                 secrets.remove(1);

@@ -1,4 +1,4 @@
-//! One request with the configured credentials, and its bounded answer.
+//! Sends a request with the configured credentials, and reads its bounded response.
 
 use super::{Auth, HttpResponse, SettingsError, TlsSettings, auth::Credentials, secrets, transport::send};
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use reqwest::{
 use rustls::ClientConfig;
 use std::time::Duration;
 
-/// Most redirects that one request follows.
+/// The maximum number of redirects that one request follows.
 const MAX_REDIRECTS: usize = 10;
 
 /// A proxy for all requests.
@@ -28,23 +28,25 @@ pub struct ProxySettings {
     pub login: Option<(String, Secret)>,
 }
 
-/// Which redirects a client follows. Never to another host, and never from https to http: credentials go along.
+/// Which redirects a client follows. It never follows one to another host or from https to http, because the
+/// credentials would be sent along.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Redirects {
-    /// None: the caller sees the answer.
+    /// None: the caller receives the redirect response.
     None,
-    /// Those that keep method and body: 307 and 308. The others would make a GET of a POST, and its record would be lost.
+    /// Those that keep the method and body: 307 and 308. The others would turn a POST into a GET, and its record would
+    /// be lost.
     KeepingTheBody,
     /// All.
     All,
 }
 
-/// What a client is made of.
+/// The settings of a client.
 #[derive(Clone, Debug)]
 pub struct ClientSettings {
-    /// Longest time until a connection stands.
+    /// The timeout for establishing a connection.
     pub connect_timeout: Duration,
-    /// Longest time for a request with its whole answer.
+    /// The timeout for a request, including its whole response.
     pub request_timeout: Duration,
     /// A proxy; the environment's are never used.
     pub proxy: Option<ProxySettings>,
@@ -63,19 +65,19 @@ pub struct Call {
     pub method: Method,
     /// URL.
     pub url: Url,
-    /// Headers beside the credentials.
+    /// Headers in addition to the credentials.
     pub headers: HeaderMap,
     /// Body; none where it is empty and the method is GET.
     pub body: Bytes,
 }
 
-/// Why there is no answer.
+/// Why a request has no response.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CallError {
-    /// The server can't be reached, or the connection broke, or the time was up.
+    /// The server is unreachable, the connection broke, or the request timed out.
     #[error("{0}")]
     NoAnswer(String),
-    /// The credentials are wrong, and only the user can mend that.
+    /// The credentials are wrong, which only the user can fix.
     #[error("{0}")]
     Credentials(String),
 }
@@ -131,7 +133,7 @@ impl HttpClient {
         })
     }
 
-    /// Makes sure that there is a token, where requests need one.
+    /// Fetches a token if requests need one and there is none.
     pub async fn authorize(&self) -> Result<(), CallError> {
         self.credentials.apply(&self.client, self.client.get("http://localhost/")).await.map(drop)
     }
@@ -142,8 +144,8 @@ impl HttpClient {
         Ok(request.build().ok().and_then(|mut request| request.headers_mut().remove(AUTHORIZATION)))
     }
 
-    /// The body of a successful response without credentials, for those who show or store it. [`HttpClient::call`] does this
-    /// for all other responses.
+    /// Masks the credentials in the body of a successful response, for callers that show or store it.
+    /// [`HttpClient::call`] does this for all other responses.
     pub fn without_credentials(&self, call: &Call, body: &[u8]) -> Bytes {
         self.credentials.hide_in(body, &self.secrets_of(call, false))
     }
@@ -158,8 +160,8 @@ impl HttpClient {
         found
     }
 
-    /// Sends a request and reads at most `limit` bytes of the answer's body. Where the answer says that a token has
-    /// expired, a new one is fetched and the request is sent once more.
+    /// Sends a request, and reads at most `limit` bytes of the response body. If the response means that the token has
+    /// expired, it fetches a new one and sends the request once more.
     pub async fn call(&self, call: &Call, limit: usize) -> Result<HttpResponse, CallError> {
         let mut renewed = false;
         loop {
@@ -175,22 +177,22 @@ impl HttpClient {
                     self.credentials.hide(format!("{error}"), &self.secrets_of(call, true))
                 ))
             };
-            let mut answer = send(request, limit).await.map_err(failed)?;
-            if !answer.status.is_success() {
-                answer.body = self.credentials.hide_in(&answer.body, &self.secrets_of(call, true));
+            let mut response = send(request, limit).await.map_err(failed)?;
+            if !response.status.is_success() {
+                response.body = self.credentials.hide_in(&response.body, &self.secrets_of(call, true));
             }
             match token {
-                Some(token) if !renewed && self.credentials.expires_with(answer.status.as_u16()) => {
+                Some(token) if !renewed && self.credentials.expires_with(response.status.as_u16()) => {
                     self.credentials.forget(&token).await;
                     renewed = true;
                 }
-                _ => return Ok(answer),
+                _ => return Ok(response),
             }
         }
     }
 }
 
-/// What all clients share. Proxies in the process's environment are ignored.
+/// The settings that all clients share. Proxies in the process's environment are ignored.
 pub(super) fn client_builder(tls: ClientConfig, request_timeout: Duration) -> ClientBuilder {
     Client::builder()
         .no_proxy()
@@ -207,7 +209,7 @@ pub fn shown(url: &Url) -> String {
     format!("{}://{}{port}{}", url.scheme(), url.host_str().unwrap_or_default(), segments.collect::<Vec<_>>().join("/"))
 }
 
-/// Follows a redirect that stays on its host and is no weaker than before.
+/// Follows a redirect only if it stays on the same host and does not downgrade from https.
 fn follow(attempt: Attempt<'_>) -> reqwest::redirect::Action {
     let Some(first) = attempt.previous().first() else { return attempt.stop() };
     let weaker = first.scheme() == "https" && attempt.url().scheme() != "https";

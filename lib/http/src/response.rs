@@ -1,4 +1,4 @@
-//! A response as far as it was read, and its `Retry-After`.
+//! A response, up to the size limit, and its `Retry-After`.
 
 use bytes::Bytes;
 use reqwest::{
@@ -7,24 +7,24 @@ use reqwest::{
 };
 use std::time::{Duration, SystemTime};
 
-/// Bytes of a body that a text for people repeats.
+/// The maximum number of body bytes that an error message quotes.
 const SHOWN_BODY: usize = 300;
 
-/// An answer.
+/// An HTTP response.
 #[derive(Clone, Debug)]
 pub struct HttpResponse {
     /// Status.
     pub status: StatusCode,
     /// Headers.
     pub headers: HeaderMap,
-    /// The body, unpacked, up to the caller's limit.
+    /// The decompressed body, up to the caller's limit.
     pub body: Bytes,
-    /// Whether the body goes on behind the limit.
+    /// Whether the body was truncated at the limit.
     pub cut: bool,
 }
 
 impl HttpResponse {
-    /// Status and begin of the body in one line: `422 Unprocessable Entity: {"error":"no name"}`.
+    /// The status and the start of the body in one line: `422 Unprocessable Entity: {"error":"no name"}`.
     pub fn text(&self) -> String {
         let mut text = self.status.to_string();
         let begin = self.body.get(..SHOWN_BODY).unwrap_or(&self.body);
@@ -46,7 +46,7 @@ impl HttpResponse {
     }
 }
 
-/// Reads seconds, or a date of HTTP as the time until then.
+/// Parses a number of seconds, or an HTTP date as the time until then.
 pub fn wait_of(text: &str, now: SystemTime) -> Option<Duration> {
     let text = text.trim();
     if let Ok(seconds) = text.parse::<u64>() {
@@ -70,16 +70,16 @@ mod tests {
     }
 
     #[test]
-    fn a_text_has_the_begin_of_the_body_in_one_line() {
-        let answer = |body: &str| HttpResponse {
+    fn the_summary_has_the_start_of_the_body_in_one_line() {
+        let response = |body: &str| HttpResponse {
             status: StatusCode::UNPROCESSABLE_ENTITY,
             headers: HeaderMap::new(),
             body: Bytes::copy_from_slice(body.as_bytes()),
             cut: false,
         };
-        assert_eq!(answer("").text(), "422 Unprocessable Entity");
-        assert_eq!(answer("no\nname\n").text(), "422 Unprocessable Entity: no name");
-        let long = answer(&"x".repeat(1000)).text();
+        assert_eq!(response("").text(), "422 Unprocessable Entity");
+        assert_eq!(response("no\nname\n").text(), "422 Unprocessable Entity: no name");
+        let long = response(&"x".repeat(1000)).text();
         assert!(long.ends_with("x...") && long.len() < 400, "{long}");
     }
 }

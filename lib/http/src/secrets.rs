@@ -6,7 +6,7 @@ use levada_connector_api::config::HIDDEN;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde_json::Value as Json;
 
-/// Hiding shorter secrets would garble every text.
+/// Hiding shorter secrets would garble every message.
 const MIN_HIDDEN_BYTES: usize = 4;
 /// Only a body up to this size is searched, and for this many secrets.
 const MAX_BODY_BYTES: usize = 64 * 1024;

@@ -18,7 +18,7 @@ pub struct StoreFile {
 }
 
 impl StoreFile {
-    /// Where one is given.
+    /// The store, if a file is configured.
     pub fn given(key: &'static str, file: Option<&String>, password: Option<&Secret>) -> Option<Self> {
         let file = file.map(|file| file.trim().to_owned()).filter(|file| !file.is_empty())?;
         Some(Self { key, file, password: password.cloned().unwrap_or_default() })
@@ -43,10 +43,10 @@ impl StoreFile {
     }
 }
 
-/// Whom a client trusts, and who it is.
+/// A client's trust store and its own certificate.
 #[derive(Clone, Debug, Default)]
 pub struct TlsSettings {
-    /// Take any certificate.
+    /// Accept any certificate.
     pub trust_all: bool,
     /// The certificates to trust instead of the system's.
     pub truststore: Option<StoreFile>,

@@ -69,8 +69,8 @@ impl Client {
         }
     }
 
-    /// Makes an object of its parts. After [`Error::UploadLost`] the object may exist all the same: the response to an earlier
-    /// attempt may have been lost.
+    /// Assembles an object from its parts. After [`Error::UploadLost`] the object may exist anyway, because the
+    /// response to an earlier attempt may have been lost.
     pub fn complete_upload(
         &self,
         observer: &dyn Observer,

@@ -74,8 +74,8 @@ enum Silence {
     TimedOut,
 }
 
-/// Allows for the time that `sent` bytes need to leave the send buffer.
-fn judge(idle: Duration, sent: u64, timeout: Duration) -> Silence {
+/// Classifies an idle period, allowing for the time that `sent` bytes need to leave the send buffer.
+fn classify(idle: Duration, sent: u64, timeout: Duration) -> Silence {
     let draining = Duration::from_secs(sent.min(SEND_BUFFER_BYTES) / SLOWEST_LINK);
     if idle >= timeout + draining {
         Silence::TimedOut
@@ -133,7 +133,7 @@ impl Runtime {
             if now - started >= GRACE && watch.observer.cancelled() {
                 return Err(unreachable("no response, and the request was abandoned"));
             }
-            match judge(now - moved_at, sent, self.timeout) {
+            match classify(now - moved_at, sent, self.timeout) {
                 Silence::TimedOut => return Err(unreachable("no response in time")),
                 Silence::Stalled if !stalled => {
                     stalled = true;
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn a_large_body_gets_time_to_leave_the_send_buffer() {
-        let after = |seconds, sent| judge(Duration::from_secs(seconds), sent, Duration::from_secs(60));
+        let after = |seconds, sent| classify(Duration::from_secs(seconds), sent, Duration::from_secs(60));
         assert_eq!([7, 8, 60].map(|idle| after(idle, 100)), [Silence::Normal, Silence::Stalled, Silence::TimedOut]);
         let large = [23, 100, 188].map(|idle| after(idle, 1 << 30));
         assert_eq!(large, [Silence::Normal, Silence::Stalled, Silence::TimedOut]);

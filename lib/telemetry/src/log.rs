@@ -1,7 +1,7 @@
 //! The node's log: `tracing` to stderr, with levels that can be changed per logger while it runs.
 //!
-//! A logger is a module path; the REST API's dots mean the same as Rust's `::`. Made once by the command line; REST
-//! changes levels through [`LogControl`].
+//! A logger is a module path; the REST API's dots mean the same as Rust's `::`. The command line installs the log once,
+//! and REST changes levels through [`LogControl`].
 
 use super::{RecentLines, Renamed, escape, levels::Levels, secrets};
 use levada_env::Clock;
@@ -16,10 +16,10 @@ pub const ROOT: &str = "root";
 /// Form of a log line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -35,18 +35,18 @@ pub struct Logger {
 /// Why a level was not set.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LevelError {
-    /// No level is called so.
+    /// The level name is unknown.
     #[error("invalid log level '{0}'.")]
     Unknown(String),
-    /// Each logger with a level of its own takes memory, and its name is whatever a client says (invariant 9).
+    /// The limit of loggers is reached. Each takes memory, and clients choose the names (invariant 9).
     #[error(
-        "there are {MOST_LOGGERS} loggers with levels of their own already; set the level of one that they are below"
+        "there are {MAX_LOGGERS} loggers with levels of their own already; set the level of one that they are below"
     )]
     TooMany,
 }
 
-/// Loggers that may have levels of their own.
-const MOST_LOGGERS: usize = 1000;
+/// The maximum number of loggers with their own level.
+const MAX_LOGGERS: usize = 1000;
 
 /// Levels by logger. Clones share them.
 #[derive(Clone)]
@@ -63,7 +63,7 @@ struct Shared {
 }
 
 impl LogControl {
-    /// Makes this the process's log. Called once; a second call only gets levels of its own.
+    /// Installs this as the process's log. A second call only returns independent levels that have no effect.
     pub fn install(
         format: LogFormat,
         level: &str,
@@ -83,7 +83,7 @@ impl LogControl {
         Ok(Self::with(level, filter, renamed, clock, recent))
     }
 
-    /// Levels that no log obeys, for tests.
+    /// Levels that affect no log, for tests.
     pub fn detached(clock: Arc<dyn Clock>) -> Self {
         Self::with("INFO", None, &[], clock.clone(), RecentLines::new(clock))
     }
@@ -109,17 +109,17 @@ impl LogControl {
         self.shared.loggers.lock().clone()
     }
 
-    /// One of them.
+    /// The logger with this name.
     pub fn get(&self, name: &str) -> Option<Logger> {
         self.shared.loggers.lock().get(name).cloned()
     }
 
-    /// Sets the level of a logger and of all below it; the names of those that changed.
+    /// Sets the level of a logger and of all below it. Returns the names of those that changed.
     pub fn set(&self, name: &str, level: &str) -> Result<Vec<String>, LevelError> {
         let (level, _) = parse(level)?;
         let now = Logger { level, last_modified: Some(self.shared.clock.wall_ms()) };
         let mut loggers = self.shared.loggers.lock();
-        if loggers.len() >= MOST_LOGGERS && !loggers.contains_key(name) {
+        if loggers.len() >= MAX_LOGGERS && !loggers.contains_key(name) {
             return Err(LevelError::TooMany);
         }
         loggers.entry(name.to_owned()).or_insert_with(|| now.clone());
@@ -146,7 +146,8 @@ impl LogControl {
     }
 }
 
-/// The log's end. Lines come whole, so that a secret in one is found (invariant 12), and each event stays one line.
+/// The log's output. It receives whole lines, so that it can mask secrets (invariant 12) and keep each event on one
+/// line.
 struct MaskedStderr;
 
 impl io::Write for MaskedStderr {
@@ -183,8 +184,7 @@ fn parse(level: &str) -> Result<(&'static str, LevelFilter), LevelError> {
         .ok_or_else(|| LevelError::Unknown(level.to_owned()))
 }
 
-/// Panics become one line of the log instead of a backtrace on stderr; whoever owns the thread or task reports what it
-/// means.
+/// Logs a panic as one line instead of printing a backtrace. The owner of the thread or task reports its consequences.
 pub fn log_panics() {
     std::panic::set_hook(Box::new(|info| {
         let cause = info.payload();
@@ -221,9 +221,9 @@ mod tests {
     #[test]
     fn loggers_are_bounded_and_known_ones_can_still_be_set() {
         let control = LogControl::detached(Arc::new(RealClock));
-        let refused =
-            (0..2 * MOST_LOGGERS).filter(|number| control.set(&format!("x{number}"), "DEBUG").is_err()).count();
-        assert_eq!((control.all().len(), refused), (MOST_LOGGERS, MOST_LOGGERS + 1));
+        let rejected =
+            (0..2 * MAX_LOGGERS).filter(|number| control.set(&format!("x{number}"), "DEBUG").is_err()).count();
+        assert_eq!((control.all().len(), rejected), (MAX_LOGGERS, MAX_LOGGERS + 1));
         assert_eq!(control.set("x0", "INFO").unwrap(), ["x0"]);
         assert_eq!(control.set("new", "INFO"), Err(LevelError::TooMany));
     }

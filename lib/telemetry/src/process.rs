@@ -34,7 +34,7 @@ pub struct ProcessStats {
 }
 
 impl ProcessStats {
-    /// From the text of Linux' `/proc/self/stat`.
+    /// Parses the content of Linux's `/proc/self/stat`.
     pub fn parse(stat: &str, page_bytes: u64, ticks_per_second: u64) -> Option<Self> {
         // The command's name is in parentheses and may hold anything, spaces included.
         let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
@@ -47,7 +47,7 @@ impl ProcessStats {
         })
     }
 
-    /// What the system says now.
+    /// Reads the current values.
     pub fn now() -> Self {
         Self::read().unwrap_or_default()
     }
@@ -57,7 +57,7 @@ impl ProcessStats {
         Self::parse(&stat, rustix::param::page_size() as u64, rustix::param::clock_ticks_per_second())
     }
 
-    /// Descriptors that are open, and how many there may be.
+    /// The number of open descriptors, and their limit.
     fn descriptors() -> (usize, u64) {
         let open = RealDisk::new().read_dir(Path::new("/proc/self/fd")).map_or(0, |entries| entries.len());
         (open, levada_env::process::open_files_limit())

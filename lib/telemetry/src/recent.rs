@@ -1,4 +1,4 @@
-//! The latest lines of the node's log, kept for who looks at a connector: REST's `/v1/connectors/{connector}/logs` reads them.
+//! The latest lines of the node's log, which `/v1/connectors/{connector}/logs` returns.
 
 use super::secrets;
 use levada_env::Clock;
@@ -11,11 +11,11 @@ use tracing::{
 };
 use tracing_subscriber::{Layer, layer::Context};
 
-/// Bytes of all lines; the oldest make room (invariant 9).
+/// The total size of all lines, beyond which the oldest are evicted (invariant 9).
 const KEPT_BYTES: usize = 8 * 1024 * 1024;
-/// Longest text of a line.
+/// The maximum length of a line's message.
 const LONGEST: usize = 16 * 1024;
-/// What a line takes beside its texts.
+/// The memory that a line needs besides its strings.
 const OVERHEAD: usize = 128;
 
 /// A line of the log.
@@ -34,11 +34,11 @@ pub struct LogLine {
     pub task: Option<u64>,
     /// Logger.
     pub target: String,
-    /// Text and further fields.
+    /// The message and further fields.
     pub text: String,
 }
 
-/// See the module's documentation. Clones share the lines.
+/// A bounded buffer of the latest log lines. Clones share the lines.
 #[derive(Clone)]
 pub struct RecentLines {
     lines: Arc<Mutex<Lines>>,
@@ -53,13 +53,13 @@ struct Lines {
 }
 
 impl RecentLines {
-    /// None yet.
+    /// An empty buffer.
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         Self { lines: Arc::default(), clock }
     }
 
-    /// The last `limit` lines about a connector with a number of at least `after`, the oldest first, and the number of the line that comes
-    /// next.
+    /// The last `limit` lines about a connector with a sequence number of at least `after`, oldest first, and the
+    /// number of the next line.
     pub fn of(&self, connector: &str, after: u64, limit: usize) -> (Vec<LogLine>, u64) {
         let lines = self.lines.lock();
         let wanted = lines.kept.iter().rev().take_while(|line| line.sequence >= after);
@@ -114,7 +114,7 @@ impl<S: Subscriber> Layer<S> for RecentLines {
     }
 }
 
-/// The task whose thread this is: connectors' own code names no connector in what it logs.
+/// The task that owns this thread. Connectors do not name themselves in their log events.
 fn of_thread() -> Option<(String, u64)> {
     let thread = std::thread::current();
     let name = thread.name()?;
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_lines_make_room() {
+    fn evicts_the_oldest_lines() {
         let recent = RecentLines::new(Arc::new(RealClock));
         let line = |text: String| LogLine {
             sequence: 0,

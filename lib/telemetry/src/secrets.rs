@@ -1,9 +1,9 @@
-//! Values that must never be shown, to be hidden in logs, traces and statuses (invariant 12): the secrets of connectors'
-//! configurations, and whatever config providers gave.
+//! Masks secrets in logs, traces and statuses (invariant 12): those in connectors' configurations, and all values from
+//! config providers.
 //!
-//! One list for the process, as there is one log. Values shorter than [`LEAST`] bytes are not on it: hiding each `1` of a
-//! text protects nothing. A value of a key that is not for secrets, as a user's name, may be a common word: it is on it from
-//! [`LEAST_OPEN`] bytes, and hidden where it stands as a word. Names of modules are left as they are.
+//! The process has one list, as it has one log. Values shorter than [`MIN_SECRET_LEN`] bytes are not listed, since
+//! hiding every `1` in a message protects nothing. The value of a non-secret key, such as a user name, may be a common
+//! word: it is listed from [`MIN_OTHER_LEN`] bytes on, and hidden only as a whole word. Module names are never masked.
 
 use crate::declared;
 use base64::{Engine as _, prelude::BASE64_STANDARD_NO_PAD};
@@ -12,25 +12,25 @@ use levada_env::Instant;
 use parking_lot::RwLock;
 use std::{borrow::Cow, collections::VecDeque, ops::Deref, sync::Arc, time::Duration};
 
-/// Length from which a secret is hidden wherever it stands.
-pub const LEAST: usize = 4;
-/// Length from which a value of another key is hidden.
-const LEAST_OPEN: usize = 8;
-/// Most values that are remembered; the oldest are forgotten.
-const MOST: usize = 4096;
+/// The length from which a secret is hidden wherever it occurs.
+pub const MIN_SECRET_LEN: usize = 4;
+/// The length from which the value of a non-secret key is hidden.
+const MIN_OTHER_LEN: usize = 8;
+/// The maximum number of listed values, beyond which the oldest are evicted.
+const MAX_VALUES: usize = 4096;
 
 /// Length from which a part of a base64 text is unlikely to match by chance.
-const LEAST_BASE64: usize = 6;
+const MIN_BASE64_LEN: usize = 6;
 /// Longest value whose quoted forms are remembered too: they can be many times its size.
 const LONGEST_QUOTED: usize = 8 * 1024;
-/// Most lines of one secret that are hidden separately. A PEM key of 8192 bits has about 100.
-const MOST_LINES: usize = 256;
+/// The maximum number of lines of one secret that are hidden separately. A PEM key of 8192 bits has about 100.
+const MAX_LINES: usize = 256;
 
 static VALUES: RwLock<Masks> = RwLock::new(Masks { known: Vec::new(), added: 0 });
 
 /// How long masks outlive their scope. A plugin's output has its own pipes, so it can arrive after the call's response.
 const LINGER: Duration = Duration::from_secs(10);
-/// The most masks that outlive their scope, since each one slows down all plugin output.
+/// The maximum number of masks that outlive their scope, since each one slows down all plugin output.
 const MAX_LINGERING: usize = 64;
 
 static SCOPED: RwLock<Scoped> = RwLock::new(Scoped { live: Vec::new(), lingering: VecDeque::new() });
@@ -84,18 +84,18 @@ pub struct Masks {
 
 struct Known {
     value: String,
-    /// The value as it stands in texts that were quoted on their way here, if it looks otherwise there.
+    /// The quoted and escaped forms of the value, where they differ from it.
     quoted: Vec<String>,
     base64: Vec<String>,
     /// The lines of a value that has several. A plugin's output is logged line by line, and indented in its status.
     lines: Vec<String>,
-    /// Whether its key is one for secrets.
+    /// Whether it is the value of a secret key.
     secret: bool,
     /// When it was last added, in the count of [`Masks::added`].
     added: u64,
 }
 
-/// Remembers a value, of a key for secrets or of another.
+/// Adds a value to the list. `secret` is whether its key is a secret one.
 pub fn add(value: &str, secret: bool) {
     VALUES.write().add(value, secret);
 }
@@ -125,9 +125,9 @@ impl Masks {
     }
 
     fn add(&mut self, value: &str, secret: bool) {
-        // A file's line end is no part of what a text would show.
+        // A file's trailing newline would not appear in a message.
         let value = value.trim_end_matches(['\r', '\n']);
-        if value.len() < if secret { LEAST } else { LEAST_OPEN } {
+        if value.len() < if secret { MIN_SECRET_LEN } else { MIN_OTHER_LEN } {
             return;
         }
         self.added += 1;
@@ -135,7 +135,7 @@ impl Masks {
             (known.secret, known.added) = (known.secret || secret, self.added);
             return;
         }
-        if self.known.len() >= MOST {
+        if self.known.len() >= MAX_VALUES {
             let oldest = self.known.iter().map(|known| known.added).min();
             self.known.retain(|known| Some(known.added) != oldest);
         }
@@ -176,22 +176,22 @@ fn lines_to_hide(value: &str) -> Vec<String> {
     if !value.contains('\n') {
         return Vec::new();
     }
-    let lines = value.lines().map(str::trim).filter(|line| line.len() >= LEAST_OPEN && !line.starts_with("-----"));
-    lines.take(MOST_LINES).map(str::to_owned).collect()
+    let lines = value.lines().map(str::trim).filter(|line| line.len() >= MIN_OTHER_LEN && !line.starts_with("-----"));
+    lines.take(MAX_LINES).map(str::to_owned).collect()
 }
 
-/// What base64 makes of `value` inside a longer text, such as the `user:password` of a Basic header that a server echoes: for each of
-/// the three alignments, the characters that depend on `value` alone.
+/// The Base64 forms of `value` inside a longer string, such as the `user:password` of a Basic header that a server
+/// echoes. For each of the three alignments, they are the characters that depend on `value` alone.
 fn base64_forms(value: &str) -> Vec<String> {
     let form = |before: usize| {
         let encoded = BASE64_STANDARD_NO_PAD.encode(" ".repeat(before) + value);
         encoded[(before * 8).div_ceil(6)..(before + value.len()) * 8 / 6].to_owned()
     };
-    (0..3).map(form).filter(|form| form.len() >= LEAST_BASE64).collect()
+    (0..3).map(form).filter(|form| form.len() >= MIN_BASE64_LEN).collect()
 }
 
-/// The forms that a value takes in a quoted text, longest first: a log line of text quotes as Rust does, one of JSON as
-/// JSON does, and an error may have quoted what it names before. SQL doubles quotes, a URL has bytes as `%XX`.
+/// The quoted forms of a value, longest first. A text log line escapes as Rust does, a JSON line as JSON does, and an
+/// error may have quoted the value before. SQL doubles quotes, and a URL encodes bytes as `%XX`.
 fn quoted(value: &str) -> Vec<String> {
     let rust = |text: &str| text.escape_debug().to_string();
     let json = |text: &str| {
@@ -253,9 +253,9 @@ impl Known {
     }
 }
 
-/// The text with placeholders in the places of values that are long enough to be told from chance.
+/// Replaces values by their placeholders, if they are long enough not to match by chance.
 pub fn with_placeholders<'a>(text: &str, values: impl Iterator<Item = (&'a str, &'a str)>) -> String {
-    let mut values: Vec<_> = values.filter(|(value, _)| value.len() >= LEAST).collect();
+    let mut values: Vec<_> = values.filter(|(value, _)| value.len() >= MIN_SECRET_LEN).collect();
     values.sort_by_key(|(value, _)| std::cmp::Reverse(value.len()));
     values.into_iter().fold(text.to_owned(), |text, (value, placeholder)| text.replace(value, placeholder))
 }
@@ -294,7 +294,7 @@ mod tests {
         );
     }
 
-    /// Each layer that a text goes through on its way to the log quotes it once more.
+    /// Each layer that a message passes on its way to the log quotes it once more.
     #[test]
     fn values_are_found_in_quoted_texts() {
         let secret = "pa\"ss\\wo'rd\n/tail";
@@ -321,7 +321,7 @@ mod tests {
         add("short", false);
         let line = "WARN levada_connector_postgrey::reading: role postgrey may not, a short postgreys";
         assert_eq!(masked(line), "WARN levada_connector_postgrey::reading: role [hidden] may not, a short postgreys");
-        // The same value of a key for secrets is hidden within words too.
+        // As the value of a secret key, it is hidden within words too.
         add("postgrey", true);
         assert_eq!(
             masked("levada_connector_postgrey::reading: xpostgreyx"),
@@ -376,7 +376,7 @@ mod tests {
     fn a_full_list_forgets_the_least_recently_added_value() {
         let mut masks = Masks::default();
         masks.add("the-longest-value-of-all", true);
-        for number in 1..MOST {
+        for number in 1..MAX_VALUES {
             masks.add(&format!("v-{number}-"), true);
         }
         masks.add("the-longest-value-of-all", true);

@@ -10,14 +10,14 @@ use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
 use crate::ssl_config::{ReadFile, SslConfig};
 
-/// Whom a client trusts, and what it shows.
+/// A client's certificate verifier and its own certificate.
 #[derive(Clone, Debug)]
 pub(crate) struct Credentials {
     pub verifier: Arc<dyn ServerCertVerifier>,
     pub identity: Option<Arc<CertifiedKey>>,
 }
 
-/// What rustls asks at each new connection.
+/// The current credentials, which rustls reads for each new connection.
 #[derive(Debug)]
 struct Current(RwLock<Credentials>);
 
@@ -72,12 +72,12 @@ impl ResolvesClientCert for Current {
     }
 }
 
-/// TLS for connections that are made for as long as the process runs.
+/// Client TLS for a long-running process, whose certificates can be renewed.
 pub struct ClientTls {
     config: SslConfig,
     client: Arc<ClientConfig>,
     current: Arc<Current>,
-    /// The files' contents as they were.
+    /// The contents of the files when they were last read.
     files: RwLock<Vec<Vec<u8>>>,
 }
 
@@ -91,12 +91,13 @@ impl ClientTls {
         Ok(Self { config, client, current, files })
     }
 
-    /// What connections use, also after the files have changed.
+    /// The configuration for connections. It follows changes of the files.
     pub fn client(&self) -> Arc<ClientConfig> {
         self.client.clone()
     }
 
-    /// Reads the files again if one has changed; true if so. What cannot be used is an error, and the old ones stay.
+    /// Reloads the files if one has changed, and returns whether it did. If the new ones are invalid, it fails and
+    /// keeps the old ones.
     pub fn renew(&self, read: ReadFile<'_>) -> Result<bool, String> {
         let files = self.config.contents(read);
         if files == *self.files.read().unwrap_or_else(PoisonError::into_inner) {
@@ -117,7 +118,7 @@ mod tests {
 
     use super::*;
 
-    /// Whether both ends agree, with what the server sees of the client.
+    /// Performs a handshake, and returns the client's identity as the server sees it.
     fn meet(server: &SslConfig, client: &ClientTls, read: ReadFile<'_>) -> Result<Vec<u8>, Error> {
         let mut server = ServerConnection::new(Arc::new(server.server(read).unwrap())).unwrap();
         let mut client = ClientConnection::new(client.client(), "localhost".try_into().unwrap()).unwrap();
@@ -159,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trusted_certificate_may_be_an_authoritys_but_not_of_another_name_or_time() {
+    fn a_trusted_ca_certificate_still_needs_a_valid_name_and_time() {
         let made = |name: &str, end: i32| {
             let mut params = rcgen::CertificateParams::new(vec![name.to_owned()]).unwrap();
             params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
@@ -176,7 +177,7 @@ mod tests {
                 _ => None,
             };
             let config = SslConfig::from_keys(&keys).unwrap();
-            // What the server thinks of the client's certificate is another matter.
+            // The server's verification of the client's certificate is not tested here.
             let client = SslConfig::from_keys(&|key| keys(key).filter(|_| !key.starts_with("ssl.keystore"))).unwrap();
             let client = ClientTls::open(client, &read).unwrap();
             let mut server = ServerConnection::new(Arc::new(config.server(&read).unwrap())).unwrap();

@@ -1,4 +1,5 @@
-//! Keys on elliptic curves as Java writes them: without their public half, which ring needs. The certificate has it.
+//! Completes the elliptic curve keys that Java writes. They lack the public key, which ring needs and the certificate
+//! has.
 
 use pkcs8::der::Encode;
 use pkcs8::{ObjectIdentifier, PrivateKeyInfoRef};
@@ -13,10 +14,10 @@ const INTEGER: u8 = 0x02;
 const BIT_STRING: u8 = 0x03;
 const OCTET_STRING: u8 = 0x04;
 const SEQUENCE: u8 = 0x30;
-/// Of the public half in a key.
+/// The tag of the public key inside a private key.
 const PUBLIC: u8 = 0xa1;
 
-/// The same key, with its public half if it lacked it.
+/// The same key, with the public key added if it was missing.
 pub(crate) fn completed(key: PrivateKeyDer<'static>, certificate: &CertificateDer<'_>) -> PrivateKeyDer<'static> {
     match &key {
         PrivateKeyDer::Pkcs8(der) => with_public_half(der.secret_pkcs8_der(), certificate).unwrap_or(key),
@@ -26,7 +27,7 @@ pub(crate) fn completed(key: PrivateKeyDer<'static>, certificate: &CertificateDe
 
 fn with_public_half(key: &[u8], certificate: &CertificateDer<'_>) -> Option<PrivateKeyDer<'static>> {
     let info = PrivateKeyInfoRef::try_from(key).ok().filter(|info| info.algorithm.oid == EC)?;
-    // A version, the key, and perhaps the curve and the public half.
+    // The fields are a version, the key, and optionally the curve and the public key.
     let (_, fields) = der(info.private_key.as_bytes())?;
     let (rest, _) = der(fields)?;
     let (mut rest, secret) = der(rest)?;
@@ -46,7 +47,7 @@ fn with_public_half(key: &[u8], certificate: &CertificateDer<'_>) -> Option<Priv
     Some(PrivatePkcs8KeyDer::from(whole).into())
 }
 
-/// A value in DER; none that is longer than any key.
+/// Encodes a DER value; `None` if it is longer than any key.
 fn value(tag: u8, parts: &[&[u8]]) -> Option<Vec<u8>> {
     let length = u16::try_from(parts.iter().map(|part| part.len()).sum::<usize>()).ok()?;
     let mut bytes = vec![tag];

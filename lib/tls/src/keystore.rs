@@ -1,7 +1,7 @@
 //! Files with certificates and keys: PEM, PKCS#12, and Java's own format, JKS.
 //!
-//! The format is found by the first bytes: many files that are called JKS are PKCS#12. A JKS file holds certificates as they are, and private
-//! keys hidden by a stream of SHA-1 hashes of the password.
+//! The format is detected from the first bytes, because many files named JKS are PKCS#12. A JKS file holds certificates
+//! in the clear, and private keys encrypted with a stream of SHA-1 hashes of the password.
 
 use p12_keystore::Pkcs12Archive;
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY};
@@ -15,7 +15,7 @@ pub type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 pub struct KeyStore {
     /// Certificates of others, and the chains of keys.
     pub certificates: Vec<CertificateDer<'static>>,
-    /// The first private key, with its chain where the file says which one it is.
+    /// The first private key, with its chain if the file identifies it.
     pub identity: Option<Identity>,
 }
 
@@ -27,8 +27,8 @@ const WHITENER: &[u8] = b"Mighty Aphrodite";
 const HASH: usize = 20;
 
 impl KeyStore {
-    /// Reads the content of a file. `password` is that of the store, `key_password` that of the key, empty where it is the same. The
-    /// error does not name the file and has no secret.
+    /// Parses the content of a file. `password` is that of the store, and `key_password` that of the key, or empty if
+    /// it is the same. The error does not name the file and contains no secret.
     pub fn parse(bytes: &[u8], password: &str, key_password: &str) -> Result<Self, String> {
         let own = if key_password.is_empty() { password } else { key_password };
         if bytes.starts_with(&JKS) {
@@ -40,7 +40,7 @@ impl KeyStore {
         }
     }
 
-    /// PKCS#12 has one password for all: Java knows no other either.
+    /// Uses one password for the store and the key, as Java does for PKCS#12.
     fn pkcs12(bytes: &[u8], password: &str) -> Result<Self, String> {
         let archive = Pkcs12Archive::from_pkcs12(bytes, password)
             .map_err(|cause| format!("it cannot be read as PKCS#12, or its password is wrong ({cause})"))?;
@@ -103,10 +103,11 @@ fn sha1(parts: &[&[u8]]) -> Vec<u8> {
     context.finish().as_ref().to_vec()
 }
 
-/// The private key in an `EncryptedPrivateKeyInfo`: a salt, the hidden key, and a hash of password and key.
+/// Decrypts the private key in an `EncryptedPrivateKeyInfo`, which holds a salt, the encrypted key, and a hash of
+/// password and key.
 fn reveal(hidden: &[u8], password: &[u8]) -> Option<Vec<u8>> {
     let (_, info) = der(hidden)?;
-    // Behind the algorithm, of which there is one.
+    // Skips the algorithm, since JKS has only one.
     let (rest, _) = der(info)?;
     let (_, data) = der(rest)?;
     let (salt, data) = data.split_at_checked(HASH)?;
@@ -119,7 +120,7 @@ fn reveal(hidden: &[u8], password: &[u8]) -> Option<Vec<u8>> {
     (sha1(&[password, &key]) == check).then_some(key)
 }
 
-/// What stands behind a DER value, and its content.
+/// Splits off a DER value. Returns the bytes after it, and its content.
 pub(crate) fn der(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (head, rest) = bytes.split_at_checked(2)?;
     let short = usize::from(*head.last()?);
@@ -133,7 +134,7 @@ pub(crate) fn der(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((behind, content))
 }
 
-/// Reads big-endian numbers and what they are the lengths of.
+/// Reads big-endian numbers and length-prefixed fields.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -173,7 +174,7 @@ impl<'a> Reader<'a> {
 mod tests {
     use super::*;
 
-    /// Made by `keytool -genkeypair -storetype JKS -keyalg RSA -storepass changeit`.
+    /// Created by `keytool -genkeypair -storetype JKS -keyalg RSA -storepass changeit`.
     const CLIENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/client.jks");
 
     #[test]
@@ -190,7 +191,8 @@ mod tests {
         }
     }
 
-    /// Made by `openssl pkcs12 -export`, with a key, its certificate and that of the authority; the others by `keytool`.
+    /// The first file was created by `openssl pkcs12 -export`, with a key, its certificate and the CA's. The others
+    /// come from `keytool`.
     #[test]
     fn pkcs12_files_of_openssl_and_java_are_read() {
         for name in ["openssl.p12", "java.p12", "java-ec.p12"] {

@@ -1,8 +1,8 @@
 //! TLS as Apache Kafka's `ssl.*` keys describe it, for listeners and for clients, by rustls with ring.
 //!
-//! [`SslConfig::from_keys`] reads the keys, [`SslConfig::server`] and [`SslConfig::client`] make what rustls needs. The crate opens no
-//! file itself: the caller hands it a function that reads one. Clients with keys of their own, such as connectors, use
-//! [`client_config`]. Both ways verify certificates by the same rules.
+//! [`SslConfig::from_keys`] reads the keys, and [`SslConfig::server`] and [`SslConfig::client`] build the rustls
+//! configurations. The crate opens no file itself: the caller passes a function that reads one. Clients with their own
+//! keys, such as connectors, use [`client_config`]. Both verify certificates by the same rules.
 
 mod client_tls;
 mod ec_key;

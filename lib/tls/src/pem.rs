@@ -9,7 +9,7 @@ use crate::keystore::KeyStore;
 /// The label of keys that have a password.
 const ENCRYPTED: &str = "-----BEGIN ENCRYPTED PRIVATE KEY-----";
 
-/// Reads all that `text` holds; `key_password` is for an encrypted key.
+/// Parses all certificates and the key in `text`. `key_password` is for an encrypted key.
 pub(crate) fn parse(text: &[u8], key_password: &str) -> Result<KeyStore, String> {
     let certificates = CertificateDer::pem_slice_iter(text).collect::<Result<Vec<_>, _>>();
     let certificates = certificates.map_err(|cause| cause.to_string())?;

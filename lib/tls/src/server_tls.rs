@@ -6,7 +6,7 @@ use rustls::ServerConfig;
 
 use crate::ssl_config::{ReadFile, SslConfig};
 
-/// What rustls needs for the next connection.
+/// A listener's TLS configuration, whose certificates can be renewed.
 pub struct ServerTls {
     config: SslConfig,
     current: RwLock<Loaded>,
@@ -15,7 +15,7 @@ pub struct ServerTls {
 #[derive(Clone)]
 struct Loaded {
     server: Arc<ServerConfig>,
-    /// The files' contents as they were.
+    /// The contents of the files when they were last read.
     files: Vec<Vec<u8>>,
 }
 
@@ -27,12 +27,13 @@ impl ServerTls {
         Ok(Self { config, current: RwLock::new(Loaded { server, files }) })
     }
 
-    /// What new connections use.
+    /// The configuration for new connections.
     pub fn current(&self) -> Arc<ServerConfig> {
         self.current.read().unwrap_or_else(PoisonError::into_inner).server.clone()
     }
 
-    /// Reads the files again if one has changed; true if so. What cannot be used is an error, and the old ones stay.
+    /// Reloads the files if one has changed, and returns whether it did. If the new ones are invalid, it fails and
+    /// keeps the old ones.
     pub fn renew(&self, read: ReadFile<'_>) -> Result<bool, String> {
         let files = self.config.contents(read);
         if files == self.current.read().unwrap_or_else(PoisonError::into_inner).files {

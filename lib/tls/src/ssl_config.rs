@@ -1,4 +1,4 @@
-//! Kafka's `ssl.*` keys: what they say, and the rustls configurations made of it.
+//! Parses Kafka's `ssl.*` keys, and builds rustls configurations from them.
 
 use std::fmt::Write;
 use std::io;
@@ -34,22 +34,22 @@ pub const SSL_KEYS: [&str; 15] = [
     "ssl.truststore.type",
 ];
 
-/// What a listener without a certificate is told.
+/// The error for a listener without a certificate.
 pub const NO_KEYSTORE: &str =
     "ssl.keystore.location is missing; set it to a file with the private key and its certificates";
 
 /// Reads the file at a path.
 pub(crate) type ReadFile<'a> = &'a dyn Fn(&str) -> io::Result<Vec<u8>>;
 
-/// Whether clients show a certificate.
+/// Whether clients must present a certificate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// They are not asked for one.
+    /// No certificate is requested.
     #[default]
     None,
-    /// They may.
+    /// A certificate is optional.
     Requested,
-    /// They must.
+    /// A certificate is required.
     Required,
 }
 
@@ -57,7 +57,7 @@ pub enum ClientAuth {
 pub struct ClientStores {
     /// The certificates of the trust store, or else those of the system.
     pub authorities: Vec<CertificateDer<'static>>,
-    /// What the client shows.
+    /// The client's certificate chain and key.
     pub identity: Option<Identity>,
     /// Whether a server's certificate must have its host name.
     pub checks_name: bool,
@@ -68,7 +68,7 @@ pub struct ClientStores {
 enum Store {
     /// A file, named by a key.
     File { key: &'static str, path: String, password: String, key_password: String },
-    /// Text in the configuration.
+    /// PEM text in the configuration.
     Inline { key: &'static str, text: String, key_password: String },
 }
 
@@ -101,13 +101,13 @@ impl Store {
     }
 }
 
-/// What the keys of one listener or client say.
+/// The `ssl.*` settings of one listener or client.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SslConfig {
     keystore: Option<Store>,
     truststore: Option<Store>,
     client_auth: ClientAuth,
-    /// Names of the JVM for protocols and cipher suites; empty for all.
+    /// The JVM's names of protocols and cipher suites; empty for all.
     protocols: Vec<String>,
     suites: Vec<String>,
     /// Whether a server's certificate must have its host name.
@@ -122,7 +122,7 @@ impl std::fmt::Debug for SslConfig {
 }
 
 impl SslConfig {
-    /// Reads the keys; `get` gives the value of one. All that is wrong is reported at once.
+    /// Reads the keys through `get`. All errors are reported at once.
     pub fn from_keys(get: &dyn Fn(&str) -> Option<String>) -> Result<Self, Vec<String>> {
         let mut errors = Vec::new();
         let given = |key: &str| get(key).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty());
@@ -192,30 +192,30 @@ impl SslConfig {
                 ClientAuth::None
             }
         };
-        // An empty value means something here: no check.
+        // An empty value disables the check.
         let checks_name = get("ssl.endpoint.identification.algorithm").is_none_or(|name| !name.trim().is_empty());
         let (protocols, suites) = (list("ssl.enabled.protocols"), list("ssl.cipher.suites"));
         let config = Self { keystore, truststore, client_auth, protocols, suites, checks_name };
         if errors.is_empty() { Ok(config) } else { Err(errors) }
     }
 
-    /// Whether there is a certificate to show.
+    /// Whether a key store is configured.
     pub fn has_keystore(&self) -> bool {
         self.keystore.is_some()
     }
 
-    /// What clients are asked for.
+    /// Whether clients must present a certificate.
     pub fn client_auth(&self) -> ClientAuth {
         self.client_auth
     }
 
-    /// The same with another wish for clients' certificates.
+    /// The same settings with another requirement for client certificates.
     #[must_use]
     pub fn with_client_auth(self, client_auth: ClientAuth) -> Self {
         Self { client_auth, ..self }
     }
 
-    /// The files that a change of which needs a new configuration.
+    /// The files whose change requires a new configuration.
     pub fn files(&self) -> Vec<&str> {
         [&self.keystore, &self.truststore]
             .into_iter()
@@ -246,7 +246,7 @@ impl SslConfig {
         Ok(builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(identity))))
     }
 
-    /// What the files hold; nothing for one that cannot be read.
+    /// The contents of the files; empty for one that cannot be read.
     pub(crate) fn contents(&self, read: ReadFile<'_>) -> Vec<Vec<u8>> {
         self.files().into_iter().map(|path| read(path).unwrap_or_default()).collect()
     }
@@ -278,7 +278,7 @@ impl SslConfig {
             .map_err(|cause| format!("ssl.enabled.protocols and ssl.cipher.suites are incompatible: {cause}"))
     }
 
-    /// Whom outgoing connections trust, and what they show.
+    /// The certificate verifier and the client certificate of outgoing connections.
     pub(crate) fn credentials(&self, read: ReadFile<'_>) -> Result<Credentials, String> {
         let (provider, _) = self.provider()?;
         let identity = self.keystore.as_ref().map(|store| identity(store, read, &provider));
@@ -295,7 +295,7 @@ impl SslConfig {
             .map_err(|cause| format!("{}: {cause}", store.key()))
     }
 
-    /// ring with the wanted cipher suites, and the wanted versions.
+    /// The ring provider with the configured cipher suites, and the configured protocol versions.
     fn provider(&self) -> Result<(Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>), String> {
         let mut provider = ring::default_provider();
         if !self.suites.is_empty() {
@@ -325,7 +325,7 @@ fn identity(store: &Store, read: ReadFile<'_>, provider: &CryptoProvider) -> Res
     certified_key(store.identity(read)?, provider).map_err(|cause| format!("{}: {cause}", store.key()))
 }
 
-/// PEM text as it stands in properties files: often on one line, with `\n` or blanks between its lines.
+/// Normalizes PEM text from properties files, where it is often on one line, with `\n` or blanks between its lines.
 fn lines(text: &str) -> String {
     let text = text.replace("\\n", "\n");
     let mut out = String::new();

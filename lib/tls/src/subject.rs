@@ -1,4 +1,4 @@
-//! The name of a certificate's owner as Java writes it (RFC 2253): the principal of clients that show one.
+//! A certificate's subject as Java writes it (RFC 2253), which is the principal of a client that presents it.
 
 use std::fmt::Write;
 

@@ -1,6 +1,7 @@
-//! Which certificates of servers and of clients are trusted: those that Java would trust with the same trust store.
+//! Verifies server and client certificates. It trusts those that Java would trust with the same trust store.
 //!
-//! webpki checks chains. Beyond it, a certificate counts if it stands in the trust store itself, or if it is of version 1 (`version1`).
+//! webpki verifies chains. In addition, a certificate is accepted if it is in the trust store itself, or if it is a
+//! valid version 1 certificate (`version1`).
 
 use std::sync::Arc;
 
@@ -15,26 +16,27 @@ use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate, X509Version};
 
 use crate::version1::{Version1, verify_tls12_signature, verify_tls13_signature};
 
-/// Whether the owner of a trusted certificate may vouch for others. If any owner could, one client could sign itself the name of another.
+/// Whether a trusted certificate may sign others. If any could, one client could issue itself a certificate with
+/// another's name.
 pub(crate) fn is_authority(certificate: &CertificateDer<'_>) -> bool {
     X509Certificate::from_der(certificate).is_ok_and(|(_, parsed)| {
         parsed.is_ca() || (parsed.version() == X509Version::V1 && parsed.subject().as_raw() == parsed.issuer().as_raw())
     })
 }
 
-/// The trust store, for what webpki does not decide.
+/// The trust store, for the cases that webpki does not handle.
 #[derive(Debug)]
 pub(crate) struct Trusted {
-    /// Empty where the system's authorities are trusted.
+    /// Empty if the system's CAs are trusted.
     pub certificates: Vec<CertificateDer<'static>>,
-    /// By which signatures are checked.
+    /// The algorithms for verifying signatures.
     pub algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Trusted {
-    /// Whether a certificate is trusted; `None` where webpki has to check its chain.
+    /// Whether a certificate is trusted; `None` if webpki must verify its chain.
     fn decide(&self, certificate: &CertificateDer<'_>, now: UnixTime) -> Option<Result<(), Error>> {
-        // `openssl req -x509` makes authorities, which webpki takes for no server or client.
+        // `openssl req -x509` creates CA certificates, which webpki does not accept for a server or a client.
         if !self.certificates.iter().any(|trusted| trusted == certificate) {
             let certificate = Version1::of(certificate)?;
             let mut authorities = self.certificates.iter().filter(|trusted| is_authority(trusted));
@@ -62,7 +64,7 @@ pub(crate) enum ServerChecks {
 /// Checks the certificates of servers.
 #[derive(Debug)]
 pub(crate) struct ServerTrust {
-    /// Trusts what the authorities signed; `None` where there are none.
+    /// Verifies chains against the CAs; `None` if there are none.
     pub signed: Option<Arc<WebPkiServerVerifier>>,
     /// The trust store.
     pub trusted: Trusted,
@@ -99,7 +101,7 @@ impl ServerCertVerifier for ServerTrust {
             return Ok(ServerCertVerified::assertion());
         }
         let signed = self.signed.as_ref().ok_or(CertificateError::UnknownIssuer)?;
-        // The name is looked at last, when all else is right.
+        // webpki checks the name last, so a name error means that everything else is valid.
         match signed.verify_server_cert(certificate, others, name, ocsp, now) {
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
@@ -134,13 +136,13 @@ impl ServerCertVerifier for ServerTrust {
 /// Checks the certificates of clients.
 #[derive(Debug)]
 pub(crate) struct ClientTrust {
-    /// Trusts what the authorities signed; `None` where there are none.
+    /// Verifies chains against the CAs; `None` if there are none.
     pub signed: Option<Arc<dyn ClientCertVerifier>>,
     /// The trust store.
     pub trusted: Trusted,
     /// The names of all trusted certificates. Java's clients choose their certificate by them.
     pub names: Vec<DistinguishedName>,
-    /// Whether a client without a certificate is refused.
+    /// Whether a client without a certificate is rejected.
     pub is_required: bool,
 }
 
@@ -200,11 +202,12 @@ mod tests {
         distrustful_client_config,
     };
 
-    /// Made by `openssl req -x509`.
+    /// Created by `openssl req -x509`.
     const AUTHORITY: &str = include_str!("../tests/data/authority.pem");
-    /// A key and its certificate for `CN=localhost`, made by OpenSSL 3.0 without extensions and signed by [`AUTHORITY`].
+    /// A key and its certificate for `CN=localhost`, created by OpenSSL 3.0 without extensions and signed by
+    /// [`AUTHORITY`].
     const VERSION_1: &str = include_str!("../tests/data/version1.pem");
-    /// The same key, signed by another authority of the same name.
+    /// The same key, signed by another CA of the same name.
     const FOREIGN: &str = include_str!("../tests/data/version1-foreign.pem");
 
     /// Both ends of a node with this key store and this trust store.
@@ -240,7 +243,7 @@ mod tests {
         Ok(())
     }
 
-    fn refused(cause: CertificateError) -> Result<(), Error> {
+    fn rejected(cause: CertificateError) -> Result<(), Error> {
         Err(cause.into())
     }
 
@@ -254,10 +257,10 @@ mod tests {
         for protocol in ["TLSv1.2", "TLSv1.3"] {
             let (server, client) = ends(VERSION_1, AUTHORITY, protocol).unwrap();
             assert_eq!(connect(&server, &client, "localhost"), Ok(()));
-            assert_eq!(connect(&server, &client, "other"), refused(CertificateError::NotValidForName));
+            assert_eq!(connect(&server, &client, "other"), rejected(CertificateError::NotValidForName));
             let (foreign_server, foreign_client) = ends(FOREIGN, AUTHORITY, protocol).unwrap();
-            assert_eq!(connect(&server, &foreign_client, "localhost"), refused(CertificateError::UnknownIssuer));
-            assert_eq!(connect(&foreign_server, &client, "localhost"), refused(CertificateError::UnknownIssuer));
+            assert_eq!(connect(&server, &foreign_client, "localhost"), rejected(CertificateError::UnknownIssuer));
+            assert_eq!(connect(&foreign_server, &client, "localhost"), rejected(CertificateError::UnknownIssuer));
         }
     }
 
@@ -281,11 +284,11 @@ mod tests {
             let (foreign, _) = ends(FOREIGN, AUTHORITY, protocol).unwrap();
             assert_eq!(connect(&foreign, &any, "other"), Ok(()));
             assert_eq!(connect(&server, &any_name, "other"), Ok(()));
-            assert_eq!(connect(&foreign, &any_name, "localhost"), refused(CertificateError::UnknownIssuer));
+            assert_eq!(connect(&foreign, &any_name, "localhost"), rejected(CertificateError::UnknownIssuer));
             assert_eq!(connect(&server, &full, "localhost"), Ok(()));
-            assert_eq!(connect(&server, &full, "other"), refused(CertificateError::NotValidForName));
+            assert_eq!(connect(&server, &full, "other"), rejected(CertificateError::NotValidForName));
             let distrustful = distrustful_client_config();
-            assert_eq!(connect(&server, &distrustful, "localhost"), refused(CertificateError::UnknownIssuer));
+            assert_eq!(connect(&server, &distrustful, "localhost"), rejected(CertificateError::UnknownIssuer));
         }
     }
 
@@ -331,11 +334,11 @@ mod tests {
         let algorithms = provider.signature_verification_algorithms;
         let trusted = Trusted { certificates: vec![first_certificate(AUTHORITY)], algorithms };
         let late = UnixTime::since_unix_epoch(std::time::Duration::from_secs(10_000_000_000));
-        assert_eq!(trusted.decide(&certificate, late), Some(refused(CertificateError::Expired)));
+        assert_eq!(trusted.decide(&certificate, late), Some(rejected(CertificateError::Expired)));
     }
 
     #[test]
-    fn only_an_authority_of_the_trust_store_vouches_for_others() {
+    fn only_a_ca_in_the_trust_store_may_sign_others() {
         let named = |name: &str| {
             let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
             params.distinguished_name.push(DnType::CommonName, name);
@@ -352,7 +355,7 @@ mod tests {
             let key = KeyPair::generate().unwrap();
             let admin = key.serialize_pem() + &named("admin").signed_by(&key, &alice).unwrap().pem();
             let (admin_server, admin_client) = ends(&admin, &alice.pem(), "TLSv1.3").unwrap();
-            let expected = if is_authority { Ok(()) } else { refused(CertificateError::UnknownIssuer) };
+            let expected = if is_authority { Ok(()) } else { rejected(CertificateError::UnknownIssuer) };
             assert_eq!(connect(&server, &admin_client, "localhost"), expected);
             assert_eq!(connect(&admin_server, &client, "localhost"), expected);
         }

@@ -1,7 +1,7 @@
-//! Certificates of X.509 version 1, which have no extensions. Java takes them and webpki does not.
+//! X.509 version 1 certificates, which have no extensions. Java accepts them, but webpki does not.
 //!
-//! `openssl x509 -req` makes them before OpenSSL 3.2, and Apache Kafka's manual uses that command. Such a certificate is trusted only if an
-//! authority of the trust store has signed it directly.
+//! `openssl x509 -req` creates them before OpenSSL 3.2, and Apache Kafka's manual uses that command. Such a certificate
+//! is trusted only if a CA in the trust store has signed it directly.
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
@@ -25,7 +25,7 @@ impl<'a> Version1<'a> {
         (rest.is_empty() && parsed.version() == X509Version::V1).then_some(Self { bytes, parsed })
     }
 
-    /// Whether `authority` has signed it. Limits on the names that an authority may sign can't be checked here, so such a one does not count.
+    /// Whether `authority` has signed it. Name constraints can't be checked here, so a CA that has them does not count.
     pub(crate) fn is_signed_by(&self, authority: &CertificateDer<'_>, algorithms: &WebPkiSupportedAlgorithms) -> bool {
         let Ok((_, authority)) = X509Certificate::from_der(authority) else { return false };
         let Some((signed, algorithm, signature)) = signed_parts(self.bytes) else { return false };
@@ -35,7 +35,7 @@ impl<'a> Version1<'a> {
             && verifies(fitting, authority.public_key().raw, signed, signature)
     }
 
-    /// Whether its common name is this host name. It has no other place for one.
+    /// Whether its common name is this host name. Version 1 has no subject alternative names.
     pub(crate) fn has_name(&self, name: &ServerName<'_>) -> bool {
         let ServerName::DnsName(host) = name else { return false };
         let common_name = self.parsed.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
@@ -47,7 +47,7 @@ impl<'a> Version1<'a> {
     }
 }
 
-/// What is signed of a certificate, the signature's algorithm, and the signature.
+/// The signed part of a certificate, the signature algorithm, and the signature.
 fn signed_parts(certificate: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let (_, content) = der(certificate)?;
     let (behind, _) = der(content)?;
@@ -56,14 +56,14 @@ fn signed_parts(certificate: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     Some((signed, algorithm, signature))
 }
 
-/// An algorithm and a string of whole bytes: how both keys and signatures are written.
+/// Parses an algorithm and a bit string of whole bytes, the encoding of both keys and signatures.
 fn algorithm_and_bits(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (behind, algorithm) = der(bytes)?;
     let (_, bits) = der(behind)?;
     Some((algorithm, bits.strip_prefix(&[0])?))
 }
 
-/// Whether one of the algorithms finds that the owner of `key`, a SubjectPublicKeyInfo, signed the message.
+/// Whether one of the algorithms verifies the message's signature with `key`, a SubjectPublicKeyInfo.
 fn verifies(
     algorithms: impl Iterator<Item = &'static dyn SignatureVerificationAlgorithm>,
     key: &[u8],
@@ -111,7 +111,7 @@ pub(crate) fn verify_tls13_signature(
     }
 }
 
-/// What rustls shows and signs with, for a certificate of any version. The key must be the certificate's.
+/// The chain and signing key for rustls, for a certificate of any version. The key must belong to the certificate.
 pub(crate) fn certified_key((chain, key): Identity, provider: &CryptoProvider) -> Result<CertifiedKey, Error> {
     let public = chain.first().and_then(|own| Version1::of(own)).map(|own| own.key().to_vec());
     let Some(public) = public else { return CertifiedKey::from_der(chain, key, provider) };

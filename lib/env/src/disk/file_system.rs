@@ -1,4 +1,4 @@
-//! A file system as a whole: one `syncfs` in place of many `fdatasync`.
+//! Syncs a whole file system with one `syncfs`, instead of many `fdatasync` calls.
 
 use std::fmt::Debug;
 use std::fs::{self, File};
@@ -6,32 +6,32 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// A mounted file system. What it says of failed writes begins when it is opened, so it is opened before anything is written there.
+/// A mounted file system. It reports only the write errors that occur after it was opened, so open it before writing.
 pub trait FileSystem: Send + Sync + Debug + 'static {
-    /// Makes everything durable that was written to any of its files, and every directory entry that was changed, before the call. An error
-    /// may be that of any file, also of one of another process, and may have happened at any time since the last call.
+    /// Makes all earlier writes and directory changes on the file system durable. An error may belong to any file, even
+    /// of another process, and may have occurred at any time since the last call.
     fn sync(&self) -> io::Result<()>;
     /// Whether the file or directory `path` is on it.
     fn holds(&self, path: &Path) -> io::Result<bool>;
 }
 
-/// Since this version of Linux a `syncfs` tells both kinds of errors: of writing back data (since 5.8) and of committing what the file system
-/// keeps in its journal (before, what `sync_fs` of the file system answered was thrown away).
+/// From this version of Linux on, `syncfs` reports both kinds of errors: those of data writeback (since 5.8), and those
+/// of the journal commit (earlier versions discard the result of `sync_fs`).
 const MIN_KERNEL: (u32, u32) = (5, 17);
 
-/// Where a `syncfs` is known to leave everything on the disk. It does not on overlay and FUSE file systems, which answer without having asked
-/// whoever holds the data, nor on ext2, which leaves the disk's own cache alone.
+/// The file systems on which `syncfs` is known to be durable. Overlay and FUSE file systems return without syncing the
+/// underlying storage, and ext2 does not flush the disk's cache.
 const KNOWN_GOOD: [&str; 2] = ["ext4", "xfs"];
 
 #[derive(Debug)]
 pub(super) struct RealFileSystem {
-    /// Kept open: the kernel remembers per open file which errors it has told.
+    /// Kept open, because the kernel tracks the reported errors per open file.
     dir: File,
     device: u64,
 }
 
 impl RealFileSystem {
-    /// The file system of the directory `dir`; `Unsupported`, with the cause, where its `syncfs` is not to be relied upon.
+    /// The file system of the directory `dir`. Fails with `Unsupported` and the cause if its `syncfs` is not reliable.
     pub(super) fn open(dir: &Path) -> io::Result<Self> {
         let release = fs::read_to_string("/proc/sys/kernel/osrelease")?;
         if !kernel_at_least(&release, MIN_KERNEL) {
@@ -63,7 +63,7 @@ fn unsupported(why: String) -> io::Error {
     io::Error::new(io::ErrorKind::Unsupported, why)
 }
 
-/// Whether a release such as `6.1.0-13-amd64` is `wanted` or newer. What cannot be read is not.
+/// Whether a release such as `6.1.0-13-amd64` is `wanted` or newer. False if it can't be parsed.
 fn kernel_at_least(release: &str, wanted: (u32, u32)) -> bool {
     let mut numbers = release.trim().split(|c: char| !c.is_ascii_digit()).map(|digits| digits.parse::<u32>().ok());
     let (Some(Some(major)), Some(Some(minor))) = (numbers.next(), numbers.next()) else { return false };
@@ -115,16 +115,16 @@ mod tests {
     }
 
     #[test]
-    fn a_proc_directory_is_refused_with_its_type() {
-        let refused = RealFileSystem::open(Path::new("/proc/self")).unwrap_err();
-        assert_eq!(refused.kind(), io::ErrorKind::Unsupported);
-        assert!(refused.to_string().contains("proc") || refused.to_string().contains("older"), "{refused}");
+    fn rejects_a_proc_directory_and_names_its_type() {
+        let rejected = RealFileSystem::open(Path::new("/proc/self")).unwrap_err();
+        assert_eq!(rejected.kind(), io::ErrorKind::Unsupported);
+        assert!(rejected.to_string().contains("proc") || rejected.to_string().contains("older"), "{rejected}");
     }
 
     #[test]
     fn where_it_is_supported_it_syncs_and_knows_its_files() {
         let dir = tempfile::tempdir().unwrap();
-        // On other machines there is nothing to look at.
+        // There is nothing to test on other machines.
         let Ok(file_system) = RealFileSystem::open(dir.path()) else { return };
         fs::write(dir.path().join("f"), "x").unwrap();
         file_system.sync().unwrap();

@@ -1,10 +1,11 @@
-//! A place where a disk job waits a moment for more to do.
+//! Lets a disk job wait briefly for more work.
 
 use parking_lot::{Condvar, Mutex};
 
 use crate::time::Duration;
 
-/// Holds one disk job back until it is opened or a time is over: see [`crate::Disk::wait_at`]. It is made closed.
+/// Blocks one disk job until the gate is opened or a timeout passes; see [`crate::Disk::wait_at`]. A new gate is
+/// closed.
 #[derive(Debug, Default)]
 pub struct Gate {
     open: Mutex<bool>,
@@ -12,13 +13,13 @@ pub struct Gate {
 }
 
 impl Gate {
-    /// Lets the job go on that waits, or the next one that comes to wait.
+    /// Releases the waiting job, or the next one that waits.
     pub fn open(&self) {
         *self.open.lock() = true;
         self.opened.notify_one();
     }
 
-    /// Has the next job wait again.
+    /// Makes the next job wait again.
     pub fn close(&self) {
         *self.open.lock() = false;
     }
@@ -39,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_open_gate_holds_nobody_and_a_closed_one_for_its_limit() {
+    fn only_a_closed_gate_blocks_until_its_limit() {
         let gate = Gate::default();
         gate.wait(Duration::from_millis(1));
         gate.open();
@@ -49,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn opening_wakes_the_one_who_waits() {
+    fn opening_wakes_the_waiter() {
         let gate = Arc::new(Gate::default());
         let opener = Arc::clone(&gate);
         let thread = crate::thread::spawn("gate", move || opener.open()).unwrap();

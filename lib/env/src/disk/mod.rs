@@ -1,4 +1,5 @@
-//! The disk seam: synchronous file operations, and [`Disk::submit`], which runs a piece of work that uses them off the async runtime.
+//! The disk abstraction: synchronous file operations, and [`Disk::submit`], which runs a job that uses them off the
+//! async runtime.
 //!
 //! The log calls file operations only inside submitted jobs (or at start-up). The real disk ([`RealDisk`]) runs jobs on its own threads;
 //! the simulated one ([`crate::sim::SimDisk`]) runs them as tasks of the current runtime after a seeded delay.
@@ -23,7 +24,7 @@ use crate::time::Duration;
 /// A piece of disk work. It must not wait for another job.
 pub type Job = Box<dyn FnOnce() + Send + 'static>;
 
-/// Closes open files that nobody uses at the moment. False where there are none.
+/// Closes open files that are not in use. Returns false if there are none.
 pub type Relief = Box<dyn Fn() -> bool + Send + Sync>;
 
 /// Which threads a job runs on.
@@ -42,7 +43,7 @@ pub enum IoClass {
     Maintenance,
     /// The log and the snapshots of the metadata quorum. Elections wait for these jobs, so they must not queue behind compaction.
     Consensus,
-    /// Work on data in memory that takes longer than a task of the async runtime may.
+    /// CPU-bound work that would block the async runtime for too long.
     Compute,
 }
 
@@ -55,7 +56,7 @@ pub struct OpenOptions {
     pub create: bool,
     /// Fail if it exists (implies create).
     pub create_new: bool,
-    /// Cut to length 0 (implies write).
+    /// Truncate it to length 0 (implies write).
     pub truncate: bool,
 }
 
@@ -64,9 +65,9 @@ impl OpenOptions {
     pub const READ: Self = Self { write: false, create: false, create_new: false, truncate: false };
     /// Reading and writing an existing file.
     pub const WRITE: Self = Self { write: true, create: false, create_new: false, truncate: false };
-    /// Reading and writing, made if missing, kept if there.
+    /// Reading and writing; creates the file if it is missing.
     pub const CREATE: Self = Self { write: true, create: true, create_new: false, truncate: false };
-    /// Reading and writing a new empty file, whatever was there.
+    /// Reading and writing an empty file, which replaces any existing one.
     pub const REPLACE: Self = Self { write: true, create: true, create_new: false, truncate: true };
 }
 
@@ -90,7 +91,7 @@ pub struct DirEntry {
     pub kind: FileKind,
 }
 
-/// What [`Disk::metadata`] tells.
+/// The result of [`Disk::metadata`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Metadata {
     /// Kind of entry.
@@ -119,11 +120,11 @@ pub trait DiskLock: Send + Sync + Debug {}
 pub trait Disk: Send + Sync + Debug + 'static {
     /// Opens a file.
     fn open(&self, path: &Path, options: OpenOptions) -> io::Result<Arc<dyn DiskFile>>;
-    /// Makes a directory and its missing parents. The caller syncs the parents.
+    /// Creates a directory and its missing parents. The caller syncs the parents.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
     /// Lists a directory, sorted by name.
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
-    /// Renames atomically, replacing a file that is there.
+    /// Renames atomically, replacing an existing file.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
@@ -135,20 +136,22 @@ pub trait Disk: Send + Sync + Debug + 'static {
     fn metadata(&self, path: &Path) -> io::Result<Metadata>;
     /// Bytes that this process may still write below `path`.
     fn available_space(&self, path: &Path) -> io::Result<u64>;
-    /// Takes an exclusive lock on the file `path`, made if missing. `WouldBlock` when another holds it.
+    /// Takes an exclusive lock on the file `path`, which is created if it is missing. Fails with `WouldBlock` if the
+    /// lock is held.
     fn lock_exclusive(&self, path: &Path) -> io::Result<Box<dyn DiskLock>>;
-    /// The file system the directory `dir` is on, for syncing all of it at once; `Unsupported`, with the cause, where that is not to be relied
-    /// upon. Open it before anything is written there.
+    /// The file system of the directory `dir`, for syncing all of it at once. Fails with `Unsupported` and the cause if
+    /// that is not reliable. Open it before writing to the file system.
     fn file_system(&self, dir: &Path) -> io::Result<Arc<dyn FileSystem>>;
-    /// Sets what frees file descriptors when the process has none left. An operation that finds none calls `relief`, on its own thread and
-    /// under its caller's locks, and tries again; it fails only after a long wait. The last one set counts.
+    /// Sets the callback that frees file descriptors when the process has run out. The failing operation calls
+    /// `relief`, on its own thread and under its caller's locks, and retries; it fails only after a long wait. Each
+    /// call replaces the previous callback.
     fn set_relief(&self, relief: Relief) {
         drop(relief);
     }
     /// Runs `job` on the threads of `class`. Returns at once.
     fn submit(&self, class: IoClass, job: Job);
-    /// Called by a job: holds its thread until `gate` is opened, at most for `limit`. A simulated disk does not wait, for its jobs run one
-    /// at a time; they come late as it is.
+    /// Called by a job: blocks its thread until `gate` is opened, for at most `limit`. A simulated disk does not wait,
+    /// because its jobs run one at a time and are delayed anyway.
     fn wait_at(&self, gate: &Gate, limit: Duration);
 
     /// Reads a whole file of at most `limit` bytes.
@@ -187,7 +190,7 @@ pub trait Disk: Send + Sync + Debug + 'static {
         self.write_file_atomic(path, data)
     }
 
-    /// Whether something is at `path`.
+    /// Whether `path` exists.
     fn exists(&self, path: &Path) -> bool {
         self.metadata(path).is_ok()
     }
@@ -201,7 +204,7 @@ pub trait DiskFile: Send + Sync + Debug + 'static {
     fn read_at(&self, out: &mut [u8], offset: u64) -> io::Result<usize>;
     /// Length in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// Cuts or extends (with zeros) to `len`.
+    /// Truncates the file to `len`, or extends it with zeros.
     fn truncate(&self, len: u64) -> io::Result<()>;
     /// Makes the content and the length durable.
     fn sync_data(&self) -> io::Result<()>;
@@ -209,7 +212,7 @@ pub trait DiskFile: Send + Sync + Debug + 'static {
     fn sync_all(&self) -> io::Result<()>;
     /// Hint on use; never fails.
     fn advise(&self, offset: u64, len: u64, advice: Advice);
-    /// Whether the range is probably in memory, so that reading it does not wait for the disk. Looks at some of it only.
+    /// Whether the range is probably in the page cache, so that reading it does not block. It only samples the range.
     fn is_cached(&self, offset: u64, len: u64) -> bool {
         let _ = (offset, len);
         true
@@ -260,12 +263,12 @@ pub trait DiskFile: Send + Sync + Debug + 'static {
     }
 }
 
-/// The job went away without finishing: it panicked, or the disk (or the simulated node) is gone.
+/// The job did not finish: it panicked, or the disk (or the simulated node) is gone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("disk work was lost: it panicked or the disk is shutting down")]
 pub struct JobLost;
 
-/// Runs `work` on the threads of `class` and gives its value.
+/// Runs `work` on the threads of `class`, and returns its result.
 pub async fn run<T: Send + 'static>(
     disk: &dyn Disk,
     class: IoClass,
@@ -275,7 +278,7 @@ pub async fn run<T: Send + 'static>(
     disk.submit(
         class,
         Box::new(move || {
-            // The caller may have gone; the work is done all the same.
+            // The caller may have been cancelled. The work is done anyway.
             let _ = tx.send(work());
         }),
     );

@@ -14,8 +14,8 @@ use super::Job;
 use crate::memory;
 
 const STACK_BYTES: usize = 512 * 1024;
-/// Without a job for so long a thread gives memory back; all but one end.
-const REST_AFTER: Duration = Duration::from_secs(10);
+/// After this much idle time a thread releases its memory, and all but one thread exit.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A set of at most `max` threads with one queue.
 #[derive(Debug)]
@@ -68,7 +68,8 @@ impl Pool {
         }
     }
 
-    /// Without a thread the job waits for another thread of the pool; with none at all the process cannot do its work.
+    /// Handles a failure to start a thread. The job waits for another thread of the pool; without any the process
+    /// cannot work.
     fn no_thread(&self, error: &std::io::Error) {
         let mut state = self.shared.state.lock();
         state.threads -= 1;
@@ -104,7 +105,7 @@ fn work(shared: &Shared) {
                 shared.wake.wait(&mut state);
                 false
             } else {
-                shared.wake.wait_for(&mut state, REST_AFTER).timed_out()
+                shared.wake.wait_for(&mut state, IDLE_TIMEOUT).timed_out()
             };
             state.idle -= 1;
             if rests && state.jobs.is_empty() {

@@ -17,10 +17,10 @@ use super::{
 };
 use crate::{process::is_out_of_descriptors, time::Duration};
 
-/// Distance of the bytes looked at to tell whether a range is in memory.
+/// The distance between the bytes that are probed to see whether a range is in the page cache.
 const CACHE_PROBE: usize = 128 << 10;
 
-/// More slices than this in one pwritev are refused by Linux.
+/// Linux rejects more slices than this in one `pwritev`.
 const MAX_SLICES: usize = 1024;
 const SYNC_THREADS: usize = 8;
 const READ_THREADS: usize = 4;
@@ -28,9 +28,9 @@ const MAINTENANCE_THREADS: usize = 2;
 /// One for the log and one for a snapshot.
 const CONSENSUS_THREADS: usize = 2;
 const COMPUTE_THREADS: usize = 2;
-/// Without a free descriptor an operation tries again so often, ...
+/// How often an operation is retried when no file descriptor is free.
 const DESCRIPTOR_TRIES: u32 = 500;
-/// ... so long after the last time.
+/// The pause between these retries.
 const DESCRIPTOR_PAUSE: Duration = Duration::from_millis(20);
 
 /// Files of the operating system, with lazily started threads for submitted jobs.
@@ -58,8 +58,8 @@ impl RealDisk {
         }
     }
 
-    /// Runs `open`, which needs a file descriptor. Where the process has none left, others are closed, or this waits until they are: that is
-    /// back-pressure, and no failure of the disk. Nobody waits on a disk that has no relief.
+    /// Runs `open`, which needs a file descriptor. If the process has none left, this closes unused files or waits
+    /// until some are closed. That is back-pressure, not a disk failure. Without a relief callback it does not wait.
     fn with_descriptor<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
         for _ in 0..DESCRIPTOR_TRIES {
             match open() {
@@ -132,7 +132,7 @@ impl Disk for RealDisk {
     fn write_private_file(&self, path: &Path, data: &[u8]) -> io::Result<()> {
         let mut temp = path.as_os_str().to_owned();
         temp.push(".tmp");
-        // One that is there keeps its mode.
+        // An existing file would keep its mode.
         let _ = fs::remove_file(&temp);
         let options = || File::options().write(true).create_new(true).mode(0o600).open(&temp);
         let file = self.with_descriptor(options)?;
@@ -255,7 +255,7 @@ impl DiskFile for RealFile {
             Advice::DontNeed => rustix::fs::Advice::DontNeed,
             Advice::Sequential => rustix::fs::Advice::Sequential,
         };
-        // Only a hint: a file system that does not know it changes nothing.
+        // It is only a hint, so an unsupporting file system is no error.
         let _ = rustix::fs::fadvise(&self.file, offset, NonZeroU64::new(len), advice);
     }
 
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_lock_is_refused_until_the_first_is_dropped() {
+    fn a_second_lock_fails_until_the_first_is_dropped() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(".lock");
         let disk = RealDisk::new();
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_job_gives_its_value_and_a_panicking_one_is_told() {
+    async fn a_job_returns_its_value_or_reports_its_panic() {
         let disk = RealDisk::new();
         assert_eq!(crate::disk::run(&disk, IoClass::Append { lane: 3 }, || 42).await, Ok(42));
         let lost: Result<(), _> = crate::disk::run(&disk, IoClass::Sync, || panic!("expected by the test")).await;

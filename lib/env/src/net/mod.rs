@@ -13,7 +13,7 @@ pub use self::socket::{TcpListener, TcpStream};
 use crate::disk::DiskFile;
 use crate::sim::SimHost;
 
-/// One sendfile call moves at most this, so that a large answer leaves the runtime's thread to others now and then.
+/// The maximum size of one sendfile call, so that a large response regularly yields the runtime's thread.
 const SENDFILE_CHUNK: u64 = 512 * 1024;
 
 /// Binds a listener (call it on a runtime) with `SO_REUSEADDR`, `SO_KEEPALIVE` and a deep backlog.
@@ -23,7 +23,7 @@ pub fn listen(address: SocketAddr, backlog: u32) -> io::Result<TcpListener> {
     }
     let socket = if address.is_ipv4() { tokio::net::TcpSocket::new_v4()? } else { tokio::net::TcpSocket::new_v6()? };
     socket.set_reuseaddr(true)?;
-    // Accepted sockets inherit it: a peer whose machine vanished is noticed in the end.
+    // Accepted sockets inherit it, so a peer whose machine has vanished is eventually detected.
     socket.set_keepalive(true)?;
     socket.bind(address)?;
     socket.listen(backlog).map(|listener| TcpListener(Backend::Real(listener)))
@@ -40,8 +40,8 @@ pub fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-/// Whether the peer has closed its side of the connection, for as far as the system has told so far. What it sent before
-/// may be unread still.
+/// Whether the system has reported that the peer closed its side of the connection. Data that it sent earlier may still
+/// be unread.
 pub async fn is_read_closed(stream: &TcpStream) -> bool {
     let stream = match &stream.0 {
         Backend::Real(real) => real,
@@ -56,10 +56,10 @@ pub async fn is_read_closed(stream: &TcpStream) -> bool {
     }
 }
 
-/// Sends `len` bytes of `file` from `offset` without copying them through the process. Fails with `Unsupported` for a simulated file
-/// on a real socket, and with `UnexpectedEof` where the file was cut meanwhile: then the peer has part of an answer and the
-/// connection must be closed. Pages that are not in memory block the calling thread: have cold ranges read ahead first. `progress` grows by
-/// what is sent, for those who watch over it.
+/// Sends `len` bytes of `file` from `offset` without copying them through the process. Fails with `Unsupported` for a
+/// simulated file on a real socket. Fails with `UnexpectedEof` if the file was truncated meanwhile; the peer then has a
+/// partial response, and the connection must be closed. Pages that are not in memory block the calling thread, so read
+/// cold ranges ahead first. `progress` counts the bytes sent, for stall detection.
 pub async fn sendfile(
     stream: &TcpStream,
     file: &dyn DiskFile,

@@ -1,4 +1,6 @@
-//! A disk in memory that forgets at a crash what was not synced, and fails when told to.
+//! An in-memory disk that loses unsynced data in a crash, and supports fault injection.
+
+mod file_system;
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -10,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
-use super::file_system::SimFileSystem;
+use self::file_system::SimFileSystem;
 use super::tree::{DirOp, Node, State, has_parent};
 use crate::disk::{
     Advice, DirEntry, Disk, DiskFile, DiskLock, FileKind, FileSystem, Gate, IoClass, Job, Metadata, OpenOptions, Relief,
@@ -21,21 +23,21 @@ use crate::time::Duration;
 /// Faults to inject. All off by default.
 #[derive(Debug, Clone, Default)]
 pub struct SimFaults {
-    /// Bytes the disk holds; a write past it is cut short and then fails with ENOSPC.
+    /// The disk's size in bytes. A write past it is partial, and then fails with ENOSPC.
     pub capacity: Option<u64>,
-    /// The next so many writes fail with EIO.
+    /// This many of the next writes fail with EIO.
     pub fail_writes: u32,
-    /// The next so many syncs of files, directories or the whole file system fail with EIO.
+    /// This many of the next syncs of files, directories or the whole file system fail with EIO.
     pub fail_syncs: u32,
-    /// The next so many reads fail with EIO.
+    /// This many of the next reads fail with EIO.
     pub fail_reads: u32,
-    /// Writes are cut short now and then; the caller has to go on.
+    /// Some writes are partial, so the caller must write the rest.
     pub short_writes: bool,
-    /// Syncs say they succeeded and do nothing: for showing that a test notices.
+    /// Syncs succeed without doing anything, to show that a test detects lost data.
     pub ignore_syncs: bool,
-    /// The next so many writes fail with ENOSPC, whatever space there was when it was asked for.
+    /// This many of the next writes fail with ENOSPC, regardless of the reported free space.
     pub refuse_writes: u32,
-    /// The next so many truncations fail with ENOSPC, as they may on file systems that never overwrite.
+    /// This many of the next truncations fail with ENOSPC, as they may on copy-on-write file systems.
     pub refuse_truncations: u32,
     /// Append jobs wait while this is set: a disk that hangs.
     pub stall_appends: bool,
@@ -66,7 +68,7 @@ pub(super) struct Inner {
     relief: Mutex<ReliefSlot>,
 }
 
-/// What frees descriptors.
+/// The callback that frees descriptors.
 #[derive(Default)]
 struct ReliefSlot(Option<Relief>);
 
@@ -103,8 +105,8 @@ impl SimDisk {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Power loss. This disk fails every operation and runs no job from now on; the answer is the disk the next start finds. Faults that
-    /// were set stay set.
+    /// Simulates a power loss. From now on this disk fails every operation and runs no job. Returns the disk that the
+    /// next start finds, with the same faults.
     pub fn crash(&self, seed: u64) -> Self {
         self.inner.dead.store(true, Ordering::SeqCst);
         let rng = SeededRng::new(seed);
@@ -128,7 +130,7 @@ impl SimDisk {
         self.inner.open.load(Ordering::SeqCst)
     }
 
-    /// Starts to keep the trace as text.
+    /// Starts recording the trace as text.
     pub fn keep_trace(&self) {
         self.inner.trace.lock().lines.get_or_insert_default();
     }
@@ -176,7 +178,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Whether one more file may be opened, once relief has done what it can.
+    /// Checks that another file may be opened, after calling the relief callback if necessary.
     fn check_descriptors(&self) -> io::Result<()> {
         let Some(max) = self.faults.lock().max_open else { return Ok(()) };
         while self.open.load(Ordering::SeqCst) >= max {
@@ -188,7 +190,7 @@ impl Inner {
     }
 
     /// How much of `len` bytes at `offset` of a file with `size` bytes fits.
-    fn room(&self, state: &State, size: u64, offset: u64, len: u64) -> io::Result<u64> {
+    fn fitting_len(&self, state: &State, size: u64, offset: u64, len: u64) -> io::Result<u64> {
         let Some(capacity) = self.faults.lock().capacity else { return Ok(len) };
         let growth_left = capacity.saturating_sub(state.used());
         let fits = (size + growth_left).saturating_sub(offset).min(len);
@@ -329,7 +331,7 @@ impl Disk for SimDisk {
             let mut state = self.inner.state.lock();
             state.sync_dir(path);
             if self.inner.faults.lock().capacity.is_some() {
-                // What was removed gives its space back.
+                // Frees the space of the removed files.
                 state.collect();
             }
         }
@@ -433,7 +435,7 @@ impl DiskFile for SimFile {
         let short = self.inner.faults.lock().short_writes && self.inner.rng.below(4) == 0;
         let mut state = self.inner.state.lock();
         let size = state.inodes.get(&self.id).map_or(0, |inode| inode.current.len() as u64);
-        let mut fits = self.inner.room(&state, size, offset, data.len() as u64)? as usize;
+        let mut fits = self.inner.fitting_len(&state, size, offset, data.len() as u64)? as usize;
         if short && fits > 1 {
             fits = 1 + self.inner.rng.below(fits as u64 - 1) as usize;
         }

@@ -1,7 +1,6 @@
 //! Simulated time, disk and network for seeded tests of whole nodes. Use under a current-thread tokio runtime with its clock paused.
 
 mod disk;
-mod file_system;
 mod network;
 mod tree;
 
@@ -42,7 +41,7 @@ impl Clock for SimClock {
     }
 }
 
-/// A simulated machine: clock, numbers and disk from one seed.
+/// A simulated machine: clock, random numbers and disk from one seed.
 #[derive(Debug, Clone)]
 pub struct SimEnv {
     /// The clock, to step it.
@@ -61,13 +60,13 @@ impl SimEnv {
         Self { clock: Arc::new(SimClock::new(1_700_000_000_000)), disk, rng }
     }
 
-    /// What the code under test gets.
+    /// The environment for the code under test.
     pub fn env(&self) -> Env {
         Env { clock: self.clock.clone(), rng: self.rng.clone(), disk: self.disk.clone() }
     }
 
-    /// Power loss: the old disk refuses everything from now on; the new machine has what was durable, plus whatever part of the rest the
-    /// seed lets survive.
+    /// Simulates a power loss. From now on the old disk fails every operation. The new machine has all durable data,
+    /// and a seeded subset of the rest.
     pub fn crash(&self) -> Self {
         let disk = Arc::new(self.disk.crash(self.rng.next_u64()));
         Self { clock: self.clock.clone(), disk, rng: self.rng.clone() }

@@ -97,7 +97,7 @@ impl State {
     }
 }
 
-/// See the module. Cheap to clone.
+/// A simulated TCP network. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct SimNetwork(Arc<Mutex<State>>);
 

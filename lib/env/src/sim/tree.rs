@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::rng::{Rng, SeededRng};
 
-/// Pieces in which an unsynced write survives or not.
+/// The unit in which an unsynced write survives or is lost.
 const SECTOR: usize = 512;
 
 /// A change of a file's content that is not durable yet.
@@ -15,7 +15,7 @@ pub(super) enum FileOp {
     Truncate { len: usize },
 }
 
-/// A file: what readers see, what a crash leaves, and the difference.
+/// A file: its visible content, its durable content, and the unsynced changes between them.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Inode {
     pub(super) current: Vec<u8>,
@@ -110,7 +110,7 @@ impl DirOp {
 
 pub(super) type Tree = BTreeMap<PathBuf, Node>;
 
-/// All of the disk.
+/// The whole state of the disk.
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub(super) tree: Tree,
@@ -141,7 +141,7 @@ impl State {
         }
     }
 
-    /// Everything that was written or changed is durable.
+    /// Makes all writes and changes durable.
     pub(super) fn sync_all(&mut self) {
         for op in std::mem::take(&mut self.journal) {
             apply(&mut self.durable_tree, &op);
@@ -155,7 +155,7 @@ impl State {
         self.inodes.values().map(|inode| inode.current.len() as u64).sum()
     }
 
-    /// Forgets the content of files that nothing names any more, not even after a crash.
+    /// Drops the content of files that no directory entry refers to, not even after a crash.
     pub(super) fn collect(&mut self) {
         let mut named = std::collections::BTreeSet::new();
         for node in self.tree.values().chain(self.durable_tree.values()) {
@@ -181,7 +181,7 @@ impl State {
                 apply(&mut tree, op);
             }
         }
-        // A directory may be durable before its own entry in the directory above is; without that entry its content is out of reach.
+        // A directory may be durable before its entry in its parent is. Without that entry its content is unreachable.
         let all = tree.clone();
         tree.retain(|path, _| path.ancestors().skip(1).all(|dir| is_root(dir) || all.get(dir) == Some(&Node::Dir)));
         let keep_per_mille = *[0, 500, 950, 1000].get(rng.below(4) as usize).unwrap_or(&0);
@@ -197,7 +197,7 @@ impl State {
     }
 }
 
-/// Whether `path` has a directory to be in.
+/// Whether the parent directory of `path` exists.
 pub(super) fn has_parent(tree: &Tree, path: &Path) -> bool {
     match path.parent() {
         None => true,

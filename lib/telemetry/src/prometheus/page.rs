@@ -20,7 +20,7 @@ crate::metrics! {
     OMITTED = Gauge "levada_metrics_omitted_series" [];
 }
 
-/// The most series that one metric may have.
+/// The maximum number of series of one metric.
 #[derive(Clone, Copy, Debug)]
 pub struct SeriesLimits {
     /// For metrics with [`Limit::Partition`].

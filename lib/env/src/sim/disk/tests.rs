@@ -1,4 +1,4 @@
-//! That the simulated disk loses what it may lose and nothing else.
+//! Tests that the simulated disk loses only unsynced data.
 
 use super::*;
 
@@ -77,7 +77,7 @@ fn an_atomic_replacement_is_old_or_new_never_torn() {
 }
 
 #[test]
-fn a_full_disk_takes_part_of_a_write_and_then_refuses() {
+fn a_full_disk_writes_partially_and_then_fails() {
     let disk = disk();
     disk.faults(|faults| faults.capacity = Some(10));
     let file = disk.open(Path::new("/d/f"), OpenOptions::CREATE).unwrap();

@@ -3,7 +3,7 @@
 use levada_tls::KeyStore;
 use proptest::{collection::vec, prelude::*, sample::Index};
 
-const CLIENT: &[u8] = include_bytes!("data/client.jks");
+const CLIENT: &[u8] = include_bytes!("../data/client.jks");
 /// The magic number, without which the file goes to the reader of another format.
 const MAGIC_LEN: usize = 4;
 

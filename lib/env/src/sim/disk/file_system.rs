@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::disk::Inner;
+use super::Inner;
 use crate::disk::FileSystem;
 
 #[derive(Debug)]
@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_there_before_survives_and_what_came_after_may_not() {
+    fn only_writes_before_a_sync_are_durable() {
         let mut lost = 0;
         for seed in 0..50 {
             let disk = SimDisk::new(1);

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-const TEST: &str = "each_source_gives_its_credentials";
+const TEST: &str = "credentials::each_source_gives_its_credentials";
 /// The SHA-1 of the profile's `sso_start_url`.
 const SSO_CACHE_FILE: &str = ".aws/sso/cache/24259bbb4f9566835fa614515705228e45bf6f67.json";
 const PROFILES: &str = r#"

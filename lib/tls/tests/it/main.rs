@@ -1,0 +1,3 @@
+//! Integration tests of the TLS library, in one executable.
+
+mod jks;
