@@ -22,15 +22,15 @@ use levada_wire::{
 };
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-/// Timestamp that asks for the log start offset.
+/// The special timestamp that selects the log start offset.
 pub const EARLIEST: i64 = -2;
-/// Timestamp that asks for the end offset.
+/// The special timestamp that selects the end offset.
 pub const LATEST: i64 = -1;
 
 /// A described group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
-    /// State, in Kafka's words.
+    /// Kafka's name of the group state.
     pub state: String,
     /// Client id of each member.
     pub members: Vec<String>,
@@ -44,12 +44,12 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// Calls get `deadline` each, retries included.
+    /// Each call has `deadline` to complete, including retries.
     pub fn new(transport: Arc<dyn Transport>, deadline: Duration) -> Self {
         Self { transport, deadline }
     }
 
-    /// Creates a topic; `None` leaves a count to the broker. `Ok(false)` when it exists already.
+    /// Creates a topic; `None` selects the broker's default count. Returns `Ok(false)` if it already exists.
     pub async fn create_topic(
         &self,
         name: &str,
@@ -72,31 +72,31 @@ impl Admin {
             validate_only: false,
         };
         retrying(self.deadline, || async {
-            let answer = call(&*self.transport, request.clone(), self.deadline).await?;
-            let result = answer.topics.into_iter().next();
+            let response = call(&*self.transport, request.clone(), self.deadline).await?;
+            let result = response.topics.into_iter().next();
             let result = result.ok_or(ClientError::WrongAnswer { api: ApiKey::CreateTopics })?;
             match ErrorCode::from_code(result.error_code) {
                 Some(ErrorCode::None) => Ok(true),
                 Some(ErrorCode::TopicAlreadyExists) => Ok(false),
-                _ => Err(ClientError::refused(format!("topic {name}"), result.error_code, result.error_message)),
+                _ => Err(ClientError::rejected(format!("topic {name}"), result.error_code, result.error_message)),
             }
         })
         .await
     }
 
-    /// Deletes a topic with all its records. `Ok(false)` when there is none.
+    /// Deletes a topic with all its records. Returns `Ok(false)` if it does not exist.
     pub async fn delete_topic(&self, name: &str) -> Result<bool, ClientError> {
         let topics = vec![DeleteTopicState { name: Some(name.to_owned()), ..Default::default() }];
         let request =
             DeleteTopicsRequest { topics, timeout_ms: self.deadline.as_millis() as i32, ..Default::default() };
         retrying(self.deadline, || async {
-            let answer = call(&*self.transport, request.clone(), self.deadline).await?;
-            let result = answer.responses.into_iter().next();
+            let response = call(&*self.transport, request.clone(), self.deadline).await?;
+            let result = response.responses.into_iter().next();
             let result = result.ok_or(ClientError::WrongAnswer { api: ApiKey::DeleteTopics })?;
             match ErrorCode::from_code(result.error_code) {
                 Some(ErrorCode::None) => Ok(true),
                 Some(ErrorCode::UnknownTopicOrPartition) => Ok(false),
-                _ => Err(ClientError::refused(format!("topic {name}"), result.error_code, result.error_message)),
+                _ => Err(ClientError::rejected(format!("topic {name}"), result.error_code, result.error_message)),
             }
         })
         .await
@@ -122,17 +122,17 @@ impl Admin {
             configuration_keys: Some(keys.iter().map(|key| (*key).to_owned()).collect()),
         };
         let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-        let answer = retrying(self.deadline, || call(&*self.transport, request.clone(), self.deadline)).await?;
+        let response = retrying(self.deadline, || call(&*self.transport, request.clone(), self.deadline)).await?;
         let mut configs = Vec::new();
-        for result in answer.results {
+        for result in response.results {
             check(|| format!("topic {name}"), result.error_code, result.error_message)?;
             configs.extend(result.configs.into_iter().filter_map(|config| Some((config.name, config.value?))));
         }
         Ok(configs)
     }
 
-    /// Offset of each partition at a timestamp ([`EARLIEST`], [`LATEST`] or milliseconds; -1 when
-    /// nothing is that late), in order.
+    /// The offset of each partition at a timestamp ([`EARLIEST`], [`LATEST`] or milliseconds), in order; -1 if no
+    /// record is that late.
     pub async fn list_offsets(
         &self,
         partitions: &[(Arc<str>, i32)],
@@ -154,11 +154,11 @@ impl Admin {
             timeout_ms: self.deadline.as_millis() as i32,
         };
         retrying(self.deadline, || async {
-            let answer = call(&*self.transport, request.clone(), self.deadline).await?;
+            let response = call(&*self.transport, request.clone(), self.deadline).await?;
             let of_topic = |topic: ListOffsetsTopicResponse| {
                 topic.partitions.into_iter().map(move |found| ((topic.name.clone(), found.partition_index), found))
             };
-            let found: HashMap<_, _> = answer.topics.into_iter().flat_map(of_topic).collect();
+            let found: HashMap<_, _> = response.topics.into_iter().flat_map(of_topic).collect();
             let offset = |(topic, partition): &(Arc<str>, i32)| {
                 let found = found
                     .get(&(topic.to_string(), *partition))
@@ -171,15 +171,15 @@ impl Admin {
         .await
     }
 
-    /// Deletes the records below `offset`; the new log start offset.
+    /// Deletes the records below `offset`, and returns the new log start offset.
     pub async fn delete_records(&self, topic: &str, partition: i32, offset: i64) -> Result<i64, ClientError> {
         let partitions = vec![DeleteRecordsPartition { partition_index: partition, offset }];
         let request = DeleteRecordsRequest {
             topics: vec![DeleteRecordsTopic { name: topic.to_owned(), partitions }],
             timeout_ms: self.deadline.as_millis() as i32,
         };
-        let answer = call(&*self.transport, request, self.deadline).await?;
-        let result = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
+        let response = call(&*self.transport, request, self.deadline).await?;
+        let result = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
         let result = result.ok_or(ClientError::WrongAnswer { api: ApiKey::DeleteRecords })?;
         check(|| format!("{topic}-{partition}"), result.error_code, None)?;
         Ok(result.low_watermark)
@@ -189,8 +189,8 @@ impl Admin {
     pub async fn describe_group(&self, group: &str) -> Result<Option<Group>, ClientError> {
         let request = DescribeGroupsRequest { groups: vec![group.to_owned()], ..Default::default() };
         retrying(self.deadline, || async {
-            let answer = call(&*self.transport, request.clone(), self.deadline).await?;
-            let Some(found) = answer.groups.into_iter().next() else { return Ok(None) };
+            let response = call(&*self.transport, request.clone(), self.deadline).await?;
+            let Some(found) = response.groups.into_iter().next() else { return Ok(None) };
             if ErrorCode::from_code(found.error_code) == Some(ErrorCode::GroupIdNotFound) || found.group_state == "Dead"
             {
                 return Ok(None);
@@ -202,12 +202,12 @@ impl Admin {
         .await
     }
 
-    /// Deletes a group without members. `Ok(false)` when there is none.
+    /// Deletes a group without members. Returns `Ok(false)` if it does not exist.
     pub async fn delete_group(&self, group: &str) -> Result<bool, ClientError> {
         let request = DeleteGroupsRequest { groups_names: vec![group.to_owned()] };
         retrying(self.deadline, || async {
-            let answer = call(&*self.transport, request.clone(), self.deadline).await?;
-            let code = answer.results.first().map_or(0, |result| result.error_code);
+            let response = call(&*self.transport, request.clone(), self.deadline).await?;
+            let code = response.results.first().map_or(0, |result| result.error_code);
             if ErrorCode::from_code(code) == Some(ErrorCode::GroupIdNotFound) {
                 return Ok(false);
             }
@@ -226,12 +226,12 @@ impl Admin {
         let topics = by_topic(partitions.iter().map(entry)).into_iter().map(topic).collect();
         let request = OffsetDeleteRequest { group_id: group.to_owned(), topics };
         retrying(self.deadline, || async {
-            let answer = call(&*self.transport, request.clone(), self.deadline).await?;
-            if ErrorCode::from_code(answer.error_code) == Some(ErrorCode::GroupIdNotFound) {
+            let response = call(&*self.transport, request.clone(), self.deadline).await?;
+            if ErrorCode::from_code(response.error_code) == Some(ErrorCode::GroupIdNotFound) {
                 return Ok(());
             }
-            check(|| format!("group {group}"), answer.error_code, None)?;
-            for partition in answer.topics.iter().flat_map(|topic| &topic.partitions) {
+            check(|| format!("group {group}"), response.error_code, None)?;
+            for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
                 check(|| format!("group {group}"), partition.error_code, None)?;
             }
             Ok(())

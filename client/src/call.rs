@@ -1,4 +1,4 @@
-//! One request, typed, with a deadline; and retries for what a broker can't serve yet.
+//! Typed requests with a deadline, and retries after retriable errors.
 
 use crate::{ClientError, Transport};
 use levada_backoff::Backoff;
@@ -8,19 +8,19 @@ use std::time::Duration;
 
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
 
-/// Sends `request` and takes its response out of the response.
+/// Sends `request`, and converts the response to the matching type.
 pub async fn call<R: TypedRequest>(
     transport: &dyn Transport,
     request: R,
     deadline: Duration,
 ) -> Result<R::Response, ClientError> {
-    let answer = time::timeout(deadline, transport.call(request.into()))
+    let response = time::timeout(deadline, transport.call(request.into()))
         .await
         .map_err(|_| ClientError::Timeout { api: R::KEY, after: deadline })??;
-    R::Response::try_from(answer).map_err(|_| ClientError::WrongAnswer { api: R::KEY })
+    R::Response::try_from(response).map_err(|_| ClientError::WrongAnswer { api: R::KEY })
 }
 
-/// Tries again, with growing waits, while the error is retriable and time is left.
+/// Retries with exponential back-off while the error is retriable and the deadline has not passed.
 pub(crate) async fn retrying<T, F>(deadline: Duration, attempt: impl FnMut() -> F) -> Result<T, ClientError>
 where
     F: Future<Output = Result<T, ClientError>>,
@@ -28,9 +28,9 @@ where
     retrying_if(ClientError::is_retriable, deadline, attempt).await
 }
 
-/// Tries again, with growing waits, while `is_worth_it` says so of the error and time is left.
+/// Retries with exponential back-off while `should_retry` accepts the error and the deadline has not passed.
 pub(crate) async fn retrying_if<T, F>(
-    is_worth_it: fn(&ClientError) -> bool,
+    should_retry: fn(&ClientError) -> bool,
     deadline: Duration,
     mut attempt: impl FnMut() -> F,
 ) -> Result<T, ClientError>
@@ -42,7 +42,7 @@ where
     loop {
         let wait = RETRY_BACKOFF.delay(retries);
         match attempt().await {
-            Err(error) if is_worth_it(&error) && Instant::now() + wait < end => {
+            Err(error) if should_retry(&error) && Instant::now() + wait < end => {
                 time::sleep(wait).await;
                 retries += 1;
             }

@@ -10,7 +10,7 @@ pub enum ClientError {
     /// No response came.
     #[error(transparent)]
     Transport(#[from] TransportError),
-    /// No response within the deadline; whether the request was carried out is unknown.
+    /// No response arrived within the deadline. The request may or may not have been executed.
     #[error("{api} got no response within {} ms", after.as_millis())]
     Timeout {
         /// API.
@@ -18,20 +18,20 @@ pub enum ClientError {
         /// The deadline.
         after: Duration,
     },
-    /// The response belongs to another API, or lacks what was asked about.
+    /// The response belongs to another API, or lacks a requested entry.
     #[error("{api} got a response of another type")]
     WrongAnswer {
         /// API.
         api: ApiKey,
     },
-    /// The broker rejected.
+    /// The broker rejected the request.
     #[error("{subject}: {}{}", code.name(), detail(message.as_ref()))]
     Refused {
         /// What it is about, for example `topic t`.
         subject: String,
         /// Kafka's error.
         code: ErrorCode,
-        /// The broker's own text.
+        /// The broker's error message.
         message: Option<String>,
     },
     /// A record batch in a response is damaged.
@@ -54,19 +54,19 @@ pub enum ClientError {
         /// Partition.
         partition: i32,
     },
-    /// The log ends before the offset that its reader keeps itself.
+    /// The log ends before the offset that the reader sought.
     #[error("{topic}-{partition} ends at offset {end}, and offset {offset} is the next to read")]
     PastEnd {
         /// Topic.
         topic: String,
         /// Partition.
         partition: i32,
-        /// Where to read on.
+        /// The offset that was sought.
         offset: i64,
         /// End of the log, exclusive.
         end: i64,
     },
-    /// There is no such topic, or none looked up yet.
+    /// The topic does not exist, or has not been looked up yet.
     #[error("topic {topic} does not exist")]
     UnknownTopic {
         /// Topic.
@@ -77,10 +77,10 @@ pub enum ClientError {
     UnknownPartition {
         /// Topic.
         topic: String,
-        /// Partition asked for.
+        /// The requested partition.
         partition: i32,
     },
-    /// One record is larger than its topic takes.
+    /// A record exceeds its topic's size limit.
     #[error("a record of {size} bytes for topic {topic} is above the limit of {limit} bytes; raise max.message.bytes")]
     RecordTooLarge {
         /// Topic.
@@ -90,10 +90,11 @@ pub enum ClientError {
         /// The limit.
         limit: usize,
     },
-    /// The call does not fit the state of the transaction, or the cluster has no transactions for this client.
+    /// The call is invalid in the current transaction state, or the cluster does not support this client's
+    /// transactions.
     #[error("{0}")]
     Transaction(&'static str),
-    /// The owner of this handle lost its right to write.
+    /// The owner of this handle was fenced, and may no longer write.
     #[error("the owner of this handle was revoked")]
     Revoked,
 }
@@ -103,12 +104,12 @@ fn detail(message: Option<&String>) -> String {
 }
 
 impl ClientError {
-    pub(crate) fn refused(subject: impl Into<String>, code: i16, message: Option<String>) -> Self {
+    pub(crate) fn rejected(subject: impl Into<String>, code: i16, message: Option<String>) -> Self {
         let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
         Self::Refused { subject: subject.into(), code, message }
     }
 
-    /// Kafka's error, if the broker gave one.
+    /// Kafka's error code, if the broker returned one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused { code, .. } => Some(*code),
@@ -131,7 +132,7 @@ impl ClientError {
         )
     }
 
-    /// Whether the coordinator is moving, loading or out of reach: the same call works as soon as there is one.
+    /// Whether the coordinator is moving, loading or unreachable. The same call works once it is available.
     pub(crate) fn is_coordinator_moving(&self) -> bool {
         match self {
             Self::Transport(error) => error.is_retriable(),
@@ -156,5 +157,5 @@ impl ClientError {
 
 /// `Ok` for code 0.
 pub(crate) fn check(subject: impl FnOnce() -> String, code: i16, message: Option<String>) -> Result<(), ClientError> {
-    if code == 0 { Ok(()) } else { Err(ClientError::refused(subject(), code, message)) }
+    if code == 0 { Ok(()) } else { Err(ClientError::rejected(subject(), code, message)) }
 }

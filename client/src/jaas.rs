@@ -1,8 +1,8 @@
-//! `sasl.jaas.config`: one line of Java's login configuration, `CLASS required key="value" ... ;`.
+//! Parses `sasl.jaas.config`, a JAAS entry of the form `CLASS required key="value" ... ;`.
 
 use std::collections::BTreeMap;
 
-/// What such a line says.
+/// A parsed JAAS entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct JaasEntry {
     /// The last part of the class's name, such as `PlainLoginModule`.
@@ -11,7 +11,7 @@ pub struct JaasEntry {
     pub options: BTreeMap<String, String>,
 }
 
-/// Reads a line. The error says what is wrong without a value of it.
+/// Parses an entry. The error describes the problem without quoting any value.
 pub fn parse_jaas(text: &str) -> Result<JaasEntry, String> {
     let mut words = words(text)?.into_iter();
     let class = words.next().ok_or("it is empty")?;
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_without_the_secret() {
+    fn errors_omit_the_secret() {
         for bad in [
             "",
             "A",

@@ -1,8 +1,8 @@
 //! A Kafka client over any [`Transport`]: producer, consumer with group membership, admin.
 //!
-//! Used by the Connect worker, by the streams library, by tests and benches, and between nodes. What decides is pure
-//! state (sequencing, assignment, membership); what waits has a deadline. A transport is a way to one broker, or, as
-//! [`Cluster`], to all of them.
+//! Used by the Connect worker, by the streams library, by tests and benches, and between nodes. Decisions (sequencing,
+//! assignment, membership) are pure state, and every wait has a deadline. A transport reaches one broker, or, as a
+//! [`Cluster`], all of them.
 
 pub mod admin;
 mod call;
@@ -10,6 +10,7 @@ pub mod cluster;
 pub mod consumer;
 mod error;
 mod fetch;
+mod group_metadata;
 pub mod jaas;
 pub mod metadata;
 pub mod offsets;

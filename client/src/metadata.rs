@@ -1,4 +1,4 @@
-//! What a client knows of topics.
+//! Topic metadata lookups.
 
 use crate::{ClientError, Transport, call::call};
 use levada_wire::{
@@ -8,7 +8,7 @@ use levada_wire::{
 use std::{sync::Arc, time::Duration};
 use uuid::Uuid;
 
-/// A topic as metadata tells it.
+/// The metadata of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
     /// Name.
@@ -17,12 +17,12 @@ pub struct Topic {
     pub id: Uuid,
     /// Partition count.
     pub partitions: i32,
-    /// Whether it is one of the broker's own.
+    /// Whether it is an internal topic of the broker.
     pub internal: bool,
 }
 
-/// Looks topics up by name; missing ones are skipped, or created where `create` and the broker
-/// allow it. An empty list asks for all topics.
+/// Looks up topics by name; an empty list selects all. Missing topics are skipped, or created if `create` is set and
+/// the broker allows it.
 pub async fn topics(
     transport: &dyn Transport,
     names: &[&str],
@@ -49,9 +49,9 @@ fn read(response: MetadataResponse) -> Result<Vec<Topic>, ClientError> {
                 partitions: topic.partitions.len() as i32,
                 internal: topic.is_internal,
             }),
-            // Being created, or not there: the caller looks again later.
+            // The topic is missing or still being created. The caller retries later.
             Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::LeaderNotAvailable | ErrorCode::UnknownTopicId) => {}
-            _ => return Err(ClientError::refused(format!("topic {name}"), topic.error_code, None)),
+            _ => return Err(ClientError::rejected(format!("topic {name}"), topic.error_code, None)),
         }
     }
     Ok(topics)

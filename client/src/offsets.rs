@@ -24,24 +24,24 @@ pub struct CommittedOffset {
     pub partition: i32,
     /// The next offset to consume.
     pub offset: i64,
-    /// Text beside it.
+    /// The metadata string of the commit.
     pub metadata: String,
 }
 
-/// Who commits: a member of a generation, or nobody (`generation` -1), which a group without
-/// members accepts.
+/// The identity of a commit: a member of a generation, or no member (`generation` -1), which only an empty group
+/// accepts.
 #[derive(Clone, Debug)]
 pub struct Committer {
     /// Group.
     pub group: String,
-    /// Member id, empty for nobody.
+    /// The member id; empty without a membership.
     pub member: String,
-    /// Generation, -1 for nobody.
+    /// The generation; -1 without a membership.
     pub generation: i32,
 }
 
-/// What a group has committed, for the partitions asked about or, with `None`, for all. Partitions
-/// without a commit are skipped. `names` gives the names of topic ids. Tries again while the coordinator moves or loads.
+/// Fetches a group's committed offsets for the given partitions, or for all with `None`. Partitions without a commit
+/// are skipped. `names` maps topic ids to names. Retries while the coordinator moves or loads.
 pub async fn fetch(
     transport: &dyn Transport,
     group: &str,
@@ -62,16 +62,16 @@ pub(crate) async fn fetch_once(
     require_stable: bool,
     deadline: Duration,
 ) -> Result<Vec<CommittedOffset>, ClientError> {
-    let asked = |(topic, partition_indexes): (TopicName, Vec<i32>)| OffsetFetchRequestTopics {
+    let requested = |(topic, partition_indexes): (TopicName, Vec<i32>)| OffsetFetchRequestTopics {
         name: topic.name.to_string(),
         topic_id: topic.id,
         partition_indexes,
     };
-    let topics = partitions.map(|partitions| by_topic(partitions.iter().cloned()).into_iter().map(asked).collect());
-    let asked = OffsetFetchRequestGroup { group_id: group.to_owned(), topics, ..Default::default() };
-    let request = OffsetFetchRequest { groups: vec![asked], require_stable, ..Default::default() };
-    let answer = call(transport, request, deadline).await?;
-    let found = answer.groups.into_iter().next().ok_or(ClientError::WrongAnswer { api: ApiKey::OffsetFetch })?;
+    let topics = partitions.map(|partitions| by_topic(partitions.iter().cloned()).into_iter().map(requested).collect());
+    let requested = OffsetFetchRequestGroup { group_id: group.to_owned(), topics, ..Default::default() };
+    let request = OffsetFetchRequest { groups: vec![requested], require_stable, ..Default::default() };
+    let response = call(transport, request, deadline).await?;
+    let found = response.groups.into_iter().next().ok_or(ClientError::WrongAnswer { api: ApiKey::OffsetFetch })?;
     check(|| format!("group {group}"), found.error_code, None)?;
     let mut committed = Vec::new();
     for topic in found.topics {
@@ -95,7 +95,7 @@ pub(crate) async fn fetch_once(
     Ok(committed)
 }
 
-/// The request that commits `offsets`; all of them by this one request.
+/// Builds one request that commits all of `offsets`.
 pub fn commit_request(committer: &Committer, offsets: &[(TopicName, i32, i64, String)]) -> OffsetCommitRequest {
     let entry = |(topic, partition, offset, metadata): &(TopicName, i32, i64, String)| {
         let entry = OffsetCommitRequestPartition {
@@ -121,7 +121,7 @@ pub fn commit_request(committer: &Committer, offsets: &[(TopicName, i32, i64, St
     }
 }
 
-/// Commits outside of a membership. Tries again while the coordinator moves or loads.
+/// Commits without a membership. Retries while the coordinator moves or loads.
 pub async fn commit(
     transport: &dyn Transport,
     committer: &Committer,
@@ -138,9 +138,9 @@ pub(crate) async fn commit_once(
     offsets: &[(TopicName, i32, i64, String)],
     deadline: Duration,
 ) -> Result<(), ClientError> {
-    let answer = call(transport, commit_request(committer, offsets), deadline).await?;
-    for topic in &answer.topics {
-        // From version 10 on, the answer names a topic by its id only.
+    let response = call(transport, commit_request(committer, offsets), deadline).await?;
+    for topic in &response.topics {
+        // From version 10 on, the response identifies a topic by its id only.
         let known = offsets.iter().find(|(known, ..)| known.is(&topic.name, topic.topic_id));
         let name = known.map_or(topic.name.as_str(), |(known, ..)| &*known.name);
         for partition in &topic.partitions {

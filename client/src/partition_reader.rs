@@ -1,24 +1,23 @@
-//! Reads partitions that its owner names, outside of any group: what Kafka's consumers do after `assign`. To restore state, to keep a
-//! copy of a topic, to look at records.
+//! Reads explicitly assigned partitions without a group, like a Kafka consumer after `assign`. Used to restore state,
+//! to mirror a topic and to inspect records.
 
 use crate::{
     ClientError, TopicName, Transport,
     admin::{Admin, EARLIEST, LATEST},
-    consumer::{Lost, Taken, assignor::TopicPartition},
-    fetch::{Fetcher, Position},
+    fetch::{Fetcher, Lost, Position, Taken, TopicPartition},
     metadata,
 };
 use levada_wire::records::{Record, TimestampType};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-/// How a [`PartitionReader`] reads.
+/// The options of a [`PartitionReader`].
 #[derive(Clone, Copy, Debug)]
 pub struct ReaderOptions {
-    /// `fetch.max.bytes`; also the most that is handed out at once.
+    /// `fetch.max.bytes`; also the size limit of the records that are delivered at once.
     pub fetch_bytes: usize,
     /// `isolation.level`.
     pub read_committed: bool,
-    /// Deadline of a request, beside what it waits for records.
+    /// The timeout of a request, in addition to its wait for records.
     pub request_timeout: Duration,
 }
 
@@ -28,7 +27,7 @@ impl Default for ReaderOptions {
     }
 }
 
-/// See the module's documentation.
+/// Reads explicitly assigned partitions without a group, like a Kafka consumer after `assign`.
 pub struct PartitionReader {
     transport: Arc<dyn Transport>,
     admin: Admin,
@@ -37,7 +36,7 @@ pub struct PartitionReader {
 }
 
 impl PartitionReader {
-    /// A reader of nothing yet.
+    /// A reader without partitions.
     pub fn new(transport: Arc<dyn Transport>, options: ReaderOptions) -> Self {
         Self {
             admin: Admin::new(transport.clone(), options.request_timeout),
@@ -47,7 +46,7 @@ impl PartitionReader {
         }
     }
 
-    /// Reads these partitions instead of those before, each from an offset or, with `None`, from its start.
+    /// Replaces the assignment. Each partition is read from its offset, or from its start with `None`.
     pub async fn assign(&mut self, partitions: &[(Arc<str>, i32, Option<i64>)]) -> Result<(), ClientError> {
         let names: BTreeSet<&str> = partitions.iter().map(|(topic, ..)| &**topic).collect();
         let names: Vec<&str> = names.into_iter().collect();
@@ -70,8 +69,9 @@ impl PartitionReader {
         Ok(())
     }
 
-    /// Hands out records in order per partition: those of the last fetch that are left, or of a new one, which waits up to `max_wait`
-    /// for some. Says where each partition is after them. An error that [`ClientError::is_retriable`] passes by itself.
+    /// Delivers records, in order per partition: the rest of the last fetch, or a new fetch that waits up to
+    /// `max_wait`. Returns each partition's position after them. An error for which [`ClientError::is_retriable`] holds
+    /// is transient.
     pub async fn next(
         &mut self,
         max_wait: Duration,
@@ -87,7 +87,7 @@ impl PartitionReader {
         self.fetcher.take(usize::MAX, each)
     }
 
-    /// Moves a partition that is read; false where it is not.
+    /// Moves the position of a partition. Returns false if it is not assigned.
     pub fn seek(&mut self, topic: &str, partition: i32, offset: i64) -> bool {
         self.fetcher.seek(topic, partition, offset)
     }
@@ -104,8 +104,9 @@ impl PartitionReader {
         self.admin.list_offsets(&partitions, LATEST, self.options.read_committed).await
     }
 
-    /// As [`PartitionReader::end_offsets`], but open transactions count. A `read_committed` reader that gets there has every record that was
-    /// committed before this call, also those behind another producer's open transaction.
+    /// Like [`PartitionReader::end_offsets`], but includes open transactions. A `read_committed` reader that reaches
+    /// these offsets has every record that was committed before this call, including those after another producer's
+    /// open transaction.
     pub async fn high_watermarks(&self) -> Result<Vec<i64>, ClientError> {
         let partitions: Vec<TopicPartition> = self.fetcher.positions().iter().map(Position::key).collect();
         self.admin.list_offsets(&partitions, LATEST, false).await

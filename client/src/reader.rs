@@ -8,10 +8,10 @@ use crate::{
 use levada_wire::records::Record;
 use std::{sync::Arc, time::Duration};
 
-/// Bytes of a fetch, and of the records handed out at once.
+/// The size limit of a fetch, and of the records that are delivered at once.
 const FETCH_BYTES: usize = 1024 * 1024;
 
-/// See the module's documentation.
+/// Reads the committed records of all partitions of a topic, without a group.
 pub struct Reader {
     admin: Admin,
     fetcher: Fetcher,
@@ -35,21 +35,21 @@ impl Reader {
         Ok(Some(Self { admin, fetcher, deadline }))
     }
 
-    /// Position of each partition; 0 while it is looked up again because the log's start has passed it.
+    /// The position of each partition; 0 while it is being reset because it fell below the log start offset.
     pub fn positions(&self) -> Vec<(i32, i64)> {
         let positions = self.fetcher.positions().iter();
         positions.map(|position| (position.partition, position.offset.unwrap_or(0))).collect()
     }
 
-    /// End offset (exclusive) of each partition, in order. Open transactions count: the reader gets there when they have ended.
+    /// The end offset (exclusive) of each partition, in order. It includes open transactions, so the reader reaches it
+    /// only after they have ended.
     pub async fn end_offsets(&self) -> Result<Vec<i64>, ClientError> {
         let partitions: Vec<_> = self.fetcher.positions().iter().map(Position::key).collect();
         self.admin.list_offsets(&partitions, LATEST, false).await
     }
 
-    /// Hands out records, in order per partition: those of the last fetch that are left, or of a new one,
-    /// which waits up to `max_wait` for some. Not many at once: they are decompressed here, between the
-    /// other tasks of the runtime. A call that is dropped before its end loses none.
+    /// Delivers records, in order per partition: the rest of the last fetch, or a new fetch that waits up to
+    /// `max_wait`. The amount is limited, because decompression runs here on the async runtime. Cancel safe.
     pub async fn next(&mut self, max_wait: Duration, mut each: impl FnMut(i32, Record)) -> Result<(), ClientError> {
         let mut failed = None;
         if !self.fetcher.has_records() {
@@ -58,7 +58,7 @@ impl Reader {
         }
         if self.fetcher.has_records() {
             tokio::task::yield_now().await;
-            // No wait from here on: the caller may be dropped in one, and the position has passed these records.
+            // No await from here on: a cancellation would lose these records, since the position is already past them.
             self.fetcher.take(usize::MAX, |_, partition, _, record| each(partition, record))?;
             return Ok(());
         }

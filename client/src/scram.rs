@@ -1,4 +1,5 @@
-//! SCRAM (RFC 5802, RFC 7677): keys made of passwords, and the client's half of the exchange. The broker's half uses the same keys.
+//! SCRAM (RFC 5802, RFC 7677): key derivation from passwords, and the client's side of the exchange. The broker's side
+//! uses the same keys.
 
 use std::num::NonZeroU32;
 
@@ -16,7 +17,7 @@ pub enum ScramMechanism {
 }
 
 impl ScramMechanism {
-    /// Both.
+    /// All mechanisms.
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
     /// The name in SASL.
@@ -32,7 +33,7 @@ impl ScramMechanism {
         Self::ALL.into_iter().find(|mechanism| mechanism.name() == name)
     }
 
-    /// The number in Kafka's requests about SCRAM credentials.
+    /// The mechanism's code in Kafka's requests about SCRAM credentials.
     pub fn code(self) -> i8 {
         match self {
             Self::Sha256 => 1,
@@ -45,7 +46,7 @@ impl ScramMechanism {
         Self::ALL.into_iter().find(|mechanism| mechanism.code() == code)
     }
 
-    /// Bytes of a key.
+    /// The length of a key, in bytes.
     pub fn key_len(self) -> usize {
         self.digest().output_len()
     }
@@ -64,7 +65,7 @@ impl ScramMechanism {
         }
     }
 
-    /// HMAC of `text` by `key`.
+    /// The HMAC of `text` with `key`.
     pub fn sign(self, key: &[u8], text: &[u8]) -> Vec<u8> {
         hmac::sign(&hmac::Key::new(self.hmac(), key), text).as_ref().to_vec()
     }
@@ -123,7 +124,7 @@ impl ScramCredential {
         Self { mechanism, salt: salt.to_vec(), iterations, stored_key, server_key }
     }
 
-    /// Whether `proof` was made with the password, for the exchange that `auth_message` describes.
+    /// Whether `proof` was computed from the password, for the exchange that `auth_message` describes.
     pub fn proves(&self, auth_message: &str, proof: &[u8]) -> bool {
         let signature = self.mechanism.sign(&self.stored_key, auth_message.as_bytes());
         proof.len() == signature.len() && same(&self.mechanism.hash(&xor(proof, &signature)), &self.stored_key)
@@ -145,7 +146,7 @@ fn xor(a: &[u8], b: &[u8]) -> Vec<u8> {
     a.iter().zip(b).map(|(a, b)| a ^ b).collect()
 }
 
-/// Equality that takes as long wherever the difference is.
+/// Constant-time equality.
 pub fn same(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && a.iter().zip(b).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
 }
@@ -155,7 +156,7 @@ pub fn attribute(field: Option<&str>, name: char) -> Option<&str> {
     field?.strip_prefix(name)?.strip_prefix('=')
 }
 
-/// Most iterations that a broker may ask of this client: more would only hold it up.
+/// The maximum iteration count that a broker may request. More would only stall the client.
 const MAX_ITERATIONS: u32 = 10_000_000;
 
 /// The client's half of one exchange.
@@ -201,7 +202,7 @@ impl<'a> ScramClient<'a> {
         Ok(format!("{without_proof},p={}", BASE64_STANDARD.encode(xor(&client_key, &signature))))
     }
 
-    /// Whether the broker's last message shows that it knows the credential too.
+    /// Verifies the server signature in the broker's last message.
     pub(crate) fn finish(&self, server_final: &str) -> Result<(), String> {
         let signature = attribute(server_final.split(',').next(), 'v');
         match signature.and_then(|signature| BASE64_STANDARD.decode(signature).ok()) {
@@ -217,7 +218,7 @@ mod tests {
 
     /// The example of RFC 7677, section 3.
     #[test]
-    fn the_rfcs_example_comes_out() {
+    fn matches_the_example_of_rfc_7677() {
         let nonce = "rOprNGfwEbeRWgbNEkqO".to_owned();
         let mut client = ScramClient::new(ScramMechanism::Sha256, "user", "pencil", nonce);
         assert_eq!(client.first(), "n,,n=user,r=rOprNGfwEbeRWgbNEkqO");
@@ -231,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_strange_broker_sends_is_an_error() {
+    fn rejects_invalid_server_messages() {
         let mut client = ScramClient::new(ScramMechanism::Sha512, "a,b=c", "p", "abc".to_owned());
         assert_eq!(client.first(), "n,,n=a=2Cb=3Dc,r=abc");
         for bad in ["", "r=abc", "r=abc,s=AA==,i=4096", "r=xyz1,s=AA==,i=4096", "r=abc1,s=AA==,i=0", "r=abc1,s=!,i=1"] {

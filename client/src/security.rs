@@ -9,28 +9,28 @@ use rustls::ClientConfig;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The keys beside those of `ssl.*`. The user stands in `sasl.jaas.config`, or in the shorter keys of librdkafka.
+/// The keys other than `ssl.*`. The user is set in `sasl.jaas.config`, or with librdkafka's shorter keys.
 const KEYS: [&str; 5] = ["security.protocol", "sasl.mechanism", "sasl.jaas.config", "sasl.username", "sasl.password"];
 const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
-/// Larger files hold no certificates.
+/// The size limit of a certificate file.
 const LARGEST_FILE: u64 = 16 << 20;
 
-/// Whether a key is one of a client's authentication and encryption.
+/// Whether a key configures a client's authentication or encryption.
 pub fn is_security_key(key: &str) -> bool {
     KEYS.contains(&key) || SSL_KEYS.contains(&key)
 }
 
-/// How a client gets into a listener; the default is one that asks for nothing.
+/// A client's TLS and SASL settings. The default is plaintext without authentication.
 #[derive(Clone, Debug, Default)]
 pub struct ClientSecurity {
-    /// Certificates, where connections are encrypted.
+    /// The TLS configuration, if connections are encrypted.
     pub tls: Option<Arc<ClientConfig>>,
     /// The credentials.
     pub login: Option<SaslCredentials>,
 }
 
 impl ClientSecurity {
-    /// Reads the keys, of which `get` gives the values, and the files that they name. The error names the key and the fix, and has no
+    /// Reads the keys through `get`, and the files that they name. The error names the key and the fix, and contains no
     /// secret.
     pub fn from_keys(get: &dyn Fn(&str) -> Option<String>, disk: &dyn Disk) -> Result<Self, String> {
         let given = |key: &str| get(key).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty());
@@ -46,11 +46,11 @@ impl ClientSecurity {
         } else {
             None
         };
-        Ok(Self { tls, login: if protocol.starts_with("SASL") { Some(login(&given)?) } else { None } })
+        Ok(Self { tls, login: if protocol.starts_with("SASL") { Some(credentials(&given)?) } else { None } })
     }
 }
 
-fn login(given: &dyn Fn(&str) -> Option<String>) -> Result<SaslCredentials, String> {
+fn credentials(given: &dyn Fn(&str) -> Option<String>) -> Result<SaslCredentials, String> {
     let name = given("sasl.mechanism").unwrap_or_else(|| "PLAIN".to_owned());
     let mechanism = match ScramMechanism::from_name(&name) {
         Some(mechanism) => SaslMechanism::Scram(mechanism),
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_name_the_key_and_no_secret() {
+    fn errors_name_the_key_and_no_secret() {
         let jaas = |text: &'static str| vec![("security.protocol", "SASL_PLAINTEXT"), ("sasl.jaas.config", text)];
         for (keys, key) in [
             (vec![("security.protocol", "TLS")], "security.protocol"),

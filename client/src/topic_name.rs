@@ -13,13 +13,13 @@ pub struct TopicName {
 }
 
 impl TopicName {
-    /// Whether a response means this topic, by the name or the id that its version has.
+    /// Whether a response refers to this topic, by name or by id, depending on its version.
     pub(crate) fn is(&self, name: &str, id: Uuid) -> bool {
         if name.is_empty() { self.id == id } else { *self.name == *name }
     }
 }
 
-/// Entries under their topics, which stand in the order in which they first occur.
+/// Groups entries by topic, in the order in which the topics first occur.
 pub(crate) fn by_topic<K: Clone + Eq + Hash, E>(entries: impl IntoIterator<Item = (K, E)>) -> Vec<(K, Vec<E>)> {
     let mut places: HashMap<K, usize> = HashMap::new();
     let mut topics: Vec<(K, Vec<E>)> = Vec::new();
@@ -45,7 +45,7 @@ mod tests {
 
     /// Brokers without topic ids return only names; two topics whose ids are not known are not the same.
     #[test]
-    fn an_answer_is_matched_by_what_its_version_has() {
+    fn matches_a_response_by_name_or_by_id() {
         let unknown_id = TopicName { name: "t".into(), id: Uuid::nil() };
         assert!(unknown_id.is("t", Uuid::nil()) && !unknown_id.is("u", Uuid::nil()));
         let id = Uuid::from_u128(7);

@@ -3,20 +3,18 @@
 use crate::BoxFuture;
 use levada_wire::{ApiKey, RequestKind, ResponseKind};
 
-/// A way to one broker. Implemented by the broker itself for callers in its process, and by
-/// [`crate::TcpTransport`].
+/// A channel for requests to one broker. The broker implements it for callers in its own process, and
+/// [`crate::TcpTransport`] for others.
 ///
-/// A call hands its request over at the first poll of its future or before. Requests handed over in
-/// order are acted upon in that order where order matters (appends to one partition), also when
-/// several are in flight. Dropping the future gives up the response, not the request: it may still be
-/// carried out (an append once submitted completes).
+/// A call submits its request no later than the first poll of its future. Where order matters (appends to one
+/// partition), requests are processed in the order of submission, even with several in flight. Dropping the future
+/// discards the response but does not cancel the request: an append that was submitted still completes.
 pub trait Transport: Send + Sync + 'static {
-    /// Sends a request and waits for its response. The transport has no deadline of its own; callers
-    /// have.
+    /// Sends a request and waits for its response. The transport has no deadline; callers apply their own.
     fn call(&self, request: RequestKind) -> BoxFuture<'_, Result<ResponseKind, TransportError>>;
 
-    /// The broker that leads a partition, where this is a way to several; -1 where nobody does or it is not known. A caller
-    /// that waits for records fetches from each leader apart, so that none waits for another.
+    /// The leader of a partition, if this transport reaches several brokers; -1 if there is none or it is unknown. A
+    /// caller that waits for records fetches from each leader separately, so that none delays another.
     fn leader(&self, _topic: &str, _partition: i32) -> i32 {
         -1
     }
@@ -28,7 +26,7 @@ pub enum TransportError {
     /// The broker is shut down, or the transport was closed.
     #[error("the broker is shut down")]
     Closed,
-    /// The connection could not be made, or broke; whether the request was carried out is unknown.
+    /// The connection could not be established, or broke. The request may or may not have been executed.
     #[error("connection to {address} failed: {cause}")]
     Connection {
         /// Host and port.
@@ -50,7 +48,7 @@ pub enum TransportError {
         /// API.
         api: ApiKey,
     },
-    /// Bytes that are not a valid response, or a request that can't be said in the broker's version.
+    /// The response is malformed, or the request can't be encoded in the broker's version.
     #[error("{api}: {cause}")]
     Protocol {
         /// API.

@@ -1,4 +1,4 @@
-//! Clients of a cluster, each with connections of its own.
+//! Creates the clients of a cluster, each with its own connections.
 
 use super::Cluster;
 use crate::{Admin, ClientError, Consumer, ConsumerOptions, PartitionReader, Producer, ProducerOptions, ReaderOptions};
@@ -20,7 +20,7 @@ impl Cluster {
         PartitionReader::new(Arc::new(self.for_client(client_id)), options)
     }
 
-    /// Administrative calls, which get `deadline` each, retries included.
+    /// An admin client. Each call has `deadline` to complete, including retries.
     pub fn admin(&self, deadline: Duration) -> Admin {
         Admin::new(Arc::new(self.clone()), deadline)
     }

@@ -12,16 +12,16 @@ use std::{
     },
 };
 
-/// Brokers respond to a connection's requests in their order, so what may wait goes apart from what may not.
+/// A broker responds to a connection's requests in order, so requests that may block use separate connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Lane {
-    /// Appends, in their order.
+    /// Produce requests, in order.
     Produce,
     /// Fetches that wait for records.
     Fetch,
-    /// Joining, which waits for the other members.
+    /// Group joins, which wait for the other members.
     Join,
-    /// Everything else, heartbeats and commits with it.
+    /// All other requests, including heartbeats and commits.
     Calls,
 }
 
@@ -36,32 +36,31 @@ impl Lane {
     }
 }
 
-/// A way and the address it was made for.
-type Way = (Node, Arc<dyn Transport>);
+/// A transport and the address for which it was created.
+type Route = (Node, Arc<dyn Transport>);
 
-/// See the module's documentation.
 pub(super) struct Connections {
     client_id: String,
-    ways: Mutex<HashMap<(i32, Lane), Way>>,
-    /// Whom to ask first what any broker can serve.
+    transports: Mutex<HashMap<(i32, Lane), Route>>,
+    /// The broker to try first for requests that any broker can serve.
     preferred: AtomicI32,
 }
 
 impl Connections {
     pub(super) fn new(client_id: &str) -> Self {
-        Self { client_id: client_id.to_owned(), ways: Mutex::default(), preferred: AtomicI32::new(i32::MIN) }
+        Self { client_id: client_id.to_owned(), transports: Mutex::default(), preferred: AtomicI32::new(i32::MIN) }
     }
 
-    /// The way to a broker; a new one when it listens elsewhere now.
-    pub(super) fn way(&self, node: &Node, lane: Lane, dial: &Dial) -> Arc<dyn Transport> {
-        let mut ways = self.ways.lock();
-        let known = ways.get(&(node.id, lane)).filter(|(address, _)| address == node);
-        if let Some((_, way)) = known {
-            return way.clone();
+    /// The transport to a broker. Creates a new one if the broker's address has changed.
+    pub(super) fn get(&self, node: &Node, lane: Lane, dial: &Dial) -> Arc<dyn Transport> {
+        let mut transports = self.transports.lock();
+        let known = transports.get(&(node.id, lane)).filter(|(address, _)| address == node);
+        if let Some((_, transport)) = known {
+            return transport.clone();
         }
-        let way = dial(node, &self.client_id);
-        ways.insert((node.id, lane), (node.clone(), way.clone()));
-        way
+        let transport = dial(node, &self.client_id);
+        transports.insert((node.id, lane), (node.clone(), transport.clone()));
+        transport
     }
 
     pub(super) fn preferred(&self) -> i32 {

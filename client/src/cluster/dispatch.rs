@@ -1,11 +1,11 @@
-//! How a request finds its broker, and what happens when that broker does not respond or is gone.
+//! Dispatches a request to its broker, and handles a broker that is unresponsive or gone.
 
 use super::{
     Cluster, Node,
     connections::Lane,
     leader_hints,
     routing::{self, Target},
-    view::{CoordinatorKey, NOBODY, View},
+    view::{CoordinatorKey, NO_LEADER, View},
 };
 use crate::{BoxFuture, TransportError};
 use levada_backoff::Backoff;
@@ -17,36 +17,38 @@ use levada_wire::{
 use std::{collections::BTreeSet, task::Poll, time::Duration};
 use uuid::Uuid;
 
-/// How long one broker may take to say who leads or coordinates while others could be asked.
-const LOOK_UP_PATIENCE: Duration = Duration::from_secs(1);
-/// How long a response may be overdue before somebody else is asked whether its broker is still responsible. Doubles each time.
+/// The timeout of a leader or coordinator lookup on one broker, while other brokers remain to be tried.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a response may be overdue before the client checks whether its broker is still responsible. Doubles each
+/// time.
 const SILENCE: Duration = Duration::from_secs(1);
-/// The longest wait between two such questions.
+/// The longest interval between two such checks.
 const MAX_SILENCE: Duration = Duration::from_secs(10);
-/// How long a question to all brokers is repeated. A dead broker stays listed for some seconds, and its heirs load its groups.
-const EACH_PATIENCE: Duration = Duration::from_secs(5);
+/// How long a request to all brokers is retried. A dead broker stays listed for some seconds, while its successors load
+/// its groups.
+const BROADCAST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The wait between two such rounds.
-const EACH_PAUSE: Duration = Duration::from_millis(100);
+const BROADCAST_PAUSE: Duration = Duration::from_millis(100);
 
-type Answer = Result<ResponseKind, TransportError>;
+type CallResult = Result<ResponseKind, TransportError>;
 
 impl Cluster {
-    /// Sends a request where it belongs. Where that is known, the first poll hands it over.
-    pub(super) async fn route(&self, request: RequestKind) -> Answer {
+    /// Routes a request to its broker. If that broker is known, the first poll submits the request.
+    pub(super) async fn route(&self, request: RequestKind) -> CallResult {
         match routing::target(&request) {
-            Target::Any => self.ask_any(request).await,
-            Target::Leaders => self.ask_leaders(request).await,
+            Target::Any => self.send_to_any(request).await,
+            Target::Leaders => self.send_to_leaders(request).await,
             Target::Coordinator(key) => {
                 let mut parts = routing::split_groups(request);
                 match (parts.pop(), parts.is_empty()) {
-                    (Some(only), true) => self.ask_coordinator(key, only).await,
+                    (Some(only), true) => self.send_to_coordinator(key, only).await,
                     (last, _) => {
                         parts.extend(last);
-                        self.ask_each_group(parts).await
+                        self.send_per_group(parts).await
                     }
                 }
             }
-            Target::Each => self.ask_each(request).await,
+            Target::Each => self.send_to_each(request).await,
         }
     }
 
@@ -55,10 +57,11 @@ impl Cluster {
         known.or_else(|| self.shared.bootstrap.iter().find(|node| node.id == id).cloned())
     }
 
-    /// One call to one broker, from whose response the view learns.
-    async fn ask(&self, broker: i32, request: RequestKind) -> Answer {
+    /// Calls one broker, and updates the view from the response.
+    async fn send_to(&self, broker: i32, request: RequestKind) -> CallResult {
         let Some(node) = self.node(broker) else {
-            // A look-up of another topic has dropped the broker. Without this, its partitions are never looked up again.
+            // A lookup of another topic has removed the broker. Without this, its partitions would never be looked up
+            // again.
             self.shared.view.write().lost(broker);
             return Err(gone(broker, "it has left the cluster"));
         };
@@ -66,20 +69,21 @@ impl Cluster {
             RequestKind::FindCoordinator(request) => request.key_type,
             _ => 0,
         };
-        let way = self.connections.way(&node, Lane::of(&request), &self.shared.dial);
-        let answer = way.call(request).await;
-        match &answer {
-            Ok(ResponseKind::Metadata(answer)) => self.shared.view.write().learn(answer),
-            Ok(ResponseKind::FindCoordinator(answer)) => {
-                leader_hints::of_coordinators(&mut self.shared.view.write(), kind, answer);
+        let transport = self.connections.get(&node, Lane::of(&request), &self.shared.dial);
+        let response = transport.call(request).await;
+        match &response {
+            Ok(ResponseKind::Metadata(response)) => self.shared.view.write().learn(response),
+            Ok(ResponseKind::FindCoordinator(response)) => {
+                leader_hints::of_coordinators(&mut self.shared.view.write(), kind, response);
             }
             Err(TransportError::Connection { .. }) => self.shared.view.write().lost(broker),
             _ => {}
         }
-        answer
+        response
     }
 
-    /// Brokers to try for what any can serve: the one in this process alone, or the last that responded and then the others.
+    /// The brokers to try for a request that any can serve: only the local one, or else the last that responded and
+    /// then the others.
     fn candidates(&self) -> Vec<i32> {
         if let Some(home) = self.shared.home {
             return vec![home];
@@ -92,50 +96,50 @@ impl Cluster {
         candidates
     }
 
-    async fn ask_any(&self, request: RequestKind) -> Answer {
+    async fn send_to_any(&self, request: RequestKind) -> CallResult {
         let candidates = self.candidates();
         let mut failed = TransportError::Closed;
         for (place, broker) in candidates.iter().enumerate() {
             let next = candidates.get(place + 1);
-            let asked = self.ask(*broker, request.clone());
-            let answer = if next.is_some() && is_look_up(&request) {
-                let asked = time::timeout(LOOK_UP_PATIENCE, asked).await;
-                asked.unwrap_or_else(|_| Err(gone(*broker, "it did not respond in time")))
+            let requested = self.send_to(*broker, request.clone());
+            let response = if next.is_some() && is_lookup(&request) {
+                let requested = time::timeout(LOOKUP_TIMEOUT, requested).await;
+                requested.unwrap_or_else(|_| Err(gone(*broker, "it did not respond in time")))
             } else {
-                asked.await
+                requested.await
             };
-            match answer {
+            match response {
                 Err(error @ TransportError::Connection { .. }) => failed = error,
-                answer => {
+                response => {
                     self.connections.prefer(*broker);
-                    return answer;
+                    return response;
                 }
             }
-            self.connections.prefer(next.or(candidates.first()).copied().unwrap_or(NOBODY));
-            if !is_look_up(&request) {
-                // It may have been carried out; its caller knows whether it can be repeated.
+            self.connections.prefer(next.or(candidates.first()).copied().unwrap_or(NO_LEADER));
+            if !is_lookup(&request) {
+                // The request may have been executed. Only the caller knows whether a retry is safe.
                 break;
             }
         }
         Err(failed)
     }
 
-    /// Asks every broker for its part. All are asked again while one can't respond, because others may have taken over its part.
-    async fn ask_each(&self, request: RequestKind) -> Answer {
-        let end = Instant::now() + EACH_PATIENCE;
+    /// Sends the request to every broker. If one fails, all are retried, because others may have taken over its part.
+    async fn send_to_each(&self, request: RequestKind) -> CallResult {
+        let end = Instant::now() + BROADCAST_TIMEOUT;
         loop {
-            // A broker that has joined since the last look-up has a part too.
+            // Includes brokers that have joined since the last lookup.
             self.refresh(&BTreeSet::new()).await?;
             let brokers: Vec<i32> = self.shared.view.read().brokers().collect();
-            let ask = |broker| {
+            let send_to = |broker| {
                 let has_left = move || Box::pin(self.has_left(broker)) as BoxFuture<'_, bool>;
-                Box::pin(self.ask_unless(broker, SILENCE, request.clone(), has_left)) as BoxFuture<'_, _>
+                Box::pin(self.send_unless_moved(broker, SILENCE, request.clone(), has_left)) as BoxFuture<'_, _>
             };
-            let answer = merged(all(brokers.into_iter().map(ask).collect()).await);
-            if !lacks_a_part(&answer) || Instant::now() >= end {
-                return answer;
+            let response = merged(all(brokers.into_iter().map(send_to).collect()).await);
+            if !is_incomplete(&response) || Instant::now() >= end {
+                return response;
             }
-            time::sleep(EACH_PAUSE).await;
+            time::sleep(BROADCAST_PAUSE).await;
         }
     }
 
@@ -151,20 +155,20 @@ impl Cluster {
             allow_auto_topic_creation: false,
             ..Default::default()
         };
-        Box::pin(self.ask_any(request.into())).await.map(drop)
+        Box::pin(self.send_to_any(request.into())).await.map(drop)
     }
 
-    async fn ask_leaders(&self, request: RequestKind) -> Answer {
-        let unsure = unsure(&self.shared.view.read(), &request);
-        if !unsure.is_empty() {
+    async fn send_to_leaders(&self, request: RequestKind) -> CallResult {
+        let stale_topics = stale_topics(&self.shared.view.read(), &request);
+        if !stale_topics.is_empty() {
             let _turn = self.shared.looking_up.lock().await;
-            // Another caller may have had the same question.
-            let unsure: BTreeSet<String> = {
+            // Another caller may have just looked up the same topics.
+            let stale_topics: BTreeSet<String> = {
                 let view = self.shared.view.read();
-                unsure.into_iter().filter(|topic| !view.is_sure(topic)).collect()
+                stale_topics.into_iter().filter(|topic| !view.is_fresh(topic)).collect()
             };
-            if !unsure.is_empty() {
-                self.refresh(&unsure).await?;
+            if !stale_topics.is_empty() {
+                self.refresh(&stale_topics).await?;
             }
         }
         let leader_of = |name: &str, id, partition| {
@@ -172,117 +176,118 @@ impl Cluster {
             view.leader(named(&view, name, id), partition)
         };
         if let Some(leader) = only_leader(&request, leader_of) {
-            return self.ask_leader(leader, request).await;
+            return self.send_to_leader(leader, request).await;
         }
         let parts = routing::split(request, leader_of);
-        let asked = parts.into_iter().map(|(leader, part)| Box::pin(self.ask_leader(leader, part)) as BoxFuture<'_, _>);
-        merged(all(asked.collect()).await)
+        let requested =
+            parts.into_iter().map(|(leader, part)| Box::pin(self.send_to_leader(leader, part)) as BoxFuture<'_, _>);
+        merged(all(requested.collect()).await)
     }
 
-    async fn ask_leader(&self, leader: i32, request: RequestKind) -> Answer {
-        let answer = if leader == NOBODY {
-            // Any broker says what is wrong with the partition, in the answer's own terms.
-            self.ask_any(request).await?
+    async fn send_to_leader(&self, leader: i32, request: RequestKind) -> CallResult {
+        let response = if leader == NO_LEADER {
+            // Any broker returns the partition's error in a regular response.
+            self.send_to_any(request).await?
         } else if self.shared.home == Some(leader) {
-            self.ask(leader, request).await?
+            self.send_to(leader, request).await?
         } else {
             let mut led = BTreeSet::new();
             routing::partitions(&request, |name, _, partition| {
                 led.insert((name.to_owned(), partition));
             });
-            let patience = match &request {
+            let timeout = match &request {
                 RequestKind::Fetch(request) => {
                     SILENCE + Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0))
                 }
                 _ => SILENCE,
             };
             let moved = || Box::pin(self.has_moved(leader, &led)) as BoxFuture<'_, bool>;
-            self.ask_unless(leader, patience, request, moved).await?
+            self.send_unless_moved(leader, timeout, request, moved).await?
         };
-        leader_hints::of_leaders(&self.shared.view, &answer);
-        Ok(answer)
+        leader_hints::of_leaders(&self.shared.view, &response);
+        Ok(response)
     }
 
-    /// Whether one of the partitions has another leader by now.
+    /// Whether one of the partitions has a new leader.
     async fn has_moved(&self, leader: i32, led: &BTreeSet<(String, i32)>) -> bool {
         let topics = led.iter().map(|(name, _)| name.clone()).filter(|name| !name.is_empty()).collect();
         if self.refresh(&topics).await.is_err() {
             return false;
         }
         let view = self.shared.view.read();
-        led.iter().any(|(name, partition)| view.is_sure(name) && view.leader(name, *partition) != leader)
+        led.iter().any(|(name, partition)| view.is_fresh(name) && view.leader(name, *partition) != leader)
     }
 
-    async fn ask_each_group(&self, parts: Vec<RequestKind>) -> Answer {
-        let ask = |part| {
+    async fn send_per_group(&self, parts: Vec<RequestKind>) -> CallResult {
+        let send_to = |part| {
             Box::pin(async move {
                 match routing::target(&part) {
-                    Target::Coordinator(key) => self.ask_coordinator(key, part).await,
-                    _ => self.ask_any(part).await,
+                    Target::Coordinator(key) => self.send_to_coordinator(key, part).await,
+                    _ => self.send_to_any(part).await,
                 }
             }) as BoxFuture<'_, _>
         };
-        merged(all(parts.into_iter().map(ask).collect()).await)
+        merged(all(parts.into_iter().map(send_to).collect()).await)
     }
 
-    async fn ask_coordinator(&self, key: CoordinatorKey, request: RequestKind) -> Answer {
+    async fn send_to_coordinator(&self, key: CoordinatorKey, request: RequestKind) -> CallResult {
         let known = self.shared.view.read().coordinator(&key);
         let known = match known {
             None => self.find_coordinator(&key).await?,
             known => known,
         };
         let Some(coordinator) = known else {
-            // Any broker says that it is not the coordinator, in the answer's own terms.
-            return self.ask_any(request).await;
+            // Any broker returns NOT_COORDINATOR in a regular response.
+            return self.send_to_any(request).await;
         };
-        let answer = if self.shared.home == Some(coordinator) {
-            self.ask(coordinator, request).await?
+        let response = if self.shared.home == Some(coordinator) {
+            self.send_to(coordinator, request).await?
         } else {
             let moved = || {
                 let found = async { self.find_coordinator(&key).await.is_ok_and(|now| now != Some(coordinator)) };
                 Box::pin(found) as BoxFuture<'_, bool>
             };
-            self.ask_unless(coordinator, SILENCE, request, moved).await?
+            self.send_unless_moved(coordinator, SILENCE, request, moved).await?
         };
-        if leader_hints::is_not_coordinator(&answer) {
+        if leader_hints::is_not_coordinator(&response) {
             self.shared.view.write().forget_coordinator(&key);
         }
-        Ok(answer)
+        Ok(response)
     }
 
     async fn find_coordinator(&self, key: &CoordinatorKey) -> Result<Option<i32>, TransportError> {
         let request =
             FindCoordinatorRequest { key_type: key.0, coordinator_keys: vec![key.1.clone()], ..Default::default() };
-        let answer = Box::pin(self.ask_any(request.into())).await?;
-        let found = matches!(&answer, ResponseKind::FindCoordinator(answer)
-            if answer.coordinators.first().is_some_and(|found| found.error_code == 0));
+        let response = Box::pin(self.send_to_any(request.into())).await?;
+        let found = matches!(&response, ResponseKind::FindCoordinator(response)
+            if response.coordinators.first().is_some_and(|found| found.error_code == 0));
         Ok(if found { self.shared.view.read().coordinator(key) } else { None })
     }
 
-    /// Asks `broker`, and gives up when it is silent while another one has taken its place.
-    async fn ask_unless<'a>(
+    /// Calls `broker`, and gives up if it does not respond and another broker has taken over.
+    async fn send_unless_moved<'a>(
         &'a self,
         broker: i32,
-        mut patience: Duration,
+        mut timeout: Duration,
         request: RequestKind,
         has_moved: impl Fn() -> BoxFuture<'a, bool> + Send,
-    ) -> Answer {
-        let mut asked: BoxFuture<'_, Answer> = Box::pin(self.ask(broker, request));
-        let (backoff, mut checks) = (Backoff::new(patience, MAX_SILENCE), 0);
+    ) -> CallResult {
+        let mut requested: BoxFuture<'_, CallResult> = Box::pin(self.send_to(broker, request));
+        let (backoff, mut checks) = (Backoff::new(timeout, MAX_SILENCE), 0);
         loop {
-            if let Ok(answer) = time::timeout(patience, &mut asked).await {
-                return answer;
+            if let Ok(response) = time::timeout(timeout, &mut requested).await {
+                return response;
             }
             tokio::select! {
                 biased;
-                answer = &mut asked => return answer,
+                response = &mut requested => return response,
                 moved = has_moved() => if moved {
                     self.shared.view.write().lost(broker);
                     return Err(gone(broker, "it does not respond, and another broker has replaced it"));
                 }
             }
             checks += 1;
-            patience = backoff.delay(checks);
+            timeout = backoff.delay(checks);
         }
     }
 }
@@ -291,11 +296,11 @@ fn gone(broker: i32, cause: &str) -> TransportError {
     TransportError::Connection { address: format!("broker {broker}"), cause: cause.to_owned() }
 }
 
-/// Whether a broker could not give its part of a response just now.
-fn lacks_a_part(answer: &Answer) -> bool {
-    match answer {
-        Ok(ResponseKind::ListGroups(answer)) => matches!(
-            ErrorCode::from_code_or_unknown(answer.error_code),
+/// Whether a broker is temporarily unable to return its part of a response.
+fn is_incomplete(response: &CallResult) -> bool {
+    match response {
+        Ok(ResponseKind::ListGroups(response)) => matches!(
+            ErrorCode::from_code_or_unknown(response.error_code),
             ErrorCode::CoordinatorLoadInProgress | ErrorCode::CoordinatorNotAvailable
         ),
         Ok(_) => false,
@@ -303,8 +308,8 @@ fn lacks_a_part(answer: &Answer) -> bool {
     }
 }
 
-/// Questions about the cluster, which another broker may be asked as well.
-fn is_look_up(request: &RequestKind) -> bool {
+/// Whether this is a metadata lookup, which can be retried on another broker.
+fn is_lookup(request: &RequestKind) -> bool {
     matches!(
         request,
         RequestKind::Metadata(_)
@@ -322,29 +327,29 @@ fn named<'a>(view: &'a View, name: &'a str, id: Uuid) -> &'a str {
     }
 }
 
-/// Topics of the request whose leaders are not known for sure.
-fn unsure(view: &View, request: &RequestKind) -> BTreeSet<String> {
+/// The request's topics whose leaders are unknown or stale.
+fn stale_topics(view: &View, request: &RequestKind) -> BTreeSet<String> {
     let mut topics = BTreeSet::new();
     routing::partitions(request, |name, id, _| {
         let name = named(view, name, id);
-        if !name.is_empty() && !view.is_sure(name) && !topics.contains(name) {
+        if !name.is_empty() && !view.is_fresh(name) && !topics.contains(name) {
             topics.insert(name.to_owned());
         }
     });
     topics
 }
 
-/// The broker that leads all partitions of the request, if it is one.
+/// The leader of the request's partitions, if they all have the same one.
 fn only_leader(request: &RequestKind, leader: impl Fn(&str, Uuid, i32) -> i32) -> Option<i32> {
     let (mut first, mut same) = (None, true);
     routing::partitions(request, |name, id, partition| {
         let found = leader(name, id, partition);
         same &= *first.get_or_insert(found) == found;
     });
-    same.then(|| first.unwrap_or(NOBODY))
+    same.then(|| first.unwrap_or(NO_LEADER))
 }
 
-/// All results, in their order; the futures run beside each other.
+/// Runs the futures concurrently, and returns their results in order.
 async fn all<T>(futures: Vec<BoxFuture<'_, T>>) -> Vec<T> {
     let mut running: Vec<_> = futures.into_iter().map(|future| (Some(future), None)).collect();
     std::future::poll_fn(|context| {
@@ -363,8 +368,8 @@ async fn all<T>(futures: Vec<BoxFuture<'_, T>>) -> Vec<T> {
     running.into_iter().filter_map(|(_, result)| result).collect()
 }
 
-/// One response out of several; the first failure fails all.
-fn merged(answers: Vec<Answer>) -> Answer {
-    let answers: Vec<ResponseKind> = answers.into_iter().collect::<Result<_, _>>()?;
-    routing::merge(answers).ok_or(TransportError::Closed)
+/// Merges several responses. The first error fails the whole.
+fn merged(responses: Vec<CallResult>) -> CallResult {
+    let responses: Vec<ResponseKind> = responses.into_iter().collect::<Result<_, _>>()?;
+    routing::merge(responses).ok_or(TransportError::Closed)
 }

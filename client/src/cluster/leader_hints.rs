@@ -1,10 +1,10 @@
-//! What responses reveal about leaders and coordinators, beyond what was requested. Pure.
+//! Extracts the leader and coordinator changes that responses reveal. Pure.
 
 use super::view::{Node, View};
 use levada_wire::{ErrorCode, ResponseKind, messages::FindCoordinatorResponse};
 use parking_lot::RwLock;
 
-/// Whether a partition's error says that another broker, or nobody, leads it now.
+/// Whether a partition's error means that it has another leader, or none.
 fn is_about_leaders(code: i16) -> bool {
     matches!(
         ErrorCode::from_code(code),
@@ -22,8 +22,8 @@ fn is_about_leaders(code: i16) -> bool {
     )
 }
 
-/// A partition that the broker asked does not lead, and who does if it says so (KIP-951).
-struct Refusal {
+/// A partition that the responding broker does not lead, with the new leader if the response names it (KIP-951).
+struct LeaderHint {
     topic: String,
     partition: i32,
     leader: i32,
@@ -31,69 +31,69 @@ struct Refusal {
     node: Option<Node>,
 }
 
-/// Takes in what a response for partitions says of their leaders.
-pub(super) fn of_leaders(view: &RwLock<View>, answer: &ResponseKind) {
-    let refusals = refusals(&view.read(), answer);
-    if refusals.is_empty() {
+/// Updates the view's leaders from the partition errors of a response.
+pub(super) fn of_leaders(view: &RwLock<View>, response: &ResponseKind) {
+    let rejections = rejections(&view.read(), response);
+    if rejections.is_empty() {
         return;
     }
     let mut view = view.write();
-    for refusal in refusals {
-        let Refusal { topic, partition, leader, epoch, node } = refusal;
+    for rejection in rejections {
+        let LeaderHint { topic, partition, leader, epoch, node } = rejection;
         if !view.hint(&topic, partition, leader, epoch, node) {
-            view.doubt(&topic);
+            view.mark_stale(&topic);
         }
     }
 }
 
-fn refusals(view: &View, answer: &ResponseKind) -> Vec<Refusal> {
-    let mut refusals = Vec::new();
+fn rejections(view: &View, response: &ResponseKind) -> Vec<LeaderHint> {
+    let mut rejections = Vec::new();
     let mut plain = |topic: &str, partition, code| {
         if is_about_leaders(code) {
-            refusals.push(Refusal { topic: topic.to_owned(), partition, leader: -1, epoch: -1, node: None });
+            rejections.push(LeaderHint { topic: topic.to_owned(), partition, leader: -1, epoch: -1, node: None });
         }
     };
-    match answer {
-        ResponseKind::Produce(answer) => {
-            for topic in &answer.responses {
+    match response {
+        ResponseKind::Produce(response) => {
+            for topic in &response.responses {
                 for found in topic.partition_responses.iter().filter(|found| is_about_leaders(found.error_code)) {
                     let (leader, epoch) = (found.current_leader.leader_id, found.current_leader.leader_epoch);
-                    let endpoint = answer.node_endpoints.iter().find(|node| node.node_id == leader);
+                    let endpoint = response.node_endpoints.iter().find(|node| node.node_id == leader);
                     let node = endpoint.and_then(|found| node(leader, &found.host, found.port));
                     let topic = name(view, &topic.name, topic.topic_id);
-                    refusals.push(Refusal { topic, partition: found.index, leader, epoch, node });
+                    rejections.push(LeaderHint { topic, partition: found.index, leader, epoch, node });
                 }
             }
         }
-        ResponseKind::Fetch(answer) => {
-            for topic in &answer.responses {
+        ResponseKind::Fetch(response) => {
+            for topic in &response.responses {
                 for found in topic.partitions.iter().filter(|found| is_about_leaders(found.error_code)) {
                     let (leader, epoch) = (found.current_leader.leader_id, found.current_leader.leader_epoch);
-                    let endpoint = answer.node_endpoints.iter().find(|node| node.node_id == leader);
+                    let endpoint = response.node_endpoints.iter().find(|node| node.node_id == leader);
                     let node = endpoint.and_then(|found| node(leader, &found.host, found.port));
                     let topic = name(view, &topic.topic, topic.topic_id);
-                    refusals.push(Refusal { topic, partition: found.partition_index, leader, epoch, node });
+                    rejections.push(LeaderHint { topic, partition: found.partition_index, leader, epoch, node });
                 }
             }
         }
-        ResponseKind::ListOffsets(answer) => {
-            for topic in &answer.topics {
+        ResponseKind::ListOffsets(response) => {
+            for topic in &response.topics {
                 topic.partitions.iter().for_each(|found| plain(&topic.name, found.partition_index, found.error_code));
             }
         }
-        ResponseKind::OffsetForLeaderEpoch(answer) => {
-            for topic in &answer.topics {
+        ResponseKind::OffsetForLeaderEpoch(response) => {
+            for topic in &response.topics {
                 topic.partitions.iter().for_each(|found| plain(&topic.topic, found.partition, found.error_code));
             }
         }
-        ResponseKind::DeleteRecords(answer) => {
-            for topic in &answer.topics {
+        ResponseKind::DeleteRecords(response) => {
+            for topic in &response.topics {
                 topic.partitions.iter().for_each(|found| plain(&topic.name, found.partition_index, found.error_code));
             }
         }
         _ => {}
     }
-    refusals
+    rejections
 }
 
 fn node(id: i32, host: &str, port: i32) -> Option<Node> {
@@ -107,42 +107,44 @@ fn name(view: &View, name: &str, id: uuid::Uuid) -> String {
     }
 }
 
-/// Whether a coordinator's response says that it is none, or none any more.
-pub(super) fn is_not_coordinator(answer: &ResponseKind) -> bool {
-    let code = match answer {
-        ResponseKind::JoinGroup(answer) => answer.error_code,
-        ResponseKind::SyncGroup(answer) => answer.error_code,
-        ResponseKind::Heartbeat(answer) => answer.error_code,
-        ResponseKind::LeaveGroup(answer) => answer.error_code,
-        ResponseKind::OffsetDelete(answer) => answer.error_code,
-        ResponseKind::ConsumerGroupHeartbeat(answer) => answer.error_code,
-        ResponseKind::InitProducerId(answer) => answer.error_code,
-        ResponseKind::AddOffsetsToTxn(answer) => answer.error_code,
-        ResponseKind::EndTxn(answer) => answer.error_code,
-        ResponseKind::OffsetCommit(answer) => {
-            let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+/// Whether a response means that the broker is not the coordinator.
+pub(super) fn is_not_coordinator(response: &ResponseKind) -> bool {
+    let code = match response {
+        ResponseKind::JoinGroup(response) => response.error_code,
+        ResponseKind::SyncGroup(response) => response.error_code,
+        ResponseKind::Heartbeat(response) => response.error_code,
+        ResponseKind::LeaveGroup(response) => response.error_code,
+        ResponseKind::OffsetDelete(response) => response.error_code,
+        ResponseKind::ConsumerGroupHeartbeat(response) => response.error_code,
+        ResponseKind::InitProducerId(response) => response.error_code,
+        ResponseKind::AddOffsetsToTxn(response) => response.error_code,
+        ResponseKind::EndTxn(response) => response.error_code,
+        ResponseKind::OffsetCommit(response) => {
+            let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             partitions.next().map_or(0, |found| found.error_code)
         }
-        ResponseKind::TxnOffsetCommit(answer) => {
-            let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        ResponseKind::TxnOffsetCommit(response) => {
+            let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             partitions.next().map_or(0, |found| found.error_code)
         }
-        ResponseKind::AddPartitionsToTxn(answer) => {
-            let older = answer.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
-            older.map(|found| found.partition_error_code).next().unwrap_or(answer.error_code)
+        ResponseKind::AddPartitionsToTxn(response) => {
+            let older = response.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
+            older.map(|found| found.partition_error_code).next().unwrap_or(response.error_code)
         }
-        ResponseKind::OffsetFetch(answer) => answer.groups.first().map_or(answer.error_code, |found| found.error_code),
-        ResponseKind::DescribeGroups(answer) => answer.groups.first().map_or(0, |found| found.error_code),
-        ResponseKind::DeleteGroups(answer) => answer.results.first().map_or(0, |found| found.error_code),
-        ResponseKind::ConsumerGroupDescribe(answer) => answer.groups.first().map_or(0, |found| found.error_code),
+        ResponseKind::OffsetFetch(response) => {
+            response.groups.first().map_or(response.error_code, |found| found.error_code)
+        }
+        ResponseKind::DescribeGroups(response) => response.groups.first().map_or(0, |found| found.error_code),
+        ResponseKind::DeleteGroups(response) => response.results.first().map_or(0, |found| found.error_code),
+        ResponseKind::ConsumerGroupDescribe(response) => response.groups.first().map_or(0, |found| found.error_code),
         _ => 0,
     };
     matches!(ErrorCode::from_code(code), Some(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable))
 }
 
-/// Takes in which coordinators were found; `kind` is that of the request.
-pub(super) fn of_coordinators(view: &mut View, kind: i8, answer: &FindCoordinatorResponse) {
-    for found in answer.coordinators.iter().filter(|found| found.error_code == 0) {
+/// Records the coordinators that were found. `kind` is the key type of the request.
+pub(super) fn of_coordinators(view: &mut View, kind: i8, response: &FindCoordinatorResponse) {
+    for found in response.coordinators.iter().filter(|found| found.error_code == 0) {
         if let Ok(port) = u16::try_from(found.port) {
             let node = Node { id: found.node_id, host: found.host.clone(), port };
             view.set_coordinator((kind, found.key.clone()), node);

@@ -1,13 +1,13 @@
 //! A whole cluster as one [`Transport`]: each request goes to the broker that must handle it.
 //!
-//! [`Cluster`] keeps a view of brokers, leaders and coordinators, which it learns from the responses that pass, and a connection
-//! for each broker and kind of call. A request for partitions goes to their leaders, in parts where they have several; one for a
-//! group or a transaction goes to its coordinator; the rest goes to any broker that responds. What proves wrong (a rejection, a
-//! broken connection, silence) is looked up again before the next request for it.
+//! [`Cluster`] keeps a view of brokers, leaders and coordinators, which it updates from responses, and a connection for
+//! each broker and kind of call. A request for partitions goes to their leaders, and is split if there are several. A
+//! request for a group or a transaction goes to its coordinator. All others go to any broker that responds. After a
+//! rejection, a broken connection or a missing response, the entry is looked up again before its next use.
 //!
-//! A call is made once. Whether to make it again is its caller's matter, who knows what a repetition means: [`crate::Producer`],
-//! [`crate::Consumer`] and [`crate::Admin`] do it within their deadlines. Only look-ups and the list of groups, which change nothing, are
-//! repeated here.
+//! Calls are not retried here, because only the caller knows whether a retry is safe. [`crate::Producer`],
+//! [`crate::Consumer`] and [`crate::Admin`] retry within their deadlines. The exceptions are lookups and the listing of
+//! groups, which change nothing.
 
 mod clients;
 mod connections;
@@ -25,25 +25,25 @@ use view::View;
 
 pub use view::Node;
 
-/// Makes a way to a broker, for a `client.id`. Called without waiting; a connection is made when it is first used.
+/// Creates a transport to a broker, for a `client.id`. It must not block; the transport connects on first use.
 pub type Dial = Arc<dyn Fn(&Node, &str) -> Arc<dyn Transport> + Send + Sync>;
 
-/// What clients of one cluster share.
-struct Shared {
+/// The state that the clients of one cluster share.
+struct ClusterState {
     view: RwLock<View>,
-    /// One look-up at a time: whoever comes second finds the response of the first.
+    /// Serializes lookups, so that a second caller finds the result of the first.
     looking_up: tokio::sync::Mutex<()>,
-    /// Addresses given to start with, under negative ids.
+    /// The bootstrap addresses, under negative ids.
     bootstrap: Vec<Node>,
     /// The broker in this process, if there is one.
     home: Option<i32>,
     dial: Dial,
 }
 
-/// See the module's documentation. Cheap to clone; clones share connections.
+/// A transport to a whole cluster; see the module's documentation. Cheap to clone; clones share connections.
 #[derive(Clone)]
 pub struct Cluster {
-    shared: Arc<Shared>,
+    shared: Arc<ClusterState>,
     connections: Arc<Connections>,
 }
 
@@ -57,11 +57,11 @@ impl Cluster {
             let options = TcpOptions { client_id: client_id.to_owned(), ..options.clone() };
             Arc::new(TcpTransport::new(&runtime, format!("{}:{}", node.host, node.port), options))
         });
-        Self::dialling(bootstrap, dial, &client_id)
+        Self::with_dialer(bootstrap, dial, &client_id)
     }
 
-    /// As [`Cluster::connect`] with connections that `dial` makes.
-    pub fn dialling(bootstrap: &[String], dial: Dial, client_id: &str) -> Self {
+    /// Like [`Cluster::connect`], with the transports that `dial` creates.
+    pub fn with_dialer(bootstrap: &[String], dial: Dial, client_id: &str) -> Self {
         let nodes = (2..).zip(bootstrap).map(|(place, address)| {
             let (host, port) = address.rsplit_once(':').unwrap_or((address, "9092"));
             Node { id: -place, host: host.to_owned(), port: port.parse().unwrap_or(9092) }
@@ -69,26 +69,39 @@ impl Cluster {
         Self::new(nodes.collect(), None, dial, client_id)
     }
 
-    /// A cluster of one broker, to which there is a way already.
+    /// The former name of [`Self::with_dialer`].
+    #[deprecated(note = "renamed to `with_dialer`")]
+    pub fn dialling(bootstrap: &[String], dial: Dial, client_id: &str) -> Self {
+        Self::with_dialer(bootstrap, dial, client_id)
+    }
+
+    /// A cluster of one broker, reached through an existing transport.
     pub fn single(transport: Arc<dyn Transport>, client_id: &str) -> Self {
         let node = Node { id: -2, host: "localhost".to_owned(), port: 0 };
         Self::new(vec![node], None, Arc::new(move |_, _| transport.clone()), client_id)
     }
 
-    /// The cluster of the broker `home`, which is in this process: `dial` gives the way to it without a socket, and to the others
-    /// over one.
-    pub fn around(home: i32, dial: Dial, client_id: &str) -> Self {
+    /// The cluster of the broker `home`, which runs in this process. `dial` returns an in-process transport for it, and
+    /// network transports for the others.
+    pub fn with_local_broker(home: i32, dial: Dial, client_id: &str) -> Self {
         let node = Node { id: home, host: "localhost".to_owned(), port: 0 };
         Self::new(vec![node], Some(home), dial, client_id)
     }
 
+    /// The former name of [`Self::with_local_broker`].
+    #[deprecated(note = "renamed to `with_local_broker`")]
+    pub fn around(home: i32, dial: Dial, client_id: &str) -> Self {
+        Self::with_local_broker(home, dial, client_id)
+    }
+
     fn new(bootstrap: Vec<Node>, home: Option<i32>, dial: Dial, client_id: &str) -> Self {
         let looking_up = tokio::sync::Mutex::default();
-        let shared = Shared { view: RwLock::default(), looking_up, bootstrap, home, dial };
+        let shared = ClusterState { view: RwLock::default(), looking_up, bootstrap, home, dial };
         Self { shared: Arc::new(shared), connections: Arc::new(Connections::new(client_id)) }
     }
 
-    /// The same cluster with connections of its own, under its own `client.id`: for a client whose waits must not hold up others.
+    /// The same cluster with separate connections and its own `client.id`, for a client whose long requests must not
+    /// block others.
     pub fn for_client(&self, client_id: &str) -> Self {
         Self { shared: self.shared.clone(), connections: Arc::new(Connections::new(client_id)) }
     }
@@ -107,7 +120,7 @@ impl Transport for Cluster {
 
     fn leader(&self, topic: &str, partition: i32) -> i32 {
         let view = self.shared.view.read();
-        // One that is in doubt is asked for alone, so that its look-up holds up no other.
-        if view.is_sure(topic) { view.leader(topic, partition) } else { view::NOBODY }
+        // A stale topic is fetched separately, so that its lookup delays no other.
+        if view.is_fresh(topic) { view.leader(topic, partition) } else { view::NO_LEADER }
     }
 }

@@ -1,4 +1,4 @@
-//! Which brokers a request is for, and how it is cut into parts for them. Pure.
+//! Decides which brokers a request is for, and splits it among them. Pure.
 
 use super::view::CoordinatorKey;
 use levada_wire::{
@@ -12,12 +12,12 @@ use levada_wire::{
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-/// Kind of a group's coordinator in FindCoordinator.
+/// The key type of a group in FindCoordinator.
 const GROUP: i8 = 0;
-/// Kind of a transaction's coordinator.
+/// The key type of a transactional id in FindCoordinator.
 const TRANSACTION: i8 = 1;
 
-/// Who must handle a request.
+/// The brokers that must handle a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Target {
     /// Any broker.
@@ -64,7 +64,7 @@ pub(super) fn target(request: &RequestKind) -> Target {
     }
 }
 
-/// One request for each group where one asks about several, since each may have another coordinator.
+/// Splits a request about several groups into one for each, since each may have a different coordinator.
 pub(super) fn split_groups(request: RequestKind) -> Vec<RequestKind> {
     match request {
         RequestKind::DescribeGroups(request) if request.groups.len() > 1 => {
@@ -116,12 +116,12 @@ pub(super) fn partitions(request: &RequestKind, mut each: impl FnMut(&str, Uuid,
     }
 }
 
-/// Cuts a request for leaders into one for each broker that `leader` names.
+/// Splits a request into one for each broker that `leader` returns.
 pub(super) fn split(request: RequestKind, leader: impl Fn(&str, Uuid, i32) -> i32) -> Vec<(i32, RequestKind)> {
     match request {
         RequestKind::Produce(mut request) => {
             let topics = std::mem::take(&mut request.topic_data);
-            let parts = deal(
+            let parts = distribute(
                 topics,
                 |topic| std::mem::take(&mut topic.partition_data),
                 |topic, partition_data| TopicProduceData { partition_data, ..topic.clone() },
@@ -131,7 +131,7 @@ pub(super) fn split(request: RequestKind, leader: impl Fn(&str, Uuid, i32) -> i3
         }
         RequestKind::Fetch(mut request) => {
             let topics = std::mem::take(&mut request.topics);
-            let parts = deal(
+            let parts = distribute(
                 topics,
                 |topic| std::mem::take(&mut topic.partitions),
                 |topic, partitions| FetchTopic { partitions, ..topic.clone() },
@@ -141,7 +141,7 @@ pub(super) fn split(request: RequestKind, leader: impl Fn(&str, Uuid, i32) -> i3
         }
         RequestKind::ListOffsets(mut request) => {
             let topics = std::mem::take(&mut request.topics);
-            let parts = deal(
+            let parts = distribute(
                 topics,
                 |topic| std::mem::take(&mut topic.partitions),
                 |topic, partitions| ListOffsetsTopic { partitions, ..topic.clone() },
@@ -151,7 +151,7 @@ pub(super) fn split(request: RequestKind, leader: impl Fn(&str, Uuid, i32) -> i3
         }
         RequestKind::OffsetForLeaderEpoch(mut request) => {
             let topics = std::mem::take(&mut request.topics);
-            let parts = deal(
+            let parts = distribute(
                 topics,
                 |topic| std::mem::take(&mut topic.partitions),
                 |topic, partitions| OffsetForLeaderTopic { partitions, ..topic.clone() },
@@ -163,7 +163,7 @@ pub(super) fn split(request: RequestKind, leader: impl Fn(&str, Uuid, i32) -> i3
         }
         RequestKind::DeleteRecords(mut request) => {
             let topics = std::mem::take(&mut request.topics);
-            let parts = deal(
+            let parts = distribute(
                 topics,
                 |topic| std::mem::take(&mut topic.partitions),
                 |topic, partitions| DeleteRecordsTopic { partitions, ..topic.clone() },
@@ -171,7 +171,7 @@ pub(super) fn split(request: RequestKind, leader: impl Fn(&str, Uuid, i32) -> i3
             );
             each(parts, |topics| levada_wire::messages::DeleteRecordsRequest { topics, ..request.clone() }.into())
         }
-        request => vec![(super::view::NOBODY, request)],
+        request => vec![(super::view::NO_LEADER, request)],
     }
 }
 
@@ -179,8 +179,8 @@ fn each<T>(parts: BTreeMap<i32, Vec<T>>, request: impl Fn(Vec<T>) -> RequestKind
     parts.into_iter().map(|(broker, topics)| (broker, request(topics))).collect()
 }
 
-/// Deals the partitions of topics out to their brokers, each with its topic around it.
-fn deal<T, P>(
+/// Distributes the partitions of topics among their brokers, keeping them grouped by topic.
+fn distribute<T, P>(
     topics: Vec<T>,
     take: impl Fn(&mut T) -> Vec<P>,
     with: impl Fn(&T, Vec<P>) -> T,
@@ -199,11 +199,11 @@ fn deal<T, P>(
     parts
 }
 
-/// One response out of those of the parts; an error of one whole part is kept.
-pub(super) fn merge(answers: impl IntoIterator<Item = ResponseKind>) -> Option<ResponseKind> {
-    let mut answers = answers.into_iter();
-    let mut all = answers.next()?;
-    for part in answers {
+/// Merges the responses of a split request. A top-level error of any part is kept.
+pub(super) fn merge(responses: impl IntoIterator<Item = ResponseKind>) -> Option<ResponseKind> {
+    let mut responses = responses.into_iter();
+    let mut all = responses.next()?;
+    for part in responses {
         match (&mut all, part) {
             (ResponseKind::Produce(all), ResponseKind::Produce(part)) => all.responses.extend(part.responses),
             (ResponseKind::Fetch(all), ResponseKind::Fetch(part)) => {
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answers_of_the_parts_become_one() {
+    fn merges_the_responses_of_a_split_request() {
         let part = |name: &str| {
             let topic = ListOffsetsTopicResponse { name: name.to_owned(), ..Default::default() };
             ResponseKind::from(ListOffsetsResponse { topics: vec![topic], ..Default::default() })
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_asked_about_one_by_one() {
+    fn splits_a_request_by_group() {
         let both = DescribeGroupsRequest { groups: vec!["a".into(), "b".into()], ..Default::default() };
         let parts = split_groups(both.into());
         let targets: Vec<Target> = parts.iter().map(target).collect();

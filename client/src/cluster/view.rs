@@ -1,7 +1,7 @@
-//! What a client knows of a cluster: brokers, leaders, coordinators. Pure state, learned from the responses that pass.
+//! A client's metadata cache: brokers, leaders and coordinators. Pure state, updated from responses.
 //!
-//! A response may be older than what is known, because brokers learn of a change one after another. So a leader gives way only to
-//! one of a later epoch, and what proved wrong is marked to be looked up before it is used again.
+//! A response may be older than the cache, because brokers learn of a change at different times. So a leader is
+//! replaced only by one with a later epoch, and an entry that proved wrong is marked for a lookup before its next use.
 
 use levada_wire::{ErrorCode, messages::metadata::MetadataResponse};
 use std::{
@@ -13,7 +13,7 @@ use uuid::Uuid;
 /// A broker and where it listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// Node id; negative for an address that was given to start with, whose id is not known.
+    /// The node id; negative for a bootstrap address, whose id is unknown.
     pub id: i32,
     /// Host.
     pub host: String,
@@ -21,8 +21,8 @@ pub struct Node {
     pub port: u16,
 }
 
-/// Says that nobody leads, or that nobody knows.
-pub(super) const NOBODY: i32 = -1;
+/// The leader id of a partition that has no leader, or whose leader is unknown.
+pub(super) const NO_LEADER: i32 = -1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Leader {
@@ -40,14 +40,13 @@ struct TopicLeaders {
 /// A coordinator's kind (0 group, 1 transaction) and key.
 pub(super) type CoordinatorKey = (i8, String);
 
-/// See the module's documentation.
 #[derive(Debug, Default)]
 pub(super) struct View {
     brokers: BTreeMap<i32, Node>,
     topics: HashMap<Arc<str>, TopicLeaders>,
     names: HashMap<Uuid, Arc<str>>,
-    /// Topics of which a leader proved wrong.
-    doubtful: HashSet<Arc<str>>,
+    /// Topics with a leader that proved wrong.
+    stale: HashSet<Arc<str>>,
     coordinators: HashMap<CoordinatorKey, i32>,
 }
 
@@ -65,15 +64,15 @@ impl View {
         self.names.get(&id)
     }
 
-    /// Whether the leaders of a topic can be relied upon.
-    pub(super) fn is_sure(&self, topic: &str) -> bool {
-        self.topics.contains_key(topic) && !self.doubtful.contains(topic)
+    /// Whether the leaders of a topic are known and not stale.
+    pub(super) fn is_fresh(&self, topic: &str) -> bool {
+        self.topics.contains_key(topic) && !self.stale.contains(topic)
     }
 
-    /// The leader of a partition, [`NOBODY`] where there is none or none is known.
+    /// The leader of a partition, [`NO_LEADER`] where there is none or none is known.
     pub(super) fn leader(&self, topic: &str, partition: i32) -> i32 {
         let leader = self.topics.get(topic).and_then(|topic| topic.leaders.get(&partition));
-        leader.map_or(NOBODY, |leader| leader.broker)
+        leader.map_or(NO_LEADER, |leader| leader.broker)
     }
 
     pub(super) fn coordinator(&self, key: &CoordinatorKey) -> Option<i32> {
@@ -89,7 +88,8 @@ impl View {
         self.coordinators.remove(key);
     }
 
-    /// A leader that a broker named in its rejection (KIP-951). False if that is no news.
+    /// Records a leader that a broker named in a rejection (KIP-951). Returns false if it is not newer than the known
+    /// one.
     pub(super) fn hint(&mut self, topic: &str, partition: i32, broker: i32, epoch: i32, node: Option<Node>) -> bool {
         if broker < 0 {
             return false;
@@ -107,31 +107,31 @@ impl View {
         }
     }
 
-    /// A leader of the topic proved wrong.
-    pub(super) fn doubt(&mut self, topic: &str) {
+    /// Marks the topic's leaders as stale.
+    pub(super) fn mark_stale(&mut self, topic: &str) {
         if let Some((topic, _)) = self.topics.get_key_value(topic) {
-            self.doubtful.insert(topic.clone());
+            self.stale.insert(topic.clone());
         }
     }
 
-    /// A broker does not respond: whatever it leads or coordinates may be elsewhere by now.
+    /// Marks everything that an unresponsive broker leads or coordinates as stale.
     pub(super) fn lost(&mut self, broker: i32) {
         let led = self.topics.iter().filter(|(_, topic)| topic.leaders.values().any(|leader| leader.broker == broker));
-        self.doubtful.extend(led.map(|(name, _)| name.clone()));
+        self.stale.extend(led.map(|(name, _)| name.clone()));
         self.coordinators.retain(|_, coordinator| *coordinator != broker);
     }
 
-    /// Takes in a response to Metadata.
-    pub(super) fn learn(&mut self, answer: &MetadataResponse) {
-        if !answer.brokers.is_empty() {
+    /// Applies a Metadata response.
+    pub(super) fn learn(&mut self, response: &MetadataResponse) {
+        if !response.brokers.is_empty() {
             let node = |id, host: &str, port| (id, Node { id, host: host.to_owned(), port });
-            self.brokers = answer
+            self.brokers = response
                 .brokers
                 .iter()
                 .filter_map(|broker| Some(node(broker.node_id, &broker.host, u16::try_from(broker.port).ok()?)))
                 .collect();
         }
-        for topic in &answer.topics {
+        for topic in &response.topics {
             let name: Arc<str> = match &topic.name {
                 Some(name) => name.as_str().into(),
                 None => continue,
@@ -154,7 +154,7 @@ impl View {
                     }
                 }
             }
-            self.doubtful.remove(&name);
+            self.stale.remove(&name);
             if !topic.topic_id.is_nil() {
                 self.names.insert(topic.topic_id, name.clone());
             }
@@ -163,7 +163,7 @@ impl View {
     }
 
     fn forget(&mut self, topic: &str) {
-        self.doubtful.remove(topic);
+        self.stale.remove(topic);
         if let Some(gone) = self.topics.remove(topic) {
             self.names.remove(&gone.id);
         }
@@ -175,7 +175,7 @@ mod tests {
     use super::*;
     use levada_wire::messages::metadata::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
 
-    fn answer(leaders: &[(i32, i32)]) -> MetadataResponse {
+    fn response(leaders: &[(i32, i32)]) -> MetadataResponse {
         let partition = |(index, (leader_id, leader_epoch)): (usize, &(i32, i32))| MetadataResponsePartition {
             partition_index: index as i32,
             leader_id: *leader_id,
@@ -193,37 +193,37 @@ mod tests {
     }
 
     #[test]
-    fn a_late_answer_does_not_bring_a_former_leader_back() {
+    fn a_stale_response_does_not_restore_a_former_leader() {
         let mut view = View::default();
-        view.learn(&answer(&[(1, 5), (2, 5)]));
+        view.learn(&response(&[(1, 5), (2, 5)]));
         assert!(view.hint("t", 0, 3, 6, None));
         assert!(!view.hint("t", 0, 1, 5, None), "an earlier epoch is no news");
-        view.learn(&answer(&[(1, 5), (1, 7)]));
+        view.learn(&response(&[(1, 5), (1, 7)]));
         assert_eq!((view.leader("t", 0), view.leader("t", 1)), (3, 1));
     }
 
     #[test]
-    fn what_a_lost_broker_led_is_looked_up_before_it_is_used() {
+    fn partitions_of_a_lost_broker_become_stale() {
         let mut view = View::default();
-        view.learn(&answer(&[(1, 5)]));
+        view.learn(&response(&[(1, 5)]));
         view.set_coordinator((0, "g".into()), Node { id: 1, host: "h".into(), port: 1 });
-        assert!(view.is_sure("t"));
+        assert!(view.is_fresh("t"));
         view.lost(2);
-        assert!(view.is_sure("t") && view.coordinator(&(0, "g".into())).is_some());
+        assert!(view.is_fresh("t") && view.coordinator(&(0, "g".into())).is_some());
         view.lost(1);
-        assert!(!view.is_sure("t") && view.coordinator(&(0, "g".into())).is_none());
-        view.learn(&answer(&[(2, 6)]));
-        assert!(view.is_sure("t"));
+        assert!(!view.is_fresh("t") && view.coordinator(&(0, "g".into())).is_none());
+        view.learn(&response(&[(2, 6)]));
+        assert!(view.is_fresh("t"));
     }
 
     #[test]
     fn a_topic_that_is_gone_is_forgotten() {
         let mut view = View::default();
-        view.learn(&answer(&[(1, 5)]));
-        let mut gone = answer(&[]);
+        view.learn(&response(&[(1, 5)]));
+        let mut gone = response(&[]);
         gone.topics[0].error_code = ErrorCode::UnknownTopicOrPartition.code();
         view.learn(&gone);
-        assert_eq!((view.leader("t", 0), view.is_sure("t")), (NOBODY, false));
+        assert_eq!((view.leader("t", 0), view.is_fresh("t")), (NO_LEADER, false));
         assert_eq!(view.name_of(Uuid::from_u128(1)), None);
     }
 }

@@ -1,57 +1,56 @@
-//! Which member gets which partitions: decided by the member that leads the group.
+//! Partition assignment, which the group's leader computes.
 
+pub use crate::fetch::TopicPartition;
 use crate::{BoxFuture, ClientError};
 use bytes::Bytes;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// Topic name and partition.
-pub type TopicPartition = (Arc<str>, i32);
-
-/// What a member said when it joined.
+/// The subscription that a member sent when it joined.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberSubscription {
-    /// Topics that it wants.
+    /// The topics that it subscribes to.
     pub topics: Vec<String>,
     /// `group.instance.id`.
     pub instance_id: Option<String>,
-    /// What its assignor added ([`Assignor::user_data`]).
+    /// The user data of its assignor ([`Assignor::user_data`]).
     pub user_data: Bytes,
 }
 
 /// Members by id (ordered, so that every leader finds the same result).
 pub type Members = BTreeMap<String, MemberSubscription>;
 
-/// What a member gets.
+/// The assignment of one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberAssignment {
     /// Its partitions.
     pub partitions: Vec<TopicPartition>,
-    /// What its assignor shall read ([`Assignor::assigned`]).
+    /// User data for its assignor ([`Assignor::assigned`]).
     pub user_data: Bytes,
 }
 
-/// What each member gets, by member id.
+/// The assignment of each member, by member id.
 pub type Assignment = BTreeMap<String, MemberAssignment>;
 
-/// How partitions are divided among the members of a group. Every member brings the same ones; the group takes one that all know.
+/// A strategy that divides partitions among the members of a group. The group selects one that all members support.
 pub trait Assignor: Send + Sync {
     /// The protocol's name, as in `partition.assignment.strategy`.
     fn name(&self) -> &str;
 
-    /// What this member tells the leader's assignor beside its topics. Asked at each join.
+    /// The user data that this member sends to the leader's assignor with its topics. Called at each join.
     fn user_data(&self, _topics: &[String]) -> Bytes {
         Bytes::new()
     }
 
-    /// Divides partitions, on the leader. `topics` has the partition counts of those that exist among what members want. May wait,
-    /// for example to make topics, as long as the members' rebalance timeout allows. An error ends this round, and the group tries again.
+    /// Assigns the partitions; called on the leader. `topics` has the partition counts of the subscribed topics that
+    /// exist. It may wait, for example to create topics, for up to the members' rebalance timeout. After an error the
+    /// group rebalances again.
     fn assign<'a>(
         &'a self,
         topics: &'a BTreeMap<String, i32>,
         members: &'a Members,
     ) -> BoxFuture<'a, Result<Assignment, ClientError>>;
 
-    /// Tells this member's part, before [`super::Event::Assigned`] does.
+    /// Receives this member's assignment, before [`super::Event::Assigned`] is returned.
     fn assigned(&self, _assignment: &MemberAssignment, _generation: i32) {}
 }
 
@@ -59,7 +58,7 @@ pub trait Assignor: Send + Sync {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RangeAssignor;
 
-/// All partitions dealt out in turn.
+/// Assigns all partitions to the members in turn.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RoundRobinAssignor;
 
@@ -136,7 +135,7 @@ fn round_robin(topics: &BTreeMap<String, i32>, members: &Members) -> Assignment 
         }
         let name: Arc<str> = topic.as_str().into();
         for partition in 0..*count {
-            // Some member wants it, so this ends within one round.
+            // Some member subscribes to it, so this ends within one round.
             if let Some((member, _)) = ring.by_ref().find(|(_, wanted)| wanted.topics.contains(topic)) {
                 give(&mut assignment, member, &name, partition);
             }
@@ -174,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn range_leaves_out_who_does_not_subscribe() {
+    fn range_skips_members_that_do_not_subscribe() {
         let assigned = range(&topics(&[("a", 2)]), &members(&[("m1", &["x"]), ("m2", &["a"])]));
         assert_eq!(show(&assigned, "m1"), [""; 0]);
         assert_eq!(show(&assigned, "m2"), ["a0", "a1"]);

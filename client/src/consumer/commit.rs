@@ -1,4 +1,4 @@
-//! Commits of a member.
+//! Offset commits of a group member.
 
 use crate::{
     ClientError, TopicName, Transport,
@@ -10,8 +10,8 @@ use std::time::Duration;
 
 const RETRY_WAIT: Duration = Duration::from_millis(50);
 
-/// Commits all offsets by one request, tried again within `timeout`. Never handed over after the gate is
-/// shut (invariant 8).
+/// Commits all offsets in one request, with retries within `timeout`. The request is never submitted after the gate has
+/// closed (invariant 8).
 pub(super) async fn commit(
     transport: &dyn Transport,
     gate: &dyn Gate,

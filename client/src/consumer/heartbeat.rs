@@ -20,18 +20,18 @@ use tokio::sync::{Notify, watch};
 /// How long a LeaveGroup is retried: the coordinator may have just moved, or the connection to it may be stale.
 const LEAVE_RETRIES: Duration = Duration::from_secs(1);
 
-/// What the coordinator last said to a heartbeat.
+/// A heartbeat response that the member must act on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
-    /// Join again.
+pub(super) enum HeartbeatEvent {
+    /// The group is rebalancing, so the member must rejoin.
     Rebalance,
-    /// Membership and partitions are gone.
+    /// The member has lost its membership and its partitions.
     Lost(&'static str),
-    /// Another member took the place under the same instance id.
+    /// Another member has joined with the same instance id.
     Fenced,
 }
 
-/// Who beats, and how often.
+/// The member's identity and heartbeat timing.
 #[derive(Clone, Debug)]
 pub(super) struct Member {
     pub(super) group: String,
@@ -42,16 +42,16 @@ pub(super) struct Member {
     pub(super) session_timeout: Duration,
 }
 
-/// A running heartbeat; ends when dropped. Failure policy: it goes on through lost requests until
-/// the session must have ended, then it says so and ends.
+/// A background heartbeat task, which ends when this is dropped. It tolerates failed requests until the session must
+/// have expired; then it reports that and ends.
 pub(super) struct Heartbeat {
-    verdict: Arc<Mutex<Option<Verdict>>>,
+    event: Arc<Mutex<Option<HeartbeatEvent>>>,
     _stop: watch::Sender<()>,
 }
 
 impl Heartbeat {
-    /// Starts beating on `runtime`. Wakes `waker` with news. When `abandoned` changes to true the
-    /// member leaves its group, so that the others need not wait for the session to end.
+    /// Starts the heartbeats on `runtime`, and notifies `waker` of each event. When `abandoned` becomes true the member
+    /// leaves its group, so that the others need not wait for its session to expire.
     pub(super) fn start(
         runtime: &tokio::runtime::Handle,
         transport: Arc<dyn Transport>,
@@ -59,27 +59,27 @@ impl Heartbeat {
         waker: Arc<Notify>,
         abandoned: watch::Receiver<bool>,
     ) -> Self {
-        let verdict = Arc::new(Mutex::new(None));
+        let event = Arc::new(Mutex::new(None));
         let (stop, stopped) = watch::channel(());
-        runtime.spawn(beat(transport, member, verdict.clone(), waker, abandoned, stopped));
-        Self { verdict, _stop: stop }
+        runtime.spawn(beat(transport, member, event.clone(), waker, abandoned, stopped));
+        Self { event, _stop: stop }
     }
 
-    /// Takes the news.
-    pub(super) fn verdict(&self) -> Option<Verdict> {
-        *self.verdict.lock()
+    /// Takes the pending event, if any.
+    pub(super) fn event(&self) -> Option<HeartbeatEvent> {
+        *self.event.lock()
     }
 }
 
 async fn beat(
     transport: Arc<dyn Transport>,
     member: Member,
-    verdict: Arc<Mutex<Option<Verdict>>>,
+    event: Arc<Mutex<Option<HeartbeatEvent>>>,
     waker: Arc<Notify>,
     mut abandoned: watch::Receiver<bool>,
     mut stopped: watch::Receiver<()>,
 ) {
-    let mut last_answer = levada_env::Instant::now();
+    let mut last_response = levada_env::Instant::now();
     loop {
         tokio::select! {
             _ = stopped.changed() => return,
@@ -96,37 +96,39 @@ async fn beat(
             member_id: member.id.clone(),
             group_instance_id: member.instance_id.clone(),
         };
-        let news = match call(&*transport, request, member.session_timeout).await {
-            Ok(answer) => {
-                last_answer = levada_env::Instant::now();
-                judge(answer.error_code)
+        let new_event = match call(&*transport, request, member.session_timeout).await {
+            Ok(response) => {
+                last_response = levada_env::Instant::now();
+                classify(response.error_code)
             }
             Err(error) => {
                 tracing::debug!(group = member.group, %error, "heartbeat got no response");
-                (last_answer.elapsed() > member.session_timeout).then_some(Verdict::Lost("SessionTimeout"))
+                (last_response.elapsed() > member.session_timeout).then_some(HeartbeatEvent::Lost("SessionTimeout"))
             }
         };
-        if let Some(news) = news {
-            *verdict.lock() = Some(news);
+        if let Some(new_event) = new_event {
+            *event.lock() = Some(new_event);
             waker.notify_one();
-            if matches!(news, Verdict::Lost(_) | Verdict::Fenced) {
+            if matches!(new_event, HeartbeatEvent::Lost(_) | HeartbeatEvent::Fenced) {
                 return;
             }
         }
     }
 }
 
-fn judge(code: i16) -> Option<Verdict> {
+fn classify(code: i16) -> Option<HeartbeatEvent> {
     match ErrorCode::from_code(code) {
-        Some(ErrorCode::RebalanceInProgress) => Some(Verdict::Rebalance),
-        Some(code @ (ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration)) => Some(Verdict::Lost(code.name())),
-        Some(ErrorCode::FencedInstanceId) => Some(Verdict::Fenced),
+        Some(ErrorCode::RebalanceInProgress) => Some(HeartbeatEvent::Rebalance),
+        Some(code @ (ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration)) => {
+            Some(HeartbeatEvent::Lost(code.name()))
+        }
+        Some(ErrorCode::FencedInstanceId) => Some(HeartbeatEvent::Fenced),
         _ => None,
     }
 }
 
 async fn until_true(flag: &mut watch::Receiver<bool>) {
-    // A dropped sender can't abandon any more: wait for the other branches.
+    // Once the sender is dropped the flag can't change, so only the other branches remain.
     if flag.wait_for(|abandoned| *abandoned).await.is_err() {
         std::future::pending::<()>().await;
     }

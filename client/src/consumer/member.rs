@@ -1,8 +1,8 @@
-//! The consumer.
+//! The group consumer: polls, fetches and commits.
 
 use super::{
     Added, ConsumerOptions, Event, GroupMetadata, Lost, OffsetReset, Taken, assignor::TopicPartition, commit::commit,
-    heartbeat::Verdict, membership::Membership, topics::Topics,
+    heartbeat::HeartbeatEvent, membership::Membership, topics::Topics,
 };
 use crate::{
     ClientError, TopicName, Transport,
@@ -24,7 +24,7 @@ use std::{
 };
 use tokio::sync::{Notify, watch};
 
-/// The consumer. See the module's documentation.
+/// A consumer that is a member of a group. See the module's documentation.
 pub struct Consumer {
     transport: Arc<dyn Transport>,
     gate: Arc<dyn Gate>,
@@ -35,15 +35,15 @@ pub struct Consumer {
     joined: bool,
     /// Partitions that the group has assigned, while their committed offsets are not known yet.
     pending: Option<Vec<TopicPartition>>,
-    /// Whether the owner wants the group to divide its partitions again.
+    /// Whether the owner has requested a rebalance.
     rejoins: bool,
     topics: Topics,
     fetcher: Fetcher,
     paused: bool,
-    /// Topics that were deleted and made again since the last assignment: offsets of the former ones are not committed.
+    /// Topics that were recreated since the last assignment. Offsets of their former incarnations are not committed.
     replaced: Vec<Arc<str>>,
-    /// Why the last poll found nothing, where that was an error.
-    trouble: Option<String>,
+    /// The transient error of the last poll, if any.
+    transient_error: Option<String>,
 }
 
 impl Consumer {
@@ -71,11 +71,11 @@ impl Consumer {
             rejoins: false,
             paused: false,
             replaced: Vec::new(),
-            trouble: None,
+            transient_error: None,
         }
     }
 
-    /// [`Consumer::new`] on the current runtime, for an owner that does not lose its right to commit.
+    /// [`Consumer::new`] on the current runtime, for an owner that is never fenced.
     pub fn subscribe(transport: Arc<dyn Transport>, options: ConsumerOptions) -> Self {
         let (_, never) = watch::channel(false);
         Self::new(transport, Arc::new(OpenGate), tokio::runtime::Handle::current(), options, never)
@@ -86,29 +86,29 @@ impl Consumer {
         self.waker.clone()
     }
 
-    /// The next event. Errors that a retry may fix are waited out within `max_wait`.
+    /// Returns the next event. Retriable errors are retried within `max_wait`.
     pub async fn poll(&mut self, max_wait: Duration) -> Result<Event, ClientError> {
         let deadline = Instant::now() + max_wait;
         match self.step(deadline).await {
             Err(error) if error.is_retriable() => {
                 tracing::debug!(group = self.options.group, %error, "consumer is retrying");
-                self.trouble = Some(error.to_string());
+                self.transient_error = Some(error.to_string());
                 let wait = max_wait.min(Duration::from_millis(100));
                 self.wait(Instant::now() + wait).await;
                 Ok(Event::Idle)
             }
             result => {
-                self.trouble = None;
+                self.transient_error = None;
                 result
             }
         }
     }
 
     async fn step(&mut self, deadline: Instant) -> Result<Event, ClientError> {
-        if self.membership.verdict() == Some(Verdict::Fenced) {
+        if self.membership.event() == Some(HeartbeatEvent::Fenced) {
             // Joining again would only fence the newer owner (invariant 8).
             let group = format!("group {}", self.options.group);
-            return Err(ClientError::refused(group, ErrorCode::FencedInstanceId.code(), None));
+            return Err(ClientError::rejected(group, ErrorCode::FencedInstanceId.code(), None));
         }
         if self.joined {
             self.joined = !std::mem::take(&mut self.rejoins);
@@ -138,12 +138,12 @@ impl Consumer {
         let _ = time::timeout_at(deadline, self.waker.notified()).await;
     }
 
-    /// Tells of a rebalance, once; the poll after it joins again.
+    /// Reports a rebalance once. The next poll rejoins the group.
     fn rebalance_event(&mut self) -> Option<Event> {
-        let lost = match self.membership.verdict() {
+        let lost = match self.membership.event() {
             None if self.joined => return None,
-            None | Some(Verdict::Rebalance | Verdict::Fenced) => false,
-            Some(Verdict::Lost(cause)) => {
+            None | Some(HeartbeatEvent::Rebalance | HeartbeatEvent::Fenced) => false,
+            Some(HeartbeatEvent::Lost(cause)) => {
                 tracing::info!(group = self.options.group, cause, "membership lost");
                 self.membership.reset();
                 true
@@ -157,15 +157,15 @@ impl Consumer {
 
     async fn join(&mut self) -> Result<Event, ClientError> {
         // Offsets may have to wait for the former owner's transaction. Joining again meanwhile would make the whole group rebalance.
-        if let Some(partitions) = self.pending.take().filter(|_| self.membership.verdict().is_none()) {
+        if let Some(partitions) = self.pending.take().filter(|_| self.membership.event().is_none()) {
             return self.assigned(partitions).await;
         }
         self.rejoins = false;
         self.load_topics().await?;
         let topics = self.topics.subscribed();
         let waker = self.waker.clone();
-        // A wake-up that nobody waited for (the heartbeat's news of this very rebalance) must not end
-        // the join: its request would be left behind at the broker, in front of the next one.
+        // Discards a pending notification, such as the heartbeat's report of this same rebalance. It would abort the
+        // join, whose request would then block the next one at the broker.
         let _ = std::pin::pin!(waker.notified()).poll(&mut Context::from_waker(Waker::noop()));
         let partitions = tokio::select! {
             partitions = self.membership.join(&self.options, &topics) => partitions?,
@@ -205,7 +205,7 @@ impl Consumer {
         Ok(Event::Assigned(added))
     }
 
-    /// Looks topics up now and then; a change that this member has to act upon ends the generation.
+    /// Refreshes the topics periodically, and triggers a rebalance if a change requires one.
     async fn check_topics(&mut self) -> Result<(), ClientError> {
         if !self.topics.is_due(self.options.metadata_max_age) {
             return Ok(());
@@ -213,7 +213,7 @@ impl Consumer {
         let before = self.topics.subscribed();
         self.load_topics().await?;
         let changed = self.membership.led.as_ref().is_some_and(|led| self.topics.differ_from(led, &before));
-        // Where to read a topic that was made again is what its new assignment tells.
+        // The position in a recreated topic comes from its new assignment.
         if changed || !self.replaced.is_empty() || before != self.topics.subscribed() {
             self.joined = false;
         }
@@ -256,13 +256,12 @@ impl Consumer {
         if failed.is_some() {
             self.topics.expire();
         }
-        // Records of other partitions come first; an error stays and will be seen again.
+        // Records of other partitions are delivered first. The error will recur with the next fetch.
         failed.filter(|_| !self.fetcher.has_records()).map_or(Ok(()), Err)
     }
 
-    /// Takes up to `max` fetched records in order, and no more than `fetch_bytes` of them; says for each
-    /// partition where it is after them. Records are decompressed here, so call it where that may take its
-    /// time.
+    /// Takes up to `max` fetched records in order, and at most `fetch_bytes`. Returns each partition's position after
+    /// them. Records are decompressed here, so call it where CPU-bound work is acceptable.
     pub fn take(
         &mut self,
         max: usize,
@@ -289,7 +288,7 @@ impl Consumer {
         commit(&*self.transport, &*self.gate, &committer, &named, self.options.request_timeout).await
     }
 
-    /// The consumer's place in its group, for [`crate::Producer::send_offsets_to_transaction`].
+    /// The consumer's group membership, for [`crate::Producer::send_offsets_to_transaction`].
     pub fn group_metadata(&self) -> GroupMetadata {
         GroupMetadata {
             group: self.options.group.clone(),
@@ -299,33 +298,33 @@ impl Consumer {
         }
     }
 
-    /// Moves the position of an owned partition; what was fetched for it is dropped.
+    /// Moves the position of an owned partition, and discards its fetched records.
     pub fn seek(&mut self, topic: &str, partition: i32, offset: i64) -> bool {
         self.fetcher.seek(topic, partition, offset)
     }
 
-    /// The position of an owned partition: the offset of the next record that [`Consumer::take`] gives.
+    /// The position of an owned partition: the offset of the next record that [`Consumer::take`] returns.
     pub fn position(&self, topic: &str, partition: i32) -> Option<i64> {
         self.fetcher.positions().iter().find(|position| position.is(topic, partition))?.offset
     }
 
-    /// Stops reading an owned partition; what was fetched of it waits. False where it is not owned.
+    /// Pauses an owned partition, and keeps its fetched records. Returns false if it is not owned.
     pub fn pause(&mut self, topic: &str, partition: i32) -> bool {
         self.fetcher.set_paused(topic, partition, true)
     }
 
-    /// Reads a partition again after [`Consumer::pause`]. False where it is not owned.
+    /// Resumes a partition after [`Consumer::pause`]. Returns false if it is not owned.
     pub fn resume(&mut self, topic: &str, partition: i32) -> bool {
         self.fetcher.set_paused(topic, partition, false)
     }
 
-    /// Rejoins with the next poll, so that the group divides its partitions again.
+    /// Rejoins with the next poll, which triggers a rebalance.
     pub fn rejoin(&mut self) {
         self.rejoins = true;
     }
 
-    /// The offset of the first record at or after `timestamp` (milliseconds) in each partition, in order; -1 where nothing is that late.
-    /// [`crate::admin::EARLIEST`] and [`crate::admin::LATEST`] ask for start and end.
+    /// The offset of the first record at or after `timestamp` (milliseconds) in each partition, in order; -1 if no
+    /// record is that late. [`crate::admin::EARLIEST`] and [`crate::admin::LATEST`] select the start and the end.
     pub async fn offsets_at(&self, partitions: &[TopicPartition], timestamp: i64) -> Result<Vec<i64>, ClientError> {
         self.admin.list_offsets(partitions, timestamp, self.options.read_committed).await
     }
@@ -335,12 +334,12 @@ impl Consumer {
         self.paused = paused;
     }
 
-    /// Records between the positions and the known ends.
+    /// The total lag: the records between the positions and the known end offsets.
     pub fn lag(&self) -> u64 {
         self.fetcher.positions().iter().map(Position::lag).sum()
     }
 
-    /// Records between the position of an owned partition and its end, as the last response of its leader had it; `None` before the first one.
+    /// The lag of an owned partition as of its leader's last response; `None` before the first response.
     pub fn lag_of(&self, topic: &str, partition: i32) -> Option<i64> {
         let position = self.fetcher.positions().iter().find(|position| position.is(topic, partition))?;
         Some(position.end? - position.offset?)
@@ -356,9 +355,9 @@ impl Consumer {
         self.topics.id(topic).filter(|id| !id.is_nil())
     }
 
-    /// The error after which the last poll is tried again.
+    /// The transient error of the last poll, which the next poll retries.
     pub fn transient_error(&self) -> Option<&str> {
-        self.trouble.as_deref()
+        self.transient_error.as_deref()
     }
 
     /// The former name of [`Self::transient_error`].

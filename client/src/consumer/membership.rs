@@ -3,7 +3,7 @@
 use super::{
     ConsumerOptions,
     assignor::{MemberAssignment, MemberSubscription, Members, TopicPartition},
-    heartbeat::{Heartbeat, Member, Verdict, leave},
+    heartbeat::{Heartbeat, HeartbeatEvent, Member, leave},
     protocol,
 };
 use crate::{ClientError, Transport, call::call, error::check, metadata};
@@ -26,7 +26,7 @@ use tokio::sync::{Notify, watch};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A place in a group.
+/// The membership of a consumer in its group.
 pub(super) struct Membership {
     transport: Arc<dyn Transport>,
     runtime: tokio::runtime::Handle,
@@ -34,7 +34,7 @@ pub(super) struct Membership {
     abandoned: watch::Receiver<bool>,
     pub(super) member: String,
     pub(super) generation: i32,
-    /// Topics and partition counts that the last assignment was made from, if we made it.
+    /// The topics and partition counts from which the last assignment was computed, if this member was the leader.
     pub(super) led: Option<BTreeMap<String, i32>>,
     heartbeat: Option<Heartbeat>,
     coordinator_found: bool,
@@ -60,20 +60,20 @@ impl Membership {
         }
     }
 
-    /// News from the heartbeat.
-    pub(super) fn verdict(&self) -> Option<Verdict> {
-        self.heartbeat.as_ref().and_then(Heartbeat::verdict)
+    /// Takes the heartbeat's pending event, if any.
+    pub(super) fn event(&self) -> Option<HeartbeatEvent> {
+        self.heartbeat.as_ref().and_then(Heartbeat::event)
     }
 
-    /// Forgets the member id: the next join is a new member's.
+    /// Clears the member id, so that the next join is that of a new member.
     pub(super) fn reset(&mut self) {
         self.heartbeat = None;
         self.member.clear();
         self.generation = -1;
     }
 
-    /// Joins, again and again until a generation stands, and starts its heartbeat. Dropping the
-    /// future is safe: the next call joins again under the same member id.
+    /// Joins repeatedly until a generation is stable, and starts the heartbeats. Cancel safe: the next call joins again
+    /// under the same member id.
     pub(super) async fn join(
         &mut self,
         options: &ConsumerOptions,
@@ -92,21 +92,21 @@ impl Membership {
         }
     }
 
-    /// Asks for the coordinator once, which makes the broker create the offsets topic.
+    /// Looks up the coordinator once, which makes the broker create the offsets topic.
     async fn find_coordinator(&mut self, group: &str) -> Result<(), ClientError> {
         if self.coordinator_found {
             return Ok(());
         }
         let request =
             FindCoordinatorRequest { key_type: 0, coordinator_keys: vec![group.to_owned()], ..Default::default() };
-        let answer = call(&*self.transport, request, REQUEST_TIMEOUT).await?;
-        let code = answer.coordinators.first().map_or(answer.error_code, |found| found.error_code);
+        let response = call(&*self.transport, request, REQUEST_TIMEOUT).await?;
+        let code = response.coordinators.first().map_or(response.error_code, |found| found.error_code);
         check(|| format!("coordinator of group {group}"), code, None)?;
         self.coordinator_found = true;
         Ok(())
     }
 
-    /// One round of JoinGroup and SyncGroup; `None` says try again.
+    /// One round of JoinGroup and SyncGroup. `None` means that the join must be retried.
     async fn join_once(
         &mut self,
         options: &ConsumerOptions,
@@ -127,11 +127,11 @@ impl Membership {
             ..Default::default()
         };
         let deadline = options.rebalance_timeout.max(options.session_timeout) + Duration::from_secs(10);
-        let answer = call(&*self.transport, request, deadline).await?;
-        match ErrorCode::from_code(answer.error_code) {
+        let response = call(&*self.transport, request, deadline).await?;
+        match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) => {}
             Some(ErrorCode::MemberIdRequired) => {
-                self.member = answer.member_id;
+                self.member = response.member_id;
                 return Ok(None);
             }
             Some(ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration) => {
@@ -140,11 +140,11 @@ impl Membership {
             }
             Some(ErrorCode::RebalanceInProgress) => return Ok(None),
             Some(code) if code.is_retriable() => return Ok(None),
-            _ => return Err(ClientError::refused(format!("group {}", options.group), answer.error_code, None)),
+            _ => return Err(ClientError::rejected(format!("group {}", options.group), response.error_code, None)),
         }
-        self.member.clone_from(&answer.member_id);
-        self.generation = answer.generation_id;
-        self.sync(options, answer).await
+        self.member.clone_from(&response.member_id);
+        self.generation = response.generation_id;
+        self.sync(options, response).await
     }
 
     async fn sync(
@@ -157,8 +157,8 @@ impl Membership {
         let assignments = if joined.leader != joined.member_id {
             Vec::new()
         } else if joined.skip_assignment {
-            // A leader that came back gets the assignment made before it went. What it was made from is
-            // not known here, so the first look at the topics has it made anew.
+            // A static leader that rejoins gets the assignment from before its restart. The topics behind it are
+            // unknown here, so the first metadata refresh triggers a new assignment.
             self.led = Some(BTreeMap::new());
             Vec::new()
         } else {
@@ -174,11 +174,11 @@ impl Membership {
             assignments,
         };
         let deadline = options.rebalance_timeout.max(REQUEST_TIMEOUT);
-        let answer = call(&*self.transport, request, deadline).await?;
-        match ErrorCode::from_code(answer.error_code) {
+        let response = call(&*self.transport, request, deadline).await?;
+        match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) => {
-                let assignment = protocol::assigned(answer.assignment)?;
-                let name = answer.protocol_name.or(protocol_name).unwrap_or_default();
+                let assignment = protocol::assigned(response.assignment)?;
+                let name = response.protocol_name.or(protocol_name).unwrap_or_default();
                 if let Some(assignor) = options.assignors.iter().find(|assignor| assignor.name() == name) {
                     assignor.assigned(&assignment, self.generation);
                 }
@@ -190,11 +190,11 @@ impl Membership {
             }
             Some(ErrorCode::RebalanceInProgress) => Ok(None),
             Some(code) if code.is_retriable() => Ok(None),
-            _ => Err(ClientError::refused(format!("group {}", options.group), answer.error_code, None)),
+            _ => Err(ClientError::rejected(format!("group {}", options.group), response.error_code, None)),
         }
     }
 
-    /// The leader's part: who gets what.
+    /// Computes the assignment as the group's leader.
     async fn lead(
         &mut self,
         options: &ConsumerOptions,

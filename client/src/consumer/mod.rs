@@ -13,5 +13,9 @@ mod options;
 mod protocol;
 mod topics;
 
+pub use crate::{
+    fetch::{Lost, Taken},
+    group_metadata::GroupMetadata,
+};
 pub use member::Consumer;
-pub use options::{Added, ConsumerOptions, Event, GroupMetadata, Lost, OffsetReset, Subscription, Taken};
+pub use options::{Added, ConsumerOptions, Event, OffsetReset, Subscription};

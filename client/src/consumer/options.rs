@@ -1,4 +1,4 @@
-//! How a consumer behaves, and what it says.
+//! The options and events of a consumer.
 
 use super::assignor::{Assignor, TopicPartition, default_assignors};
 use std::{sync::Arc, time::Duration};
@@ -11,26 +11,26 @@ pub enum OffsetReset {
     Earliest,
     /// At the end.
     Latest,
-    /// Nowhere: an error.
+    /// Fail with an error.
     None,
 }
 
-/// Which topics.
+/// The topics that a consumer subscribes to.
 #[derive(Clone)]
 pub enum Subscription {
-    /// These.
+    /// A fixed list of topics.
     Topics(Vec<String>),
-    /// All whose name fits, the broker's own excepted.
+    /// All topics whose name matches, except the broker's internal topics.
     Matching(Arc<dyn Fn(&str) -> bool + Send + Sync>),
 }
 
-/// How a consumer behaves.
+/// The options of a consumer.
 #[derive(Clone)]
 pub struct ConsumerOptions {
     /// `group.id`.
     pub group: String,
-    /// `group.instance.id` (KIP-345): a member that comes back under it takes its old place at once, and
-    /// whoever held that place is fenced. `None` for a dynamic member.
+    /// `group.instance.id` (KIP-345). A member that rejoins under this id gets its assignment back at once, and the
+    /// previous holder of the id is fenced. `None` for a dynamic member.
     pub instance_id: Option<String>,
     /// Topics.
     pub subscription: Subscription,
@@ -74,20 +74,7 @@ impl ConsumerOptions {
     }
 }
 
-/// A consumer's place in its group. The group rejects a transaction's offsets when the consumer has lost that place.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupMetadata {
-    /// `group.id`.
-    pub group: String,
-    /// Member id; empty outside of a membership.
-    pub member: String,
-    /// Generation; -1 outside of a membership.
-    pub generation: i32,
-    /// `group.instance.id`.
-    pub instance_id: Option<String>,
-}
-
-/// A partition that came, with its last commit.
+/// A newly assigned partition, with its last commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Added {
     /// Topic.
@@ -100,12 +87,12 @@ pub struct Added {
     pub metadata: String,
 }
 
-/// What a poll found.
+/// The result of a poll.
 #[derive(Debug)]
 pub enum Event {
-    /// Nothing within the wait.
+    /// Nothing happened before the timeout.
     Idle,
-    /// These partitions go away with the next poll, or, with `lost`, are gone.
+    /// These partitions are revoked by the next poll, or, with `lost`, have already been lost.
     Revoked {
         /// Partitions.
         partitions: Vec<TopicPartition>,
@@ -114,30 +101,6 @@ pub enum Event {
     },
     /// These partitions are now owned (all of them, since rebalancing is eager).
     Assigned(Vec<Added>),
-    /// There are records: [`Consumer::take`] them.
+    /// Records are available for [`Consumer::take`].
     Records,
-}
-
-/// Records that were deleted, by retention or by request, before they were read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lost {
-    /// Topic.
-    pub topic: Arc<str>,
-    /// Partition.
-    pub partition: i32,
-    /// Offset of the first one.
-    pub from: i64,
-    /// Offset behind the last one, where reading continues.
-    pub to: i64,
-}
-
-/// Records taken of one partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Taken {
-    /// Topic.
-    pub topic: Arc<str>,
-    /// Partition.
-    pub partition: i32,
-    /// Position after them.
-    pub next_offset: i64,
 }

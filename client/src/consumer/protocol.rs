@@ -1,4 +1,4 @@
-//! The `consumer` group protocol's own bytes: subscriptions and assignments, as standard tools read them.
+//! The encoding of subscriptions and assignments in the `consumer` group protocol, as standard tools read it.
 
 use super::assignor::{MemberAssignment, TopicPartition};
 use crate::ClientError;
@@ -13,14 +13,14 @@ use levada_wire::{
 /// Version written; the newest that every client since Kafka 2.4 reads.
 const VERSION: i16 = 1;
 
-/// Bytes of a subscription.
+/// Encodes a subscription.
 pub(super) fn subscription(topics: &[String], user_data: Bytes) -> Result<Bytes, EncodeError> {
     let user_data = (!user_data.is_empty()).then_some(user_data);
     ConsumerProtocolSubscription { topics: topics.to_vec(), user_data, ..Default::default() }
         .to_versioned_bytes(VERSION)
 }
 
-/// Topics and user data of a member's subscription, also of a newer version than we know.
+/// Decodes the topics and user data of a subscription, even of an unknown newer version.
 pub(super) fn subscribed(bytes: Bytes) -> Result<(Vec<String>, Bytes), ClientError> {
     let (version, mut rest) = versioned(bytes, ApiKey::JoinGroup)?;
     let version = version.min(ConsumerProtocolSubscription::VERSIONS.max);
@@ -29,7 +29,7 @@ pub(super) fn subscribed(bytes: Bytes) -> Result<(Vec<String>, Bytes), ClientErr
     read.map(parts).map_err(|_| ClientError::WrongAnswer { api: ApiKey::JoinGroup })
 }
 
-/// Bytes of an assignment.
+/// Encodes an assignment.
 pub(super) fn assignment(assignment: MemberAssignment) -> Result<Bytes, EncodeError> {
     let MemberAssignment { partitions, user_data } = assignment;
     let mut by_topic: Vec<ConsumerProtocolAssignmentTopicPartition> = Vec::new();
@@ -46,7 +46,7 @@ pub(super) fn assignment(assignment: MemberAssignment) -> Result<Bytes, EncodeEr
     ConsumerProtocolAssignment { assigned_partitions: by_topic, user_data }.to_versioned_bytes(VERSION)
 }
 
-/// An assignment; no bytes are no partitions.
+/// Decodes an assignment. Empty input means no partitions.
 pub(super) fn assigned(bytes: Bytes) -> Result<MemberAssignment, ClientError> {
     if bytes.is_empty() {
         return Ok(MemberAssignment::default());
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn subscriptions_and_assignments_survive_both_ways() {
+    fn subscriptions_and_assignments_round_trip() {
         let topics = vec!["a".to_owned(), "b".to_owned()];
         let user_data = Bytes::from_static(b"mine");
         assert_eq!(subscribed(subscription(&topics, user_data.clone()).unwrap()).unwrap(), (topics, user_data.clone()));

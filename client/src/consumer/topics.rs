@@ -1,4 +1,4 @@
-//! Which topics a consumer reads, looked up now and then.
+//! The subscribed topics of a consumer, refreshed periodically.
 
 use super::Subscription;
 use crate::{
@@ -8,11 +8,12 @@ use crate::{
 use levada_env::Instant;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// How often topics are looked up while one of a subscription is missing.
+/// The refresh interval while a subscribed topic is missing.
 const MISSING_AGE: Duration = Duration::from_secs(1);
-/// The same at first for a topic that the subscription names: a producer that starts with the consumer is about to make it.
+/// The initial refresh interval for a missing topic that is subscribed by name. A producer that starts with the
+/// consumer is probably about to create it.
 const FIRST_MISSING_AGE: Duration = Duration::from_millis(20);
-/// The pause between look-ups grows to [`MISSING_AGE`] as one part in so many of the time since the first look-up.
+/// The interval grows to [`MISSING_AGE`]. It is the time since the first lookup, divided by this number.
 const WAITED_PARTS: u32 = 4;
 
 /// The topics of a subscription as last looked up.
@@ -50,7 +51,7 @@ impl Topics {
         }
     }
 
-    /// When it is time to look again; `None` when they were never looked up, or shall be with the next poll.
+    /// When the next refresh is due; `None` if it is due with the next poll.
     pub(super) fn due(&self, max_age: Duration) -> Option<Instant> {
         let checked = self.checked?;
         let age = match &self.subscription {
@@ -58,30 +59,32 @@ impl Topics {
                 let waited = checked.saturating_duration_since(self.first_checked?);
                 (waited / WAITED_PARTS).clamp(FIRST_MISSING_AGE, MISSING_AGE)
             }
-            // Not sooner: the first match ends these look-ups, and topics that are made just after it would wait for `max_age`.
+            // Not sooner: the first match ends these frequent lookups, and topics that are created just after it would
+            // wait for `max_age`.
             Subscription::Matching(_) if self.known.is_empty() => MISSING_AGE,
             _ => max_age,
         };
         Some(checked + age)
     }
 
-    /// Whether it is time to look again.
+    /// Whether a refresh is due.
     pub(super) fn is_due(&self, max_age: Duration) -> bool {
         self.due(max_age).is_none_or(|due| due <= Instant::now())
     }
 
-    /// Have them looked up with the next poll.
+    /// Forces a refresh with the next poll.
     pub(super) fn expire(&mut self) {
         self.checked = None;
     }
 
-    /// Looks all of them up.
+    /// Refreshes all topics.
     pub(super) async fn load(&mut self) -> Result<(), ClientError> {
         let transport = &*self.transport;
         let found = match &self.subscription {
             Subscription::Topics(topics) => {
                 let names: Vec<&str> = topics.iter().map(String::as_str).collect();
-                // Not made where it is missing: a reader would bring back what somebody has just deleted.
+                // A missing topic is not auto-created, because a reader would otherwise recreate a topic that has just
+                // been deleted.
                 metadata::topics(transport, &names, false, self.timeout).await?
             }
             Subscription::Matching(matches) => {
@@ -107,7 +110,7 @@ impl Topics {
         Ok(())
     }
 
-    /// Whether they differ from what an assignment was made from, `before` being the names then.
+    /// Whether the topics differ from those behind an assignment. `before` has the subscribed names of that time.
     pub(super) fn differ_from(&self, led: &BTreeMap<String, i32>, before: &[String]) -> bool {
         let grown = |(name, topic): (&String, &Topic)| led.get(name).is_none_or(|count| *count != topic.partitions);
         let gone = |name: &String| led.contains_key(name) && !self.known.contains_key(name);

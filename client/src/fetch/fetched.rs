@@ -1,4 +1,4 @@
-//! Records out of one partition's response, decompressed as they are delivered.
+//! The records of one partition's fetch response, decompressed as they are delivered.
 
 use crate::{ClientError, TopicName};
 use levada_wire::{
@@ -7,18 +7,17 @@ use levada_wire::{
 };
 use std::collections::{HashSet, VecDeque};
 
-/// Most bytes of one record of a compressed batch (invariant 9). What a batch expands to in all is
-/// never in memory at once.
+/// The size limit of one record of a compressed batch (invariant 9). A batch is never decompressed as a whole.
 const RECORD_LIMIT: usize = 64 * 1024 * 1024;
 
-/// What a record takes beside its bytes.
+/// The memory that a record needs besides its bytes.
 const RECORD_OVERHEAD: usize = 64;
 
-/// How much may still be delivered.
+/// The remaining budget of a delivery.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Left {
     pub(crate) records: usize,
-    /// Decompressed. One record may go past it.
+    /// Decompressed bytes. The last record may exceed them.
     pub(crate) bytes: usize,
 }
 
@@ -72,7 +71,7 @@ impl Fetched {
         self.partition == partition && *self.topic.name == *topic
     }
 
-    /// Delivers records while there is something `left`; whether there are none any more.
+    /// Delivers records within the budget `left`, and returns whether all have been delivered.
     pub(crate) fn deliver(
         &mut self,
         left: &mut Left,
@@ -200,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn control_and_aborted_batches_are_passed_over() {
+    fn skips_control_and_aborted_batches() {
         let mut bytes = batch(0, &["bad"], Some(7), false);
         bytes.extend(batch(1, &["good"], Some(8), false));
         bytes.extend(batch(2, &["m"], Some(7), true));
@@ -213,7 +212,7 @@ mod tests {
 
     /// A batch that expands a thousandfold is delivered in parts of bounded size.
     #[test]
-    fn what_is_delivered_at_once_is_bounded_in_decompressed_bytes() {
+    fn a_delivery_is_bounded_in_decompressed_bytes() {
         let mut builder = RecordBatchBuilder::new(Vec::new());
         for _ in 0..100 {
             builder.append(0, None, Some(&vec![0; 100_000]), []).unwrap();

@@ -1,15 +1,15 @@
-//! Fetches from a set of partitions and hands out what came, partition by partition.
+//! Fetches from a set of partitions, and delivers the records partition by partition.
 //!
-//! Each leader has a fetch of its own, so that one without records, or a broker that is silent, holds up no other. A fetch that is
-//! not answered when the caller's time is over continues, and the next call finds its response.
+//! Each leader has its own fetch, so that an idle or unresponsive broker delays no other. A fetch that is still in
+//! flight at the caller's timeout continues, and the next call receives its response.
 
 use super::{Left, Position, fetched::Fetched};
 use crate::{
     BoxFuture, ClientError, TopicName, Transport,
     admin::{Admin, LATEST},
     call::call,
-    consumer::{Lost, Taken, assignor::TopicPartition},
     error::check,
+    fetch::{Lost, Taken, TopicPartition},
     topic_name::by_topic,
 };
 use levada_env::{Instant, time};
@@ -26,18 +26,18 @@ use std::{
     time::Duration,
 };
 
-/// How much later than asked for a response is waited for: brokers respond at the end of their wait.
+/// How long to wait beyond the requested time, because a broker responds only at the end of its wait.
 const GRACE: Duration = Duration::from_millis(100);
 
-/// What became of a fetch.
-type Answer = Result<FetchResponse, ClientError>;
+/// The result of a fetch.
+type FetchResult = Result<FetchResponse, ClientError>;
 
-/// A fetch from one leader that is not answered yet.
+/// A fetch from one leader that is in flight.
 struct Flight {
-    /// Topic, partition and offset of what was asked for.
-    asked: Vec<(Arc<str>, i32, i64)>,
-    /// Never locked: the mutex lets whoever owns the fetcher be shared between threads.
-    answer: Mutex<BoxFuture<'static, Answer>>,
+    /// The requested topics, partitions and offsets.
+    requested: Vec<(Arc<str>, i32, i64)>,
+    /// Never locked. The mutex only makes the fetcher's owner `Sync`.
+    response: Mutex<BoxFuture<'static, FetchResult>>,
 }
 
 impl Flight {
@@ -45,22 +45,21 @@ impl Flight {
         let is = |(topic, partition, offset): &(Arc<str>, i32, i64)| {
             position.is(topic, *partition) && position.offset == Some(*offset)
         };
-        self.asked.iter().any(is)
+        self.requested.iter().any(is)
     }
 }
 
-/// See the module.
 pub(crate) struct Fetcher {
     transport: Arc<dyn Transport>,
-    /// Bytes of a fetch, and of the records that are handed out at once.
+    /// The size limit of a fetch, and of the records that are delivered at once.
     max_bytes: usize,
     read_committed: bool,
     positions: Vec<Position>,
     flights: Vec<Flight>,
     fetched: VecDeque<Fetched>,
-    /// Who is first in a request is served first; the place moves on, so that nobody starves.
+    /// The first partition in a request is served first, so the start rotates and no partition starves.
     next_first: usize,
-    /// Ranges that were deleted before they were read, until somebody takes them.
+    /// Offset ranges that were deleted before they were read, until the owner takes them.
     lost: Vec<Lost>,
 }
 
@@ -101,14 +100,14 @@ impl Fetcher {
         self.positions.iter().any(|position| !position.paused)
     }
 
-    /// Stops or starts to read a partition. False where it is not one of these.
+    /// Pauses or resumes a partition. Returns false if it is not assigned.
     pub(crate) fn set_paused(&mut self, topic: &str, partition: i32, paused: bool) -> bool {
         let found = self.positions.iter_mut().find(|position| position.is(topic, partition));
         found.map(|position| position.paused = paused).is_some()
     }
 
-    /// Tells the ids of topics, as far as they are known. Gives the topics whose id is another than before: they were
-    /// deleted and made again, and the positions in them mean nothing.
+    /// Updates the known topic ids. Returns the topics whose id has changed: they were recreated, so their positions
+    /// are invalid.
     pub(crate) fn rename(&mut self, id_of: impl Fn(&str) -> Option<uuid::Uuid>) -> Vec<Arc<str>> {
         let mut replaced = Vec::new();
         for position in &mut self.positions {
@@ -121,12 +120,12 @@ impl Fetcher {
         replaced
     }
 
-    /// Moves a position; what was fetched for it is dropped. False where the partition is not read.
+    /// Moves a position, and discards the partition's fetched records. Returns false if it is not assigned.
     pub(crate) fn seek(&mut self, topic: &str, partition: i32, offset: i64) -> bool {
         self.fetched.retain(|fetched| !fetched.is_of(topic, partition));
         let found = self.positions.iter_mut().find(|position| position.is(topic, partition));
         let moved = found.map(|position| {
-            (position.offset, position.sought, position.refused) = (Some(offset), true, None);
+            (position.offset, position.sought, position.rejected) = (Some(offset), true, None);
         });
         moved.is_some()
     }
@@ -141,23 +140,23 @@ impl Fetcher {
         self.positions.iter().filter(|position| position.offset.is_none()).map(Position::key).collect()
     }
 
-    /// Gives positions without an offset the one at `timestamp`. Fails, and continues to fail, when the log ends before where
-    /// one was sought to.
+    /// Sets missing positions to the offset at `timestamp`. Fails, and keeps failing, if the log ends before an offset
+    /// that was sought.
     pub(crate) async fn look_up(&mut self, admin: &Admin, timestamp: i64) -> Result<(), ClientError> {
         let missing = self.missing();
-        for refused in self.positions.iter().filter(|position| position.refused.is_some()) {
-            let ends = admin.list_offsets(&[refused.key()], LATEST, false).await?;
-            if let (Some(offset), Some(end)) = (refused.refused, ends.first().copied())
+        for rejected in self.positions.iter().filter(|position| position.rejected.is_some()) {
+            let ends = admin.list_offsets(&[rejected.key()], LATEST, false).await?;
+            if let (Some(offset), Some(end)) = (rejected.rejected, ends.first().copied())
                 && offset > end
             {
-                let (topic, partition) = (refused.topic.name.to_string(), refused.partition);
+                let (topic, partition) = (rejected.topic.name.to_string(), rejected.partition);
                 return Err(ClientError::PastEnd { topic, partition, offset, end });
             }
         }
         let offsets = admin.list_offsets(&missing, timestamp, self.read_committed).await?;
         let without = self.positions.iter_mut().filter(|position| position.offset.is_none());
         for (position, offset) in without.zip(offsets) {
-            (position.offset, position.refused) = (Some(offset), None);
+            (position.offset, position.rejected) = (Some(offset), None);
             if let Some(from) = position.left.take().filter(|from| *from < offset) {
                 let (topic, partition) = position.key();
                 tracing::warn!(%topic, partition, from, to = offset, "records were deleted before they were read");
@@ -167,56 +166,56 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Fetches from each leader that has no fetch under way, and takes in the first responses. `Ok(Some(_))` is the error of some
-    /// partition or leader; it comes again while it lasts.
+    /// Starts a fetch for each leader that has none in flight, and processes the first responses. `Ok(Some(_))` is the
+    /// error of one partition or leader, which recurs as long as its cause lasts.
     pub(crate) async fn fetch(
         &mut self,
         max_wait: Duration,
         request_timeout: Duration,
     ) -> Result<Option<ClientError>, ClientError> {
-        // What an earlier call asked for may take longer than this one wants to wait.
+        // A fetch from an earlier call may take longer than this call's timeout.
         let grace = if self.begin(max_wait, request_timeout) { GRACE } else { Duration::ZERO };
         let deadline = Instant::now() + max_wait + grace;
         if self.flights.is_empty() {
             return Ok(None);
         }
         let flights = &mut self.flights;
-        let answered = std::future::poll_fn(|context| {
-            let mut answers = Vec::new();
-            flights.retain_mut(|flight| match flight.answer.get_mut().as_mut().poll(context) {
-                Poll::Ready(answer) => {
-                    answers.push((std::mem::take(&mut flight.asked), answer));
+        let completed = std::future::poll_fn(|context| {
+            let mut responses = Vec::new();
+            flights.retain_mut(|flight| match flight.response.get_mut().as_mut().poll(context) {
+                Poll::Ready(response) => {
+                    responses.push((std::mem::take(&mut flight.requested), response));
                     false
                 }
                 Poll::Pending => true,
             });
-            if answers.is_empty() { Poll::Pending } else { Poll::Ready(answers) }
+            if responses.is_empty() { Poll::Pending } else { Poll::Ready(responses) }
         });
         let mut failed = None;
-        for (asked, answer) in time::timeout_at(deadline, answered).await.unwrap_or_default() {
-            match answer {
-                Ok(answer) => failed = self.take_in(&asked, answer).or(failed),
+        for (requested, response) in time::timeout_at(deadline, completed).await.unwrap_or_default() {
+            match response {
+                Ok(response) => failed = self.apply_response(&requested, response).or(failed),
                 Err(error) => failed = Some(error),
             }
         }
         Ok(failed)
     }
 
-    /// The data of a response, as far as it is what is wanted still; gives the error of some partition.
-    fn take_in(&mut self, asked: &[(Arc<str>, i32, i64)], answer: FetchResponse) -> Option<ClientError> {
+    /// Keeps the data of a response that still matches the positions, and returns the error of one partition, if any.
+    fn apply_response(&mut self, requested: &[(Arc<str>, i32, i64)], response: FetchResponse) -> Option<ClientError> {
         let mut failed = None;
-        for topic in answer.responses {
+        for topic in response.responses {
             for data in topic.partitions {
                 let is = |position: &Position| {
                     position.partition == data.partition_index && position.topic.is(&topic.topic, topic.topic_id)
                 };
                 let Some(index) = self.positions.iter().position(is) else { continue };
                 let wanted = self.positions.get(index).is_some_and(|position| {
-                    asked.iter().any(|(name, partition, offset)| {
+                    requested.iter().any(|(name, partition, offset)| {
                         position.is(name, *partition) && position.offset == Some(*offset)
                     })
                 });
-                if wanted && let Err(error) = self.answered(index, data) {
+                if wanted && let Err(error) = self.completed(index, data) {
                     failed = Some(error);
                 }
             }
@@ -224,7 +223,7 @@ impl Fetcher {
         failed
     }
 
-    /// Starts the fetches that are missing, each without a session. False if there are none.
+    /// Starts the missing fetches, without fetch sessions. Returns false if it started none.
     fn begin(&mut self, max_wait: Duration, request_timeout: Duration) -> bool {
         self.next_first = (self.next_first + 1) % self.positions.len().max(1);
         let max_bytes = i32::try_from(self.max_bytes).unwrap_or(i32::MAX);
@@ -252,18 +251,18 @@ impl Fetcher {
         }
         let begins = !wanted.is_empty();
         for entries in wanted.into_values() {
-            let asked = |(topic, entry): &(TopicName, FetchPartition)| {
+            let requested = |(topic, entry): &(TopicName, FetchPartition)| {
                 (topic.name.clone(), entry.partition, entry.fetch_offset)
             };
-            let asked = entries.iter().map(asked).collect();
+            let requested = entries.iter().map(requested).collect();
             let request = self.request(entries, max_wait);
             let transport = self.transport.clone();
-            let answer: BoxFuture<'static, Answer> = Box::pin(async move {
-                let answer = call(&*transport, request, max_wait + request_timeout).await?;
-                check(|| "fetch".to_owned(), answer.error_code, None)?;
-                Ok(answer)
+            let response: BoxFuture<'static, FetchResult> = Box::pin(async move {
+                let response = call(&*transport, request, max_wait + request_timeout).await?;
+                check(|| "fetch".to_owned(), response.error_code, None)?;
+                Ok(response)
             });
-            self.flights.push(Flight { asked, answer: Mutex::new(answer) });
+            self.flights.push(Flight { requested, response: Mutex::new(response) });
         }
         begins
     }
@@ -287,7 +286,7 @@ impl Fetcher {
         }
     }
 
-    fn answered(&mut self, index: usize, data: PartitionData) -> Result<(), ClientError> {
+    fn completed(&mut self, index: usize, data: PartitionData) -> Result<(), ClientError> {
         let Some(position) = self.positions.get_mut(index) else { return Ok(()) };
         match ErrorCode::from_code(data.error_code) {
             Some(ErrorCode::None) => {}
@@ -298,10 +297,10 @@ impl Fetcher {
                 );
                 let offset = position.offset.take();
                 position.left = offset;
-                position.refused = offset.filter(|_| position.sought);
+                position.rejected = offset.filter(|_| position.sought);
                 return Ok(());
             }
-            _ => return Err(ClientError::refused(position.to_string(), data.error_code, None)),
+            _ => return Err(ClientError::rejected(position.to_string(), data.error_code, None)),
         }
         position.end = Some(if self.read_committed { data.last_stable_offset } else { data.high_watermark });
         let Some(offset) = position.offset else { return Ok(()) };
@@ -311,8 +310,8 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Takes up to `max` fetched records in order, and no more than a fetch's bytes of them once they are
-    /// decompressed, which happens here; says for each partition where it is after them.
+    /// Decompresses and takes up to `max` fetched records in order, within the size limit of a fetch. Returns each
+    /// partition's position after them.
     pub(crate) fn take(
         &mut self,
         max: usize,

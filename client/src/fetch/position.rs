@@ -1,9 +1,8 @@
-//! A partition being read and where its reader is.
+//! The read position in one partition.
 
-use crate::{TopicName, consumer::assignor::TopicPartition};
+use crate::{TopicName, fetch::TopicPartition};
 use std::fmt;
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub(crate) struct Position {
     pub(crate) topic: TopicName,
@@ -12,19 +11,19 @@ pub(crate) struct Position {
     pub(crate) offset: Option<i64>,
     /// High watermark or last stable offset of the last response.
     pub(crate) end: Option<i64>,
-    /// Whether its owner has said where to read, so that a log that ends before that is not the one it knows.
+    /// Whether the owner set the offset explicitly. A log that ends before it is then not the log that the owner knows.
     pub(crate) sought: bool,
-    /// Where reading was to continue, once the broker has said that there is no such offset.
+    /// The previous position, after the broker reported it as out of range.
     pub(crate) left: Option<i64>,
-    /// Where it was sought to, once the broker has said that there is no such offset.
-    pub(crate) refused: Option<i64>,
-    /// Whether nothing of it is fetched or handed out for now.
+    /// The sought offset, after the broker reported it as out of range.
+    pub(crate) rejected: Option<i64>,
+    /// Whether fetching and delivery are paused.
     pub(crate) paused: bool,
 }
 
 impl Position {
     pub(crate) fn new(topic: TopicName, partition: i32, offset: Option<i64>) -> Self {
-        Self { topic, partition, offset, end: None, sought: false, left: None, refused: None, paused: false }
+        Self { topic, partition, offset, end: None, sought: false, left: None, rejected: None, paused: false }
     }
 
     pub(crate) fn key(&self) -> TopicPartition {

@@ -1,15 +1,15 @@
 //! An idempotent producer of ready-built batches.
 //!
-//! Driven by its owner: [`BatchProducer::send`] submits at once what may be in flight, and
-//! [`BatchProducer::poll`] takes in answers, tries again, and submits more. Nothing runs in the
-//! background, so an owner that stops polling stops writing.
+//! Driven by its owner: [`BatchProducer::send`] submits at once whatever may be in flight, and [`BatchProducer::poll`]
+//! processes responses, retries, and submits more. Nothing runs in the background, so an owner that stops polling stops
+//! writing.
 //!
-//! - Batches of a partition reach the log in the order of their sends, without loss and without
-//!   doubles, through retries too: sequences are assigned at the send and kept ([`PartitionQueue`]).
-//! - Every submission runs inside the owner's [`Gate`], which can be shut for good. A batch may have an
-//!   owner of its own, whose gate is passed too ([`BatchProducer::send_owned`]).
+//! - The batches of a partition reach the log in the order in which they were sent, without loss or duplicates, even
+//!   across retries. Sequence numbers are assigned at the send and kept ([`PartitionQueue`]).
+//! - Every submission runs inside the owner's [`Gate`], which can be closed permanently. A batch may also have an owner
+//!   of its own, whose gate applies too ([`BatchProducer::send_owned`]).
 //! - `acks=all` always.
-//! - In a transaction, one refused batch fails all batches that are not submitted yet.
+//! - In a transaction, one rejected batch fails all batches that are not submitted yet.
 
 use super::{
     Gate, ProducerOptions,
@@ -18,7 +18,9 @@ use super::{
     stamp, submit,
     transaction::Transaction,
 };
-use crate::{BoxFuture, ClientError, Transport, consumer::GroupMetadata, metadata::Topic, offsets::CommittedOffset};
+use crate::{
+    BoxFuture, ClientError, Transport, group_metadata::GroupMetadata, metadata::Topic, offsets::CommittedOffset,
+};
 use bytes::Bytes;
 use levada_env::Instant;
 use levada_wire::{ErrorCode, records::RecordBatchBuilder};
@@ -29,8 +31,8 @@ use std::{
     time::Duration,
 };
 
-/// Bytes that a batch may leave unused of its buffer, besides as many as it uses.
-const MOST_UNUSED: usize = 4096;
+/// The unused capacity that a batch's buffer may have, in addition to the batch's own size.
+const MAX_UNUSED_BYTES: usize = 4096;
 
 /// A request with several batches takes no further one once it has this size.
 const SHARED_REQUEST_BYTES: usize = 1 << 20;
@@ -43,13 +45,13 @@ const NOT_TRANSACTIONAL: ClientError =
 pub struct Slot(usize);
 
 impl Slot {
-    /// Its number: slots are counted from 0 in the order they were opened.
+    /// Its index. Slots are numbered from 0 in the order in which they were opened.
     pub fn index(self) -> usize {
         self.0
     }
 }
 
-/// What became of a batch.
+/// The outcome of a batch.
 #[derive(Debug)]
 pub struct Completion {
     /// The number that the owner gave the batch.
@@ -60,9 +62,9 @@ pub struct Completion {
     pub records: usize,
     /// The number of bytes it counted for in [`BatchProducer::in_flight_bytes`].
     pub bytes: usize,
-    /// Offset of its first record, or why the broker refused it for good.
+    /// The offset of its first record, or the error with which it failed permanently.
     pub result: Result<i64, ClientError>,
-    /// The batch's buffer, if nobody else holds it.
+    /// The batch's buffer, if it is no longer shared.
     pub buffer: Option<Vec<u8>>,
 }
 
@@ -71,7 +73,7 @@ pub(super) struct Partition {
     topic_id: uuid::Uuid,
     index: i32,
     pub(super) queue: PartitionQueue,
-    /// When its batches may be tried again.
+    /// When its batches may be retried.
     retry_at: Option<Instant>,
 }
 
@@ -81,7 +83,7 @@ struct InFlight {
     response: BoxFuture<'static, Vec<Outcome>>,
 }
 
-/// The producer. See the module's documentation.
+/// An idempotent producer of ready-built batches. Its owner drives it by polling.
 pub struct BatchProducer {
     transport: Arc<dyn Transport>,
     gate: Arc<dyn Gate>,
@@ -95,9 +97,9 @@ pub struct BatchProducer {
     in_flight_bytes: usize,
     /// Gates of batches that have owners of their own, by the batch's number.
     owners: HashMap<u64, Arc<dyn Gate>>,
-    /// Ends when the first partition may be tried again.
+    /// A timer for the earliest retry.
     retry: Option<(Instant, BoxFuture<'static, ()>)>,
-    /// Topics that are looked up again; nothing is submitted for them meanwhile.
+    /// Topics whose metadata is being refreshed. Nothing is submitted for them meanwhile.
     refreshes: Vec<(Arc<str>, BoxFuture<'static, Vec<Topic>>)>,
     completed: Vec<Completion>,
     next_batch: u64,
@@ -145,7 +147,7 @@ impl BatchProducer {
         })
     }
 
-    /// Makes a partition known. The same one again gives the same slot.
+    /// Registers a partition. Opening it again returns the same slot.
     pub fn open(&mut self, topic: &Topic, partition: i32) -> Slot {
         let known = |open: &Partition| open.index == partition && open.topic == topic.name;
         if let Some(index) = self.partitions.iter().position(known) {
@@ -161,14 +163,14 @@ impl BatchProducer {
         Slot(self.partitions.len() - 1)
     }
 
-    /// Takes a batch and submits it, now or when its turn comes. `tag` comes back with the answer. A buffer that is much larger
-    /// than its batch is given back at once: whoever keeps the batch would keep all of it.
+    /// Queues a batch, and submits it as soon as possible. `tag` is returned in its completion. A buffer that is much
+    /// larger than its batch is returned at once, because keeping the batch would keep all of it alive.
     pub fn send(&mut self, slot: Slot, builder: RecordBatchBuilder, tag: u64) -> Result<Option<Vec<u8>>, ClientError> {
         self.send_owned(slot, builder, tag, None)
     }
 
-    /// As [`BatchProducer::send`] for an owner of the batch alone: each of its submissions, retries included, passes `owner`
-    /// too. Once that is shut the batch ends with [`ClientError::Revoked`], and the producer goes on.
+    /// Like [`BatchProducer::send`], but each submission of this batch, including retries, must also pass `owner`. Once
+    /// that gate is closed the batch fails with [`ClientError::Revoked`], and the producer continues.
     pub fn send_owned(
         &mut self,
         slot: Slot,
@@ -193,7 +195,7 @@ impl BatchProducer {
             transaction.fail(error.clone());
         }
         let bytes = bytes?;
-        let (bytes, spare) = if bytes.capacity() > 2 * bytes.len() + MOST_UNUSED {
+        let (bytes, spare) = if bytes.capacity() > 2 * bytes.len() + MAX_UNUSED_BYTES {
             (Bytes::copy_from_slice(&bytes), Some(bytes))
         } else {
             (Bytes::from(bytes), None)
@@ -299,23 +301,23 @@ impl BatchProducer {
         self.release_idle_memory();
     }
 
-    /// What has become of batches since the last call.
+    /// Takes the batches that have completed since the last call.
     pub fn take_completed(&mut self) -> Vec<Completion> {
         std::mem::take(&mut self.completed)
     }
 
-    /// Takes in what has been answered, without waiting.
+    /// Processes the responses that have arrived, without waiting.
     pub fn try_progress(&mut self) {
         let _ = self.poll(&mut Context::from_waker(Waker::noop()));
     }
 
-    /// Takes in answers and submits what has become possible. Ready when something is completed (or
-    /// nothing can be, for the gate is shut).
+    /// Processes responses, and submits the batches that have become ready. Returns `Ready` when a batch has completed,
+    /// or when the gate is closed.
     pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let runtime = self.runtime.clone();
         let _entered = runtime.enter();
         loop {
-            let mut moved = self.poll_answers(context);
+            let mut moved = self.poll_responses(context);
             moved |= self.poll_timers(context);
             moved |= self.id.poll(context, &self.transport, &mut self.partitions, self.in_flight.is_empty());
             if moved {
@@ -327,7 +329,7 @@ impl BatchProducer {
         if self.completed.is_empty() && !self.revoked { Poll::Pending } else { Poll::Ready(()) }
     }
 
-    /// Waits until something is completed; at once when nothing is in flight.
+    /// Waits until a batch completes. Returns at once if none is in flight.
     pub async fn progress(&mut self) {
         if self.is_idle() && self.completed.is_empty() {
             return;
@@ -335,29 +337,29 @@ impl BatchProducer {
         std::future::poll_fn(|context| self.poll(context)).await;
     }
 
-    /// Whether the gate was found shut. Nothing is sent any more.
+    /// Whether the gate was found closed. Nothing is sent after that.
     pub fn is_revoked(&self) -> bool {
         self.revoked
     }
 
-    /// Polls what is in flight, inside the gate: a transport may hand a request over only at a later
-    /// poll than the first (invariant 8).
-    fn poll_answers(&mut self, context: &mut Context<'_>) -> bool {
-        let mut answers = Vec::new();
+    /// Polls the requests in flight inside the gate, because a transport may submit a request at a later poll than the
+    /// first (invariant 8).
+    fn poll_responses(&mut self, context: &mut Context<'_>) -> bool {
+        let mut responses = Vec::new();
         let gate = self.gate.clone();
         let passed = gate.pass(&mut || {
             self.in_flight.retain_mut(|flight| match flight.response.as_mut().poll(context) {
                 Poll::Pending => true,
                 Poll::Ready(outcomes) => {
-                    answers.extend(flight.batches.drain(..).zip(outcomes));
+                    responses.extend(flight.batches.drain(..).zip(outcomes));
                     false
                 }
             });
         });
         self.revoked |= !passed;
-        let moved = !answers.is_empty();
-        for ((slot, batch), outcome) in answers {
-            self.answered(slot, batch, outcome);
+        let moved = !responses.is_empty();
+        for ((slot, batch), outcome) in responses {
+            self.on_response(slot, batch, outcome);
         }
         moved
     }
@@ -386,13 +388,13 @@ impl BatchProducer {
         moved
     }
 
-    fn answered(&mut self, slot: usize, batch: u64, outcome: Outcome) {
+    fn on_response(&mut self, slot: usize, batch: u64, outcome: Outcome) {
         let Some(partition) = self.partitions.get_mut(slot) else { return };
         let outcome = match (outcome, self.options.delivery_timeout) {
             (Outcome::Retry { error, ambiguous }, Some(timeout))
                 if partition.queue.age(batch).is_some_and(|age| age >= timeout) =>
             {
-                Outcome::Refused { error, ambiguous }
+                Outcome::Rejected { error, ambiguous }
             }
             (outcome, _) => outcome,
         };
@@ -414,16 +416,16 @@ impl BatchProducer {
             partition.retry_at = Some(Instant::now() + submit::backoff(attempts));
         }
         let error = outcome.error().cloned();
-        let answer = partition.queue.answered(batch, outcome);
+        let response = partition.queue.on_response(batch, outcome);
         if let Some(transaction) = &mut self.transaction {
-            // A transaction can't go on under a new producer id, or without one of its batches.
-            if let Some(error) = error.filter(|_| answer.needs_new_producer || answer.finished.is_some()) {
+            // A transaction can't continue under a new producer id, or without one of its batches.
+            if let Some(error) = error.filter(|_| response.needs_new_producer || response.finished.is_some()) {
                 transaction.fail(error);
             }
-        } else if answer.needs_new_producer {
+        } else if response.needs_new_producer {
             self.id.renew();
         }
-        if let Some((batch, result)) = answer.finished {
+        if let Some((batch, result)) = response.finished {
             self.owners.remove(&batch.id);
             let bytes = batch.bytes.len();
             self.in_flight_bytes = self.in_flight_bytes.saturating_sub(bytes);
@@ -490,7 +492,7 @@ impl BatchProducer {
         let mut response =
             submit::submit(self.transport.clone(), transactional_id, entries, self.options.request_timeout);
         let mut polled = Poll::Pending;
-        // This poll hands the request over; a later one by the owner registers the real waker.
+        // This poll submits the request. A later poll by the owner registers the real waker.
         let mut first_poll = || polled = response.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         let mut owned = true;
         let passed = self.gate.pass(&mut || match &owner {
@@ -502,7 +504,7 @@ impl BatchProducer {
             _ if !owned => self.reject(batches, &ClientError::Revoked),
             Poll::Ready(outcomes) => {
                 for ((slot, batch), outcome) in batches.into_iter().zip(outcomes) {
-                    self.answered(slot, batch, outcome);
+                    self.on_response(slot, batch, outcome);
                 }
             }
             Poll::Pending => self.in_flight.push(InFlight { batches, response }),
@@ -512,7 +514,7 @@ impl BatchProducer {
     /// Fails batches that were not sent.
     fn reject(&mut self, batches: Vec<(usize, u64)>, error: &ClientError) {
         for (slot, batch) in batches {
-            self.answered(slot, batch, Outcome::Refused { error: error.clone(), ambiguous: false });
+            self.on_response(slot, batch, Outcome::Rejected { error: error.clone(), ambiguous: false });
         }
     }
 }

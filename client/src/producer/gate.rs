@@ -1,14 +1,14 @@
-//! The right to write, which may end.
+//! Fencing: a permission to write that can be revoked.
 
 use std::{pin::Pin, task::Poll};
 
-/// Runs a submission unless the owner's right to write has ended; says whether it ran.
+/// Runs a submission unless the owner's permission to write has been revoked.
 pub trait Gate: Send + Sync {
-    /// Calls `submit` while nobody can shut the gate, or not at all.
+    /// Calls `submit` unless the gate is closed, and keeps it open during the call. Returns whether it was called.
     fn pass(&self, submit: &mut dyn FnMut()) -> bool;
 }
 
-/// Polls `future` inside `gate` only; `None` once the gate is shut.
+/// Polls `future` only inside `gate`. Returns `None` once the gate is closed.
 pub(crate) async fn gated<F: Future + Unpin>(gate: &dyn Gate, mut future: F) -> Option<F::Output> {
     std::future::poll_fn(|context| {
         let mut polled = Poll::Pending;

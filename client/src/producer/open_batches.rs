@@ -1,4 +1,4 @@
-//! Topics of a producer, which partition a record goes to, and the batches that are being filled.
+//! A producer's topics, its choice of partitions, and the batches that are being filled.
 
 use super::{Slot, partitioner};
 use crate::ClientError;
@@ -6,12 +6,12 @@ use levada_env::Instant;
 use levada_wire::records::RecordBatchBuilder;
 use std::sync::Arc;
 
-/// A batch that takes records.
+/// A batch that still accepts records.
 pub(super) struct OpenBatch {
     pub(super) builder: RecordBatchBuilder,
-    /// Number of its first record; names the batch.
+    /// The number of its first record, which identifies the batch.
     pub(super) first: u64,
-    /// When it may go though it is not full; `None` at once.
+    /// When it may be submitted although it is not full; `None` for immediately.
     pub(super) due: Option<Instant>,
 }
 
@@ -22,7 +22,7 @@ impl OpenBatch {
 }
 
 /// A partition with its open batch.
-pub(super) struct Place {
+pub(super) struct PartitionState {
     pub(super) slot: Slot,
     pub(super) open: Option<OpenBatch>,
 }
@@ -30,11 +30,11 @@ pub(super) struct Place {
 /// A topic that records can be appended to.
 pub(super) struct TopicState {
     pub(super) name: Arc<str>,
-    /// Largest batch that the topic takes, or that the owner wants.
+    /// The size at which a batch is closed: the topic's limit or the owner's, whichever is less.
     pub(super) batch_bytes: usize,
-    /// Largest batch that the topic takes.
+    /// The largest batch that the topic accepts.
     pub(super) limit: usize,
-    pub(super) places: Vec<Place>,
+    pub(super) places: Vec<PartitionState>,
     /// Where records without a key go until the batch is full (KIP-480).
     sticky: usize,
 }
@@ -42,11 +42,11 @@ pub(super) struct TopicState {
 impl TopicState {
     pub(super) fn new(name: Arc<str>, batch_bytes: usize, limit: usize, slots: Vec<Slot>, start: usize) -> Self {
         let sticky = start % slots.len().max(1);
-        let places = slots.into_iter().map(|slot| Place { slot, open: None }).collect();
+        let places = slots.into_iter().map(|slot| PartitionState { slot, open: None }).collect();
         Self { name, batch_bytes: batch_bytes.min(limit), limit, places, sticky }
     }
 
-    /// Where a record goes: the partition asked for, that of its key's hash, or one for many records without a key.
+    /// Chooses a record's partition: the explicit one, that of its key's hash, or the sticky one if it has no key.
     pub(super) fn choose(&self, partition: Option<i32>, key: Option<&[u8]>) -> Result<usize, ClientError> {
         let count = self.places.len();
         match (partition, key) {
@@ -59,7 +59,7 @@ impl TopicState {
         }
     }
 
-    /// Takes the open batch of a partition; records without a key go elsewhere from now on.
+    /// Takes the open batch of a partition. Records without a key then move to another partition.
     pub(super) fn close(&mut self, partition: usize) -> Option<(Slot, OpenBatch)> {
         let count = self.places.len();
         let place = self.places.get_mut(partition)?;

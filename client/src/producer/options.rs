@@ -1,30 +1,31 @@
-//! How producers behave.
+//! The options of producers.
 
 use levada_wire::records::Compression;
 use std::time::Duration;
 
-/// How a producer behaves. The last ones, from `batch_bytes` on, are for [`super::Producer`]; a [`super::BatchProducer`] leaves them to its owner.
+/// The options of a producer. Those from `batch_bytes` on apply to [`super::Producer`]; a [`super::BatchProducer`]
+/// leaves them to its owner.
 #[derive(Clone, Debug)]
 pub struct ProducerOptions {
     /// `compression.type`: codec of the batches.
     pub compression: Compression,
     /// `request.timeout.ms`: how long one request may take before it is sent again.
     pub request_timeout: Duration,
-    /// `delivery.timeout.ms`: how long a batch is tried; `None` for ever.
+    /// `delivery.timeout.ms`: how long a batch is retried; `None` for no limit.
     pub delivery_timeout: Option<Duration>,
     /// Batches of one partition in flight together, at most 5 (what a broker remembers).
     pub max_in_flight: usize,
-    /// Whether a topic that is not there may be made by looking it up, where the broker allows that. Not for topics
-    /// that need configs of their own.
+    /// Whether a lookup may auto-create a missing topic, if the broker allows it. Not for topics that need their own
+    /// configs.
     pub create_topics: bool,
     /// `batch.size`: bytes at which an open batch is submitted.
     pub batch_bytes: usize,
     /// `buffer.memory`: bytes that may be open or in flight together before [`super::Producer::send`] waits.
     pub buffer_bytes: usize,
-    /// `linger.ms`: how long a batch that is not full waits for more records. At 0 it goes when its partition has nothing in
-    /// flight, so that records gather by themselves under load.
+    /// `linger.ms`: how long a batch that is not full waits for more records. With 0 it is submitted when its partition
+    /// has nothing in flight, so that batches grow by themselves under load.
     pub linger: Duration,
-    /// Whether [`super::Producer::take_deliveries`] is called. Where it is not, a rejection is logged, and reported by
+    /// Whether the owner calls [`super::Producer::take_deliveries`]. If not, a rejection is logged, and reported by
     /// [`super::Producer::finish`].
     pub deliveries: bool,
     /// `transactional.id`. With one, every record belongs to a transaction: see [`super::Producer::commit_transaction`]. A new producer

@@ -1,11 +1,10 @@
-//! The batches of one partition: sequences, order, and what a response means. Pure state.
+//! The batches of one partition: sequence numbers, ordering, and the handling of responses. Pure state.
 //!
-//! Sequences are counted in 64 bits here and cut to the wire's 31 when a batch is stamped. After any
-//! response but an acknowledgement nothing new is submitted until all in flight is answered; then the
-//! unacknowledged batches go out again in their order. A broker rejects a batch that leaves a gap, so a
-//! later batch can't overtake an earlier one; but any sequence is a beginning for a producer that it
-//! does not know, so the first batch goes alone, and one that was appended above a gap of ours ends the
-//! producer.
+//! Sequence numbers have 64 bits here, and are truncated to the protocol's 31 when a batch is stamped. After any
+//! response other than an acknowledgement, nothing new is submitted until all requests in flight have completed; then
+//! the unacknowledged batches are resent in order. A broker rejects a batch that leaves a gap, so a later batch can't
+//! overtake an earlier one. But a broker accepts any first sequence from an unknown producer. So the first batch is
+//! sent alone, and a batch that was appended above a gap requires a new producer id.
 
 use crate::ClientError;
 use bytes::Bytes;
@@ -13,7 +12,7 @@ use levada_env::Instant;
 use levada_wire::ErrorCode;
 use std::{collections::VecDeque, time::Duration};
 
-/// A batch on its way.
+/// A batch that is queued or in flight.
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) id: u64,
@@ -22,24 +21,24 @@ pub(super) struct Batch {
     pub(super) sequence: u64,
     pub(super) records: usize,
     pub(super) attempts: u32,
-    /// An earlier try may have been appended without our learning of it.
+    /// Whether an earlier attempt may have been appended without an acknowledgement.
     pub(super) ambiguous: bool,
     /// Its sequence or the producer has changed since its bytes were stamped.
     pub(super) stale: bool,
     pub(super) first_sent: Option<Instant>,
 }
 
-/// What one try brought.
+/// The outcome of one attempt.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    /// Appended, now or by an earlier try; the offset of the first record (-1 when not known).
+    /// Appended by this or an earlier attempt, at this base offset (-1 if unknown).
     Acked(i64),
-    /// Later perhaps. `ambiguous` when it may have been appended all the same.
+    /// A retriable error. `ambiguous` if the batch may have been appended anyway.
     Retry { error: ClientError, ambiguous: bool },
     /// The broker expects another sequence, or has forgotten the producer.
     OutOfOrder(ClientError),
-    /// Never.
-    Refused { error: ClientError, ambiguous: bool },
+    /// A permanent error.
+    Rejected { error: ClientError, ambiguous: bool },
 }
 
 impl Outcome {
@@ -47,19 +46,18 @@ impl Outcome {
     pub(super) fn error(&self) -> Option<&ClientError> {
         match self {
             Self::Acked(_) => None,
-            Self::Retry { error, .. } | Self::OutOfOrder(error) | Self::Refused { error, .. } => Some(error),
+            Self::Retry { error, .. } | Self::OutOfOrder(error) | Self::Rejected { error, .. } => Some(error),
         }
     }
 }
 
-/// What a response leads to.
+/// The effects of a response.
 #[derive(Debug, Default)]
-pub(super) struct Answer {
+pub(super) struct Resolution {
     pub(super) finished: Option<(Batch, Result<i64, ClientError>)>,
     pub(super) needs_new_producer: bool,
 }
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub(super) struct PartitionQueue {
     /// Not in flight, by sequence.
@@ -72,7 +70,7 @@ pub(super) struct PartitionQueue {
     draining: bool,
     /// The lowest sequence that a rejected batch has left unused.
     gap_at: Option<u64>,
-    /// Up to where the broker has acknowledged; 0 while it may not know this producer.
+    /// The sequence up to which the broker has acknowledged; 0 while it may not know this producer.
     acked_to: u64,
 }
 
@@ -89,7 +87,7 @@ impl PartitionQueue {
         }
     }
 
-    /// Takes the sequences for a batch of `records`.
+    /// Reserves the sequence numbers for a batch of `records`.
     pub(super) fn reserve(&mut self, records: usize) -> u64 {
         let sequence = self.next_sequence;
         self.next_sequence += records as u64;
@@ -114,7 +112,7 @@ impl PartitionQueue {
         Some(batch.first_sent?.elapsed())
     }
 
-    /// Moves the next batch into flight. `stamp` gives its bytes another sequence.
+    /// Moves the next batch into flight. `stamp` rewrites its bytes with a new sequence.
     pub(super) fn next(&mut self, now: Instant, stamp: impl Fn(&Bytes, u64) -> Bytes) -> Option<&Batch> {
         if self.in_flight.is_empty() {
             self.settle();
@@ -161,44 +159,44 @@ impl PartitionQueue {
         self.draining = false;
     }
 
-    /// Takes note of the response to a batch in flight.
-    pub(super) fn answered(&mut self, id: u64, outcome: Outcome) -> Answer {
-        let Some(index) = self.in_flight.iter().position(|batch| batch.id == id) else { return Answer::default() };
-        let Some(mut batch) = self.in_flight.remove(index) else { return Answer::default() };
+    /// Handles the response to a batch in flight.
+    pub(super) fn on_response(&mut self, id: u64, outcome: Outcome) -> Resolution {
+        let Some(index) = self.in_flight.iter().position(|batch| batch.id == id) else { return Resolution::default() };
+        let Some(mut batch) = self.in_flight.remove(index) else { return Resolution::default() };
         let first = index == 0 && self.waiting.front().is_none_or(|waiting| waiting.sequence > batch.sequence);
         match outcome {
             Outcome::Acked(offset) => {
                 self.acked_to = self.acked_to.max(batch.sequence + batch.records as u64);
-                // Appended though one before it was not: the broker had forgotten this producer, and would take what
-                // got these sequences next for a repetition.
+                // The batch was appended although an earlier one was not, so the broker had forgotten this producer. It
+                // would treat the next batch with the skipped sequences as a duplicate.
                 let needs_new_producer = self.gap_at.is_some_and(|gap| gap < batch.sequence);
                 self.draining |= needs_new_producer;
-                Answer { finished: Some((batch, Ok(offset))), needs_new_producer }
+                Resolution { finished: Some((batch, Ok(offset))), needs_new_producer }
             }
             Outcome::Retry { ambiguous, .. } => {
                 batch.ambiguous |= ambiguous;
                 self.again(batch);
-                Answer::default()
+                Resolution::default()
             }
-            // An earlier batch is still to be answered or sent again, or a refused one left a gap that is not closed
-            // yet: the broker is right and knows this producer well.
+            // An earlier batch is still in flight or awaits a retry, or a rejected one left a gap that is still open.
+            // So the error is expected, and the broker has not forgotten this producer.
             Outcome::OutOfOrder(_) if !first || self.gap_at.is_some() => {
                 self.again(batch);
-                Answer::default()
+                Resolution::default()
             }
             Outcome::OutOfOrder(error) => {
                 let unknown = error.code() != Some(ErrorCode::OutOfOrderSequenceNumber);
                 tracing::warn!(%error, forgotten = unknown, "the log does not accept this producer's epoch or sequence");
                 self.again(batch);
-                Answer { finished: None, needs_new_producer: true }
+                Resolution { finished: None, needs_new_producer: true }
             }
-            Outcome::Refused { error, ambiguous } => {
+            Outcome::Rejected { error, ambiguous } => {
                 self.draining = true;
                 let ambiguous = ambiguous || batch.ambiguous || batch.sequence < self.acked_to;
                 if !ambiguous {
                     self.gap_at = Some(self.gap_at.map_or(batch.sequence, |gap| gap.min(batch.sequence)));
                 }
-                Answer { finished: Some((batch, Err(error))), needs_new_producer: ambiguous }
+                Resolution { finished: Some((batch, Err(error))), needs_new_producer: ambiguous }
             }
         }
     }
@@ -237,7 +235,7 @@ mod tests {
         });
     }
 
-    /// Submits all it may; id and sequence of each.
+    /// Submits every batch that is ready, and returns the id and sequence of each.
     fn submit(queue: &mut PartitionQueue) -> Vec<(u64, u64)> {
         let mut sent = Vec::new();
         while let Some(batch) = queue.next(Instant::now(), |bytes, _| bytes.clone()) {
@@ -246,32 +244,32 @@ mod tests {
         sent
     }
 
-    /// Has the first batch acknowledged and submits what may follow it.
+    /// Acknowledges the first batch, and submits those that may follow it.
     fn begin(queue: &mut PartitionQueue) {
         submit(queue);
-        queue.answered(0, Outcome::Acked(0));
+        queue.on_response(0, Outcome::Acked(0));
         submit(queue);
     }
 
-    fn refused(code: ErrorCode) -> ClientError {
-        ClientError::refused("t-0", code as i16, None)
+    fn rejected(code: ErrorCode) -> ClientError {
+        ClientError::rejected("t-0", code as i16, None)
     }
 
     fn retry() -> Outcome {
-        Outcome::Retry { error: refused(ErrorCode::NotEnoughReplicas), ambiguous: false }
+        Outcome::Retry { error: rejected(ErrorCode::NotEnoughReplicas), ambiguous: false }
     }
 
     fn out_of_order() -> Outcome {
-        Outcome::OutOfOrder(refused(ErrorCode::OutOfOrderSequenceNumber))
+        Outcome::OutOfOrder(rejected(ErrorCode::OutOfOrderSequenceNumber))
     }
 
     #[test]
     fn at_most_five_are_in_flight() {
         let mut queue = queue(8);
         assert_eq!(submit(&mut queue), [(0, 0)], "the broker does not know this producer yet");
-        assert!(queue.answered(0, Outcome::Acked(0)).finished.is_some());
+        assert!(queue.on_response(0, Outcome::Acked(0)).finished.is_some());
         assert_eq!(submit(&mut queue).len(), 5);
-        assert!(queue.answered(1, Outcome::Acked(10)).finished.is_some());
+        assert!(queue.on_response(1, Outcome::Acked(10)).finished.is_some());
         assert_eq!(submit(&mut queue), [(6, 60)]);
     }
 
@@ -279,49 +277,49 @@ mod tests {
     fn a_retry_goes_out_before_everything_after_it() {
         let mut queue = queue(4);
         begin(&mut queue);
-        queue.answered(1, retry());
+        queue.on_response(1, retry());
         push(&mut queue, 4);
         assert_eq!(submit(&mut queue), []);
-        assert!(!queue.answered(2, out_of_order()).needs_new_producer);
-        assert!(!queue.answered(3, out_of_order()).needs_new_producer);
+        assert!(!queue.on_response(2, out_of_order()).needs_new_producer);
+        assert!(!queue.on_response(3, out_of_order()).needs_new_producer);
         assert_eq!(submit(&mut queue), [(1, 10), (2, 20), (3, 30), (4, 40)]);
     }
 
     #[test]
-    fn the_batch_after_a_refused_one_takes_its_sequence() {
+    fn the_batch_after_a_rejected_one_takes_its_sequence() {
         let mut queue = queue(3);
         begin(&mut queue);
-        let error = refused(ErrorCode::MessageTooLarge);
-        assert!(queue.answered(1, Outcome::Refused { error, ambiguous: false }).finished.unwrap().1.is_err());
-        assert!(!queue.answered(2, out_of_order()).needs_new_producer, "the gap is of our own making");
+        let error = rejected(ErrorCode::MessageTooLarge);
+        assert!(queue.on_response(1, Outcome::Rejected { error, ambiguous: false }).finished.unwrap().1.is_err());
+        assert!(!queue.on_response(2, out_of_order()).needs_new_producer, "the gap is of our own making");
         push(&mut queue, 3);
         assert_eq!(submit(&mut queue), [(2, 10), (3, 20)]);
         assert_eq!(queue.reserve(1), 30);
     }
 
     #[test]
-    fn what_a_broker_appends_above_a_gap_ends_the_producer_in_either_order_of_the_answers() {
-        for refused_first in [true, false] {
+    fn an_append_above_a_gap_needs_a_new_producer_in_either_response_order() {
+        for rejected_first in [true, false] {
             let mut queue = queue(4);
             begin(&mut queue);
-            let error = refused(ErrorCode::MessageTooLarge);
-            let mut outcomes = [(1, Outcome::Refused { error, ambiguous: false }), (2, Outcome::Acked(10))];
-            if !refused_first {
+            let error = rejected(ErrorCode::MessageTooLarge);
+            let mut outcomes = [(1, Outcome::Rejected { error, ambiguous: false }), (2, Outcome::Acked(10))];
+            if !rejected_first {
                 outcomes.reverse();
             }
-            let renewed = outcomes.map(|(id, outcome)| queue.answered(id, outcome).needs_new_producer);
+            let renewed = outcomes.map(|(id, outcome)| queue.on_response(id, outcome).needs_new_producer);
             assert_eq!(renewed, [false, true]);
-            assert!(!queue.answered(3, out_of_order()).needs_new_producer || queue.gap_at.is_none());
+            assert!(!queue.on_response(3, out_of_order()).needs_new_producer || queue.gap_at.is_none());
             queue.restart();
             assert_eq!(submit(&mut queue), [(3, 0)]);
         }
     }
 
     #[test]
-    fn a_refused_last_batch_gives_its_sequence_back() {
+    fn a_rejected_last_batch_frees_its_sequence() {
         let mut queue = queue(1);
         submit(&mut queue);
-        queue.answered(0, Outcome::Refused { error: refused(ErrorCode::InvalidRecord), ambiguous: false });
+        queue.on_response(0, Outcome::Rejected { error: rejected(ErrorCode::InvalidRecord), ambiguous: false });
         push(&mut queue, 1);
         assert_eq!(submit(&mut queue), [(1, 0)]);
         assert_eq!(queue.reserve(1), 10);
@@ -331,18 +329,18 @@ mod tests {
     fn a_forgotten_producer_is_replaced_and_starts_at_zero() {
         let mut queue = queue(2);
         begin(&mut queue);
-        assert!(queue.answered(1, out_of_order()).needs_new_producer);
+        assert!(queue.on_response(1, out_of_order()).needs_new_producer);
         queue.restart();
         assert_eq!(submit(&mut queue), [(1, 0)]);
     }
 
     #[test]
-    fn a_refusal_after_a_lost_answer_needs_a_new_producer() {
+    fn a_rejection_after_a_lost_response_needs_a_new_producer() {
         let mut queue = queue(1);
         submit(&mut queue);
-        queue.answered(0, Outcome::Retry { error: refused(ErrorCode::RequestTimedOut), ambiguous: true });
+        queue.on_response(0, Outcome::Retry { error: rejected(ErrorCode::RequestTimedOut), ambiguous: true });
         submit(&mut queue);
-        let error = refused(ErrorCode::InvalidRecord);
-        assert!(queue.answered(0, Outcome::Refused { error, ambiguous: false }).needs_new_producer);
+        let error = rejected(ErrorCode::InvalidRecord);
+        assert!(queue.on_response(0, Outcome::Rejected { error, ambiguous: false }).needs_new_producer);
     }
 }

@@ -19,7 +19,7 @@ use tokio::{runtime::Handle, task::AbortHandle};
 /// Time between two checks, and the deadline of each.
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// Decides whether the new partitions of a topic can be used yet. If not, the next check asks again.
+/// Decides whether the new partitions of a topic can be used yet. If not, the next check calls it again.
 pub type GrowthCheck = Arc<dyn Fn(Topic) -> BoxFuture<'static, bool> + Send + Sync>;
 
 /// Checks the partition counts of some topics every ten seconds in the background, until it is dropped.

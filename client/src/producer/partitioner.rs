@@ -31,7 +31,7 @@ pub fn murmur2(data: &[u8]) -> u32 {
 mod tests {
     use super::*;
 
-    /// Values that Kafka's own `Utils.murmur2` gives.
+    /// The expected values come from Kafka's `Utils.murmur2`.
     #[test]
     fn hashes_as_kafka_does() {
         for (text, hash) in [

@@ -11,13 +11,13 @@ use std::{
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The current id, and whether another is being asked for.
+/// The current producer id, and the state of its replacement.
 pub(super) struct ProducerId {
     pub(super) id: i64,
     pub(super) epoch: i16,
     renewing: bool,
     attempts: u32,
-    answer: Option<BoxFuture<'static, Result<(i64, i16), ClientError>>>,
+    response: Option<BoxFuture<'static, Result<(i64, i16), ClientError>>>,
 }
 
 impl ProducerId {
@@ -26,7 +26,7 @@ impl ProducerId {
     }
 
     pub(super) fn new((id, epoch): (i64, i16)) -> Self {
-        Self { id, epoch, renewing: false, attempts: 0, answer: None }
+        Self { id, epoch, renewing: false, attempts: 0, response: None }
     }
 
     /// Replaces the id once nothing is in flight.
@@ -38,7 +38,7 @@ impl ProducerId {
         self.renewing
     }
 
-    /// Moves a replacement forward; true when it is done.
+    /// Drives a replacement, and returns true when it has completed.
     pub(super) fn poll(
         &mut self,
         context: &mut Context<'_>,
@@ -50,7 +50,7 @@ impl ProducerId {
             return false;
         }
         loop {
-            let answer = self.answer.get_or_insert_with(|| {
+            let response = self.response.get_or_insert_with(|| {
                 let (transport, wait) = (transport.clone(), self.attempts);
                 Box::pin(async move {
                     if wait > 0 {
@@ -59,8 +59,8 @@ impl ProducerId {
                     ask(&*transport, REQUEST_TIMEOUT).await
                 })
             });
-            let Poll::Ready(result) = answer.as_mut().poll(context) else { return false };
-            self.answer = None;
+            let Poll::Ready(result) = response.as_mut().poll(context) else { return false };
+            self.response = None;
             match result {
                 Ok((id, epoch)) => {
                     (self.id, self.epoch, self.renewing, self.attempts) = (id, epoch, false, 0);
@@ -86,7 +86,7 @@ async fn ask(transport: &dyn Transport, deadline: Duration) -> Result<(i64, i16)
         producer_epoch: -1,
         ..Default::default()
     };
-    let answer = call(transport, request, deadline).await?;
-    check(|| "producer id".to_owned(), answer.error_code, None)?;
-    Ok((answer.producer_id, answer.producer_epoch))
+    let response = call(transport, request, deadline).await?;
+    check(|| "producer id".to_owned(), response.error_code, None)?;
+    Ok((response.producer_id, response.producer_epoch))
 }

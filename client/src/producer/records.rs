@@ -1,14 +1,15 @@
-//! A producer of records: gathers them into batches and hands these to a [`BatchProducer`].
+//! A producer of records, which collects them into batches for a [`BatchProducer`].
 //!
-//! Records are numbered from 0 in the order in which they are appended. A batch is named by the number of its first record;
-//! [`Producer::take_deliveries`] says what became of each batch. Those of one partition are delivered in order.
+//! Records are numbered from 0 in the order in which they are appended. A batch is identified by the number of its
+//! first record, and [`Producer::take_deliveries`] returns its outcome. The batches of one partition are delivered in
+//! order.
 
 use super::{
     BatchProducer, Gate, OpenGate, PartitionWatch, ProducerOptions,
-    open_batches::{OpenBatch, Place, TopicState},
+    open_batches::{OpenBatch, PartitionState, TopicState},
 };
 use crate::{
-    Admin, ClientError, Transport, call::retrying, consumer::GroupMetadata, metadata, offsets::CommittedOffset,
+    Admin, ClientError, Transport, call::retrying, group_metadata::GroupMetadata, metadata, offsets::CommittedOffset,
 };
 use levada_env::{Clock, Instant};
 use levada_wire::records::RecordBatchBuilder;
@@ -16,17 +17,17 @@ use std::{pin::pin, sync::Arc, time::Duration};
 
 /// Buffers kept for the next batches.
 const SPARE_BUFFERS: usize = 16;
-/// Bytes of a header beside its key and value, at most.
+/// The maximum size of a header besides its key and value.
 const HEADER_OVERHEAD: usize = 10;
-/// Largest batch of a topic that does not say: Kafka's default of `max.message.bytes`.
+/// The batch size limit if the topic's is unknown: Kafka's default `max.message.bytes`.
 const DEFAULT_LIMIT: usize = 1_048_588;
 
-/// A record to append; only borrowed, the producer copies what it needs.
+/// A record to append. It is only borrowed; the producer copies its content.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ProducerRecord<'a> {
     /// Topic.
     pub topic: &'a str,
-    /// Partition, or `None`: murmur2 of the key, or one after the other without a key.
+    /// The partition. With `None` it is chosen by the key's murmur2 hash, or in rotation if there is no key.
     pub partition: Option<i32>,
     /// Key.
     pub key: Option<&'a [u8]>,
@@ -36,7 +37,7 @@ pub struct ProducerRecord<'a> {
     pub timestamp: Option<i64>,
 }
 
-/// What became of a batch.
+/// The outcome of a batch.
 #[derive(Clone, Debug)]
 pub struct Delivery {
     /// Number of the batch's first record.
@@ -47,11 +48,12 @@ pub struct Delivery {
     pub topic: Arc<str>,
     /// Partition.
     pub partition: i32,
-    /// Offset of the first record (-1 when not known), or why the batch was refused for good.
+    /// The offset of the first record (-1 if unknown), or the error with which the batch failed permanently.
     pub result: Result<i64, ClientError>,
 }
 
-/// See the module's documentation. Driven by its owner: nothing is sent or tried again between its calls.
+/// A producer of records, which collects them into batches. Its owner drives it: nothing is sent or retried between
+/// calls.
 pub struct Producer {
     transport: Arc<dyn Transport>,
     admin: Admin,
@@ -63,11 +65,11 @@ pub struct Producer {
     /// Number of the next record.
     next: u64,
     deliveries: Vec<Delivery>,
-    /// The first refusal since the last [`Producer::finish`].
-    refused: Option<ClientError>,
+    /// The first rejection since the last [`Producer::finish`].
+    rejected: Option<ClientError>,
     open_bytes: usize,
     spare: Vec<Vec<u8>>,
-    /// Largest batch that any of the topics usually has.
+    /// The largest regular batch size of any topic.
     usual_bytes: usize,
     /// Topic and partition of each slot.
     slots: Vec<(Arc<str>, i32)>,
@@ -96,7 +98,7 @@ impl Producer {
             last_topic: 0,
             next: 0,
             deliveries: Vec::new(),
-            refused: None,
+            rejected: None,
             open_bytes: 0,
             spare: Vec::new(),
             usual_bytes: 0,
@@ -105,14 +107,14 @@ impl Producer {
         })
     }
 
-    /// [`Producer::connect`] on the current runtime with the machine's clock, for an owner whose right to write does not end.
+    /// [`Producer::connect`] on the current runtime with the system clock, for an owner that is never fenced.
     pub async fn new(transport: Arc<dyn Transport>, options: ProducerOptions) -> Result<Self, ClientError> {
         let (runtime, clock) = (tokio::runtime::Handle::current(), levada_env::Env::real().clock);
         Self::connect(transport, Arc::new(OpenGate), runtime, clock, options).await
     }
 
-    /// Appends a record, looking its topic up at its first one and waiting for room. Gives the name of its batch, which goes at
-    /// once when the partition has nothing in flight and `linger` is 0.
+    /// Appends a record, after looking up a new topic and waiting for buffer capacity. Returns the id of its batch,
+    /// which is submitted at once if the partition has nothing in flight and `linger` is 0.
     pub async fn send(&mut self, record: ProducerRecord<'_>) -> Result<u64, ClientError> {
         self.send_with_headers(record, []).await
     }
@@ -132,16 +134,16 @@ impl Producer {
         {
             self.refresh_topic(record.topic).await;
         }
-        if !self.has_room() {
-            self.room().await?;
+        if !self.has_capacity() {
+            self.wait_for_capacity().await?;
         }
         let batch = self.append(record, headers)?;
         self.submit_idle()?;
         Ok(batch)
     }
 
-    /// Makes `topic` known; its partition count, or `None` when it does not exist. With `create` the broker may make it when its own
-    /// rules say so (`auto.create.topics.enable`). What was submitted goes on meanwhile.
+    /// Loads the metadata of `topic`, and returns its partition count, or `None` if it does not exist. With `create`
+    /// the broker may auto-create it (`auto.create.topics.enable`). Submitted batches keep making progress meanwhile.
     pub async fn load_topic(&mut self, topic: &str, create: bool) -> Result<Option<i32>, ClientError> {
         if let Some(count) = self.partition_count(topic) {
             return Ok(Some(count));
@@ -152,7 +154,7 @@ impl Producer {
             let found = retrying(deadline, || metadata::topics(&*transport, &names, create, deadline)).await?;
             let Some(found) = found.into_iter().next() else { return Ok(None) };
             let configs = match admin.topic_configs(topic, &["max.message.bytes"]).await {
-                // Whoever may write a topic may not always see its configuration.
+                // Permission to write a topic does not imply permission to describe its configuration.
                 Err(ClientError::Refused { code, .. }) if !code.is_retriable() => Vec::new(),
                 configs => configs?,
             };
@@ -187,13 +189,13 @@ impl Producer {
         for topic in topics {
             let Some(state) = self.topics.iter_mut().find(|state| state.name == topic.name) else { continue };
             for partition in state.places.len() as i32..topic.partitions {
-                state.places.push(Place { slot: self.batches.open(topic, partition), open: None });
+                state.places.push(PartitionState { slot: self.batches.open(topic, partition), open: None });
                 self.slots.push((topic.name.clone(), partition));
             }
         }
     }
 
-    /// Waits for `work` while what was submitted goes on: nobody else drives it.
+    /// Awaits `work` while driving the submitted batches, which nothing else drives.
     async fn beside<T>(&mut self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         loop {
@@ -206,7 +208,7 @@ impl Producer {
         }
     }
 
-    /// Index of a loaded topic; the last one asked about is found first.
+    /// The index of a loaded topic. The most recently used one is checked first.
     fn topic_index(&mut self, topic: &str) -> Option<usize> {
         if self.topics.get(self.last_topic).is_none_or(|last| *last.name != *topic) {
             self.last_topic = self.topics.iter().position(|known| *known.name == *topic)?;
@@ -214,8 +216,8 @@ impl Producer {
         Some(self.last_topic)
     }
 
-    /// Copies one record into the open batch of its partition and never waits; gives the batch's name. A full batch is submitted.
-    /// [`ClientError::UnknownTopic`] until [`Producer::load_topic`] has found the topic.
+    /// Copies a record into the open batch of its partition without waiting, and returns the batch's id. A full batch
+    /// is submitted. Fails with [`ClientError::UnknownTopic`] until [`Producer::load_topic`] has found the topic.
     pub fn append<'h, H>(&mut self, record: ProducerRecord<'_>, headers: H) -> Result<u64, ClientError>
     where
         H: IntoIterator<Item = (&'h [u8], Option<&'h [u8]>)>,
@@ -276,7 +278,10 @@ impl Producer {
         if self.batches.is_revoked() { Err(ClientError::Revoked) } else { Ok(()) }
     }
 
-    fn submit_where(&mut self, wanted: impl Fn(&BatchProducer, &Place, &OpenBatch) -> bool) -> Result<(), ClientError> {
+    fn submit_where(
+        &mut self,
+        wanted: impl Fn(&BatchProducer, &PartitionState, &OpenBatch) -> bool,
+    ) -> Result<(), ClientError> {
         self.batches.hold();
         let submitted = self.submit_each(wanted);
         let was_revoked = self.batches.is_revoked();
@@ -284,13 +289,16 @@ impl Producer {
         if self.batches.is_revoked() && !was_revoked { Err(ClientError::Revoked) } else { submitted }
     }
 
-    fn submit_each(&mut self, wanted: impl Fn(&BatchProducer, &Place, &OpenBatch) -> bool) -> Result<(), ClientError> {
+    fn submit_each(
+        &mut self,
+        wanted: impl Fn(&BatchProducer, &PartitionState, &OpenBatch) -> bool,
+    ) -> Result<(), ClientError> {
         for topic in 0..self.topics.len() {
             let count = self.topics.get(topic).map_or(0, |topic| topic.places.len());
             for partition in 0..count {
                 let place = self.topics.get(topic).and_then(|topic| topic.places.get(partition));
                 let is_wanted =
-                    |place: &Place| place.open.as_ref().is_some_and(|open| wanted(&self.batches, place, open));
+                    |place: &PartitionState| place.open.as_ref().is_some_and(|open| wanted(&self.batches, place, open));
                 if place.is_some_and(is_wanted) {
                     self.submit(topic, partition)?;
                 }
@@ -299,8 +307,8 @@ impl Producer {
         Ok(())
     }
 
-    /// Submits the open batches of partitions that have nothing in flight, once they have lingered; the others go on filling until an
-    /// answer comes.
+    /// Submits the open batches of partitions that have nothing in flight, once they have lingered. The others keep
+    /// filling until a response arrives.
     pub fn submit_idle(&mut self) -> Result<(), ClientError> {
         self.batches.try_progress();
         self.submit_where(|batches, place, open| batches.is_slot_idle(place.slot) && open.is_due())
@@ -316,8 +324,8 @@ impl Producer {
         self.submit_where(|_, _, _| true)
     }
 
-    /// Submits all open batches and waits until each is acknowledged by every in-sync replica. The error of the first that was refused
-    /// since the last call.
+    /// Submits all open batches, and waits until every in-sync replica has acknowledged them. Returns the first
+    /// rejection since the last call.
     pub async fn finish(&mut self) -> Result<(), ClientError> {
         self.flush()?;
         while !self.batches.is_idle() {
@@ -327,7 +335,7 @@ impl Producer {
             self.progress().await;
         }
         self.collect();
-        self.refused.take().map_or(Ok(()), Err)
+        self.rejected.take().map_or(Ok(()), Err)
     }
 
     /// Whether a transaction is open. The first record or offset after a commit or an abort opens one.
@@ -346,41 +354,42 @@ impl Producer {
         self.batches.send_offsets(offsets, group).await
     }
 
-    /// Sends all records and commits the transaction: `read_committed` readers get all of its records and offsets (invariant 6). Fails if
-    /// one of them was refused; abort then.
+    /// Sends all records and commits the transaction, so that `read_committed` readers see all of its records and
+    /// offsets (invariant 6). Fails if one of them was rejected; abort in that case.
     ///
-    /// If the coordinator did not answer, or the call was dropped, the outcome is unknown: call this again, or make a new producer with the
-    /// same `transactional.id` and read what was committed.
+    /// If the coordinator did not respond, or the call was dropped, the outcome is unknown. Call this again, or create
+    /// a new producer with the same `transactional.id` and read what was committed.
     pub async fn commit_transaction(&mut self) -> Result<(), ClientError> {
         self.finish().await?;
         self.batches.end_transaction(true).await
     }
 
-    /// Aborts the transaction: `read_committed` readers get none of its records and offsets. If this succeeds, the producer can go on,
-    /// also after a transaction that timed out.
+    /// Aborts the transaction, so that `read_committed` readers see none of its records and offsets. If this succeeds
+    /// the producer can be used again, even after a transaction that timed out.
     pub async fn abort_transaction(&mut self) -> Result<(), ClientError> {
         if let Some(transaction) = self.batches.transaction.as_mut().filter(|transaction| transaction.is_open()) {
             transaction.fail(ClientError::Transaction("the transaction was aborted"));
-            // Batches that wait fail with that error, which is no news to the caller.
+            // Queued batches fail with that error, which the caller already knows.
             let _ = self.finish().await;
         }
         self.batches.end_transaction(false).await
     }
 
-    /// Takes what has become of batches since the last call, without waiting. Only with `deliveries` in the options.
+    /// Takes the outcomes of batches since the last call, without waiting. Requires the option `deliveries`.
     pub fn take_deliveries(&mut self) -> Vec<Delivery> {
         self.batches.try_progress();
         self.collect();
         std::mem::take(&mut self.deliveries)
     }
 
-    /// Waits until something new is acknowledged or refused; at once when nothing is in flight.
+    /// Waits until another batch is acknowledged or rejected. Returns at once if none is in flight.
     pub async fn progress(&mut self) {
         self.batches.progress().await;
         self.collect();
     }
 
-    /// Drives what is in flight for as long as `wait`, and submits what has lingered: for owners who have nothing to send for a while.
+    /// Drives the requests in flight for `wait`, and submits batches that have lingered. For owners that have nothing
+    /// to send for a while.
     pub async fn run_for(&mut self, wait: Duration) -> Result<(), ClientError> {
         let end = Instant::now() + wait;
         while Instant::now() < end && !self.batches.is_revoked() {
@@ -397,13 +406,19 @@ impl Producer {
     }
 
     /// Whether less than `buffer_bytes` are open or in flight.
-    pub fn has_room(&self) -> bool {
+    pub fn has_capacity(&self) -> bool {
         self.buffered_bytes() < self.options.buffer_bytes
     }
 
-    /// Waits for [`Producer::has_room`].
-    pub async fn room(&mut self) -> Result<(), ClientError> {
-        while !self.has_room() {
+    /// The former name of [`Self::has_capacity`].
+    #[deprecated(note = "renamed to `has_capacity`")]
+    pub fn has_room(&self) -> bool {
+        self.has_capacity()
+    }
+
+    /// Waits for [`Producer::has_capacity`].
+    pub async fn wait_for_capacity(&mut self) -> Result<(), ClientError> {
+        while !self.has_capacity() {
             if self.batches.is_revoked() {
                 return Err(ClientError::Revoked);
             }
@@ -413,6 +428,12 @@ impl Producer {
             self.progress().await;
         }
         Ok(())
+    }
+
+    /// The former name of [`Self::wait_for_capacity`].
+    #[deprecated(note = "renamed to `wait_for_capacity`")]
+    pub async fn room(&mut self) -> Result<(), ClientError> {
+        self.wait_for_capacity().await
     }
 
     /// Bytes open or in flight.
@@ -425,7 +446,7 @@ impl Producer {
         self.next
     }
 
-    /// Whether the gate was found shut. Nothing is sent any more.
+    /// Whether the gate was found closed. Nothing is sent after that.
     pub fn is_revoked(&self) -> bool {
         self.batches.is_revoked()
     }
@@ -442,7 +463,7 @@ impl Producer {
         self.release_idle_memory();
     }
 
-    /// Keeps a buffer for a batch to come.
+    /// Keeps a buffer for reuse.
     fn keep(&mut self, buffer: Option<Vec<u8>>) {
         let fits = |buffer: &Vec<u8>| (self.usual_bytes / 2..=self.usual_bytes * 2).contains(&buffer.capacity());
         if self.spare.len() < SPARE_BUFFERS {
@@ -456,7 +477,7 @@ impl Producer {
             let Some((topic, partition)) = self.slots.get(completion.slot.index()).cloned() else { continue };
             let (first, records, result) = (completion.tag, completion.records, completion.result);
             if let Err(error) = &result {
-                self.refused.get_or_insert_with(|| error.clone());
+                self.rejected.get_or_insert_with(|| error.clone());
             }
             if self.options.deliveries {
                 self.deliveries.push(Delivery { first, records, topic, partition, result });

@@ -1,14 +1,14 @@
-//! Gives a finished batch another producer and sequence.
+//! Rewrites the producer id and sequence of a finished batch.
 
 use bytes::Bytes;
 use levada_wire::records::{BASE_SEQUENCE_OFFSET, CRC_OFFSET, PRODUCER_EPOCH_OFFSET, PRODUCER_ID_OFFSET, crc_of};
 
-/// A 64-bit sequence as the wire has it: it wraps to 0 after 2^31-1.
+/// Converts a 64-bit sequence to the protocol's, which wraps to 0 after 2^31-1.
 pub(super) fn wire_sequence(sequence: u64) -> i32 {
     (sequence & 0x7fff_ffff) as i32
 }
 
-/// A copy of `batch` with another producer and sequence, and a checksum that fits.
+/// A copy of `batch` with another producer and sequence, and an updated checksum.
 pub(super) fn restamped(batch: &Bytes, producer_id: i64, epoch: i16, sequence: u64) -> Bytes {
     let mut copy = batch.to_vec();
     put(&mut copy, PRODUCER_ID_OFFSET, producer_id.to_be_bytes());

@@ -1,4 +1,4 @@
-//! One Produce request: how it is made, sent, and what its response means.
+//! Builds and sends a Produce request, and interprets its response.
 
 use super::partition::Outcome;
 use crate::{
@@ -23,7 +23,8 @@ pub(super) struct Entry {
     pub(super) batch: Bytes,
 }
 
-/// Sends batches of different partitions in one request with `acks=all`; its first poll hands it over. Returns the outcome of each.
+/// Sends batches of different partitions in one request with `acks=all`, which the first poll submits. Returns the
+/// outcome of each.
 pub(super) fn submit(
     transport: Arc<dyn Transport>,
     transactional_id: Option<String>,
@@ -45,7 +46,7 @@ pub(super) fn submit(
         }
         places.push((topic, topic_id, partition));
     }
-    // The broker's own wait ends first, so that its answer, which says more than silence, arrives.
+    // The broker's timeout expires first, so that the client gets its more informative error.
     let deadline = timeout + Duration::from_secs(5);
     Box::pin(async move {
         let mut response = call(&*transport, request, deadline).await;
@@ -62,7 +63,7 @@ pub(super) fn submit(
                 outcome(found, &topic, partition)
             }
             Err(error) if error.is_retriable() => Outcome::Retry { error: error.clone(), ambiguous: true },
-            Err(error) => Outcome::Refused { error: error.clone(), ambiguous: true },
+            Err(error) => Outcome::Rejected { error: error.clone(), ambiguous: true },
         };
         places.into_iter().map(outcome_of).collect()
     })
@@ -71,10 +72,10 @@ pub(super) fn submit(
 fn outcome(found: Option<PartitionProduceResponse>, topic: &str, partition: i32) -> Outcome {
     let Some(found) = found else {
         let error = ClientError::WrongAnswer { api: ApiKey::Produce };
-        return Outcome::Refused { error, ambiguous: true };
+        return Outcome::Rejected { error, ambiguous: true };
     };
     let record_error = found.record_errors.into_iter().find_map(|error| error.batch_index_error_message);
-    let refused = |message| ClientError::refused(format!("{topic}-{partition}"), found.error_code, message);
+    let rejected = |message| ClientError::rejected(format!("{topic}-{partition}"), found.error_code, message);
     match ErrorCode::from_code(found.error_code) {
         Some(ErrorCode::None | ErrorCode::DuplicateSequenceNumber) => Outcome::Acked(found.base_offset),
         Some(
@@ -82,19 +83,19 @@ fn outcome(found: Option<PartitionProduceResponse>, topic: &str, partition: i32)
             | ErrorCode::UnknownProducerId
             | ErrorCode::InvalidProducerEpoch
             | ErrorCode::InvalidProducerIdMapping,
-        ) => Outcome::OutOfOrder(refused(found.error_message)),
+        ) => Outcome::OutOfOrder(rejected(found.error_message)),
         Some(code) if code.is_retriable() => Outcome::Retry {
-            error: refused(found.error_message),
+            error: rejected(found.error_message),
             ambiguous: matches!(
                 code,
                 ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicasAfterAppend | ErrorCode::NetworkException
             ),
         },
-        _ => Outcome::Refused { error: refused(found.error_message.or(record_error)), ambiguous: false },
+        _ => Outcome::Rejected { error: rejected(found.error_message.or(record_error)), ambiguous: false },
     }
 }
 
-/// Looks a topic up again, after the broker said that it has moved or is gone. With `create` the broker may make it.
+/// Refreshes a topic after the broker reported it as moved or missing. With `create` the broker may auto-create it.
 pub(super) fn refresh(transport: Arc<dyn Transport>, topic: Arc<str>, create: bool) -> BoxFuture<'static, Vec<Topic>> {
     Box::pin(async move {
         let found = metadata::topics(&*transport, &[&topic], create, Duration::from_secs(30)).await;
@@ -102,7 +103,7 @@ pub(super) fn refresh(transport: Arc<dyn Transport>, topic: Arc<str>, create: bo
     })
 }
 
-/// How long to wait after `attempts` tries. Short, for a partition has a new leader within a second.
+/// The delay after `attempts` attempts. It is short, because a partition gets a new leader within a second.
 pub(super) fn backoff(attempts: u32) -> Duration {
     Backoff::new(Duration::from_millis(5), Duration::from_millis(250)).delay(attempts)
 }
@@ -114,11 +115,11 @@ mod tests {
     use levada_wire::{RequestKind, ResponseKind, messages::metadata::MetadataResponse};
     use parking_lot::Mutex;
 
-    /// Remembers whether each look-up may create.
+    /// Records whether each lookup allows auto-creation.
     #[derive(Default)]
-    struct LookUps(Mutex<Vec<bool>>);
+    struct Lookups(Mutex<Vec<bool>>);
 
-    impl Transport for LookUps {
+    impl Transport for Lookups {
         fn call(&self, request: RequestKind) -> BoxFuture<'_, Result<ResponseKind, TransportError>> {
             if let RequestKind::Metadata(request) = request {
                 self.0.lock().push(request.allow_auto_topic_creation);
@@ -128,8 +129,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_topic_that_is_gone_is_made_by_a_look_up_only_where_that_is_wanted() {
-        let broker = Arc::new(LookUps::default());
+    async fn a_refresh_auto_creates_a_topic_only_if_configured() {
+        let broker = Arc::new(Lookups::default());
         for create in [true, false] {
             refresh(broker.clone(), "t".into(), create).await;
         }

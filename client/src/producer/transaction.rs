@@ -7,8 +7,8 @@ use super::{Gate, OpenGate, ProducerOptions, gated};
 use crate::{
     ClientError, Transport,
     call::{call, retrying},
-    consumer::GroupMetadata,
     error::check,
+    group_metadata::GroupMetadata,
     offsets::CommittedOffset,
     topic_name::by_topic,
 };
@@ -32,7 +32,7 @@ const TRANSACTION_KEY: i8 = 1;
 /// A producer id and its epoch.
 type IdAndEpoch = (i64, i16);
 
-/// Where the current transaction stands.
+/// The state of the current transaction.
 #[derive(Debug)]
 enum State {
     /// Nothing was sent since the last transaction ended.
@@ -41,7 +41,7 @@ enum State {
     Open,
     /// A part of the transaction is missing, so it can only be aborted.
     Failed(ClientError),
-    /// The commit was sent and has no answer yet.
+    /// The commit was sent, and its outcome is not known yet.
     Committing,
 }
 
@@ -56,7 +56,8 @@ pub(super) struct Transaction {
 }
 
 impl Transaction {
-    /// Takes over the transactional id. The coordinator fences earlier producers and ends their transaction before it answers.
+    /// Takes over the transactional id. The coordinator fences earlier producers and ends their transaction before it
+    /// responds.
     pub(super) async fn init(
         transport: Arc<dyn Transport>,
         gate: Arc<dyn Gate>,
@@ -69,7 +70,7 @@ impl Transaction {
         let coordinator_keys = vec![transaction.id.clone()];
         let find = FindCoordinatorRequest { key_type: TRANSACTION_KEY, coordinator_keys, ..Default::default() };
         transaction
-            .ask(&OpenGate, find, |answer| answer.coordinators.first().map_or(0, |found| found.error_code))
+            .request(&OpenGate, find, |response| response.coordinators.first().map_or(0, |found| found.error_code))
             .await?;
         let init = InitProducerIdRequest {
             transactional_id: Some(transaction.id.clone()),
@@ -79,8 +80,8 @@ impl Transaction {
             ..Default::default()
         };
         // Through the gate: an owner that was replaced must not fence its successor (invariant 8).
-        let answer = transaction.ask(&*transaction.gate, init, |answer| answer.error_code).await?;
-        Ok((transaction, (answer.producer_id, answer.producer_epoch)))
+        let response = transaction.request(&*transaction.gate, init, |response| response.error_code).await?;
+        Ok((transaction, (response.producer_id, response.producer_epoch)))
     }
 
     async fn check_version(&self) -> Result<(), ClientError> {
@@ -88,7 +89,7 @@ impl Transaction {
             client_software_name: env!("CARGO_PKG_NAME").to_owned(),
             client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
         };
-        let features = self.ask(&OpenGate, request, |answer| answer.error_code).await?.finalized_features;
+        let features = self.request(&OpenGate, request, |response| response.error_code).await?.finalized_features;
         if features.iter().any(|feature| feature.name == "transaction.version" && feature.max_version_level >= VERSION)
         {
             return Ok(());
@@ -110,7 +111,7 @@ impl Transaction {
         }
     }
 
-    /// Refuses additions while a commit is under way: nobody could say which transaction they belong to.
+    /// Rejects additions while a commit is in progress, because it would be unclear which transaction they belong to.
     pub(super) fn check_not_committing(&self) -> Result<(), ClientError> {
         if matches!(self.state, State::Committing) {
             return Err(ClientError::Transaction("the last commit has not succeeded: commit again, or abort"));
@@ -162,8 +163,8 @@ impl Transaction {
             group_instance_id: group.instance_id.clone(),
             topics: topics.map(|(name, partitions)| TxnOffsetCommitRequestTopic { name, partitions }).collect(),
         };
-        let sent = self.ask(&*self.gate, request, |answer| {
-            let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        let sent = self.request(&*self.gate, request, |response| {
+            let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             partitions.map(|partition| partition.error_code).find(|code| *code != 0).unwrap_or(0)
         });
         let sent = sent.await.map(drop);
@@ -185,23 +186,23 @@ impl Transaction {
         // An owner that was replaced may still abort: readers then need not wait for the transaction's timeout.
         let gate: &dyn Gate = if committed { &*self.gate } else { &OpenGate };
         let request = EndTxnRequest { transactional_id: self.id.clone(), producer_id, producer_epoch, committed };
-        let answer = self.ask(gate, request, |answer| answer.error_code).await?;
+        let response = self.request(gate, request, |response| response.error_code).await?;
         self.state = State::Empty;
-        Ok((answer.producer_id, answer.producer_epoch))
+        Ok((response.producer_id, response.producer_epoch))
     }
 
     /// Sends a request through `gate`, and repeats it while its error is retriable and time is left.
-    async fn ask<R: TypedRequest + Clone>(
+    async fn request<R: TypedRequest + Clone>(
         &self,
         gate: &dyn Gate,
         request: R,
         error_code: fn(&R::Response) -> i16,
     ) -> Result<R::Response, ClientError> {
         retrying(self.deadline, || async {
-            let asked = Box::pin(call(&*self.transport, request.clone(), self.deadline));
-            let answer = gated(gate, asked).await.unwrap_or(Err(ClientError::Revoked))?;
-            check(|| format!("{} of transactional id {}", R::KEY, self.id), error_code(&answer), None)?;
-            Ok(answer)
+            let requested = Box::pin(call(&*self.transport, request.clone(), self.deadline));
+            let response = gated(gate, requested).await.unwrap_or(Err(ClientError::Revoked))?;
+            check(|| format!("{} of transactional id {}", R::KEY, self.id), error_code(&response), None)?;
+            Ok(response)
         })
         .await
     }

@@ -1,24 +1,23 @@
 //! A transport over TCP, for tests, benches and other processes.
 //!
-//! One background task owns the connection: it connects on the first request, negotiates versions,
-//! writes requests in the order they were handed over, and reads responses as they come (pipelined).
-//! When the connection breaks, every unacknowledged request fails with a retriable error, and the next
-//! request reconnects, with growing waits. A peer that is there no more but never said so breaks
-//! it too: when the oldest request is past its time, or the peer takes no more bytes for that long.
-//! It ends when the transport is dropped.
+//! One background task owns the connection. It connects on the first request, negotiates versions, writes requests in
+//! the order of submission, and reads the pipelined responses. When the connection breaks, every pending request fails
+//! with a retriable error, and the next request reconnects with back-off. A peer that died without closing the
+//! connection is detected when the oldest request or a write times out. The task ends when the transport is dropped.
 
 mod connection;
+mod error;
 mod sasl;
 mod token;
 mod versions;
 
 use crate::{BoxFuture, Transport, TransportError};
 use connection::{Connection, Pending};
+use error::OpenError;
 use levada_backoff::Backoff;
 use levada_env::{Instant, time};
 use levada_wire::{RequestKind, ResponseKind};
 use rustls::ClientConfig;
-use sasl::OpenError;
 pub use sasl::{SaslCredentials, SaslMechanism};
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +27,7 @@ use tokio::sync::{mpsc, oneshot};
 /// Requests that may wait to be written.
 const QUEUE: usize = 1024;
 
-/// How a [`TcpTransport`] behaves.
+/// The options of a [`TcpTransport`].
 #[derive(Clone, Debug)]
 pub struct TcpOptions {
     /// `client.id`.
@@ -40,7 +39,7 @@ pub struct TcpOptions {
     pub request_timeout: Duration,
     /// The first wait after a failed attempt; it doubles up to a second.
     pub reconnect_backoff: Duration,
-    /// How connections are encrypted; not at all where there is none.
+    /// The TLS configuration; `None` for plaintext.
     pub tls: Option<Arc<ClientConfig>>,
     /// The credentials of every connection; none if the broker requires no authentication.
     pub login: Option<SaslCredentials>,
@@ -61,10 +60,10 @@ impl Default for TcpOptions {
 
 struct Queued {
     request: RequestKind,
-    answer: oneshot::Sender<Result<ResponseKind, TransportError>>,
+    response: oneshot::Sender<Result<ResponseKind, TransportError>>,
 }
 
-/// See the module's documentation.
+/// A transport to one broker over TCP. It pipelines requests, and reconnects with back-off when the connection breaks.
 pub struct TcpTransport {
     queue: mpsc::Sender<Queued>,
 }
@@ -82,10 +81,10 @@ impl TcpTransport {
 impl Transport for TcpTransport {
     fn call(&self, request: RequestKind) -> BoxFuture<'_, Result<ResponseKind, TransportError>> {
         Box::pin(async move {
-            let (answer, answered) = oneshot::channel();
+            let (response, receiver) = oneshot::channel();
             // The channel's waiters are served in order, so requests stay in order even when it is full.
-            self.queue.send(Queued { request, answer }).await.map_err(|_| TransportError::Closed)?;
-            answered.await.unwrap_or(Err(TransportError::Closed))
+            self.queue.send(Queued { request, response }).await.map_err(|_| TransportError::Closed)?;
+            receiver.await.unwrap_or(Err(TransportError::Closed))
         })
     }
 }
@@ -96,7 +95,7 @@ fn own_wait(request: &RequestKind) -> Duration {
         RequestKind::Produce(request) => request.timeout_ms,
         RequestKind::Fetch(request) => request.max_wait_ms,
         RequestKind::JoinGroup(request) => request.rebalance_timeout_ms.max(request.session_timeout_ms),
-        // Waits for the group's leader, for as long as its members allow; none of them says so here.
+        // It waits for the group's leader for up to the rebalance timeout, which the request does not contain.
         RequestKind::SyncGroup(_) => 300_000,
         RequestKind::CreateTopics(request) => request.timeout_ms,
         RequestKind::DeleteTopics(request) => request.timeout_ms,
@@ -118,34 +117,34 @@ struct Worker {
 
 impl Worker {
     async fn run(mut self, mut requests: mpsc::Receiver<Queued>) {
-        while let Some(Queued { request, answer }) = requests.recv().await {
-            if answer.is_closed() {
+        while let Some(Queued { request, response }) = requests.recv().await {
+            if response.is_closed() {
                 continue;
             }
             if let Err(error) = self.connect().await {
-                let _ = answer.send(Err(error));
+                let _ = response.send(Err(error));
                 continue;
             }
             let Some(connection) = &mut self.connection else { continue };
             let api = request.api_key();
             let Some(version) = connection.versions.choose(api) else {
-                let _ = answer.send(Err(TransportError::Unsupported { api }));
+                let _ = response.send(Err(TransportError::Unsupported { api }));
                 continue;
             };
             let expires = Instant::now() + own_wait(&request) + self.options.request_timeout;
-            let pending = Pending { api, version, answer, expires };
+            let pending = Pending { api, version, response, expires };
             if let Err(cause) = connection.send(&request, pending).await {
-                tracing::debug!(address = self.address, cause, "connection failed while writing");
+                tracing::debug!(address = self.address, cause = cause.to_string(), "connection failed while writing");
                 self.connection = None;
             }
         }
     }
 
-    /// Makes sure that there is a living connection.
+    /// Connects, unless there is a working connection.
     async fn connect(&mut self) -> Result<(), TransportError> {
         let login = self.options.login.as_ref();
         if let Some(connection) = self.connection.as_mut().filter(|connection| !connection.is_broken()) {
-            match connection.keep_login(login).await {
+            match connection.reauthenticate_if_due(login).await {
                 Ok(()) => return Ok(()),
                 Err(error) => tracing::debug!(address = self.address, ?error, "re-authentication failed; reconnecting"),
             }
@@ -162,15 +161,15 @@ impl Worker {
                 return Ok(());
             }
             Ok(Err(error)) => error,
-            Err(_) => OpenError::Other(format!("no connection within {} ms", self.options.connect_timeout.as_millis())),
+            Err(_) => OpenError::Timeout(self.options.connect_timeout),
         };
         let delay = Backoff::new(self.options.reconnect_backoff, Duration::from_secs(1)).delay(self.failures);
         self.failures += 1;
         self.retry_at = Some(Instant::now() + delay);
         let address = self.address.clone();
         Err(match error {
-            OpenError::SaslCredentials(cause) => TransportError::Login { address, cause },
-            OpenError::Other(cause) => TransportError::Connection { address, cause },
+            OpenError::Authentication(cause) => TransportError::Login { address, cause },
+            error => TransportError::Connection { address, cause: error.to_string() },
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Logging in on a connection: SaslHandshake, then tokens in SaslAuthenticate.
+//! SASL authentication of a connection: SaslHandshake, then tokens in SaslAuthenticate.
 
 use bytes::Bytes;
 use levada_env::{Instant, Rng, SystemRng};
@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::connection::Connection;
+use super::error::{ConnectionError, OpenError};
 use super::token::{TokenError, TokenSource};
 use crate::scram::{ScramClient, ScramMechanism};
 
@@ -36,7 +37,7 @@ impl SaslMechanism {
 /// The credentials of every new connection.
 #[derive(Clone)]
 pub struct SaslCredentials {
-    /// How.
+    /// The mechanism.
     pub mechanism: SaslMechanism,
     /// User name.
     pub user: String,
@@ -64,87 +65,75 @@ impl std::fmt::Debug for SaslCredentials {
     }
 }
 
-/// Why a connection could not be opened.
-#[derive(Debug)]
-pub(super) enum OpenError {
-    /// The broker rejected the credentials: trying again changes nothing.
-    SaslCredentials(String),
-    /// Anything else.
-    Other(String),
-}
-
-impl From<String> for OpenError {
-    fn from(cause: String) -> Self {
-        Self::Other(cause)
-    }
-}
-
-/// Authenticates; returns when to do so again, where the broker says that the session ends.
-pub(super) async fn log_in(connection: &mut Connection, login: &SaslCredentials) -> Result<Option<Instant>, OpenError> {
-    let name = login.mechanism.name();
+/// Authenticates. Returns when to re-authenticate, if the broker limits the session's lifetime.
+pub(super) async fn sasl_authenticate(
+    connection: &mut Connection,
+    credentials: &SaslCredentials,
+) -> Result<Option<Instant>, OpenError> {
+    let name = credentials.mechanism.name();
     let handshake = SaslHandshakeRequest { mechanism: name.to_owned() };
-    match connection.ask(handshake.into()).await? {
-        ResponseKind::SaslHandshake(answer) if answer.error_code == 0 => {}
-        ResponseKind::SaslHandshake(answer) if answer.error_code == ErrorCode::UnsupportedSaslMechanism.code() => {
-            let enabled = answer.mechanisms.join(", ");
-            return Err(OpenError::SaslCredentials(format!(
+    match connection.request(handshake.into()).await? {
+        ResponseKind::SaslHandshake(response) if response.error_code == 0 => {}
+        ResponseKind::SaslHandshake(response) if response.error_code == ErrorCode::UnsupportedSaslMechanism.code() => {
+            let enabled = response.mechanisms.join(", ");
+            return Err(OpenError::Authentication(format!(
                 "the broker does not support {name}; it supports {enabled}"
             )));
         }
-        ResponseKind::SaslHandshake(answer) if answer.error_code == ErrorCode::IllegalSaslState.code() => {
-            return Err(OpenError::SaslCredentials(
+        ResponseKind::SaslHandshake(response) if response.error_code == ErrorCode::IllegalSaslState.code() => {
+            return Err(OpenError::Authentication(
                 "the broker does not use SASL authentication on this listener".to_owned(),
             ));
         }
         _ => return Err(unexpected(ApiKey::SaslHandshake)),
     }
-    let lifetime_ms = match &login.mechanism {
+    let lifetime_ms = match &credentials.mechanism {
         SaslMechanism::Plain => {
-            let token = format!("\0{}\0{}", login.user, login.password);
+            let token = format!("\0{}\0{}", credentials.user, credentials.password);
             authenticate(connection, token).await?.1
         }
         SaslMechanism::Scram(mechanism) => {
             let mut nonce = [0; 18];
             SystemRng.fill(&mut nonce);
             let nonce = base64::Engine::encode(&base64::prelude::BASE64_STANDARD, nonce);
-            let mut scram = ScramClient::new(*mechanism, &login.user, &login.password, nonce);
+            let mut scram = ScramClient::new(*mechanism, &credentials.user, &credentials.password, nonce);
             let (server_first, _) = authenticate(connection, scram.first()).await?;
-            let proof = scram.second(&server_first).map_err(OpenError::SaslCredentials)?;
+            let proof = scram.second(&server_first).map_err(OpenError::Authentication)?;
             let (server_final, lifetime_ms) = authenticate(connection, proof).await?;
-            scram.finish(&server_final).map_err(OpenError::SaslCredentials)?;
+            scram.finish(&server_final).map_err(OpenError::Authentication)?;
             lifetime_ms
         }
         SaslMechanism::OAuthBearer(tokens) => {
             let token = tokens.token().await.map_err(|error| match error {
-                TokenError::Refused(cause) => OpenError::SaslCredentials(cause),
-                TokenError::Unavailable(cause) => OpenError::Other(cause),
+                TokenError::Refused(cause) => OpenError::Authentication(cause),
+                TokenError::Unavailable(cause) => OpenError::TokenUnavailable(cause),
             })?;
-            let (refusal, lifetime_ms) = authenticate(connection, token.first_message()).await?;
-            // The broker answers a good token with nothing, and a bad one with the reason (RFC 7628).
-            if !refusal.is_empty() {
-                return Err(OpenError::SaslCredentials(format!("the broker rejects the token: {refusal}")));
+            let (rejection, lifetime_ms) = authenticate(connection, token.first_message()).await?;
+            // The response is empty for a valid token, and has the reason for an invalid one (RFC 7628).
+            if !rejection.is_empty() {
+                return Err(OpenError::Authentication(format!("the broker rejects the token: {rejection}")));
             }
             lifetime_ms
         }
     };
-    // Early enough for a request that is already on its way.
+    // Re-authenticates early, to leave time for requests in flight.
     let lifetime = u64::try_from(lifetime_ms).ok().filter(|ms| *ms > 0).map(|ms| Duration::from_millis(ms / 10 * 8));
     Ok(lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime)))
 }
 
 async fn authenticate(connection: &mut Connection, token: String) -> Result<(String, i64), OpenError> {
     let request = SaslAuthenticateRequest { auth_bytes: Bytes::from(token) };
-    let ResponseKind::SaslAuthenticate(answer) = connection.ask(request.into()).await? else {
+    let ResponseKind::SaslAuthenticate(response) = connection.request(request.into()).await? else {
         return Err(unexpected(ApiKey::SaslAuthenticate));
     };
-    if answer.error_code != 0 {
-        let code = ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError);
-        return Err(OpenError::SaslCredentials(answer.error_message.unwrap_or_else(|| code.name().to_owned())));
+    if response.error_code != 0 {
+        let code = ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        return Err(OpenError::Authentication(response.error_message.unwrap_or_else(|| code.name().to_owned())));
     }
-    let text = String::from_utf8(answer.auth_bytes.to_vec());
-    text.map(|text| (text, answer.session_lifetime_ms)).map_err(|_| unexpected(ApiKey::SaslAuthenticate))
+    let text = String::from_utf8(response.auth_bytes.to_vec());
+    text.map(|text| (text, response.session_lifetime_ms)).map_err(|_| unexpected(ApiKey::SaslAuthenticate))
 }
 
 fn unexpected(api: ApiKey) -> OpenError {
-    OpenError::Other(format!("{api} got a response of another type"))
+    ConnectionError::UnexpectedResponse(api).into()
 }

@@ -1,9 +1,9 @@
-//! Tokens for authentication by OAUTHBEARER (RFC 7628, KIP-255). The client's owner says where they come from.
+//! Tokens for authentication by OAUTHBEARER (RFC 7628, KIP-255). The client's owner supplies their source.
 
 use crate::BoxFuture;
 use std::fmt::{self, Write as _};
 
-/// Gives the token for each authentication. Connections ask often, so a source keeps its token for as long as that is valid.
+/// Supplies the token for each authentication. It is called often, so it should cache a token while that is valid.
 pub trait TokenSource: fmt::Debug + Send + Sync {
     /// A token that is valid now.
     fn token(&self) -> BoxFuture<'_, Result<Token, TokenError>>;
@@ -21,10 +21,10 @@ pub struct Token {
 /// Why there is no token. The messages hold no secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    /// The issuer rejects the client: trying again changes nothing.
+    /// The issuer rejected the client, so a retry would fail too.
     #[error("{0}")]
     Refused(String),
-    /// A later try may work.
+    /// The issuer is unavailable. A retry may succeed.
     #[error("{0}")]
     Unavailable(String),
 }

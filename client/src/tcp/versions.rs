@@ -1,15 +1,15 @@
-//! Which version of each API to speak with a broker.
+//! Negotiates the version of each API with a broker.
 
 use levada_wire::{ApiKey, messages::api_versions::ApiVersionsResponse};
 use std::collections::HashMap;
 
-/// What a broker serves.
+/// The API versions that a broker supports.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Versions(HashMap<i16, (i16, i16)>);
 
 impl Versions {
-    pub(super) fn of(answer: &ApiVersionsResponse) -> Self {
-        Self(answer.api_keys.iter().map(|row| (row.api_key, (row.min_version, row.max_version))).collect())
+    pub(super) fn of(response: &ApiVersionsResponse) -> Self {
+        Self(response.api_keys.iter().map(|row| (row.api_key, (row.min_version, row.max_version))).collect())
     }
 
     /// The newest version that both sides speak.

@@ -1,5 +1,5 @@
-//! The producer against a broker that loses answers, refuses for a while, and forgets: whatever
-//! happens, the log holds each record once and in order.
+//! The producer against a broker that loses responses, rejects requests temporarily and forgets producers. The log must
+//! always hold each record once and in order.
 
 use bytes::Bytes;
 use levada_client::{
@@ -31,7 +31,7 @@ use std::{
 struct Log {
     /// Values by partition.
     values: HashMap<i32, Vec<String>>,
-    /// Next sequence, and answers to earlier batches, by producer and partition.
+    /// The next sequence and the responses to earlier batches, by producer and partition.
     producers: HashMap<(i64, i32), (i32, HashMap<i32, i64>)>,
     next_producer: i64,
 }
@@ -39,7 +39,7 @@ struct Log {
 struct FaultyBroker {
     log: Mutex<Log>,
     rng: SeededRng,
-    /// In a hundred.
+    /// The fault rate, in percent.
     faults: u64,
 }
 
@@ -92,12 +92,12 @@ impl FaultyBroker {
         };
         time::sleep(Duration::from_millis(self.rng.below(20))).await;
         if self.fault() {
-            // It was carried out, and the answer is lost.
+            // The request was executed, but the response is lost.
             return Err(lost());
         }
-        let answer =
+        let response =
             PartitionProduceResponse { index: data.index, error_code: code.code(), base_offset, ..Default::default() };
-        let topic = TopicProduceResponse { partition_responses: vec![answer], ..Default::default() };
+        let topic = TopicProduceResponse { partition_responses: vec![response], ..Default::default() };
         Ok(ProduceResponse { responses: vec![topic], ..Default::default() }.into())
     }
 }
@@ -222,7 +222,7 @@ async fn a_small_batch_gives_its_large_buffer_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_forgotten_producer_goes_on_under_a_new_id() {
+async fn a_forgotten_producer_continues_under_a_new_id() {
     let broker = FaultyBroker::new(1, 0);
     let mut producer = producer(&broker, Arc::new(OpenGate)).await;
     let slot = producer.open(&topic(), 0);
@@ -236,7 +236,7 @@ async fn a_forgotten_producer_goes_on_under_a_new_id() {
     assert_eq!(broker.log.lock().values[&0], ["a", "b", "c", "d"]);
 }
 
-/// A gate that a test shuts.
+/// A gate that a test closes.
 #[derive(Default)]
 struct Shut(AtomicBool);
 
@@ -252,7 +252,7 @@ impl Gate for Shut {
 
 #[tokio::test(start_paused = true)]
 async fn nothing_is_written_after_the_gate_is_shut() {
-    // Every try fails before it arrives, so that only tries after the first could write.
+    // Every attempt fails before it arrives, so only a retry could write.
     let broker = FaultyBroker::new(2, 100);
     let gate = Arc::new(Shut::default());
     let mut producer = producer(&broker, gate.clone()).await;
@@ -266,8 +266,8 @@ async fn nothing_is_written_after_the_gate_is_shut() {
     assert!(broker.log.lock().values.is_empty());
 }
 
-/// Values, and how each batch ended, when batches of an owner and of others wait behind the five in flight while the
-/// owner's gate is shut.
+/// Closes an owner's gate while its batches and those of others are queued after five in flight. Returns the written
+/// values and the outcome of each batch.
 async fn with_an_owner_who_leaves(broker: &Arc<FaultyBroker>) -> (Vec<String>, Vec<(u64, bool)>) {
     let owner = Arc::new(Shut::default());
     let mut producer = producer(broker, Arc::new(OpenGate)).await;
@@ -297,7 +297,7 @@ async fn with_an_owner_who_leaves(broker: &Arc<FaultyBroker>) -> (Vec<String>, V
 #[tokio::test(start_paused = true)]
 async fn a_queued_batch_is_not_submitted_once_its_owner_is_shut_out() {
     let (values, ends) = with_an_owner_who_leaves(&FaultyBroker::new(1, 0)).await;
-    // 0 to 4 were handed over before; of those behind them only the others' are.
+    // 0 to 4 were submitted before. Of the later batches, only those of other owners are written.
     assert_eq!(values, ["0", "1", "2", "3", "4", "5", "7"]);
     let wanted: Vec<(u64, bool)> = (0..9).map(|tag| (tag, tag < 5 || tag % 2 == 1)).collect();
     assert_eq!(ends, wanted);

@@ -1,4 +1,4 @@
-//! Clients of several brokers whose leaders move, fall silent and come back: nothing is lost, doubled or out of order.
+//! Clients of a cluster whose leaders move, stop responding and return: no record is lost, duplicated or reordered.
 
 use bytes::Bytes;
 use levada_client::{
@@ -34,11 +34,11 @@ const BROKERS: i32 = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Health {
     Up,
-    /// Refuses connections.
+    /// Rejects connections.
     Down,
-    /// Refuses connections, and the others still list it.
+    /// Rejects connections, but the others still list it.
     JustDied,
-    /// Takes requests and never answers, nor acts upon them.
+    /// Accepts requests, but never processes them or responds.
     Silent,
 }
 
@@ -52,11 +52,11 @@ struct Partition {
     producers: HashMap<i64, (i32, HashMap<i32, i64>)>,
 }
 
-/// What all brokers agree on.
+/// The state that all brokers share.
 struct World {
     partitions: Mutex<Vec<Partition>>,
     health: Mutex<BTreeMap<i32, Health>>,
-    /// Whether refusals name the new leader (KIP-951).
+    /// Whether rejections name the new leader (KIP-951).
     hints: bool,
 }
 
@@ -70,7 +70,7 @@ impl World {
         })
     }
 
-    /// Changes a broker's health; what it led goes to others unless it is up.
+    /// Changes a broker's health. Unless it is up, its partitions move to other brokers.
     fn set(&self, broker: i32, health: Health) {
         self.health.lock().insert(broker, health);
         if health != Health::Up {
@@ -98,10 +98,10 @@ impl World {
     fn cluster(self: &Arc<Self>) -> Cluster {
         let world = self.clone();
         let dial: Dial = Arc::new(move |node: &Node, _| {
-            // A node that was given to start with is the first broker.
+            // A bootstrap node maps to the first broker.
             Arc::new(Broker { id: node.id.max(1), world: world.clone() })
         });
-        Cluster::dialling(&["first:1".to_owned()], dial, "test")
+        Cluster::with_dialer(&["first:1".to_owned()], dial, "test")
     }
 
     fn metadata(&self) -> MetadataResponse {
@@ -166,15 +166,15 @@ impl Broker {
         let topic = request.topic_data.into_iter().next().unwrap();
         let data = topic.partition_data.into_iter().next().unwrap();
         let (code, base_offset, current_leader) = self.world.append(self.id, data.index, data.records.unwrap());
-        let answer = PartitionProduceResponse {
+        let response = PartitionProduceResponse {
             index: data.index,
             error_code: code.code(),
             base_offset,
             current_leader,
             ..Default::default()
         };
-        // As the newest version: by id alone.
-        let partition_responses = vec![answer];
+        // Like the newest version, identifies the topic by id only.
+        let partition_responses = vec![response];
         let topic = TopicProduceResponse { topic_id: topic.topic_id, partition_responses, ..Default::default() };
         ProduceResponse { responses: vec![topic], ..Default::default() }
     }
@@ -182,14 +182,14 @@ impl Broker {
     async fn fetch(&self, request: FetchRequest) -> FetchResponse {
         let mut partitions = Vec::new();
         let topic = request.topics.into_iter().next().unwrap();
-        for asked in &topic.partitions {
+        for requested in &topic.partitions {
             let all = self.world.partitions.lock();
-            let partition = &all[asked.partition as usize];
+            let partition = &all[requested.partition as usize];
             let header = |batch: &Bytes| BatchIter::new(batch.clone()).next().unwrap().unwrap().header;
-            let found = partition.batches.iter().find(|batch| header(batch).last_offset() >= asked.fetch_offset);
+            let found = partition.batches.iter().find(|batch| header(batch).last_offset() >= requested.fetch_offset);
             let code = if partition.leader == self.id { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower };
             partitions.push(PartitionData {
-                partition_index: asked.partition,
+                partition_index: requested.partition,
                 error_code: code.code(),
                 high_watermark: partition.end,
                 records: found.filter(|_| code == ErrorCode::None).cloned().map(RecordSet::Bytes),
@@ -235,12 +235,13 @@ impl Transport for Broker {
                 RequestKind::Produce(request) => self.produce(request).into(),
                 RequestKind::Fetch(request) => self.fetch(request).await.into(),
                 RequestKind::ListOffsets(request) => {
-                    let answered = |topic: levada_wire::messages::list_offsets::ListOffsetsTopic| {
-                        let partition = |asked: &levada_wire::messages::list_offsets::ListOffsetsPartition| {
-                            let led = self.world.partitions.lock()[asked.partition_index as usize].leader == self.id;
+                    let results = |topic: levada_wire::messages::list_offsets::ListOffsetsTopic| {
+                        let partition = |requested: &levada_wire::messages::list_offsets::ListOffsetsPartition| {
+                            let led =
+                                self.world.partitions.lock()[requested.partition_index as usize].leader == self.id;
                             let code = if led { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower };
                             ListOffsetsPartitionResponse {
-                                partition_index: asked.partition_index,
+                                partition_index: requested.partition_index,
                                 error_code: code.code(),
                                 offset: 0,
                                 ..Default::default()
@@ -249,7 +250,7 @@ impl Transport for Broker {
                         let partitions = topic.partitions.iter().map(partition).collect();
                         ListOffsetsTopicResponse { name: topic.name, partitions }
                     };
-                    let topics = request.topics.into_iter().map(answered).collect();
+                    let topics = request.topics.into_iter().map(results).collect();
                     ListOffsetsResponse { topics, ..Default::default() }.into()
                 }
                 other => panic!("unexpected {other:?}"),
@@ -318,7 +319,7 @@ async fn records_follow_leaders_that_move() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_dies_or_falls_silent_is_gone_round() {
+async fn fails_over_from_a_dead_or_unresponsive_broker() {
     for health in [Health::Down, Health::Silent] {
         for broker in 1..=BROKERS {
             let world = World::new(true);
@@ -347,9 +348,9 @@ async fn a_leader_is_looked_up_again_when_the_look_up_of_another_topic_dropped_i
 
 /// Each broker lists one group, which has the broker's id as its name.
 async fn groups(cluster: &Cluster) -> Result<String, TransportError> {
-    let answer = cluster.call(ListGroupsRequest::default().into()).await?;
-    let ResponseKind::ListGroups(answer) = answer else { panic!("{answer:?}") };
-    Ok(answer.groups.into_iter().map(|group| group.group_id).collect())
+    let response = cluster.call(ListGroupsRequest::default().into()).await?;
+    let ResponseKind::ListGroups(response) = response else { panic!("{response:?}") };
+    Ok(response.groups.into_iter().map(|group| group.group_id).collect())
 }
 
 #[tokio::test(start_paused = true)]
@@ -361,7 +362,7 @@ async fn groups_are_listed_by_the_brokers_that_run_now() {
     {
         world.set(3, first);
         let changes = async {
-            // After the look-up of the brokers has been answered, and before they answer.
+            // After the broker lookup has completed, and before the brokers respond.
             time::sleep(Duration::from_micros(if first == Health::Up { 1000 } else { 2_000_000 })).await;
             tokio::task::yield_now().await;
             world.set(3, then);

@@ -1,0 +1,4 @@
+//! Integration tests of the client, in one executable.
+
+mod cluster;
+mod producer_faults;
