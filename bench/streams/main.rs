@@ -1,5 +1,5 @@
-//! What `make bench` measures beside Kafka Streams: counts the words of lines, and joins each line with the row of its user.
-//! `bench/peers/streams/StreamsBench.java` does the same.
+//! The application that `make bench` compares with Kafka Streams: it counts the words of lines, and joins each line
+//! with its user's row. `bench/peers/streams/StreamsBench.java` does the same.
 //!
 //! With `WINDOWS=1` in the environment the words are counted per second, so that watermarks are needed.
 //!
@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-/// How far the application is.
+/// The progress of the application.
 #[derive(Default)]
 struct Progress {
     first: OnceLock<Instant>,

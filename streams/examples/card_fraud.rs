@@ -1,4 +1,4 @@
-//! Finds stolen cards among payments: small payments that try whether a card works, and then a large one in another country.
+//! Detects stolen cards: small payments that test whether a card works, followed by a large one in another country.
 //!
 //! `payments` has the card as key and JSON objects such as `{"cents": 99, "country": "DE"}`. `fraud-alerts` gets an object for each match.
 //!
@@ -19,7 +19,7 @@ pub(crate) struct Payment {
     pub country: String,
 }
 
-/// What to look at.
+/// A suspicious sequence of payments.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Alert {
     /// How many small payments came first.
@@ -40,7 +40,7 @@ fn pattern() -> Pattern<Json<Payment>> {
         .within(Duration::from_secs(600))
 }
 
-/// See the head of this file.
+/// Builds the topology that the module documentation describes.
 pub(crate) fn topology() -> Result<Topology, TopologyError> {
     let builder = StreamsBuilder::new();
     let payments = builder.stream::<String, Json<Payment>>("payments");

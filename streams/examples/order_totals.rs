@@ -34,15 +34,15 @@ pub(crate) struct Customer {
 /// An order.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Order {
-    /// Who ordered.
+    /// The customer who placed the order.
     pub customer_id: i64,
-    /// For how much.
+    /// The amount.
     pub cents: i64,
-    /// When, in ms since 1970.
+    /// The time of the order, in ms since 1970.
     pub at: i64,
 }
 
-/// What a country has ordered in a minute.
+/// The order totals of one country in one minute.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Total {
     orders: i64,
@@ -56,10 +56,10 @@ fn with_schema(fields: &[(&str, &str)], payload: Value) -> Json<Value> {
     Json(json!({"schema": {"type": "struct", "optional": false, "fields": fields}, "payload": payload}))
 }
 
-/// See the head of this file.
+/// Builds the topology that the module documentation describes.
 pub(crate) fn topology() -> Result<Topology, TopologyError> {
     let builder = StreamsBuilder::new();
-    // An order may be older than the record of its customer, which has the time of its capture: so customers count from the beginning.
+    // A customer record has the time of its capture, which may be later than an order. So customers get timestamp 0.
     let customers = Consumed::topic("shop.public.customers").with_timestamps(|_| 0);
     let customers = builder.table::<Json<CustomerKey>, Json<Customer>>(customers, "customers");
     let at = |order: Unread<'_>| order.value::<Json<Order>>().map_or(order.timestamp(), |order| order.at);

@@ -1,4 +1,4 @@
-//! Counts words: reads lines from the topic `lines`, and writes how often each word has come to `word-counts`.
+//! Counts words: reads lines from the topic `lines`, and writes the count of each word to `word-counts`.
 //!
 //! ```text
 //! cargo run -p levada-streams --example word_count -- 127.0.0.1:9092
@@ -9,13 +9,13 @@
 use levada_streams::{KafkaStreams, StreamsBuilder, StreamsConfig, Topology, TopologyError};
 use std::error::Error;
 
-/// The words of a line, in small letters.
+/// The words of a line, in lowercase.
 fn words(line: &str) -> Vec<String> {
     let words = line.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
     words.map(str::to_lowercase).collect()
 }
 
-/// Lines have no key, or any: only their text counts.
+/// Builds the topology. The keys of the lines are ignored.
 pub(crate) fn topology() -> Result<Topology, TopologyError> {
     let builder = StreamsBuilder::new();
     let lines = builder.stream::<Option<Vec<u8>>, String>("lines");

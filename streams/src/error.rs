@@ -1,4 +1,4 @@
-//! What can go wrong: while a topology is built, and while a record is processed.
+//! The errors of building a topology and of processing a record.
 
 use crate::serde::SerdeError;
 use std::{error::Error, fmt, sync::Arc};
@@ -18,7 +18,7 @@ pub enum TopologyError {
         /// The name.
         name: String,
     },
-    /// A topic that is read by two sources in different ways, or read by a source and a global table.
+    /// Two sources read a topic with different types, or a source and a global table both read it.
     #[error("the topic `{topic}` is read twice: call `stream` or `table` once and use the handle in both places")]
     TopicReadTwice {
         /// The topic.
@@ -30,14 +30,14 @@ pub enum TopologyError {
         /// The store's name.
         store: String,
     },
-    /// Window settings that make no window.
+    /// A window setting is out of range.
     #[error("{what} is {value} ms: {mend}")]
     InvalidWindow {
-        /// Which setting.
+        /// The name of the setting.
         what: &'static str,
         /// Its value.
         value: i64,
-        /// What to do.
+        /// How to fix it.
         mend: &'static str,
     },
     /// `until_window_closes` on a table that has no windows.
@@ -46,7 +46,7 @@ pub enum TopologyError {
         /// The operator.
         node: String,
     },
-    /// Handles of different builders in one operator.
+    /// An operator was given handles of different builders.
     #[error("`{node}` joins streams of different builders: use one `StreamsBuilder` for both")]
     ForeignHandle {
         /// The operator.
@@ -57,18 +57,18 @@ pub enum TopologyError {
     Unsupported(String),
 }
 
-/// A record that could not be processed, with the place where processing stopped.
+/// The failure to process a record.
 #[derive(Debug)]
 pub struct ProcessError {
     failure: Box<Failure>,
-    /// Whether the error handlers have decided that it stops the task, so operators upstream do not ask them again.
+    /// Whether the error handlers have decided to stop the task, so that upstream operators do not call them again.
     pub(crate) is_fatal: bool,
 }
 
-/// What happened to the record.
+/// The cause of a [`ProcessError`].
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
-    /// The bytes of a record are not what the topology says they are.
+    /// A record's key or value can't be deserialized.
     #[error("the {part} of the record at {topic}-{partition}@{offset} can't be read: {cause}")]
     Deserialize {
         /// `key` or `value`.
@@ -82,7 +82,7 @@ pub enum Failure {
         /// Cause.
         cause: SerdeError,
     },
-    /// A result can't be written.
+    /// A result can't be serialized.
     #[error("`{node}` can't write a key or value: {cause}")]
     Serialize {
         /// The operator.
@@ -106,7 +106,7 @@ pub enum Failure {
         /// Cause.
         cause: String,
     },
-    /// `suppress` holds more than it may, and is set to stop then.
+    /// A `suppress` buffer exceeded its limit, and is configured to shut down when full.
     #[error(
         "the buffer of `{node}` is full ({records} records, {bytes} bytes): raise its limits or use `emit_early_when_full`"
     )]
@@ -133,7 +133,7 @@ pub enum Failure {
         /// Timestamp in ms.
         timestamp: i64,
     },
-    /// A defect of this library.
+    /// A bug in this library.
     #[error("`{node}` received a record of another type than it was built for; this is a defect of levada-streams")]
     WrongType {
         /// The operator.
@@ -142,12 +142,12 @@ pub enum Failure {
 }
 
 impl ProcessError {
-    /// What happened.
+    /// The cause.
     pub fn failure(&self) -> &Failure {
         &self.failure
     }
 
-    /// The same error, but no error handler may skip it.
+    /// Marks the error so that no error handler can skip it.
     pub(crate) fn fatal(self) -> Self {
         Self { is_fatal: true, ..self }
     }

@@ -1,10 +1,10 @@
-//! Headers of a record. A copy costs nothing, and no headers need no memory.
+//! Record headers. Cloning is cheap, and empty headers do not allocate.
 
 use bytes::Bytes;
 use levada_wire::records::RecordHeader;
 use std::sync::Arc;
 
-/// Names and values in order. A name may stand more than once.
+/// Names and values in order. A name may occur more than once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Headers(Option<Arc<Vec<RecordHeader>>>);
 
@@ -14,7 +14,7 @@ impl Headers {
         Self(None)
     }
 
-    /// These headers with one more at the end.
+    /// Appends a header.
     pub fn with(mut self, name: impl Into<String>, value: impl AsRef<[u8]>) -> Self {
         let header =
             RecordHeader { key: Bytes::from(name.into()), value: Some(Bytes::copy_from_slice(value.as_ref())) };
@@ -22,7 +22,7 @@ impl Headers {
         self
     }
 
-    /// The last value with this name, as Kafka's `lastHeader`. A header without a value counts as none.
+    /// The last value with this name, like Kafka's `lastHeader`. Returns `None` for a header without a value.
     pub fn last(&self, name: &str) -> Option<&[u8]> {
         self.iter().filter(|(key, _)| *key == name.as_bytes()).last().and_then(|(_, value)| value)
     }
@@ -37,7 +37,7 @@ impl Headers {
         self.as_slice().is_empty()
     }
 
-    /// As they stand in a record.
+    /// The headers in their wire representation.
     pub fn as_slice(&self) -> &[RecordHeader] {
         self.0.as_deref().map_or(&[], Vec::as_slice)
     }

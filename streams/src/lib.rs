@@ -19,7 +19,9 @@ mod dsl;
 mod error;
 mod format;
 mod headers;
+mod ids;
 mod operator;
+mod outputs;
 mod pattern;
 mod processor;
 mod runtime;
@@ -34,13 +36,14 @@ pub use driver::{TestDriverError, TestInputTopic, TestOutputTopic, TestRecord, T
 pub use dsl::{
     BranchedKStream, CogroupedKStream, Consumed, GlobalKTable, KGroupedStream, KGroupedTable, KStream, KTable,
     Materialized, Produced, Repartitioned, SessionWindowedCogroupedKStream, SessionWindowedKStream, StreamsBuilder,
-    TimeWindowedCogroupedKStream, TimeWindowedKStream, Unread,
+    TimeWindowedCogroupedKStream, TimeWindowedKStream,
 };
 pub use error::{Failure, ProcessError, TopologyError};
 pub use format::{ChangeEvent, Format, Operation};
 #[cfg(feature = "registry")]
 pub use format::{RegistrySchema, SchemaRegistry};
 pub use headers::Headers;
+pub use operator::timestamp::Unread;
 pub use pattern::{AfterMatch, Match, Pattern, Times};
 pub use processor::{
     BoxError, KeyValueStore, Processor, ProcessorContext, Record, SessionStore, StoreBuilder, Timer, WindowStore,

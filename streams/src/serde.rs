@@ -1,4 +1,4 @@
-//! How keys and values become bytes: a type knows its own format, so no serdes are passed around.
+//! Serialization of keys and values. Each type defines its own format, so no serdes are passed around.
 
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
@@ -8,7 +8,7 @@ use std::{
     ops::{Deref, DerefMut},
 };
 
-/// A key or value that has another format than its type says.
+/// A key or value could not be serialized or deserialized.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a {wanted}: {cause}")]
 pub struct SerdeError {
@@ -23,9 +23,10 @@ impl SerdeError {
     }
 }
 
-/// A type with a format.
+/// A type that can be serialized for topics and stores.
 ///
-/// - `String` is UTF-8; `i32`, `i64` and the like are big-endian, as Kafka's own serializers write them; `Vec<u8>` and [`Bytes`] are as they are.
+/// - `String` is UTF-8. Numbers such as `i32` and `i64` are big-endian, as Kafka's serializers write them. `Vec<u8>`
+///   and [`Bytes`] are unchanged.
 /// - [`Json<T>`] is any type of the `serde` crate as JSON.
 /// - A format of your own is an `impl Serde` for your type.
 /// - `Option<T>` is a key or value that may be null. A type without `Option` never is: a null in its topic is an error that the
@@ -52,8 +53,8 @@ pub trait Serde: Clone + Send + Sync + 'static {
     fn restore_window_end(&mut self, _end: i64) {}
 }
 
-/// What a record's key or value can be: a [`Serde`] type, which is never null, or `Option` of one. Implemented for both;
-/// there is nothing to implement.
+/// The type of a record's key or value: a [`Serde`] type, which is never null, or an `Option` of one. It is already
+/// implemented for both.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` has no format for topics and stores",
     label = "needs a format",
@@ -64,14 +65,14 @@ pub trait Nullable: Clone + Send + Sync + 'static {
     type NonNull: Serde;
     /// The value, unless null.
     fn value(&self) -> Option<&Self::NonNull>;
-    /// The same, mutable.
+    /// Like [`Self::value`], but mutable.
     #[doc(hidden)]
     fn non_null_mut(&mut self) -> Option<&mut Self::NonNull> {
         None
     }
-    /// As an `Option`, copied only where there was none.
+    /// The value as an `Option`. It is cloned only if the type is not one already.
     fn as_option(&self) -> Cow<'_, Option<Self::NonNull>>;
-    /// From a record's bytes; `None` is null.
+    /// Deserializes a record's bytes; `None` is null.
     fn from_record(bytes: Option<&[u8]>) -> Result<Self, SerdeError>;
     /// Appends the value to `out`; false for null, which has no bytes.
     fn to_record(&self, out: &mut Vec<u8>) -> Result<bool, SerdeError> {

@@ -1,5 +1,6 @@
-//! `levada-streams-reset APPLICATION SERVERS [KEY=VALUE...] [--dry-run]`: lets an application start over, with its input from the start and without
-//! state. Stop all its instances first. Settings are those of the application, such as `security.protocol`.
+//! `levada-streams-reset APPLICATION SERVERS [KEY=VALUE...] [--dry-run]`: resets an application, so that it reprocesses
+//! its input with empty state. Stop all its instances first. The settings are the application's, such as
+//! `security.protocol`.
 
 use levada_streams::{Reset, StreamsConfig};
 use std::{error::Error, io::Write, process::ExitCode};

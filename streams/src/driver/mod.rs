@@ -1,4 +1,4 @@
-//! Runs a topology in a test: no broker, no threads, and a clock that the test moves.
+//! Runs a topology in a test, without a broker or threads, on a clock that the test advances.
 
 mod run;
 mod topics;
@@ -15,7 +15,7 @@ use crate::{
 use run::Run;
 use std::{cell::RefCell, fmt, rc::Rc, time::Duration};
 
-/// What a test can do wrong, or the topology.
+/// An error in the test or in the topology under test.
 #[derive(Debug, thiserror::Error)]
 pub enum TestDriverError {
     /// The topology does not read this topic.
@@ -27,13 +27,13 @@ pub enum TestDriverError {
     /// A record could not be processed.
     #[error(transparent)]
     Process(#[from] ProcessError),
-    /// A record has another format than the test says.
+    /// A record does not have the type that the test specified.
     #[error(transparent)]
     Serde(#[from] SerdeError),
 }
 
-/// Runs a topology in a test: no broker, no threads, and a clock that the test moves. Each topic has one partition, and every record goes
-/// through the whole topology before the next one is taken.
+/// Runs a topology in a test, without a broker or threads, on a clock that the test advances. Each topic has one
+/// partition, and every record passes through the whole topology before the next one is processed.
 ///
 /// ```
 /// use levada_streams::{StreamsBuilder, TopologyTestDriver};
@@ -55,12 +55,13 @@ pub struct TopologyTestDriver {
 }
 
 impl TopologyTestDriver {
-    /// Begins with empty topics and stores, at wall time 0.
+    /// Starts with empty topics and stores, at wall-clock time 0.
     pub fn new(topology: Topology) -> Result<Self, ProcessError> {
         Ok(Self { run: Rc::new(RefCell::new(Run::new(topology, &ErrorPolicy::default())?)) })
     }
 
-    /// The same with the error handlers and the dead letter queue of `config`. Its other settings have no effect here.
+    /// Like [`Self::new`], with the error handlers and the dead letter queue of `config`. Its other settings have no
+    /// effect here.
     pub fn with_config(topology: Topology, config: &StreamsConfig) -> Result<Self, StreamsError> {
         config.check()?;
         Ok(Self { run: Rc::new(RefCell::new(Run::new(topology, &config.policy)?)) })
@@ -76,7 +77,7 @@ impl TopologyTestDriver {
         TestOutputTopic::new(self.run.clone(), name)
     }
 
-    /// Moves the wall clock, and so its punctuations.
+    /// Advances the wall clock, and fires the punctuations that become due.
     pub fn advance_wall_clock_time(&self, by: Duration) -> Result<(), TestDriverError> {
         Ok(self.run.borrow_mut().advance(crate::window::millis(by))?)
     }
@@ -91,13 +92,14 @@ impl TopologyTestDriver {
         Ok(value.map(|value| V::decode(&value)).transpose()?)
     }
 
-    /// Starts (ms) and values of a key's windows in a window store.
+    /// The start times (ms) and values of a key's windows in a window store.
     pub fn store_windows<K: Serde, V: Serde>(&self, store: &str, key: &K) -> Result<Vec<(i64, V)>, TestDriverError> {
         let mut run = self.run.borrow_mut();
         let store = run.store(store)?;
         let (mut bytes, mut found) = (Vec::new(), Vec::new());
         key.encode(&mut bytes)?;
-        let read = store.windows(&bytes, 0, i64::MAX, crate::store::Order::Forward, &mut |start, row| {
+        let Some(store) = store.windows() else { return Ok(found) };
+        let read = store.range(&bytes, 0, i64::MAX, crate::store::Order::Forward, &mut |start, row| {
             found.push((start, V::decode(row.value())?));
             Ok(())
         });
@@ -105,7 +107,7 @@ impl TopologyTestDriver {
         Ok(found)
     }
 
-    /// Records that were dropped, as Kafka Streams' metric `dropped-records-total`.
+    /// The number of dropped records, like Kafka Streams' metric `dropped-records-total`.
     pub fn dropped_records(&self) -> u64 {
         self.run.borrow().dropped()
     }

@@ -1,12 +1,13 @@
-//! The topics, stores and clock of a test driver, without types.
+//! The untyped topics, stores and clock of a test driver.
 
 use super::TestDriverError;
 use crate::{
     error::{Failure, ProcessError},
     headers::Headers,
+    outputs::Target,
     store::{MemoryStore, StateStore},
-    task::{ErrorPolicy, StoreSlot, Target, Task, sources},
-    topology::{Body, NodeId, SinkTopic, Topics, Topology},
+    task::{ErrorPolicy, StoreSlot, Task},
+    topology::{Body, NodeId, SinkTopic, Topics, Topology, sources},
 };
 use bytes::Bytes;
 use levada_wire::records::Record;
@@ -26,13 +27,12 @@ pub(super) struct Written {
     pub headers: Headers,
 }
 
-/// See the module's documentation.
 pub(super) struct Run {
     topology: Topology,
-    /// All sub-topologies but those of global tables.
+    /// All sub-topologies except those of global tables.
     task: Task,
     global: Task,
-    /// The task's or the global task's number for each topic that is read.
+    /// The task and input index for each source topic.
     inputs: HashMap<Arc<str>, Reader>,
     offsets: HashMap<Arc<str>, i64>,
     written: HashMap<Arc<str>, VecDeque<Written>>,
@@ -74,8 +74,8 @@ impl Run {
             nodes
         };
         let (own, shared) = (nodes_of(false), nodes_of(true));
-        let mut task = Task::new(&topology, &own, slots, 0, policy.clone());
-        let mut global = Task::new(&topology, &shared, global_slots, 0, policy.clone());
+        let mut task = Task::new(topology.task_spec(&own), slots, 0, policy.clone());
+        let mut global = Task::new(topology.task_spec(&shared), global_slots, 0, policy.clone());
         task.init()?;
         global.init()?;
         let mut inputs = HashMap::new();
@@ -93,7 +93,7 @@ impl Run {
         Ok(Self { topology, task, global, inputs, offsets, written, now: 0 })
     }
 
-    /// Who reads a topic. One that matches a pattern becomes known with its first record.
+    /// The reader of a topic. A topic that matches a pattern is registered with its first record.
     fn reader(&mut self, topic: &str) -> Option<Reader> {
         if let Some(reader) = self.inputs.get(topic) {
             return Some(*reader);
@@ -145,7 +145,7 @@ impl Run {
         }
     }
 
-    /// Processes until nothing waits.
+    /// Processes records until all queues are empty.
     fn complete(&mut self) -> Result<(), ProcessError> {
         loop {
             self.task.flush()?;
@@ -156,7 +156,7 @@ impl Run {
         }
     }
 
-    /// Takes what the task has written, and gives it back to the topology where that reads it.
+    /// Collects the task's output, and feeds it back to the sources that read those topics.
     fn capture(&mut self) -> Result<(), ProcessError> {
         let mut taken = Vec::new();
         for outputs in [self.global.outputs(), self.task.outputs()] {

@@ -1,4 +1,4 @@
-//! The topics of a test driver, typed.
+//! The typed topics of a test driver.
 
 use super::{TestDriverError, run::Run};
 use crate::{headers::Headers, serde::Nullable};
@@ -36,12 +36,12 @@ impl<K: Nullable, V: Nullable> TestInputTopic<K, V> {
         Self { run, name: name.to_owned(), types: PhantomData }
     }
 
-    /// Writes a record and processes all that follows from it. The timestamp is in ms since 1970.
+    /// Writes a record and processes it through the whole topology. The timestamp is in ms since 1970.
     pub fn pipe(&self, key: impl Into<K>, value: impl Into<V>, timestamp: i64) -> Result<(), TestDriverError> {
         self.pipe_record(&TestRecord { key: key.into(), value: value.into(), timestamp, headers: Headers::new() })
     }
 
-    /// The same for a record with headers.
+    /// Like [`Self::pipe`], for a record with headers.
     pub fn pipe_record(&self, record: &TestRecord<K, V>) -> Result<(), TestDriverError> {
         let (mut key, mut value) = (Vec::new(), Vec::new());
         let key = record.key.to_record(&mut key)?.then_some(key);

@@ -1,4 +1,4 @@
-//! `split`: one stream becomes several.
+//! `split`: divides one stream into branches.
 
 use super::KStream;
 use crate::{
@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 type Predicate<K, V> = Arc<dyn Fn(&K, &V) -> bool + Send + Sync>;
 
-/// A stream that is being split. Branches are asked in the order in which they were added.
+/// A stream that is being split. The predicates are evaluated in the order in which the branches were added.
 ///
 /// ```
 /// # let builder = levada_streams::StreamsBuilder::new();
@@ -33,13 +33,13 @@ impl<K: 'static, V: 'static> BranchedKStream<K, V> {
         Self { splitter: KStream::new(place, stream.is_rekeyed), predicates, next_name: None }
     }
 
-    /// Names the branch that is added next: its node is called as the splitter with this behind.
+    /// Names the next branch. Its node gets the splitter's name with this suffix.
     pub fn named(&mut self, name: &str) -> &mut Self {
         self.next_name = Some(name.to_owned());
         self
     }
 
-    /// The records that `predicate` accepts and no branch before.
+    /// The records that match `predicate` and no earlier branch.
     pub fn branch(&mut self, predicate: impl Fn(&K, &V) -> bool + Send + Sync + 'static) -> KStream<K, V> {
         let mut predicates = self.predicates.lock().unwrap_or_else(PoisonError::into_inner);
         predicates.push(Arc::new(predicate));
@@ -48,7 +48,7 @@ impl<K: 'static, V: 'static> BranchedKStream<K, V> {
         self.add(number)
     }
 
-    /// The records that no branch has accepted. Without this branch they are skipped.
+    /// The records that match no branch. Without a default branch they are dropped.
     pub fn default_branch(mut self) -> KStream<K, V> {
         self.add(0)
     }
@@ -56,13 +56,13 @@ impl<K: 'static, V: 'static> BranchedKStream<K, V> {
     fn add(&mut self, number: usize) -> KStream<K, V> {
         let place = &self.splitter.place;
         let suffix = self.next_name.take().unwrap_or_else(|| number.to_string());
-        // As Kafka Streams, so that the operators behind have the same numbers.
+        // Uses up a number as Kafka Streams does, so that later operators get the same names.
         place.builder().number("");
         KStream::new(place.add_named(&format!("{}{suffix}", place.name), pass_through()), self.splitter.is_rekeyed)
     }
 }
 
-/// Forwards a record to the child with the number of the first predicate that accepts it; the default branch is the last child.
+/// Forwards a record to the child at the index of the first matching predicate. The default branch is the last child.
 fn splitter<K: 'static, V: 'static>(predicates: &Arc<Mutex<Vec<Predicate<K, V>>>>) -> Make<dyn Operator> {
     let predicates = predicates.clone();
     Arc::new(move || {

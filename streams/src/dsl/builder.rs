@@ -1,8 +1,8 @@
-//! Where a topology begins.
+//! The entry point for building a topology.
 
 use super::{
-    Consumed, GlobalKTable, KStream, KTable, Materialized, Place, consumed,
-    place::SharedBuilder,
+    Consumed, GlobalKTable, KStream, KTable, Materialized, NodeRef, consumed,
+    node_ref::SharedBuilder,
     repartition::{TopicNames, through_topic},
     view::{Before, OldValues, View},
 };
@@ -15,7 +15,7 @@ use crate::{
 };
 use std::fmt;
 
-/// Builds a topology: `stream` and `table` read topics, the handles they give have the operators.
+/// Builds a topology. `stream` and `table` read topics, and return handles on which operators are called.
 ///
 /// ```
 /// use levada_streams::StreamsBuilder;
@@ -56,7 +56,7 @@ impl StreamsBuilder {
             builder.reads(node, &consumed.topics, types);
             node
         });
-        KStream::new(Place::source(&self.shared, node, &name), consumed.formats.key.is_some())
+        KStream::new(NodeRef::source(&self.shared, node, &name), consumed.formats.key.is_some())
     }
 
     /// Reads a topic as a table: a record replaces the earlier one with its key, a null value deletes it.
@@ -68,7 +68,7 @@ impl StreamsBuilder {
         let (consumed, store) = (topic.into(), store.into());
         let kind = store.table_kind();
         let mut spec = store.spec(store.table_name(&self.shared, &format!("{}-", first_topic(&consumed))), kind);
-        // A store that nobody named is kept only if an operator looks into it.
+        // An unnamed store is materialized only if an operator reads it.
         spec.active = store.is_named();
         let mut place = self.table_input::<K, V>(&consumed);
         if consumed.formats.key.is_some() {
@@ -104,7 +104,7 @@ impl StreamsBuilder {
     }
 
     /// The source node of a table.
-    fn table_input<K: Serde, V: Serde>(&self, consumed: &Consumed) -> Place {
+    fn table_input<K: Serde, V: Serde>(&self, consumed: &Consumed) -> NodeRef {
         let mut builder = self.shared.borrow_mut();
         if !matches!(&consumed.topics, Topics::List(topics) if topics.len() == 1) {
             builder.fail(TopologyError::Unsupported("a table reads exactly one topic".to_owned()));
@@ -114,7 +114,7 @@ impl StreamsBuilder {
         let node = builder.add(&name, Body::Source { topics: consumed.topics.clone(), make }, &[]);
         builder.reads(node, &consumed.topics, consumed::types::<K, V>(&consumed.formats));
         drop(builder);
-        Place::source(&self.shared, node, &name)
+        NodeRef::source(&self.shared, node, &name)
     }
 
     /// Adds a store for processors; [`KStream::process`] connects it.
@@ -123,7 +123,7 @@ impl StreamsBuilder {
         self
     }
 
-    /// The finished topology, or the first mistake.
+    /// Returns the finished topology, or the first error.
     pub fn build(&self) -> Result<Topology, TopologyError> {
         self.shared.borrow().build()
     }

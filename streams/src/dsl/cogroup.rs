@@ -1,7 +1,7 @@
 //! One aggregate over several grouped streams.
 
 use super::{
-    KGroupedStream, KTable, Materialized, Place, SessionWindowedCogroupedKStream, TimeWindowedCogroupedKStream,
+    KGroupedStream, KTable, Materialized, NodeRef, SessionWindowedCogroupedKStream, TimeWindowedCogroupedKStream,
     grouped_stream::stepping,
     view::{Before, OldValues, View},
 };
@@ -20,15 +20,15 @@ use crate::{
 };
 use std::{collections::BTreeSet, fmt, rc::Rc, sync::Arc};
 
-/// What the first record is added to.
+/// Supplies the initial value of an aggregate.
 type Initial<A> = Arc<dyn Fn() -> Option<A> + Send + Sync>;
-/// Makes the operator of one stream.
+/// Creates the operator of one stream.
 type MakeOne<K, A> = Rc<dyn Fn(&Windowing<K, A>, &Initial<A>, StoreId, &Arc<OldValues>) -> Make<dyn Operator>>;
 
 /// One of the streams.
 struct Part<K, A> {
-    /// The stream, partitioned by its keys; asked with the store's name.
-    input: Rc<dyn Fn(&str) -> Place>,
+    /// Returns the stream partitioned by key, given the store's name.
+    input: Rc<dyn Fn(&str) -> NodeRef>,
     make: MakeOne<K, A>,
 }
 
@@ -38,7 +38,7 @@ impl<K, A> Clone for Part<K, A> {
     }
 }
 
-/// The windows that results are gathered in.
+/// The windows of the aggregation.
 pub(super) enum Windowing<K, A> {
     None,
     Time(TimeWindows),
@@ -66,7 +66,7 @@ pub(super) enum Windowing<K, A> {
 /// ```
 pub struct CogroupedKStream<K, A> {
     parts: Vec<Part<K, A>>,
-    place: Place,
+    place: NodeRef,
 }
 
 impl<K, A> Clone for CogroupedKStream<K, A> {
@@ -76,7 +76,7 @@ impl<K, A> Clone for CogroupedKStream<K, A> {
 }
 
 impl<K: Nullable, V: Nullable> KGroupedStream<K, V> {
-    /// Begins an aggregate over several streams: how a record of this one changes the result.
+    /// Starts an aggregation over several streams, with the aggregator for this stream's records.
     pub fn cogroup<A: Serde, R: Into<Option<A>>>(
         &self,
         aggregator: impl Fn(&K::NonNull, &V, A) -> R + Send + Sync + 'static,
@@ -86,7 +86,7 @@ impl<K: Nullable, V: Nullable> KGroupedStream<K, V> {
 }
 
 impl<K: Serde, A: Serde> CogroupedKStream<K, A> {
-    /// Adds a stream: how its records change the result.
+    /// Adds a stream with its aggregator.
     pub fn cogroup<KN: Nullable<NonNull = K>, V: Nullable, R: Into<Option<A>>>(
         mut self,
         stream: &KGroupedStream<KN, V>,
@@ -111,22 +111,22 @@ impl<K: Serde, A: Serde> CogroupedKStream<K, A> {
         self
     }
 
-    /// Gathers results in tumbling or hopping windows.
+    /// Aggregates in tumbling or hopping windows.
     pub fn windowed_by(&self, windows: TimeWindows) -> TimeWindowedCogroupedKStream<K, A> {
         TimeWindowedCogroupedKStream::new(self.clone(), windows.into())
     }
 
-    /// Gathers results in sliding windows.
+    /// Aggregates in sliding windows.
     pub fn windowed_by_sliding(&self, windows: SlidingWindows) -> TimeWindowedCogroupedKStream<K, A> {
         TimeWindowedCogroupedKStream::new(self.clone(), windows.into())
     }
 
-    /// Gathers results in sessions.
+    /// Aggregates in session windows.
     pub fn windowed_by_session(&self, windows: SessionWindows) -> SessionWindowedCogroupedKStream<K, A> {
         SessionWindowedCogroupedKStream::new(self.clone(), windows)
     }
 
-    /// The results, beginning with `initial` for each key.
+    /// Aggregates the streams, starting from `initial` for each key.
     pub fn aggregate(
         &self,
         initial: impl Fn() -> A + Send + Sync + 'static,
@@ -137,7 +137,7 @@ impl<K: Serde, A: Serde> CogroupedKStream<K, A> {
         KTable::new(place, View::of_store(id), old, None)
     }
 
-    /// Adds the operators, which share a store, and what brings their results together.
+    /// Adds the operators, which share a store, and the node that merges their results.
     pub(super) fn add(
         &self,
         store: &Materialized,
@@ -145,7 +145,7 @@ impl<K: Serde, A: Serde> CogroupedKStream<K, A> {
         windowing: &Windowing<K, A>,
         initial: impl Fn() -> A + Send + Sync + 'static,
         old: &Arc<OldValues>,
-    ) -> (Place, StoreId) {
+    ) -> (NodeRef, StoreId) {
         const PREFIX: &str = "COGROUPKSTREAM-AGGREGATE-";
         let spec = store.spec(store.name(self.place.shared(), PREFIX), kind);
         let inputs: Vec<_> = self.parts.iter().map(|part| (part.input)(&spec.name)).collect();
@@ -170,10 +170,10 @@ impl<K: Serde, A: Serde> CogroupedKStream<K, A> {
         let name = builder.number("COGROUPKSTREAM-MERGE-");
         let merge = builder.add(&name, Body::Processor { make: pass_through() }, &nodes);
         drop(builder);
-        (Place { sources: Rc::new(sources), ..self.place.at(merge, &name) }, id)
+        (NodeRef { sources: Rc::new(sources), ..self.place.at(merge, &name) }, id)
     }
 
-    pub(super) fn place(&self) -> &Place {
+    pub(super) fn place(&self) -> &NodeRef {
         &self.place
     }
 }

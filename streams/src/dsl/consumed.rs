@@ -1,49 +1,12 @@
-//! What a source reads, and how.
+//! The settings of a source: its topics, formats and timestamp extractor.
 
 use crate::{
     format::{Format, Formats},
-    headers::Headers,
-    serde::{Nullable, Serde},
-    task::Raw,
+    operator::timestamp::{Extractor, Unread},
+    serde::Nullable,
     topology::Topics,
 };
 use std::{any::TypeId, fmt, sync::Arc};
-
-/// A record before its key and value are read, for a timestamp extractor.
-#[derive(Clone, Copy, Debug)]
-pub struct Unread<'a> {
-    raw: Raw<'a>,
-    partition_time: i64,
-}
-
-impl<'a> Unread<'a> {
-    /// The record's own timestamp in ms.
-    pub fn timestamp(&self) -> i64 {
-        self.raw.timestamp
-    }
-
-    /// The largest timestamp of the partition so far in ms; -1 before the first record.
-    pub fn partition_time(&self) -> i64 {
-        self.partition_time
-    }
-
-    /// The key, if it is there and can be read as `K`.
-    pub fn key<K: Serde>(&self) -> Option<K> {
-        K::decode(self.raw.key?).ok()
-    }
-
-    /// The value, if it is there and can be read as `V`.
-    pub fn value<V: Serde>(&self) -> Option<V> {
-        V::decode(self.raw.value?).ok()
-    }
-
-    /// The headers.
-    pub fn headers(&self) -> &'a Headers {
-        self.raw.headers
-    }
-}
-
-pub(crate) type Extractor = Arc<dyn Fn(Unread<'_>) -> i64 + Send + Sync>;
 
 /// The topics of `stream` or `table`, and how to read them. A name or several is enough: `builder.stream("orders")`.
 #[derive(Clone)]
@@ -65,9 +28,9 @@ impl Consumed {
         Self { topics: Topics::Pattern(expression.into()), name: None, extractor: None, formats: Formats::default() }
     }
 
-    /// The topic of a CDC source, as the rows of its table: each change event is read as the row after it, and a deletion as null, at the time of
-    /// its commit. The format is
-    /// [`Format::connect_json`] unless [`Consumed::with_format`] names another.
+    /// Reads the topic of a CDC source as the rows of its table. A change event becomes the row after the change, or
+    /// null for a deletion, with the commit time as its timestamp. The format is [`Format::connect_json`] unless
+    /// [`Consumed::with_format`] sets another.
     ///
     /// ```
     /// # use levada_streams::{Consumed, Json, StreamsBuilder};
@@ -87,8 +50,8 @@ impl Consumed {
         self.with_key_format(format.clone()).with_value_format(format)
     }
 
-    /// Reads keys in a connector's format. The connector chose partitions by other bytes than those of the key's type, so a table, and a stream
-    /// before a join or an aggregation, are repartitioned.
+    /// Reads keys in a connector's format. The connector partitioned by bytes that differ from the key type's, so a
+    /// table is repartitioned, and so is a stream before a join or an aggregation.
     pub fn with_key_format(mut self, format: Format) -> Self {
         self.formats.key = Some(format);
         self
@@ -105,7 +68,7 @@ impl Consumed {
         Self { name: Some(name.to_owned()), ..self }
     }
 
-    /// Takes the time of records from their content, in ms. A negative time is an error.
+    /// Extracts each record's timestamp, in ms, from its content. A negative timestamp is an error.
     pub fn with_timestamps(self, extractor: impl Fn(Unread<'_>) -> i64 + Send + Sync + 'static) -> Self {
         Self { extractor: Some(Arc::new(extractor)), ..self }
     }
@@ -143,12 +106,7 @@ impl fmt::Debug for Consumed {
     }
 }
 
-/// The time of a record, by `extractor` or its own.
-pub(crate) fn time_of(extractor: Option<&Extractor>, raw: Raw<'_>, partition_time: i64) -> i64 {
-    extractor.map_or(raw.timestamp, |extract| extract(Unread { raw, partition_time }))
-}
-
-/// What kind of records a source makes; two sources of one topic must agree.
+/// Identifies the record types of a source. Two sources of one topic must agree on them.
 pub(crate) fn types<K: Nullable, V: Nullable>(formats: &Formats) -> TypeId {
     match formats {
         Formats { rows: true, .. } => TypeId::of::<(K, V, Format, Format)>(),

@@ -1,13 +1,13 @@
-//! Joins of tables where a row of the left one names the key of its partner.
+//! Foreign-key joins of tables: a left row contains the key of its right row.
 
 use super::{
-    KTable, Materialized, Place,
+    KTable, Materialized, NodeRef,
     view::{Before, OldValues, View},
 };
 use crate::{
     format::Formats,
     operator::{
-        foreign_key::{Answer, Subscription, answer, notify, receive, resolve, subscribe},
+        foreign_key::{Response, Subscription, notify, receive, resolve, respond, subscribe},
         sink::{Partitioner, sink},
         source::source,
         table_source::table_source,
@@ -19,7 +19,7 @@ use crate::{
 use std::{collections::BTreeSet, rc::Rc, sync::Arc};
 
 impl<K: Serde, V: Serde> KTable<K, V> {
-    /// Rows whose partner is there. `foreign_key` gives the key of the partner in `other`, or `None`.
+    /// Inner foreign-key join. `foreign_key` returns the key of the matching row in `other`, or `None`.
     pub fn join_on<KO: Serde, F: Nullable<NonNull = KO>, VO: Serde, R: Serde>(
         &self,
         other: &KTable<KO, VO>,
@@ -31,7 +31,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         self.join_through(other, false, make, move |value, other| Some(joiner(value, other?)), store.into())
     }
 
-    /// All rows, with their partners where they are there.
+    /// Left foreign-key join: every row has a result, with the matching row of `other` if there is one.
     pub fn left_join_on<KO: Serde, F: Nullable<NonNull = KO>, VO: Serde, R: Serde>(
         &self,
         other: &KTable<KO, VO>,
@@ -62,19 +62,19 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         let send = self.place.add_named(&name, subscribe);
         let sink_name = part("-subscription-registration-sink", "KTABLE-SINK-");
         let source_name = part("-subscription-registration-source", "KTABLE-SOURCE-");
-        let asked = bridge::<Option<KO>, Subscription<K>>(&[&send], &topic, &sink_name, &source_name, None);
-        asked.copartitioned_with(&other.place);
+        let subscribed = bridge::<Option<KO>, Subscription<K>>(&[&send], &topic, &sink_name, &source_name, None);
+        subscribed.copartitioned_with(&other.place);
 
         let store_name = part("-subscription-store", &format!("{PREFIX}STATE-STORE-"));
         let subscriptions =
             self.place.builder().add_store(Materialized::default().spec(store_name.into(), StoreKind::KeyValue));
         let name = part("-subscription-receive", &format!("{PREFIX}PROCESSOR-"));
-        let received = asked.add_named(&name, receive::<K, KO>(subscriptions));
+        let received = subscribed.add_named(&name, receive::<K, KO>(subscriptions));
         received.connect([subscriptions]);
         let right = other.look_up();
         let name = part("-subscription-join-foreign", &format!("{PREFIX}PROCESSOR-"));
-        let answered = received.add_named(&name, answer::<K, KO, VO>(right.clone()));
-        answered.connect(right.stores);
+        let responded = received.add_named(&name, respond::<K, KO, VO>(right.clone()));
+        responded.connect(right.stores);
         let name = part("-foreign-join-subscription", &format!("{PREFIX}PROCESSOR-"));
         let notified = other.place.add_named(&name, notify::<K, KO, VO>(subscriptions));
         notified.connect([subscriptions]);
@@ -82,12 +82,12 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         let topic = part("-subscription-response", &format!("{PREFIX}RESPONSE-")) + "-topic";
         let sink_name = part("-subscription-response-sink", "KTABLE-SINK-");
         let source_name = part("-subscription-response-source", "KTABLE-SOURCE-");
-        let to_asker: Partitioner<K, Answer<VO>> = Arc::new(|_, answer| Some(answer.partition));
-        let answers = bridge(&[&answered, &notified], &topic, &sink_name, &source_name, Some(to_asker));
-        let sources = answers.copartitioned_with(&self.place);
+        let to_subscriber: Partitioner<K, Response<VO>> = Arc::new(|_, response| Some(response.partition));
+        let responses = bridge(&[&responded, &notified], &topic, &sink_name, &source_name, Some(to_subscriber));
+        let sources = responses.copartitioned_with(&self.place);
         let left = self.look_up();
         let name = part("-subscription-response-resolver", &format!("{PREFIX}RESPONSE-RESOLVER-PROCESSOR-"));
-        let resolved = answers.add_named(&name, resolve::<K, V, VO, R>(left.clone(), is_left, join));
+        let resolved = responses.add_named(&name, resolve::<K, V, VO, R>(left.clone(), is_left, join));
         resolved.connect(left.stores);
 
         let name = part("-result", "KTABLE-FK-JOIN-OUTPUT-");
@@ -98,18 +98,18 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         let old = OldValues::new(Before::Source(store));
         let result = resolved.add_named(&name, table_source::<K, Option<R>>(store, StoreKind::KeyValue, old.clone()));
         result.connect([store]);
-        KTable::new(Place { sources, ..result }, View::of_store(store), old, None)
+        KTable::new(NodeRef { sources, ..result }, View::of_store(store), old, None)
     }
 }
 
-/// A topic between two parts of the join.
+/// Adds a repartition topic between two stages of the join.
 fn bridge<K: Nullable, V: Nullable>(
-    parents: &[&Place],
+    parents: &[&NodeRef],
     topic: &str,
     sink_name: &str,
     source_name: &str,
     partitioner: Option<Partitioner<K, V>>,
-) -> Place {
+) -> NodeRef {
     let [first, ..] = parents else { unreachable!("a sink has a node before it") };
     let mut builder = first.builder();
     builder.add_repartition_topic(topic, None);
@@ -122,5 +122,5 @@ fn bridge<K: Nullable, V: Nullable>(
     let node = builder.add(source_name, Body::Source { topics: Topics::List(vec![topic]), make }, &[]);
     builder.hashed_sources.extend(is_hashed.then_some(node));
     drop(builder);
-    Place { sources: Rc::new(BTreeSet::from([node])), ..first.at(node, source_name) }
+    NodeRef { sources: Rc::new(BTreeSet::from([node])), ..first.at(node, source_name) }
 }

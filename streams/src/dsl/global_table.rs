@@ -4,7 +4,8 @@ use super::view::View;
 use crate::{serde::Serde, topology::StoreId};
 use std::{fmt, marker::PhantomData};
 
-/// A table that streams join by any key, without repartitioning. Its store is full before the first record is processed.
+/// A table that streams can join by any key, without repartitioning. Its store is fully loaded before the first record
+/// is processed.
 pub struct GlobalKTable<K, V> {
     store: StoreId,
     types: PhantomData<fn() -> (K, V)>,

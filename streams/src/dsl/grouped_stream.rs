@@ -1,7 +1,7 @@
 //! A stream grouped by key, and its aggregates.
 
 use super::{
-    KStream, KTable, Materialized, Place, SessionWindowedKStream, TimeWindowedKStream,
+    KStream, KTable, Materialized, NodeRef, SessionWindowedKStream, TimeWindowedKStream,
     repartition::{TopicNames, through_topic},
     view::{Before, OldValues, View},
 };
@@ -14,13 +14,13 @@ use crate::{
 };
 use std::{cell::RefCell, fmt, rc::Rc, sync::Arc};
 
-/// Records grouped by key. An aggregate makes a [`KTable`] of them; records with a null key or value are skipped.
+/// Records grouped by key. Aggregating them produces a [`KTable`]; records with a null key or value are skipped.
 pub struct KGroupedStream<K, V> {
     pub(super) stream: KStream<K, V>,
-    /// What the user calls the topic between, if one is needed.
+    /// The user's name for the repartition topic, if one is needed.
     pub(super) name: Option<Rc<str>>,
-    /// The way through that topic, which aggregates of one named group share.
-    repartitioned: Rc<RefCell<Option<Place>>>,
+    /// The source of that topic, which the aggregations of one named group share.
+    repartitioned: Rc<RefCell<Option<NodeRef>>>,
 }
 
 impl<K, V> Clone for KGroupedStream<K, V> {
@@ -39,12 +39,12 @@ impl<K: Nullable, V: Nullable> KGroupedStream<K, V> {
         Self { stream, name: name.map(Rc::from), repartitioned: Rc::default() }
     }
 
-    /// How many records each key has.
+    /// Counts the records of each key.
     pub fn count(&self, store: impl Into<Materialized>) -> KTable<K::NonNull, i64> {
         self.fold(store.into(), AGGREGATE, counting())
     }
 
-    /// Combines the values of each key into one. The first value is taken as it is.
+    /// Combines the values of each key into one. The first value is used unchanged.
     pub fn reduce(
         &self,
         reducer: impl Fn(V::NonNull, &V::NonNull) -> V::NonNull + Send + Sync + 'static,
@@ -70,13 +70,13 @@ impl<K: Nullable, V: Nullable> KGroupedStream<K, V> {
         KTable::new(place, View::of_store(store), old, None)
     }
 
-    /// Adds an aggregate with its store, behind a topic if keys have changed.
+    /// Adds an aggregation with its store, after a repartition topic if the keys have changed.
     pub(super) fn add(
         &self,
         spec: StoreSpec,
         prefix: &str,
         make: impl FnOnce(usize) -> Make<dyn Operator>,
-    ) -> (Place, usize) {
+    ) -> (NodeRef, usize) {
         let name = self.stream.place.builder().number(prefix);
         let input = self.input(&spec.name);
         let kind = spec.kind;
@@ -90,7 +90,7 @@ impl<K: Nullable, V: Nullable> KGroupedStream<K, V> {
     }
 
     /// The records, partitioned by their keys.
-    pub(super) fn input(&self, store: &str) -> Place {
+    pub(super) fn input(&self, store: &str) -> NodeRef {
         if !self.stream.is_rekeyed {
             return self.stream.place.clone();
         }

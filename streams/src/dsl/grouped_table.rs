@@ -1,7 +1,7 @@
-//! A table grouped again, and aggregates that follow its changes.
+//! A regrouped table, and aggregations over its changes.
 
 use super::{
-    KTable, Materialized, Place,
+    KTable, Materialized, NodeRef,
     view::{Before, OldValues, View},
 };
 use crate::{
@@ -18,30 +18,30 @@ use crate::{
 };
 use std::{cell::RefCell, collections::BTreeSet, fmt, marker::PhantomData, rc::Rc, sync::Arc};
 
-/// Rows grouped by a new key. When a row changes, its old value is taken out of its group and the new one added.
+/// Rows grouped by a new key. When a row changes, its old value is subtracted from its group and the new one is added.
 pub struct KGroupedTable<K, V> {
-    place: Place,
-    /// What the user calls the topic between.
+    place: NodeRef,
+    /// The user's name for the repartition topic.
     name: Option<Rc<str>>,
-    /// The way through that topic, which aggregates of one named group share.
-    repartitioned: Rc<RefCell<Option<Place>>>,
+    /// The source of that topic, which the aggregations of one named group share.
+    repartitioned: Rc<RefCell<Option<NodeRef>>>,
     types: PhantomData<fn() -> (K, V)>,
 }
 
 const AGGREGATE: &str = "KTABLE-AGGREGATE-";
 
 impl<K: Serde, V: Serde> KGroupedTable<K, V> {
-    pub(super) fn new(place: Place, name: Option<&str>) -> Self {
+    pub(super) fn new(place: NodeRef, name: Option<&str>) -> Self {
         Self { place, name: name.map(Rc::from), repartitioned: Rc::default(), types: PhantomData }
     }
 
-    /// How many rows each group has. An empty group stays with 0.
+    /// Counts the rows of each group. A group that becomes empty keeps the count 0.
     pub fn count(&self, store: impl Into<Materialized>) -> KTable<K, i64> {
         let add = Fold { initial: Arc::new(|| Some(0)), step: Arc::new(|_: &K, _: &V, count| Some(count? + 1)) };
         self.fold(store.into(), AGGREGATE, add, Arc::new(|_, _, count| Some(count - 1)))
     }
 
-    /// Combines the values of each group: `adder` puts one in, `subtractor` takes one out.
+    /// Combines the values of each group: `adder` adds a value, and `subtractor` removes one.
     pub fn reduce(
         &self,
         adder: impl Fn(V, &V) -> V + Send + Sync + 'static,
@@ -85,7 +85,7 @@ impl<K: Serde, V: Serde> KGroupedTable<K, V> {
         add: Fold<K, V, A>,
         subtract: Subtract<K, V, A>,
     ) -> KTable<K, A> {
-        // Stores of `reduce` are numbered like the others, as Kafka Streams.
+        // As in Kafka Streams, stores of `reduce` have the same name prefix as the others.
         let spec = store.spec(store.name(self.place.shared(), AGGREGATE), StoreKind::KeyValue);
         let [sink, source] = ["KSTREAM-SINK-", "KSTREAM-SOURCE-"].map(|kind| self.place.builder().number(kind));
         let name = self.place.builder().number(prefix);
@@ -97,7 +97,7 @@ impl<K: Serde, V: Serde> KGroupedTable<K, V> {
         KTable::new(place, View::of_store(store), old, None)
     }
 
-    fn through_topic(&self, store: &str, sink_name: &str, source_name: &str) -> Place {
+    fn through_topic(&self, store: &str, sink_name: &str, source_name: &str) -> NodeRef {
         if let (Some(_), Some(known)) = (&self.name, &*self.repartitioned.borrow()) {
             return known.clone();
         }
@@ -111,7 +111,7 @@ impl<K: Serde, V: Serde> KGroupedTable<K, V> {
         let node = builder.add(source_name, Body::Source { topics: Topics::List(vec![topic]), make }, &[]);
         builder.hashed_sources.insert(node);
         drop(builder);
-        let place = Place { sources: Rc::new(BTreeSet::from([node])), ..self.place.at(node, source_name) };
+        let place = NodeRef { sources: Rc::new(BTreeSet::from([node])), ..self.place.at(node, source_name) };
         *self.repartitioned.borrow_mut() = Some(place.clone());
         place
     }

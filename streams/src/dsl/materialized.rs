@@ -1,6 +1,6 @@
-//! How a store of the DSL is called and kept.
+//! The name and settings of a store that the DSL creates.
 
-use super::place::SharedBuilder;
+use super::node_ref::SharedBuilder;
 use crate::{
     error::TopologyError,
     topology::{StoreKind, StoreSpec},
@@ -47,14 +47,15 @@ impl Materialized {
         self
     }
 
-    /// Keeps windows for so long behind stream time; at least window size and grace.
+    /// Retains windows for this long behind stream time, and at least for the window size plus the grace period.
     pub fn with_retention(self, retention: Duration) -> Self {
         Self { retention: Some(retention), ..self }
     }
 
-    /// Keeps the values that each key had within `history` behind the latest record: a versioned table, as Kafka Streams'
-    /// `persistentVersionedKeyValueStore`. Streams join the value of their records' time then, and late records of the table change no join and no
-    /// aggregate. Only for tables that are read from a topic or made by `to_table`.
+    /// Makes the table versioned, like Kafka Streams' `persistentVersionedKeyValueStore`: it retains the values that
+    /// each key had within `history` of the latest record. A stream record then joins the value at its own timestamp,
+    /// and out-of-order table records change no join and no aggregate. Only for tables that are read from a topic or
+    /// created by `to_table`.
     pub fn with_history(self, history: Duration) -> Self {
         Self { history: Some(history), ..self }
     }
@@ -63,12 +64,12 @@ impl Materialized {
         self.name.is_some()
     }
 
-    /// The longer of the wanted retention and `least`, in ms.
+    /// The configured retention, but at least `least`, in ms.
     pub(crate) fn retention(&self, least: i64) -> i64 {
         self.retention.map_or(least, |wanted| millis(wanted).max(least))
     }
 
-    /// What kind of store a table has.
+    /// The kind of store for a table.
     pub(crate) fn table_kind(&self) -> StoreKind {
         self.history.map_or(StoreKind::KeyValue, |history| StoreKind::Versioned { history: millis(history) })
     }

@@ -1,7 +1,7 @@
 //! Kafka Streams' DSL: typed handles that build the untyped graph.
 //!
-//! A handle is a place in the topology, cheap to clone. Mistakes are collected and returned by [`StreamsBuilder::build`], so that operators
-//! chain without `?`.
+//! A handle refers to a node of the topology, and is cheap to clone. Errors are collected and returned by
+//! [`StreamsBuilder::build`], so that operators chain without `?`.
 
 mod branch;
 mod builder;
@@ -12,7 +12,7 @@ mod global_table;
 mod grouped_stream;
 mod grouped_table;
 mod materialized;
-mod place;
+mod node_ref;
 mod produced;
 mod repartition;
 mod stream;
@@ -20,14 +20,13 @@ mod stream_join;
 mod stream_state;
 mod table;
 mod table_join;
-mod view;
 mod windowed_cogroup;
 mod windowed_stream;
 
 pub use branch::BranchedKStream;
 pub use builder::StreamsBuilder;
 pub use cogroup::CogroupedKStream;
-pub use consumed::{Consumed, Unread};
+pub use consumed::Consumed;
 pub use global_table::GlobalKTable;
 pub use grouped_stream::KGroupedStream;
 pub use grouped_table::KGroupedTable;
@@ -39,6 +38,5 @@ pub use table::KTable;
 pub use windowed_cogroup::{SessionWindowedCogroupedKStream, TimeWindowedCogroupedKStream};
 pub use windowed_stream::{SessionWindowedKStream, TimeWindowedKStream};
 
-pub(crate) use consumed::{Extractor, time_of};
-pub(crate) use place::Place;
-pub(crate) use view::{OldValues, View};
+use crate::operator::view;
+pub(crate) use node_ref::NodeRef;

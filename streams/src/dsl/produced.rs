@@ -1,4 +1,4 @@
-//! Where `to` writes, and into which partition.
+//! The settings of a sink: its topic, formats and partitioner.
 
 use crate::{
     format::{Format, Formats},
@@ -31,7 +31,7 @@ impl<K, V> Produced<K, V> {
         self
     }
 
-    /// Chooses the partition by key and value; `None` for the usual one.
+    /// Chooses the partition by key and value; `None` selects the default partitioner.
     pub fn with_partitioner(self, partitioner: impl Fn(&K, &V) -> Option<i32> + Send + Sync + 'static) -> Self {
         Self { partitioner: Some(Arc::new(partitioner)), ..self }
     }

@@ -1,6 +1,6 @@
-//! Ways through a topic, so that records with equal keys meet in one partition.
+//! Repartition topics, which bring records with equal keys into one partition.
 
-use super::{KStream, Place};
+use super::{KStream, NodeRef};
 use crate::{
     format::Formats,
     operator::{
@@ -37,17 +37,17 @@ impl<K, V> Default for Repartitioned<K, V> {
 }
 
 impl<K, V> Repartitioned<K, V> {
-    /// The topic is called after the application and this name.
+    /// Names the topic after the application and this name.
     pub fn named(name: &str) -> Self {
         Self { name: Some(name.to_owned()), ..Self::default() }
     }
 
-    /// So many partitions, instead of as many as the input has.
+    /// Sets the number of partitions. The default is that of the input.
     pub fn with_number_of_partitions(self, partitions: i32) -> Self {
         Self { partitions: Some(partitions), ..self }
     }
 
-    /// Chooses the partition by key and value; `None` for the usual one.
+    /// Chooses the partition by key and value; `None` selects the default partitioner.
     pub fn with_partitioner(self, partitioner: impl Fn(&K, &V) -> Option<i32> + Send + Sync + 'static) -> Self {
         Self { partitioner: Some(Arc::new(partitioner)), ..self }
     }
@@ -66,7 +66,7 @@ impl<K, V> fmt::Debug for Repartitioned<K, V> {
 }
 
 impl<K: Nullable, V: Nullable> KStream<K, V> {
-    /// Writes the records to a topic of the application's own and reads them again, partitioned by their present keys.
+    /// Writes the records to an internal topic and reads them back, partitioned by their current keys.
     pub fn repartition(&self, settings: impl Into<Repartitioned<K, V>>) -> Self {
         let settings = settings.into();
         let number = || self.place.builder().number("KSTREAM-REPARTITION-");
@@ -75,7 +75,8 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
         Self::new(through_topic::<K, V>(&self.place, &names, settings.partitions, settings.partitioner), false)
     }
 
-    /// The stream as a join needs it: as it is, or through a topic if its keys have changed. `name` is the user's.
+    /// Prepares the stream for a join: repartitions it if its keys have changed. `name` is the user's name for the
+    /// join.
     pub(super) fn for_join(&self, name: Option<&str>) -> Self {
         if !self.is_rekeyed {
             return self.clone();
@@ -91,7 +92,7 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
     }
 }
 
-/// The topic and nodes of one way through a topic.
+/// The names of a repartition topic and its nodes.
 pub(super) struct TopicNames {
     topic: String,
     sink: String,
@@ -100,8 +101,8 @@ pub(super) struct TopicNames {
 }
 
 impl TopicNames {
-    /// Takes three numbers, whether the names need them or not: as Kafka Streams, so that the operators behind have the same.
-    pub(super) fn next(place: &Place, prefix: &str) -> Self {
+    /// Always uses up three numbers, as Kafka Streams does, so that later operators get the same names.
+    pub(super) fn next(place: &NodeRef, prefix: &str) -> Self {
         let mut builder = place.builder();
         let [sink, filter, source] =
             ["KSTREAM-SINK-", "KSTREAM-FILTER-", "KSTREAM-SOURCE-"].map(|kind| builder.number(kind));
@@ -121,13 +122,14 @@ impl TopicNames {
     }
 }
 
-/// Adds filter, sink and source. Records with a null key are skipped, unless a left join behind has a result for them.
+/// Adds a filter, a sink and a source. Records with a null key are dropped, unless a downstream left join has a result
+/// for them.
 pub(super) fn through_topic<K: Nullable, V: Nullable>(
-    place: &Place,
+    place: &NodeRef,
     names: &TopicNames,
     partitions: Option<i32>,
     partitioner: Option<Partitioner<K, V>>,
-) -> Place {
+) -> NodeRef {
     let keeps_nulls = Arc::new(AtomicBool::new(false));
     let keeps = keeps_nulls.clone();
     let filter = place.add_named(
@@ -148,5 +150,5 @@ pub(super) fn through_topic<K: Nullable, V: Nullable>(
     builder.hashed_sources.extend(is_hashed.then_some(source));
     builder.bridge(sink, source, keeps_nulls);
     drop(builder);
-    Place { sources: Rc::new(BTreeSet::from([source])), ..place.at(source, &names.source) }
+    NodeRef { sources: Rc::new(BTreeSet::from([source])), ..place.at(source, &names.source) }
 }

@@ -1,6 +1,6 @@
-//! A stream of records, and the operators that look at one record at a time.
+//! A stream of records, and its stateless operators.
 
-use super::{BranchedKStream, KGroupedStream, Place, Produced};
+use super::{BranchedKStream, KGroupedStream, NodeRef, Produced};
 use crate::{
     error::ProcessError,
     operator::{
@@ -14,15 +14,16 @@ use crate::{
 };
 use std::{cell::RefCell, fmt, marker::PhantomData, rc::Rc, sync::Arc, time::Duration};
 
-/// A stream of records with keys `K` and values `V`. Each operator gives a new handle; any number can be attached to one.
+/// A stream of records with keys `K` and values `V`. Each operator returns a new handle, and a handle can have any
+/// number of operators.
 ///
 /// Where keys or values may be null, `K` or `V` is an `Option`.
 pub struct KStream<K, V> {
-    pub(super) place: Place,
+    pub(super) place: NodeRef,
     /// Whether keys have changed since the records were read: equal keys may lie in different partitions.
     pub(super) is_rekeyed: bool,
-    /// The repartitioned stream that a join has made of this one, for the next unnamed join.
-    pub(super) repartitioned: Rc<RefCell<Option<Place>>>,
+    /// The repartitioned stream that an earlier join created, which the next unnamed join reuses.
+    pub(super) repartitioned: Rc<RefCell<Option<NodeRef>>>,
     types: PhantomData<fn() -> (K, V)>,
 }
 
@@ -38,25 +39,25 @@ impl<K, V> Clone for KStream<K, V> {
 }
 
 impl<K: 'static, V: 'static> KStream<K, V> {
-    pub(super) fn new(place: Place, is_rekeyed: bool) -> Self {
+    pub(super) fn new(place: NodeRef, is_rekeyed: bool) -> Self {
         Self { place, is_rekeyed, repartitioned: Rc::default(), types: PhantomData }
     }
 
-    /// Names the operator that is called next, as Kafka Streams' `Named`; of joins and groups also their topics.
+    /// Names the next operator, like Kafka Streams' `Named`. For a join or a grouping it also names the topics.
     pub fn named(&self, name: &str) -> Self {
         Self { place: self.place.named(name), ..self.clone() }
     }
 
-    /// In the join with a versioned table that is called next, records wait until the stream is `grace` ahead of them, so that late changes of the
-    /// table count: Kafka Streams' `Joined.withGracePeriod`.
+    /// Sets the grace period of the next join with a versioned table, like Kafka Streams' `Joined.withGracePeriod`.
+    /// Records are buffered until stream time is `grace` ahead of them, so that late table updates apply.
     pub fn with_grace_period(&self, grace: Duration) -> Self {
-        Self { place: Place { next_grace: Some(millis(grace)), ..self.place.clone() }, ..self.clone() }
+        Self { place: NodeRef { next_grace: Some(millis(grace)), ..self.place.clone() }, ..self.clone() }
     }
 
     /// Windowed aggregates, stream joins and patterns downstream of this call write the records that are too late for them to `topic`,
     /// with the key and value that reached the operator. Without it, late records are only logged and counted.
     pub fn late_records_to(&self, topic: &str) -> Self {
-        Self::new(Place { late_topic: Some(topic.into()), ..self.place.clone() }, self.is_rekeyed)
+        Self::new(NodeRef { late_topic: Some(topic.into()), ..self.place.clone() }, self.is_rekeyed)
     }
 
     fn stateless<K2: 'static, V2: 'static>(
@@ -80,7 +81,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         self.filter(move |key, value| !predicate(key, value))
     }
 
-    /// Makes one record of each.
+    /// Maps each record to a new key and value.
     pub fn map<K2: 'static, V2: 'static>(
         &self,
         mapper: impl Fn(&K, &V) -> (K2, V2) + Send + Sync + 'static,
@@ -96,7 +97,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         self.map_values_with_key(move |_, value| mapper(value))
     }
 
-    /// Changes the value, knowing the key.
+    /// Like [`Self::map_values`], with access to the key.
     pub fn map_values_with_key<R: 'static>(
         &self,
         mapper: impl Fn(&K, &V) -> R + Send + Sync + 'static,
@@ -107,7 +108,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         })
     }
 
-    /// Changes the value, or fails. What a failure does is up to `processing.exception.handler`.
+    /// Maps the value with a function that may fail. `processing.exception.handler` decides what a failure does.
     pub fn try_map_values<R: 'static, E: Into<Box<dyn std::error::Error + Send + Sync>>>(
         &self,
         mapper: impl Fn(&V) -> Result<R, E> + Send + Sync + 'static,
@@ -118,7 +119,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         })
     }
 
-    /// Makes any number of records of each.
+    /// Maps each record to any number of records.
     pub fn flat_map<K2: 'static, V2: 'static, I: IntoIterator<Item = (K2, V2)>>(
         &self,
         mapper: impl Fn(&K, &V) -> I + Send + Sync + 'static,
@@ -129,7 +130,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         })
     }
 
-    /// Makes any number of values of each.
+    /// Maps each value to any number of values.
     pub fn flat_map_values<R: 'static, I: IntoIterator<Item = R>>(
         &self,
         mapper: impl Fn(&V) -> I + Send + Sync + 'static,
@@ -139,7 +140,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         })
     }
 
-    /// Gives the record another key.
+    /// Replaces the key of each record.
     pub fn select_key<K2: 'static>(&self, mapper: impl Fn(&K, &V) -> K2 + Send + Sync + 'static) -> KStream<K2, V> {
         self.stateless("KSTREAM-KEY-SELECT-", true, move |ctx, row| {
             let key = mapper(row.key(ctx)?, row.value(ctx)?);
@@ -147,7 +148,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         })
     }
 
-    /// Does something for each record and hands it on.
+    /// Calls `action` for each record, and forwards the record.
     pub fn peek(&self, action: impl Fn(&K, &V) + Send + Sync + 'static) -> Self {
         self.stateless("KSTREAM-PEEK-", self.is_rekeyed, move |ctx, row| {
             action(row.key(ctx)?, row.value(ctx)?);
@@ -155,7 +156,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         })
     }
 
-    /// Does something for each record. The stream ends here.
+    /// Calls `action` for each record. This is a terminal operation.
     pub fn for_each(&self, action: impl Fn(&K, &V) + Send + Sync + 'static) {
         self.place.add(
             "KSTREAM-FOREACH-",
@@ -166,7 +167,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         );
     }
 
-    /// The records of both streams, in no order between them.
+    /// Merges two streams. There is no ordering between them.
     pub fn merge(&self, other: &Self) -> Self {
         if !self.place.is_with(&other.place) {
             return self.clone();
@@ -176,7 +177,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         let node = builder.add(&name, Body::Processor { make: pass_through() }, &[self.place.node, other.place.node]);
         drop(builder);
         let sources = self.place.sources.union(&other.place.sources).copied().collect();
-        let place = Place { sources: Rc::new(sources), ..self.place.at(node, &name) };
+        let place = NodeRef { sources: Rc::new(sources), ..self.place.at(node, &name) };
         Self::new(place, self.is_rekeyed || other.is_rekeyed)
     }
 
@@ -187,7 +188,7 @@ impl<K: 'static, V: 'static> KStream<K, V> {
 }
 
 impl<K: Nullable, V: Nullable> KStream<K, V> {
-    /// Writes the records to a topic. The stream ends here, and can be read again from the topic.
+    /// Writes the records to a topic. This is a terminal operation.
     pub fn to(&self, topic: impl Into<Produced<K, V>>) {
         let produced = topic.into();
         let make = if produced.formats.is_plain() {
@@ -215,7 +216,7 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
         KGroupedStream::new(self.clone(), self.place.next_name.as_deref())
     }
 
-    /// Groups the records by a new key. They go through a topic, so that equal keys meet.
+    /// Groups the records by a new key, through a repartition topic.
     pub fn group_by<K2: Nullable>(&self, key: impl Fn(&K, &V) -> K2 + Send + Sync + 'static) -> KGroupedStream<K2, V> {
         KGroupedStream::new(self.select_key(key), self.place.next_name.as_deref())
     }

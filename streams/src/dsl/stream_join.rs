@@ -1,6 +1,6 @@
 //! Joins of a stream with another one, with a table, and with a global table.
 
-use super::{GlobalKTable, KStream, KTable, Materialized, Place, view::View};
+use super::{GlobalKTable, KStream, KTable, Materialized, NodeRef, view::View};
 use crate::{
     error::TopologyError,
     operator::{
@@ -19,7 +19,7 @@ use std::{borrow::Cow, collections::BTreeMap, sync::Arc, time::Duration};
 /// How far a record may be behind the watermark and still join the row of its own time in a connector's table.
 const JOIN_HISTORY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Which records have a result without a partner.
+/// The join type: which unmatched records have a result.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Inner,
@@ -28,7 +28,7 @@ enum Kind {
 }
 
 impl<K: Nullable, V: Nullable> KStream<K, V> {
-    /// Pairs of records with equal keys that lie within the join window.
+    /// Inner join: pairs the records that have equal keys and lie within the join window.
     pub fn join<W: Nullable, R: 'static>(
         &self,
         other: &KStream<K, W>,
@@ -38,7 +38,7 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
         self.join_by(other, Kind::Inner, Arc::new(move |left, right| Some(joiner(left?, right?))), windows)
     }
 
-    /// The same, and records of this stream that found no partner until the window closed.
+    /// Like [`Self::join`], but also emits the records of this stream that are unmatched when their window closes.
     pub fn left_join<W: Nullable, R: 'static>(
         &self,
         other: &KStream<K, W>,
@@ -48,7 +48,7 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
         self.join_by(other, Kind::Left, Arc::new(move |left, right| Some(joiner(left?, right))), windows)
     }
 
-    /// The same, and records of either stream that found no partner.
+    /// Like [`Self::join`], but also emits the unmatched records of both streams.
     pub fn outer_join<W: Nullable, R: 'static>(
         &self,
         other: &KStream<K, W>,
@@ -126,10 +126,10 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
             builder.takes_null_keys(merge);
         }
         drop(builder);
-        KStream::new(Place { sources, ..left.place.at(merge, &names.merge) }, false)
+        KStream::new(NodeRef { sources, ..left.place.at(merge, &names.merge) }, false)
     }
 
-    /// Records whose key the table has, with the table's value at that moment.
+    /// Inner join: pairs each record with the table's current value for its key.
     pub fn join_table<T: Serde, R: 'static>(
         &self,
         table: &KTable<K::NonNull, T>,
@@ -138,7 +138,7 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
         self.with_table(table, false, move |value, row| Some(joiner(value, row?)))
     }
 
-    /// All records, with the table's value where there is one.
+    /// Left join: emits every record, with the table's value if there is one.
     pub fn left_join_table<T: Serde, R: 'static>(
         &self,
         table: &KTable<K::NonNull, T>,
@@ -155,7 +155,7 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
     ) -> KStream<K, R> {
         self.place.is_with(&table.place);
         let named = self.place.next_name.clone();
-        // Rows that are on their way through a repartition topic must arrive before the records that are later than they.
+        // Table rows that pass through a repartition topic must be applied before stream records with later timestamps.
         let awaits_table =
             table.place.sources.iter().any(|source| self.place.builder().repartitioned_tables.contains(source));
         // The table changes while a record waits, so the join keeps a history unless the table has one.
@@ -197,10 +197,10 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
             place.builder().add_timed(Timed { readers, stores: stores.clone(), ..Timed::default() });
         }
         place.connect(stores);
-        KStream::new(Place { sources, ..place }, false)
+        KStream::new(NodeRef { sources, ..place }, false)
     }
 
-    /// Records that have a row in a global table under the key that `key` gives.
+    /// Inner join: pairs each record with the global table's row for the key that `key` returns.
     pub fn join_global<KG: Serde, G: Serde, R: 'static>(
         &self,
         table: &GlobalKTable<KG, G>,
@@ -210,7 +210,7 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
         self.with_global(table.look_up(), key, false, move |value, row| Some(joiner(value, row?)))
     }
 
-    /// All records, with the global table's value where there is one.
+    /// Left join: emits every record, with the global table's value if there is one.
     pub fn left_join_global<KG: Serde, G: Serde, R: 'static>(
         &self,
         table: &GlobalKTable<KG, G>,
@@ -229,7 +229,7 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
     ) -> KStream<K, R> {
         let join =
             stream_table_join::<K, V, _, _, _>(view, move |own, value| key(own, value).map(Cow::Owned), is_left, join);
-        // Both kinds are called so, as Kafka Streams.
+        // As in Kafka Streams, inner and left joins both have this prefix.
         let name = self.place.builder().name(self.place.next_name.as_deref(), "KSTREAM-LEFTJOIN-");
         let place = self.place.add_named(&name, stateless(join));
         if is_left {
@@ -252,7 +252,7 @@ struct JoinNames {
 }
 
 impl JoinNames {
-    fn next(place: &Place, named: Option<&str>, kind: Kind) -> Self {
+    fn next(place: &NodeRef, named: Option<&str>, kind: Kind) -> Self {
         let mut builder = place.builder();
         let (left_prefix, left_suffix) = match kind {
             Kind::Outer => ("KSTREAM-OUTERTHIS-", "-outer-this-join"),

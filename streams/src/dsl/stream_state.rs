@@ -1,4 +1,4 @@
-//! Streams that become tables, and streams that go through processors of the application's own.
+//! Stateful operators of a stream: `to_table`, patterns and custom processors.
 
 use super::{
     KStream, KTable, Materialized,
@@ -22,7 +22,7 @@ enum Detected<R, T> {
 }
 
 impl<K: Nullable, V: Nullable> KStream<K, V> {
-    /// Takes each record as an update of a table: null deletes a row, a record with a null key is skipped.
+    /// Treats each record as a table update. A null value deletes the row, and a record with a null key is skipped.
     pub fn to_table(&self, store: impl Into<Materialized>) -> KTable<K::NonNull, V::NonNull> {
         let store = store.into();
         let name = self.place.builder().name(self.place.next_name.as_deref(), "KSTREAM-TOTABLE-");
@@ -45,8 +45,8 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
         KTable::new(place, View::of_table(id, kind), old, None)
     }
 
-    /// Finds a sequence among the records of each key, and forwards what `select` makes of each match, with the time of its last record.
-    /// Partial matches are kept in `store`.
+    /// Finds a sequence among the records of each key, and forwards the result of `select` for each match, with the
+    /// timestamp of its last record. Partial matches are kept in `store`.
     pub fn detect<R: 'static>(
         &self,
         pattern: Pattern<V::NonNull>,
@@ -56,8 +56,8 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
         self.detected(pattern, store.into(), Arc::new(select), None)
     }
 
-    /// [`KStream::detect`] with a second stream: what `timed_out` makes of each partial match that did not complete within the time of
-    /// [`Pattern::within`]. Its timestamp is the end of that time.
+    /// [`KStream::detect`] with a second stream, which has the result of `timed_out` for each partial match that did
+    /// not complete within [`Pattern::within`]. Its timestamp is the end of that period.
     pub fn detect_with_timeouts<R: 'static, T: 'static>(
         &self,
         pattern: Pattern<V::NonNull>,
@@ -101,8 +101,8 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
         KStream::new(place, false)
     }
 
-    /// Hands the records to a processor of the application's own, one for each task, that `supplier` makes. `stores` are the names
-    /// of the state stores that it uses.
+    /// Passes the records to a custom processor, which `supplier` creates once for each task. `stores` names the state
+    /// stores that it uses.
     pub fn process<K2: 'static, V2: 'static, P: Processor<K, V, K2, V2>>(
         &self,
         supplier: impl Fn() -> P + Send + Sync + 'static,
@@ -111,7 +111,7 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
         self.processed("KSTREAM-PROCESSOR-", true, supplier, stores)
     }
 
-    /// The same for a processor that leaves keys as they are, so that no repartitioning is needed behind it.
+    /// Like [`Self::process`], for a processor that does not change keys, so that no repartitioning is needed after it.
     pub fn process_values<V2: 'static, P: Processor<K, V, K, V2>>(
         &self,
         supplier: impl Fn() -> P + Send + Sync + 'static,

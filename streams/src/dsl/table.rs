@@ -1,7 +1,7 @@
 //! A table: the latest value of each key, and the operators on its changes.
 
 use super::{
-    KGroupedTable, KStream, Materialized, Place,
+    KGroupedTable, KStream, Materialized, NodeRef,
     view::{Before, Get, OldValues, View},
 };
 use crate::{
@@ -19,13 +19,13 @@ use crate::{
 };
 use std::{fmt, sync::Arc};
 
-/// The latest value of each key. A change goes through the operators as a new and, where needed, an old value; a deletion is a
-/// change too.
+/// The latest value of each key. Operators receive a change as the new value and, where needed, the old one. A deletion
+/// is also a change.
 pub struct KTable<K, V> {
-    pub(super) place: Place,
+    pub(super) place: NodeRef,
     pub(super) view: View<K, V>,
     pub(super) old: Arc<OldValues>,
-    /// How long after a window's end its last change can come, in ms; `None` without windows.
+    /// How long after its end a window can still change, in ms; `None` without windows.
     pub(super) closes_after: Option<i64>,
 }
 
@@ -41,16 +41,16 @@ impl<K, V> Clone for KTable<K, V> {
 }
 
 impl<K: 'static, V: 'static> KTable<K, V> {
-    pub(super) fn new(place: Place, view: View<K, V>, old: Arc<OldValues>, closes_after: Option<i64>) -> Self {
+    pub(super) fn new(place: NodeRef, view: View<K, V>, old: Arc<OldValues>, closes_after: Option<i64>) -> Self {
         Self { place, view, old, closes_after }
     }
 
-    /// Names the operator that is called next, as Kafka Streams' `Named`.
+    /// Names the next operator, like Kafka Streams' `Named`.
     pub fn named(&self, name: &str) -> Self {
         Self { place: self.place.named(name), ..self.clone() }
     }
 
-    /// Makes the table's store, if it has none yet, and gives the way to look into it.
+    /// Materializes the table if necessary, and returns a view for lookups.
     pub(super) fn look_up(&self) -> View<K, V> {
         let mut builder = self.place.builder();
         self.view.stores.iter().for_each(|store| builder.activate(*store));
@@ -65,7 +65,7 @@ impl<K: 'static, V: 'static> KTable<K, V> {
         old
     }
 
-    /// Keeps the rows that `predicate` accepts. A row that no longer fits is deleted.
+    /// Keeps the rows that `predicate` accepts. A row that no longer matches is deleted.
     pub fn filter(&self, predicate: impl Fn(&K, &V) -> bool + Send + Sync + 'static) -> Self
     where
         V: Clone,
@@ -90,13 +90,13 @@ impl<K: 'static, V: 'static> KTable<K, V> {
         self.map_values_with_key(move |_, value| mapper(value))
     }
 
-    /// Changes the values, knowing the key.
+    /// Like [`Self::map_values`], with access to the key.
     pub fn map_values_with_key<R: 'static>(
         &self,
         mapper: impl Fn(&K, &V) -> R + Send + Sync + 'static,
     ) -> KTable<K, R> {
         let mapper: Map<K, V, R> = Arc::new(move |key, value| Some(mapper(key, value)));
-        // Unlike a filter, this one needs no old values until somebody asks.
+        // Unlike a filter, this operator needs old values only if a downstream operator requests them.
         let old = OldValues::new(Before::Above(vec![self.old.clone()], false));
         let place = self.place.add("KTABLE-MAPVALUES-", map_values(mapper.clone(), old.clone()));
         let view = self.view.then(move |key, value| mapper(key, &value));
@@ -108,7 +108,7 @@ impl<K: 'static, V: 'static> KTable<K, V> {
         KStream::new(self.place.add("KTABLE-TOSTREAM-", pass_through()), false)
     }
 
-    /// Groups the rows again, for an aggregate over the table. Rows whose mapped key or value is null are skipped.
+    /// Regroups the rows for an aggregation over the table. Rows whose mapped key or value is null are skipped.
     pub fn group_by<K2: Nullable, V2: Nullable>(
         &self,
         mapper: impl Fn(&K, &V) -> (K2, V2) + Send + Sync + 'static,
@@ -131,7 +131,7 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         Self::new(place, View::of_store(id), old, self.closes_after)
     }
 
-    /// Holds changes back: for a time, or until their window has closed. Of several changes of a key the last one is sent.
+    /// Buffers changes for a time, or until their window closes. Only the last change of each key is emitted.
     pub fn suppress(&self, suppressed: Suppressed<K>) -> Self {
         self.old.enable(&mut self.place.builder(), true);
         let name = self.place.builder().name(self.place.next_name.as_deref(), "KTABLE-SUPPRESS-");
@@ -165,18 +165,18 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         let place = self.place.add_named(&name, suppress::<K, V>(suppressed, wait, store));
         place.connect([store]);
         place.uses_time([], true);
-        let view = self.behind_buffer(store);
+        let view = self.buffered_view(store);
         let old = OldValues::new(Before::Above(vec![self.old.clone()], false));
         Self::new(place, view, old, self.closes_after)
     }
 
-    /// What operators behind the buffer know of a row: the value before the change that is held back.
-    fn behind_buffer(&self, buffer: usize) -> View<K, V> {
+    /// The view downstream of the buffer: a buffered key still has the value from before its buffered change.
+    fn buffered_view(&self, buffer: usize) -> View<K, V> {
         fn get<K: Serde, V: Serde>(buffer: usize, above: Get<K, V>) -> Get<K, V> {
             Arc::new(move |ctx, key| {
                 let held = ctx.serialized(key, |key| {
                     ctx.read_store(buffer, |store| {
-                        let Some(Prior(prior)) = store.prior(key)? else { return Ok(None) };
+                        let Some(Prior(prior)) = store.buffer()?.prior(key)? else { return Ok(None) };
                         Ok(Some(Ok(prior.map(|prior| V::decode(&prior)).transpose()?.map(|value| (value, -1)))))
                     })
                 })?;

@@ -11,7 +11,7 @@ use crate::{
 };
 use std::{rc::Rc, sync::Arc};
 
-/// Which rows have a result without a partner.
+/// The join type: which unmatched rows have a result.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Inner,
@@ -20,7 +20,7 @@ enum Kind {
 }
 
 impl<K: 'static, V: 'static> KTable<K, V> {
-    /// Rows that both tables have.
+    /// Inner join: the keys that both tables have.
     pub fn join<W: 'static, R: 'static>(
         &self,
         other: &KTable<K, W>,
@@ -29,7 +29,7 @@ impl<K: 'static, V: 'static> KTable<K, V> {
         self.join_by(other, Kind::Inner, Arc::new(move |left, right| Some(joiner(left?, right?))))
     }
 
-    /// All rows of this table, with the other's where there are any.
+    /// Left join: every row of this table, with the other table's row if there is one.
     pub fn left_join<W: 'static, R: 'static>(
         &self,
         other: &KTable<K, W>,
@@ -38,7 +38,7 @@ impl<K: 'static, V: 'static> KTable<K, V> {
         self.join_by(other, Kind::Left, Arc::new(move |left, right| Some(joiner(left?, right))))
     }
 
-    /// All rows of both tables.
+    /// Outer join: every row of either table.
     pub fn outer_join<W: 'static, R: 'static>(
         &self,
         other: &KTable<K, W>,
@@ -91,7 +91,7 @@ impl<K: 'static, V: 'static> KTable<K, V> {
         });
         let merge = builder.add(&name, Body::Processor { make: pass_through() }, &parents);
         drop(builder);
-        let place = super::Place { sources: Rc::clone(&sources), ..self.place.at(merge, &name) };
+        let place = super::NodeRef { sources: Rc::clone(&sources), ..self.place.at(merge, &name) };
         let stores = left.stores.iter().chain(&right.stores).copied().collect();
         let sides = [left.stored_if_present(), right.stored_if_present()];
         let stored: Get<K, Vec<u8>> = Arc::new(move |ctx, key| {

@@ -26,7 +26,7 @@ impl<K: Serde, A: Serde> TimeWindowedCogroupedKStream<K, A> {
         Self { streams, windows }
     }
 
-    /// The results, beginning with `initial` for each key and window.
+    /// Aggregates the streams, starting from `initial` for each key and window.
     pub fn aggregate(
         &self,
         initial: impl Fn() -> A + Send + Sync + 'static,
@@ -54,7 +54,8 @@ impl<K: Serde, A: Serde> SessionWindowedCogroupedKStream<K, A> {
         Self { streams, windows }
     }
 
-    /// The results, beginning with `initial` for each key and session. `merger` joins the results of two sessions that a record has connected.
+    /// Aggregates the streams, starting from `initial` for each key and session. `merger` combines the results of two
+    /// sessions that a record has merged.
     pub fn aggregate(
         &self,
         initial: impl Fn() -> A + Send + Sync + 'static,

@@ -64,8 +64,8 @@ impl From<SlidingWindows> for Kind {
     }
 }
 
-/// Records grouped by key and by tumbling, hopping or sliding window. Null values are aggregated too, but for sliding windows, as in
-/// Kafka Streams.
+/// Records grouped by key and by tumbling, hopping or sliding window. As in Kafka Streams, null values are aggregated
+/// too, except in sliding windows.
 pub struct TimeWindowedKStream<K, V> {
     grouped: KGroupedStream<K, V>,
     windows: Kind,
@@ -78,12 +78,12 @@ impl<K: Nullable, V: Nullable> TimeWindowedKStream<K, V> {
         Self { grouped, windows, emit: EmitStrategy::OnWindowUpdate }
     }
 
-    /// When results are sent: after each record, or once for each window.
+    /// Sets when results are emitted: after each record, or once for each window.
     pub fn emit_strategy(self, emit: EmitStrategy) -> Self {
         Self { emit, ..self }
     }
 
-    /// How many records each window has.
+    /// Counts the records of each window.
     pub fn count(&self, store: impl Into<Materialized>) -> KTable<Windowed<K::NonNull>, i64> {
         self.fold(store.into(), AGGREGATE, counting())
     }
@@ -136,12 +136,12 @@ impl<K: Nullable, V: Nullable> SessionWindowedKStream<K, V> {
         Self { grouped, windows, emit: EmitStrategy::OnWindowUpdate }
     }
 
-    /// When results are sent: after each record, or once for each session.
+    /// Sets when results are emitted: after each record, or once for each session.
     pub fn emit_strategy(self, emit: EmitStrategy) -> Self {
         Self { emit, ..self }
     }
 
-    /// How many records each session has.
+    /// Counts the records of each session.
     pub fn count(&self, store: impl Into<Materialized>) -> KTable<Windowed<K::NonNull, SessionWindow>, i64> {
         self.fold(store.into(), AGGREGATE, counting(), Arc::new(|_, sum, more| Some(sum.unwrap_or(0) + more)))
     }

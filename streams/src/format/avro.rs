@@ -181,8 +181,9 @@ impl Avro {
     }
 }
 
-/// Removes what the library interprets or checks and this module does not need from it: logical types other than decimals, which stay plain
-/// numbers and strings, and defaults, which registries hold in forms that the library rejects.
+/// Removes the parts of a schema that the Avro library would interpret but this module does not need: logical types
+/// other than decimals, which stay plain numbers and strings, and defaults, which registries hold in forms that the
+/// library rejects.
 fn simplify(schema: &mut Json, defaults: &mut HashMap<(String, String), Json>) {
     match schema {
         Json::Array(branches) => branches.iter_mut().for_each(|branch| simplify(branch, defaults)),
@@ -196,7 +197,8 @@ fn simplify(schema: &mut Json, defaults: &mut HashMap<(String, String), Json>) {
                 .to_owned();
             for field in members.get_mut("fields").and_then(Json::as_array_mut).into_iter().flatten() {
                 let default = field.as_object_mut().and_then(|field| field.shift_remove("default"));
-                // Only defaults that have the same form in JSON: those of bytes are not Base64, and a record's could be endless.
+                // Keeps only defaults that have the same form in JSON. A bytes default is not Base64, and a record
+                // default could recurse forever.
                 let is_plain = |default: &Json| match default {
                     Json::String(_) => {
                         !["\"bytes\"", "\"fixed\""].iter().any(|kind| field["type"].to_string().contains(kind))

@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ChangeEvent<T> {
-    /// What happened.
+    /// The kind of change.
     pub op: Operation,
     /// The row before. It is JSON because, without `REPLICA IDENTITY FULL`, it lacks all but the key.
     #[serde(default)]
@@ -66,7 +66,7 @@ fn incomplete() -> FormatError {
     )
 }
 
-/// Rejects an event whose headers say that its row lacks values.
+/// Rejects an event whose headers mark its row as incomplete.
 pub(super) fn check_complete(headers: &Headers) -> Result<(), FormatError> {
     if headers.last(UNAVAILABLE_HEADER).is_some() { Err(incomplete()) } else { Ok(()) }
 }
@@ -84,7 +84,7 @@ pub(super) fn commit_time(event: &[u8]) -> Option<i64> {
     serde_json::from_slice::<Event>(event).ok().map(|event| event.source.ts_ms)
 }
 
-/// The row that an event leaves; `None` for a deletion.
+/// The row after the event; `None` for a deletion.
 pub(super) fn row_after(event: &[u8]) -> Result<Option<&[u8]>, FormatError> {
     let other = |error| {
         FormatError::Invalid(format!(

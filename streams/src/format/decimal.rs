@@ -1,4 +1,4 @@
-//! Decimals between their text and the unscaled two's complement bytes that Connect, Avro and Protobuf carry.
+//! Converts decimals between strings and the unscaled two's complement bytes that Connect, Avro and Protobuf carry.
 
 use super::FormatError;
 use num_bigint::BigInt;
@@ -21,7 +21,7 @@ pub(super) fn to_text(unscaled: &[u8], scale: i64) -> Result<String, FormatError
     Ok(format!("{sign}{whole}.{fraction}"))
 }
 
-/// The unscaled bytes and their scale, which is the text's own unless one is given. It never rounds.
+/// The unscaled bytes and their scale, which is that of the string unless one is given. Never rounds.
 pub(super) fn from_text(text: &str, scale: Option<usize>) -> Result<(Vec<u8>, usize), FormatError> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let scale = scale.unwrap_or(fraction.len());

@@ -12,7 +12,7 @@ use serde_json::Value as Json;
 
 const DECIMAL: &str = "confluent.type.Decimal";
 const TIMESTAMP: &str = "google.protobuf.Timestamp";
-/// It only defines options.
+/// This file only defines options.
 const META: &str = "confluent/meta.proto";
 
 /// A file with one message: its name, package, message and fields.
@@ -107,7 +107,7 @@ fn built_in(name: &str, package: &str, message: &str, fields: &[(&str, Type)]) -
     FileDescriptorProto { name, package, syntax, message_type: vec![message], ..FileDescriptorProto::default() }
 }
 
-/// The only field of `google.protobuf.Int64Value` and its like.
+/// The only field of a wrapper type such as `google.protobuf.Int64Value`.
 fn wrapped(message: &MessageDescriptor) -> Option<FieldDescriptor> {
     message.get_field(1).filter(|_| message.parent_file().name() == "google/protobuf/wrappers.proto")
 }

@@ -9,8 +9,8 @@ use std::{borrow::Cow, sync::Arc};
 /// How a connector's converter has written keys or values, or how a sink's converter will read them. Use it with [`crate::Json`] types, in
 /// [`crate::Consumed::with_format`] and [`crate::Produced::with_value_format`].
 ///
-/// Every format gives the same JSON: an object for a record, a Base64 string for bytes, a string such as `"12.50"` for a decimal, and the
-/// connector's number or string for a date or time.
+/// Every format produces the same JSON: an object for a record, a Base64 string for bytes, a string such as `"12.50"`
+/// for a decimal, and the connector's number or string for a date or time.
 #[derive(Clone, Debug)]
 pub struct Format(Kind);
 
@@ -45,7 +45,8 @@ impl Format {
         Self(Kind::ConnectJson(None))
     }
 
-    /// The same, and writes the envelope with this schema, such as `{"type": "struct", "fields": [{"field": "id", "type": "int64"}]}`.
+    /// Like [`Self::connect_json`], but also writes the envelope with this schema, such as `{"type": "struct",
+    /// "fields": [{"field": "id", "type": "int64"}]}`.
     pub fn connect_json_with_schema(schema: &serde_json::Value) -> Self {
         Self(Kind::ConnectJson(Some(schema.to_string().into())))
     }
@@ -56,7 +57,8 @@ impl Format {
         Self(Kind::Registry(registry.clone(), None))
     }
 
-    /// The same, and writes with this schema, which it registers under the subject `TOPIC-key` or `TOPIC-value`.
+    /// Like [`Self::registry`], but also writes with this schema, which it registers under the subject `TOPIC-key` or
+    /// `TOPIC-value`.
     #[cfg(feature = "registry")]
     pub fn registry_with_schema(registry: &SchemaRegistry, schema: RegistrySchema) -> Self {
         Self(Kind::Registry(registry.clone(), Some(schema)))
@@ -87,7 +89,7 @@ impl Format {
     }
 }
 
-/// The formats of one topic; `None` leaves the bytes to the type.
+/// The formats of one topic. With `None`, the type's own serialization applies.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Formats {
     pub key: Option<Format>,

@@ -1,23 +1,22 @@
 //! Aggregates of a stream by key, without windows.
 
 use crate::{
-    dsl::OldValues,
     error::ProcessError,
+    operator::view::OldValues,
     serde::{Nullable, Serde},
-    store::Table,
-    task::{Context, Operator, Row},
+    task::{Context, Operator, Row, Table},
     topology::{Make, StoreId},
 };
 use std::{marker::PhantomData, sync::Arc};
 
-/// The next result for key, value and the one before.
+/// Computes the next aggregate from the key, the value and the previous aggregate.
 pub(crate) type Step<K, V, A> = Arc<dyn Fn(&K, &V, Option<A>) -> Option<A> + Send + Sync>;
 
-/// How an aggregate begins and what a record adds. A step that gives `None` deletes the result.
+/// The initializer and aggregator of an aggregation. A step that returns `None` deletes the result.
 pub(crate) struct Fold<K, V, A> {
-    /// What the first record is added to; `None` for `reduce`, which begins with the record itself.
+    /// Supplies the initial value; `None` for `reduce`, which starts with the first record's value.
     pub initial: Arc<dyn Fn() -> Option<A> + Send + Sync>,
-    /// What a record adds.
+    /// Adds a record to the aggregate.
     pub step: Step<K, V, A>,
 }
 

@@ -1,8 +1,8 @@
-//! A change of a table as one value, for topics between two parts of an aggregate.
+//! A table change as one value, for the repartition topic of a table aggregation.
 
 use crate::serde::{Serde, SerdeError};
 
-/// The new value and the one before; at least one of them is there.
+/// The new and the old value. At least one is present.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Change<V> {
     pub new: Option<V>,
@@ -14,7 +14,8 @@ const NEW: u8 = 1;
 const BOTH: u8 = 2;
 
 impl<V: Serde> Serde for Change<V> {
-    /// As Kafka Streams writes it: the last byte says what is there; of both, the length of the new value comes first.
+    /// Uses Kafka Streams' format: the last byte indicates which values are present. If both are, the length of the new
+    /// value comes first.
     fn encode(&self, out: &mut Vec<u8>) -> Result<(), SerdeError> {
         match (&self.new, &self.old) {
             (Some(new), Some(old)) => {

@@ -1,4 +1,5 @@
-//! Joins of a stream with a versioned table where records wait for a while, so that late changes of the table still count.
+//! Stream-table joins with a grace period: records are buffered, so that late updates of the versioned table still
+//! apply.
 
 use crate::{
     error::{Failure, ProcessError},
@@ -9,25 +10,25 @@ use crate::{
 };
 use std::{marker::PhantomData, sync::Arc};
 
-/// What joins one record.
+/// Joins one record.
 type Join = Arc<dyn Fn(Context<'_>, Row<'_>) -> Result<(), ProcessError> + Send + Sync>;
 
 struct GraceJoin<K, V> {
     join: Join,
     grace: i64,
     buffer: StoreId,
-    /// Largest timestamp of a record that has waited, in ms.
+    /// The largest timestamp of a buffered record, in ms.
     stream_time: i64,
-    /// Tells records with equal times and keys apart, in the order in which they came; continues after a restart.
+    /// A sequence number that orders records with equal timestamps and keys by arrival. It continues after a restart.
     next: i64,
     types: PhantomData<fn() -> (K, V)>,
 }
 
 impl<K: Nullable, V: Nullable> GraceJoin<K, V> {
-    /// Joins the records that have waited long enough.
+    /// Joins the records whose grace period has passed.
     fn release(&self, ctx: Context<'_>) -> Result<(), ProcessError> {
         let until = self.stream_time.saturating_sub(self.grace);
-        while let Some(held) = ctx.write_store(self.buffer, |store, _| store.release(until))? {
+        while let Some(held) = ctx.write_store(self.buffer, |store, _| store.buffer_mut()?.release(until))? {
             let unreadable = |cause: SerdeError| Failure::Store { store: ctx.name().clone(), cause: cause.to_string() };
             let key = held.key.split_last_chunk::<8>().map(|(key, _)| key);
             let raw = Raw {
@@ -54,7 +55,7 @@ impl<K: Nullable, V: Nullable> GraceJoin<K, V> {
         let window_end = window_end(row.key::<K>(ctx)?);
         let update =
             Update { new: Some(value), old: None, timestamp: row.timestamp, headers: row.headers.clone(), window_end };
-        ctx.write_store(self.buffer, |store, _| store.hold(row.timestamp, &key, update))
+        ctx.write_store(self.buffer, |store, _| store.buffer_mut()?.hold(row.timestamp, &key, update))
     }
 }
 
@@ -75,7 +76,8 @@ impl<K: Nullable, V: Nullable> Operator for GraceJoin<K, V> {
     }
 }
 
-/// Lets records with keys `K` and values `V` wait in `buffer` until the stream is `grace` ms ahead of them, and then calls `join`.
+/// Buffers records with keys `K` and values `V` in `buffer` until stream time is `grace` ms ahead of them, and then
+/// calls `join`.
 pub(crate) fn grace_join<K: Nullable, V: Nullable>(
     join: impl Fn(Context<'_>, Row<'_>) -> Result<(), ProcessError> + Send + Sync + 'static,
     grace: i64,

@@ -1,6 +1,6 @@
-//! The operators behind the DSL: one type for each thing that Kafka Streams' processors do, with the same results.
+//! The operators that implement the DSL. Each corresponds to a processor of Kafka Streams, and has the same results.
 //!
-//! What follows from Kafka Streams and looks odd is marked "as Kafka Streams".
+//! Behaviour that looks odd but matches Kafka Streams is marked as such in a comment.
 
 pub(crate) mod aggregate;
 pub(crate) mod change;
@@ -18,4 +18,6 @@ pub(crate) mod table;
 pub(crate) mod table_aggregate;
 pub(crate) mod table_join;
 pub(crate) mod table_source;
+pub(crate) mod timestamp;
+pub(crate) mod view;
 pub(crate) mod window_aggregate;

@@ -2,18 +2,17 @@
 
 use super::aggregate::Fold;
 use crate::{
-    dsl::OldValues,
     error::ProcessError,
     headers::Headers,
+    operator::view::OldValues,
     serde::{Nullable, Serde},
-    store::Sessions,
-    task::{Context, Operator, Row},
+    task::{Context, Operator, Row, Sessions},
     topology::{Make, StoreId},
     window::{EmitStrategy, SessionWindow, SessionWindows, Windowed},
 };
 use std::{marker::PhantomData, sync::Arc};
 
-/// Joins the results of two sessions that a record has connected.
+/// Combines the results of two sessions that a record has merged.
 pub(crate) type Merge<K, A> = Arc<dyn Fn(&K, Option<A>, A) -> Option<A> + Send + Sync>;
 
 struct SessionAggregate<K: Nullable, V, A> {
@@ -28,7 +27,7 @@ struct SessionAggregate<K: Nullable, V, A> {
 }
 
 impl<K: Nullable, V: Nullable, A: Serde> SessionAggregate<K, V, A> {
-    /// Sends a change of a session. It has the session's end as its time and no headers, as Kafka Streams.
+    /// Emits a change of a session. As in Kafka Streams, its timestamp is the session's end, and it has no headers.
     #[expect(clippy::ref_option, reason = "changes of tables are sent as `&Option`")]
     fn send(
         &self,
@@ -44,7 +43,7 @@ impl<K: Nullable, V: Nullable, A: Serde> SessionAggregate<K, V, A> {
         ctx.forward(row.with_change(new, self.sends_old.then_some(old)))
     }
 
-    /// At stream time `time`, sessions that end before the result have closed.
+    /// Returns the time before which sessions have closed, at stream time `time`.
     fn closed_at(&self, time: i64) -> i64 {
         time.saturating_sub(self.windows.grace).saturating_sub(self.windows.gap)
     }
@@ -75,7 +74,7 @@ impl<K: Nullable, V: Nullable, A: Serde> SessionAggregate<K, V, A> {
         for (_, value) in &near {
             result = (self.merge)(key, result, value.clone());
         }
-        // Before the store changes: if this panics and the record is skipped, the sessions stay.
+        // Runs before the store changes, so that the sessions survive if it panics and the record is skipped.
         let result = (self.fold.step)(key, row.value::<V>(ctx)?, result);
         let mut windowed = Windowed { key: key.clone(), window: own };
         if merged != own {
@@ -113,7 +112,7 @@ impl<K: Nullable, V: Nullable, A: Serde> Operator for SessionAggregate<K, V, A> 
 
     fn resume(&mut self, ctx: Context<'_>, time: i64) -> Result<(), ProcessError> {
         self.stream_time = time;
-        // The changelog does not say which results were sent.
+        // The changelog does not record which results were emitted.
         self.store
             .close(ctx, time.saturating_sub(self.windows.grace).saturating_sub(self.windows.gap).saturating_sub(1))
             .map(drop)

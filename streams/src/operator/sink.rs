@@ -30,7 +30,7 @@ impl<K: Nullable, V: Nullable> Operator for Sink<K, V> {
     }
 }
 
-/// A sink of one topic, or of the topic that each record asks for.
+/// A sink that writes to one topic, or to a topic chosen for each record.
 pub(crate) fn sink<K: Nullable, V: Nullable>(
     topic_of: Option<TopicOf<K, V>>,
     partitioner: Option<Partitioner<K, V>>,

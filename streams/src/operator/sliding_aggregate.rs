@@ -1,17 +1,17 @@
 //! Aggregates in sliding windows.
 //!
-//! A record at `t` ends a window `[t - d, t]` and begins `[t + 1, t + 1 + d]`; either exists only if records lie in it. So the windows of a key
-//! are all different sets of its records that fit into `d`. A window's own timestamp is that of its latest record, which tells whether it
-//! holds anything behind `t`.
+//! A record at `t` ends the window `[t - d, t]` and starts the window `[t + 1, t + 1 + d]`; each exists only if it
+//! contains records. So the windows of a key are all distinct sets of its records that fit into `d`. A window's
+//! timestamp is that of its latest record, which shows whether it contains anything after `t`.
 
 use super::{aggregate::Fold, window_aggregate::emit_closed};
 use crate::{
-    dsl::OldValues,
     error::ProcessError,
     headers::Headers,
+    operator::view::OldValues,
     serde::{Nullable, Serde},
-    store::{Order, Windows},
-    task::{Context, Operator, Row},
+    store::Order,
+    task::{Context, Operator, Row, Windows},
     topology::{Make, StoreId},
     window::{EmitStrategy, SlidingWindows, TimeWindow, Windowed},
 };
@@ -30,7 +30,7 @@ struct SlidingAggregate<K: Nullable, V, A> {
 /// An aggregate and the timestamp of its latest record.
 type Dated<A> = (Option<A>, i64);
 
-/// The record that is being added, and its key with room for a window.
+/// The record that is being added, and its windowed key, whose window is set for each result.
 struct Adding<'a, 'r, K> {
     ctx: Context<'a>,
     row: Row<'r>,
@@ -77,8 +77,8 @@ impl<K: Nullable, V: Nullable, A: Serde> SlidingAggregate<K, V, A> {
         ctx.forward(row.with_key(&adding.key).with_change(new, self.sends_old.then_some(old)).at(timestamp))
     }
 
-    /// The window behind the record, if other records lie in it already.
-    fn begin_behind(
+    /// Creates the window that starts after the record, if it already contains other records.
+    fn start_window_after(
         &self,
         adding: &mut Adding<'_, '_, K::NonNull>,
         covers: Option<Dated<A>>,
@@ -110,12 +110,12 @@ impl<K: Nullable, V: Nullable, A: Serde> SlidingAggregate<K, V, A> {
         let from = (time - 2 * difference).max(0);
         let found = self.store.range(adding.ctx, &adding.key.key, from, time + 1, Order::Backward)?;
         let starts: Vec<_> = found.iter().map(|(start, ..)| *start).collect();
-        let (mut behind_exists, mut left_exists) = (false, false);
+        let (mut next_exists, mut left_exists) = (false, false);
         let (mut covers, mut before_left, mut previous) = (None, None, None);
         for (start, value, latest) in found {
             let result = (Some(value), latest);
             if start == time + 1 {
-                behind_exists = true;
+                next_exists = true;
             } else if start > left {
                 if covers.is_none() {
                     covers = Some(result.clone());
@@ -125,7 +125,7 @@ impl<K: Nullable, V: Nullable, A: Serde> SlidingAggregate<K, V, A> {
                 left_exists = true;
                 self.update(adding, start, result)?;
                 if latest >= time {
-                    // An earlier record at the same time has made all windows.
+                    // An earlier record with the same timestamp has created all windows.
                     return Ok(());
                 }
                 previous = Some(latest);
@@ -146,10 +146,10 @@ impl<K: Nullable, V: Nullable, A: Serde> SlidingAggregate<K, V, A> {
             let before = if reaches { before_left.map(|(value, _)| (value, time)) } else { None };
             self.update(adding, left, before.unwrap_or_else(|| self.first()))?;
         }
-        if behind_exists { Ok(()) } else { self.begin_behind(adding, covers) }
+        if next_exists { Ok(()) } else { self.start_window_after(adding, covers) }
     }
 
-    /// Records earlier than the difference share the window that begins at 0, since none begins before.
+    /// Records earlier than the time difference share the window that starts at 0, because no window starts before 0.
     fn add_early(&self, adding: &mut Adding<'_, '_, K::NonNull>) -> Result<(), ProcessError> {
         let time = adding.row.timestamp;
         let found = self.store.range(adding.ctx, &adding.key.key, 0, time + 1, Order::Forward)?;
@@ -167,7 +167,7 @@ impl<K: Nullable, V: Nullable, A: Serde> SlidingAggregate<K, V, A> {
         }
         let covers = covers.or_else(|| shared.clone().filter(|(_, latest)| *latest > time));
         if !starts.contains(&(time + 1)) {
-            self.begin_behind(adding, covers)?;
+            self.start_window_after(adding, covers)?;
         }
         if let Some(start) = previous.map(|previous| previous + 1)
             && !starts.contains(&start)
@@ -214,7 +214,7 @@ impl<K: Nullable, V: Nullable, A: Serde> Operator for SlidingAggregate<K, V, A> 
 
     fn resume(&mut self, ctx: Context<'_>, time: i64) -> Result<(), ProcessError> {
         self.stream_time = time;
-        // The changelog does not say which results were sent.
+        // The changelog does not record which results were emitted.
         self.store
             .close(
                 ctx,

@@ -1,9 +1,9 @@
-//! Reads keys and values out of a topic's records.
+//! Deserializes the keys and values of a topic's records.
 
 use crate::{
-    dsl::{Extractor, time_of},
     error::{Failure, ProcessError},
     format::{FormatError, Formats},
+    operator::timestamp::{Extractor, time_of},
     serde::{Nullable, SerdeError, with_window_end},
     task::{Context, Raw, Row, Source, catch_panic},
     topology::Make,
@@ -16,12 +16,12 @@ struct TopicSource<K, V> {
     formats: Formats,
     /// A fatal error while a timestamp was extracted. The record's time is wrong then, so the task must not continue.
     failure: RefCell<Option<FormatError>>,
-    /// For the key, where its partition is checked.
+    /// Holds the serialized key while its partition is checked.
     buffer: RefCell<Vec<u8>>,
     types: PhantomData<fn() -> (K, V)>,
 }
 
-/// A record of a joined topic is not where the records of the other side with its key are sent.
+/// A record of a joined topic is not in the partition to which the other side sends its key.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the record at {topic}-{partition}@{offset} has a key that belongs in partition {expected}, so the join would miss it. Its producer encodes or \
@@ -60,7 +60,7 @@ impl<K: Nullable, V: Nullable> TopicSource<K, V> {
         Err(ctx.user_error(Box::new(Misplaced { topic, partition, offset, expected })).fatal())
     }
 
-    /// What was converted; `None` if it is null or can't be converted.
+    /// The converted value; `None` if it is null or can't be converted.
     fn for_timestamp<T>(&self, converted: Result<Option<T>, FormatError>) -> Option<T> {
         if let Err(error @ FormatError::Fatal(_)) = &converted {
             self.failure.replace(Some(error.clone()));
@@ -75,8 +75,9 @@ impl<K: Nullable, V: Nullable> Source for TopicSource<K, V> {
             return 0;
         }
         if self.extractor.is_none() && self.formats.rows {
-            // A record that was produced just after a commit must find the row, which is captured later. Time never goes back, so the
-            // order of the log decides between a snapshot and a change. A tombstone has the time of the deletion before it.
+            // Uses the commit time, so that a record produced just after a commit finds the row, which is captured
+            // later. Time never decreases, so log order decides between a snapshot and a change. A tombstone has the
+            // time of the preceding deletion.
             let committed = self.for_timestamp(self.formats.commit_time(raw.value));
             let tombstone = (raw.value.is_none() && partition_time >= 0).then_some(partition_time);
             return committed.or(tombstone).unwrap_or(raw.timestamp).max(partition_time);

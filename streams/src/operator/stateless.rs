@@ -18,7 +18,7 @@ where
     }
 }
 
-/// An operator that does `work` for each record.
+/// An operator that calls `work` for each record.
 pub(crate) fn stateless<F>(work: F) -> Make<dyn Operator>
 where
     F: Fn(Context<'_>, Row<'_>) -> Result<(), ProcessError> + Send + Sync + 'static,
@@ -27,7 +27,7 @@ where
     Arc::new(move || Box::new(Stateless(work.clone())))
 }
 
-/// An operator that hands every record on.
+/// An operator that forwards every record.
 pub(crate) fn pass_through() -> Make<dyn Operator> {
     stateless(|ctx, row| ctx.forward(row))
 }

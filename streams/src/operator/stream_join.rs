@@ -1,10 +1,11 @@
-//! Joins of two streams: each side keeps its records for the join window, and looks for partners among the other's.
+//! Stream-stream joins: each side stores its records for the join window, and searches the other side's store for
+//! matches.
 
 use crate::{
     error::ProcessError,
     serde::{Nullable, Serde},
-    store::{JoinSide, Order, Unmatched, Windows},
-    task::{Context, Operator, Row},
+    store::{JoinSide, Order, Unmatched},
+    task::{Context, Operator, Row, Windows},
     topology::{Make, StoreId},
     window::JoinWindows,
 };
@@ -17,7 +18,7 @@ struct Remember<K: Nullable, V: Nullable>(Windows<K::NonNull, V::NonNull>);
 
 impl<K: Nullable, V: Nullable> Operator for Remember<K, V> {
     fn process(&mut self, ctx: Context<'_>, row: Row<'_>) -> Result<(), ProcessError> {
-        // First the join, then the store: a record is not its own partner.
+        // Joins before storing, so that a record does not match itself.
         ctx.forward(row)?;
         let (Some(key), Some(value)) = (row.key::<K>(ctx)?.value(), row.value::<V>(ctx)?.value()) else {
             return Ok(());
@@ -38,15 +39,15 @@ pub(crate) fn remember<K: Nullable, V: Nullable>(store: StoreId) -> Make<dyn Ope
 /// One side of a join, whose own values are `V` and the other's `W`.
 pub(crate) struct SideSettings<V, W, O> {
     pub side: JoinSide,
-    /// As this side sees them.
+    /// The join windows from this side's point of view.
     pub windows: JoinWindows,
-    /// The other side's records.
+    /// The store of the other side's records.
     pub other: StoreId,
-    /// Records without a partner, where either side emits them.
+    /// The store of unmatched records, if either side emits them.
     pub unmatched: Option<StoreId>,
-    /// Whether this side emits them.
+    /// Whether this side emits unmatched records.
     pub is_outer: bool,
-    /// Whether both sides do.
+    /// Whether both sides emit unmatched records.
     pub both_outer: bool,
     pub join: Joiner<V, W, O>,
 }
@@ -67,17 +68,18 @@ impl<K: Nullable, V: Serde, W: Serde, O: 'static> Side<K, V, W, O> {
         ctx.isolated(|| (self.settings.join)(own, other).map_or(Ok(()), |result| ctx.forward(row.with_value(&result))))
     }
 
-    /// Sends what has waited in vain, when a record has moved the time of the join.
+    /// Emits the unmatched records whose window has closed, after the join's stream time has advanced.
     fn emit_unmatched(&self, ctx: Context<'_>, row: Row<'_>, store: StoreId) -> Result<(), ProcessError> {
         let SideSettings { side, windows, both_outer, .. } = self.settings;
         let left = if side == JoinSide::Left { windows } else { windows.mirrored() };
         let (before, after) = (left.before.saturating_add(left.grace), left.after.saturating_add(left.grace));
         let rows = ctx.write_store(store, |store, log| {
+            let store = store.unmatched_mut()?;
             let wait = windows.after.saturating_add(windows.grace);
-            if ctx.watermark().is_none() && store.clock.min_time.saturating_add(wait) >= store.clock.stream_time {
+            if ctx.watermark().is_none() && !store.is_scan_due(wait) {
                 return Ok(Vec::new());
             }
-            store.take_unmatched(log, before, after, both_outer)
+            store.take_closed(log, before, after, both_outer)
         })?;
         rows.iter().try_for_each(|unmatched| self.send_unmatched(ctx, row, store, unmatched))
     }
@@ -111,7 +113,7 @@ impl<K: Nullable, V: Serde, W: Serde, O: 'static> Side<K, V, W, O> {
         for (time, partner, _) in &partners {
             if let Some(store) = unmatched {
                 ctx.serialized(key, |key| {
-                    ctx.write_store(store, |store, log| store.matched(log, side.other(), *time, key))
+                    ctx.write_store(store, |store, log| store.unmatched_mut()?.matched(log, side.other(), *time, key))
                 })?;
             }
             self.send(ctx, row.at(row.timestamp.max(*time)), Some(value), Some(partner))?;
@@ -119,12 +121,12 @@ impl<K: Nullable, V: Serde, W: Serde, O: 'static> Side<K, V, W, O> {
         let (true, Some(store)) = (is_outer && partners.is_empty(), unmatched) else { return Ok(()) };
         // Kafka Streams ignores the grace period here. With a watermark, that would make the result depend on when it advanced.
         let closes = if ctx.watermark().is_some() { to.saturating_add(windows.grace) } else { to };
-        if closes < ctx.read_store(store, |store| Ok(store.clock.stream_time))? {
+        if closes < ctx.read_store(store, |store| Ok(store.unmatched()?.stream_time()))? {
             return self.send(ctx, row, Some(value), None);
         }
         ctx.serialized(key, |key| {
             ctx.serialized(value, |value| {
-                ctx.write_store(store, |store, log| store.add_unmatched(log, side, row.timestamp, key, value))
+                ctx.write_store(store, |store, log| store.unmatched_mut()?.add(log, side, row.timestamp, key, value))
             })
         })
     }
@@ -139,12 +141,13 @@ impl<K: Nullable, V: Nullable, W: Serde, O: 'static> Operator for SideOf<K, V, W
         let mut leads = false;
         if let Some(store) = unmatched {
             leads = ctx.write_store(store, |store, _| {
-                let before = store.clock.stream_time;
-                store.clock.stream_time = ctx.time_after(before, row.timestamp);
+                let store = store.unmatched_mut()?;
+                let before = store.stream_time();
+                store.set_stream_time(ctx.time_after(before, row.timestamp));
                 Ok(if ctx.watermark().is_some() {
-                    store.clock.stream_time > before
+                    store.stream_time() > before
                 } else {
-                    store.clock.stream_time == row.timestamp
+                    store.stream_time() == row.timestamp
                 })
             })?;
         }
@@ -167,7 +170,8 @@ impl<K: Nullable, V: Nullable, W: Serde, O: 'static> Operator for SideOf<K, V, W
     fn advance(&mut self, ctx: Context<'_>) -> Result<bool, ProcessError> {
         let Some(store) = self.0.settings.unmatched else { return Ok(true) };
         ctx.write_store(store, |store, _| {
-            store.clock.stream_time = ctx.advanced_time(store.clock.stream_time);
+            let store = store.unmatched_mut()?;
+            store.set_stream_time(ctx.advanced_time(store.stream_time()));
             Ok(())
         })?;
         self.0.emit_unmatched(ctx, Row::new(&(), &(), -1, Context::no_headers()), store).map(|()| true)

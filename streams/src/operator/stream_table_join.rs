@@ -1,15 +1,15 @@
-//! Joins of a stream with a table, or with a global one. Only the stream's records give results.
+//! Joins of a stream with a table or a global table. Only stream records trigger results.
 
 use crate::{
-    dsl::View,
     error::ProcessError,
+    operator::view::View,
     serde::Nullable,
     task::{Context, Row},
 };
 use std::borrow::Cow;
 
-/// Looks up the table's value for each record, under the key that `key_of` gives. `join` says what comes of a missing one. A versioned table gives
-/// the value of the record's time.
+/// Looks up each record in the table, under the key that `key_of` returns. `join` decides what a missing row produces.
+/// A versioned table returns the value at the record's timestamp.
 pub(crate) fn stream_table_join<K: Nullable, V: Nullable, KT: Clone + 'static, VT: 'static, O: 'static>(
     view: View<KT, VT>,
     key_of: impl for<'a> Fn(&'a K, &'a V::NonNull) -> Option<Cow<'a, KT>> + Send + Sync + 'static,

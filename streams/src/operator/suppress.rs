@@ -1,4 +1,4 @@
-//! Holds back updates of a table until their time has come or the buffer is full.
+//! Buffers table updates until they are due or the buffer is full.
 
 use crate::{
     error::{Failure, ProcessError},
@@ -24,7 +24,8 @@ impl<K: Serde, V: Serde> Suppress<K, V> {
         let read = |bytes: &Option<Vec<u8>>| bytes.as_deref().map(V::decode).transpose();
         let parts = || Ok::<_, StoreError>((K::decode(&held.key)?, read(&held.update.new)?, read(&held.update.old)?));
         let (key, new, old) = ctx.read_store(self.store, |_| parts())?;
-        // Rows of earlier versions have no window end. If they wait for their window, they wait from its end.
+        // Rows of earlier versions have no window end. If they wait for their window to close, their buffer time is the
+        // window end.
         let key = with_window_end(key, held.update.window_end.or(self.settings.wait.is_none().then_some(held.time)));
         if new.is_none() && self.settings.drop_tombstones {
             return Ok(());
@@ -33,12 +34,12 @@ impl<K: Serde, V: Serde> Suppress<K, V> {
     }
 
     fn emit_until(&self, ctx: Context<'_>, until: i64) -> Result<bool, ProcessError> {
-        let held = ctx.write_store(self.store, |store, _| store.release(until))?;
+        let held = ctx.write_store(self.store, |store, _| store.buffer_mut()?.release(until))?;
         held.map_or(Ok(false), |held| self.emit(ctx, &held).map(|()| true))
     }
 
     fn is_over(&self, ctx: Context<'_>) -> Result<Option<(usize, usize)>, ProcessError> {
-        let (records, bytes) = ctx.read_store(self.store, |store| Ok(store.held()))?;
+        let (records, bytes) = ctx.read_store(self.store, |store| Ok(store.buffer()?.size()))?;
         let buffer = self.settings.buffer;
         Ok((records > buffer.records || bytes > buffer.bytes).then_some((records, bytes)))
     }
@@ -55,7 +56,7 @@ impl<K: Serde, V: Serde> Operator for Suppress<K, V> {
                     let (new, old) = (new.map(<[u8]>::to_vec), old.map(<[u8]>::to_vec));
                     let update =
                         Update { new, old, timestamp: row.timestamp, headers: row.headers.clone(), window_end };
-                    ctx.write_store(self.store, |store, _| store.hold(time, key, update))
+                    ctx.write_store(self.store, |store, _| store.buffer_mut()?.hold(time, key, update))
                 })
             })
         })?;
@@ -78,7 +79,7 @@ impl<K: Serde, V: Serde> Operator for Suppress<K, V> {
     }
 }
 
-/// Holds back updates for `wait` ms behind the time that `settings` counts from.
+/// Buffers updates for `wait` ms after the start time that `settings` defines.
 pub(crate) fn suppress<K: Serde, V: Serde>(settings: Suppressed<K>, wait: i64, store: StoreId) -> Make<dyn Operator> {
     std::sync::Arc::new(move || {
         let settings = settings.clone();

@@ -2,22 +2,22 @@
 
 use super::stateless::stateless;
 use crate::{
-    dsl::OldValues,
     error::ProcessError,
+    operator::view::OldValues,
     serde::Serde,
-    store::Table,
-    task::{Context, Operator, Row},
+    task::{Context, Operator, Row, Table},
     topology::{Make, StoreId},
 };
 use std::{marker::PhantomData, sync::Arc};
 
-/// Which rows a filter keeps.
+/// The predicate of a filter.
 pub(crate) type Keep<K, V> = Arc<dyn Fn(&K, &V) -> bool + Send + Sync>;
-/// What becomes of a row.
+/// Maps the value of a row.
 pub(crate) type Map<K, V, R> = Arc<dyn Fn(&K, &V) -> Option<R> + Send + Sync>;
 
-/// Keeps the rows that `keep` accepts; the others become deletions, also those that were never there, as Kafka Streams.
-/// A versioned table forwards repeated tombstones too, because each has its own timestamp in the key's history.
+/// Keeps the rows that `keep` accepts. As in Kafka Streams, the others become deletions, even if they never existed
+/// downstream. A versioned table forwards repeated tombstones too, because each has its own timestamp in the key's
+/// history.
 pub(crate) fn filter<K: 'static, V: 'static>(
     keep: Keep<K, V>,
     old_values: Arc<OldValues>,

@@ -1,17 +1,17 @@
-//! Aggregates over a table: a change takes the old value out of one group and adds the new one to another.
+//! Table aggregations: a change subtracts the old value from one group and adds the new one to another.
 
 use super::{aggregate::Fold, change::Change, stateless::stateless};
 use crate::{
-    dsl::OldValues,
     error::ProcessError,
+    operator::view::OldValues,
     serde::{Nullable, Serde},
-    store::Table,
-    task::{Context, Operator, Row},
+    task::{Context, Operator, Row, Table},
     topology::{Make, StoreId},
 };
 use std::sync::Arc;
 
-/// Maps a change to the groups that it concerns: one record if old and new value are in the same, else one for each, the old first.
+/// Maps a change to the groups that it affects: one record if the old and the new value are in the same group,
+/// otherwise one for each, the old value first.
 pub(crate) fn regroup<K: 'static, V: 'static, K2: Nullable, V2: Nullable>(
     map: impl Fn(&K, &V) -> (K2, V2) + Send + Sync + 'static,
 ) -> Make<dyn Operator> {
@@ -44,7 +44,7 @@ pub(crate) fn regroup<K: 'static, V: 'static, K2: Nullable, V2: Nullable>(
     })
 }
 
-/// Takes a value out of an aggregate.
+/// Subtracts a value from an aggregate.
 pub(crate) type Subtract<K, V, A> = Arc<dyn Fn(&K, &V, A) -> Option<A> + Send + Sync>;
 
 struct TableAggregate<K, V, A> {

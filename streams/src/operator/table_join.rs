@@ -1,14 +1,15 @@
-//! Joins of two tables with equal keys: a change of either side gives a change of the result.
+//! Joins of two tables with equal keys: a change on either side updates the result.
 
 use super::{stateless::stateless, stream_join::Joiner};
 use crate::{
-    dsl::{OldValues, View},
+    operator::{view::OldValues, view::View},
     task::Operator,
     topology::Make,
 };
 use std::sync::Arc;
 
-/// One side of a join, whose own values are `V` and the other's `W`. With `needs_other` there is no result without a row there.
+/// One side of a join, whose own values are `V` and the other's `W`. With `needs_other`, a result requires a row in the
+/// other table.
 pub(crate) fn table_join_side<K: 'static, V: 'static, W: 'static, O: 'static>(
     other: View<K, W>,
     join: Joiner<V, W, O>,

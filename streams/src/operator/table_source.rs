@@ -1,11 +1,11 @@
 //! Turns a stream of updates into a table.
 
 use crate::{
-    dsl::OldValues,
     error::ProcessError,
+    operator::view::OldValues,
     serde::Nullable,
-    store::{Table, Versions, Written},
-    task::{Context, Operator, Row},
+    store::Written,
+    task::{Context, Operator, Row, Table, Versions},
     topology::{Make, StoreId, StoreKind},
 };
 use std::{marker::PhantomData, sync::Arc};
@@ -57,7 +57,7 @@ impl<K: Nullable, V: Nullable> Operator for TableSource<K, V> {
     }
 }
 
-/// A table of records with keys `K` and values `V`, kept in `store` if anybody looks into it.
+/// A table of records with keys `K` and values `V`, materialized in `store` if any operator reads it.
 pub(crate) fn table_source<K: Nullable, V: Nullable>(
     store: StoreId,
     kind: StoreKind,

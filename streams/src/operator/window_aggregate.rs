@@ -2,12 +2,11 @@
 
 use super::aggregate::Fold;
 use crate::{
-    dsl::OldValues,
     error::ProcessError,
     headers::Headers,
+    operator::view::OldValues,
     serde::{Nullable, Serde},
-    store::Windows,
-    task::{Context, Operator, Row},
+    task::{Context, Operator, Row, Windows},
     topology::{Make, StoreId},
     window::{EmitStrategy, TimeWindow, TimeWindows, Windowed},
 };
@@ -19,7 +18,8 @@ struct WindowAggregate<K: Nullable, V, A> {
     fold: Fold<K::NonNull, V, A>,
     emit: EmitStrategy,
     sends_old: bool,
-    /// The watermark, or without one the largest timestamp that came to this operator; windows close by it.
+    /// The time by which windows close: the watermark, or without one the largest timestamp that this operator has
+    /// seen.
     stream_time: i64,
     types: PhantomData<fn() -> K>,
 }
@@ -88,7 +88,7 @@ impl<K: Nullable, V: Nullable, A: Serde> Operator for WindowAggregate<K, V, A> {
 
     fn resume(&mut self, ctx: Context<'_>, time: i64) -> Result<(), ProcessError> {
         self.stream_time = time;
-        // The changelog does not say which results were sent.
+        // The changelog does not record which results were emitted.
         self.store.close(ctx, time.saturating_sub(self.windows.grace).saturating_sub(self.windows.size)).map(drop)
     }
 }

@@ -1,4 +1,4 @@
-//! Takes the partial matches of a key one record further. Pure.
+//! The pure state machine that advances a key's partial matches by one record.
 
 use super::{
     AfterMatch, Link, Match, Pattern, Step,
@@ -15,7 +15,8 @@ pub(super) struct Partial {
     pub count: u32,
     /// Whether the record directly after the last one has been seen.
     pub has_passed: bool,
-    /// Steps that can't take its next record: `until` has ended them, or another partial match has taken that branch.
+    /// Steps that can't accept the next record, because `until` has ended them or another partial match has taken that
+    /// branch.
     pub closed: Vec<u16>,
     pub runs: Vec<Run>,
     /// Timestamps of its first and last record, in ms.
@@ -86,18 +87,18 @@ impl<V: Clone> Partials<V> {
     }
 }
 
-/// What a record or the passing of time has brought about.
+/// The effects of a record or of the passing of time.
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
     pub matches: Vec<Partial>,
     pub timed_out: Vec<Partial>,
     /// Partial matches that were dropped because the key has too many.
     pub evicted: usize,
-    /// Whether the record fits the first step but was not allowed to start a match.
+    /// Whether the record matches the first step but was not allowed to start a match.
     pub is_rejected: bool,
 }
 
-/// What becomes of a partial match.
+/// The outcome for one partial match.
 enum Fate {
     Stays,
     TimesOut,
@@ -134,7 +135,7 @@ impl<V: Clone> Pattern<V> {
         self.steps.iter().map(|step| step.name.clone()).collect()
     }
 
-    /// Shows a record to the partial matches of its key. It begins a new one only if it `may_start`.
+    /// Applies a record to the partial matches of its key. It starts a new one only if `may_start` is set.
     pub(super) fn advance(
         &self,
         partials: &mut Partials<V>,
@@ -163,7 +164,8 @@ impl<V: Clone> Pattern<V> {
         outcome
     }
 
-    /// Takes out the partial matches whose time is over at `now`; those that only had to wait for it are matches.
+    /// Removes the partial matches whose time limit has passed at `now`. Those that were only waiting for it become
+    /// matches.
     pub(super) fn expire(&self, partials: &mut Partials<V>, now: i64) -> Outcome {
         let mut outcome = Outcome::default();
         let Some(within) = self.within else { return outcome };
@@ -218,31 +220,31 @@ impl<V: Clone> Pattern<V> {
     }
 
     fn is_full(&self, one: &Partial) -> bool {
-        self.steps.get(one.step).is_some_and(|step| one.count >= step.least)
+        self.steps.get(one.step).is_some_and(|step| one.count >= step.min_count)
     }
 
-    /// Whether all records are there, and only an absence is still to be proved.
+    /// Whether all records have matched, and only an absence remains to be confirmed.
     fn only_waits(&self, one: &Partial) -> bool {
         self.is_full(one)
             && self.ends_by_time()
-            && self.steps.iter().skip(one.step + 1).all(|step| step.is_absence || step.least == 0)
+            && self.steps.iter().skip(one.step + 1).all(|step| step.is_absence || step.min_count == 0)
     }
 
     /// Whether it is a match. Optional steps at the end don't keep a match open; an absence does.
     fn is_complete(&self, one: &Partial) -> bool {
-        self.is_full(one) && self.steps.iter().skip(one.step + 1).all(|step| !step.is_absence && step.least == 0)
+        self.is_full(one) && self.steps.iter().skip(one.step + 1).all(|step| !step.is_absence && step.min_count == 0)
     }
 
-    /// The fate of a partial match that has just taken a record.
+    /// The outcome for a partial match that has just accepted a record.
     fn with_fate(&self, one: Partial) -> (Partial, Fate) {
         let continues =
-            one.step + 1 < self.steps.len() || self.steps.get(one.step).is_some_and(|step| one.count < step.most);
+            one.step + 1 < self.steps.len() || self.steps.get(one.step).is_some_and(|step| one.count < step.max_count);
         let fate = if self.is_complete(&one) { Fate::Matches { continues } } else { Fate::Stays };
         (one, fate)
     }
 
-    /// Adds what the record makes of `one` to `next`: the record in a later step, in the current step, and skipped. Where matches share no
-    /// records, only the first of these counts.
+    /// Adds the successors of `one` to `next`: with the record in a later step, in the current step, and skipped. If
+    /// matches may not share records, only the first of these applies.
     fn step_on(
         &self,
         mut one: Partial,
@@ -255,9 +257,9 @@ impl<V: Clone> Pattern<V> {
         }
         let Some(current) = self.steps.get(one.step) else { return };
         let branches = !matches!(self.after_match, AfterMatch::SkipPastLastEvent | AfterMatch::SkipToNext);
-        // Whether a later record can still take the match further, if it skips this one.
+        // Whether a later record can still continue the match if this one is skipped.
         let mut can_wait = self.only_waits(&one);
-        if one.count >= current.least {
+        if one.count >= current.min_count {
             for (at, step) in self.steps.iter().enumerate().skip(one.step + 1) {
                 let is_open = (step.link == Link::Relaxed || !one.has_passed) && !one.is_closed(at);
                 if is_open && step.fits(value, seen) {
@@ -272,14 +274,14 @@ impl<V: Clone> Pattern<V> {
                 }
                 if !step.is_absence {
                     can_wait |= step.link == Link::Relaxed && !one.is_closed(at);
-                    if step.least > 0 {
+                    if step.min_count > 0 {
                         break;
                     }
                 }
             }
         }
         let is_interrupted = current.is_consecutive && one.has_passed;
-        if one.count < current.most && !is_interrupted && !one.is_closed(one.step) {
+        if one.count < current.max_count && !is_interrupted && !one.is_closed(one.step) {
             if current.is_ended_by(value, seen) {
                 one.closed.push(one.step as u16);
             } else if (current.condition)(value, seen) {
@@ -304,7 +306,7 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
-    /// Feeds letters, one a second, and gives the matches as words.
+    /// Feeds one character per second, and returns the matches as strings.
     fn find(pattern: &Pattern<char>, letters: &str) -> Vec<String> {
         let (mut partials, names, mut found) = (Partials::new(0), pattern.names(), Vec::new());
         for (time, letter) in (0..).step_by(1000).zip(letters.chars()) {
@@ -315,7 +317,7 @@ mod tests {
         found
     }
 
-    /// A step that takes any of these letters.
+    /// A step that matches any of these characters.
     fn any(letters: &'static str) -> impl Fn(&char, &Match<char>) -> bool + Send + Sync + 'static {
         move |letter, _| letters.contains(*letter)
     }
@@ -351,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_strict_step_ends_no_match_that_can_go_on_in_another_way() {
+    fn a_strict_step_keeps_matches_that_can_continue_otherwise() {
         let begin = || Pattern::begin("s", is('s'));
         let repeated = begin().followed_by("a", is('a')).one_or_more().next("b", is('b'));
         assert_eq!([find(&repeated, "saxab"), find(&repeated, "saxb")], [vec!["saab"], vec![]]);

@@ -1,4 +1,4 @@
-//! What has matched: the records of each step.
+//! A match: the records of each step.
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
@@ -30,7 +30,7 @@ impl<V> Match<V> {
         runs.flat_map(|run| self.records.range(run.first..=run.last).map(|(_, value)| (run.step, value)))
     }
 
-    /// The number of a step; one that no step has if the name is unknown.
+    /// The index of a step, or an unused index if the name is unknown.
     fn number(&self, step: &str) -> usize {
         self.names.iter().position(|name| &**name == step).unwrap_or(usize::MAX)
     }

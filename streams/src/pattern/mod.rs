@@ -1,4 +1,4 @@
-//! Complex events: finds sequences among the records of each key. [`Pattern`] has the rules.
+//! Complex event processing: finds sequences among the records of each key. [`Pattern`] documents the rules.
 
 mod machine;
 mod matched;
@@ -20,7 +20,7 @@ type Condition<V> = Arc<dyn Fn(&V, &Match<V>) -> bool + Send + Sync>;
 enum Link {
     /// Directly.
     Strict,
-    /// With others between.
+    /// With any other records in between.
     Relaxed,
 }
 
@@ -28,10 +28,10 @@ struct Step<V> {
     name: Arc<str>,
     condition: Condition<V>,
     link: Link,
-    /// Whether the step's record must not come.
+    /// Whether the step's record must not occur.
     is_absence: bool,
-    least: u32,
-    most: u32,
+    min_count: u32,
+    max_count: u32,
     /// Whether records of a repeated step must follow each other directly.
     is_consecutive: bool,
     until: Option<Condition<V>>,
@@ -79,14 +79,16 @@ pub enum AfterMatch {
 /// - Records are matched in the order of their timestamps. Each waits until stream time, less [`Pattern::with_grace`], has reached it;
 ///   behind a repartition topic, stream time is the watermark. Records with equal timestamps keep the order of their arrival.
 /// - With a grace period, a record that arrives after its turn is late and is dropped.
-/// - Without one, it is matched at once. It neither continues nor ends a partial match that has a later record. If the pattern ends with
-///   an absence, it is late as a first record once its `within` is over or a later record of its key, perhaps the forbidden one, has passed.
+/// - Without a grace period, it is matched at once. It neither continues nor ends a partial match that has a later
+///   record. If the pattern ends with an absence, the record is too late to start a match once its `within` has passed,
+///   or once a later record of its key, which may be the forbidden one, has been processed.
 ///
 /// # What matches
-/// - Each record that fits the first step begins a partial match. `next` wants its record directly after the one before; `followed_by` skips
-///   records that don't fit, and takes the first that does.
-/// - `not_next` and `not_followed_by` end a partial match when their record comes; the first looks at one record, the second at all until the next
-///   step. `not_followed_by` as the last step waits for the time of `within` to pass.
+/// - Each record that matches the first step starts a partial match. `next` requires its record directly after the
+///   previous one; `followed_by` skips records that don't match, and takes the first that does.
+/// - `not_next` and `not_followed_by` end a partial match when their record occurs. The first checks one record, the
+///   second all records until the next step. As the last step, `not_followed_by` waits for the time of `within` to
+///   pass.
 /// - `within` counts from the first record. A record exactly that much later still belongs to the match.
 /// - By default no record is in two matches. A repeated step takes records until the next step's record comes, and a record that fits both
 ///   goes to the next step. If the last step is repeated, the match ends with the fewest records.
@@ -101,11 +103,11 @@ pub struct Pattern<V> {
     mistake: Option<TopologyError>,
 }
 
-/// Partial matches that a key can have before the oldest is dropped.
+/// The default limit of partial matches per key, beyond which the oldest is dropped.
 const MAX_PARTIAL: usize = 1_000;
 
 impl<V> Pattern<V> {
-    /// The first step. Conditions get the value, and what has matched before it.
+    /// The first step. A condition receives the value and the partial match so far.
     pub fn begin(name: &str, condition: impl Fn(&V, &Match<V>) -> bool + Send + Sync + 'static) -> Self {
         let empty = Self {
             steps: Vec::new(),
@@ -125,30 +127,30 @@ impl<V> Pattern<V> {
             condition,
             link,
             is_absence,
-            least: count,
-            most: count,
+            min_count: count,
+            max_count: count,
             is_consecutive: false,
             until: None,
         });
         self
     }
 
-    /// The next record must fit.
+    /// The next record must match.
     pub fn next(self, name: &str, condition: impl Fn(&V, &Match<V>) -> bool + Send + Sync + 'static) -> Self {
         self.step(name, Arc::new(condition), Link::Strict, false)
     }
 
-    /// A later record must fit; others may come between.
+    /// A later record must match; other records may occur in between.
     pub fn followed_by(self, name: &str, condition: impl Fn(&V, &Match<V>) -> bool + Send + Sync + 'static) -> Self {
         self.step(name, Arc::new(condition), Link::Relaxed, false)
     }
 
-    /// The next record must not fit.
+    /// The next record must not match.
     pub fn not_next(self, name: &str, condition: impl Fn(&V, &Match<V>) -> bool + Send + Sync + 'static) -> Self {
         self.step(name, Arc::new(condition), Link::Strict, true)
     }
 
-    /// No record may fit until the next step's, or until the time of `within` has passed.
+    /// No record may match until the next step's record, or until the time of `within` has passed.
     pub fn not_followed_by(
         self,
         name: &str,
@@ -161,7 +163,7 @@ impl<V> Pattern<V> {
     pub fn times(mut self, count: impl Into<Times>) -> Self {
         let Times(range) = count.into();
         if let Some(step) = self.steps.last_mut() {
-            (step.least, step.most) = (*range.start(), *range.end());
+            (step.min_count, step.max_count) = (*range.start(), *range.end());
             if step.is_absence || range.is_empty() || *range.end() == 0 {
                 self.mistake = Some(TopologyError::Unsupported(format!(
                     "the step `{}` of a pattern can't be repeated {range:?} times",
@@ -191,7 +193,7 @@ impl<V> Pattern<V> {
         self
     }
 
-    /// The last step, which is repeated, takes no more records once one fits `condition`. That record may belong to the next step.
+    /// Ends the repetition of the last step once a record matches `condition`. That record may belong to the next step.
     pub fn until(mut self, condition: impl Fn(&V, &Match<V>) -> bool + Send + Sync + 'static) -> Self {
         if let Some(step) = self.steps.last_mut() {
             step.until = Some(Arc::new(condition));
@@ -217,8 +219,8 @@ impl<V> Pattern<V> {
     }
 
     /// How many partial matches a key can have before the oldest is dropped; 1000 unless set.
-    pub fn with_max_partial_matches(mut self, most: usize) -> Self {
-        self.max_partial = most.max(1);
+    pub fn with_max_partial_matches(mut self, max_count: usize) -> Self {
+        self.max_partial = max_count.max(1);
         self
     }
 
@@ -227,10 +229,10 @@ impl<V> Pattern<V> {
             return Err(mistake.clone());
         }
         let problem = |text: &str| Err(TopologyError::Unsupported(format!("a pattern {text}")));
-        if self.steps.first().is_some_and(|step| step.is_absence || step.least == 0) {
+        if self.steps.first().is_some_and(|step| step.is_absence || step.min_count == 0) {
             return problem("can't begin with a step that may be missing");
         }
-        if let Some(step) = self.steps.iter().find(|step| step.until.is_some() && step.most <= 1) {
+        if let Some(step) = self.steps.iter().find(|step| step.until.is_some() && step.max_count <= 1) {
             return problem(&format!(
                 "has `until` on the step `{}`, which is not repeated: add `times` or `one_or_more`",
                 step.name

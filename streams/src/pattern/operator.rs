@@ -1,4 +1,4 @@
-//! Sorts records by timestamp up to stream time, matches them, and ends partial matches whose time is over.
+//! Sorts records by timestamp up to stream time, matches them, and expires partial matches.
 
 use super::{
     Match, Pattern,
@@ -15,18 +15,18 @@ use crate::{
 };
 use std::{collections::HashMap, marker::PhantomData, sync::Arc};
 
-/// First byte of the rows of records that wait for their turn.
+/// The first key byte of buffered records.
 const WAITING: u8 = b'q';
-/// First byte of the rows of timers.
+/// The first key byte of timers.
 const TIMER: u8 = b't';
 /// Records and timers that one advance of the watermark handles before the task can send and commit.
 const BATCH: usize = 2_000;
 /// The state of a key with more records than this stays decoded.
 const CACHED_FROM: usize = 16;
-/// Most keys whose state stays decoded.
-const MOST_CACHED: usize = 64;
+/// The maximum number of keys whose state stays decoded.
+const MAX_CACHED: usize = 64;
 
-/// Makes a result of a key and a match.
+/// Creates a result from a key and a match.
 pub(crate) type Select<K, V, R> = Arc<dyn Fn(&K, &Match<V>) -> R + Send + Sync>;
 
 struct Detect<K: Nullable, V: Nullable, R> {
@@ -38,9 +38,9 @@ struct Detect<K: Nullable, V: Nullable, R> {
     stream_time: i64,
     waiting: Queue,
     timers: Queue,
-    /// Orders waiting records with equal timestamps; it ascends over restarts too.
+    /// Orders buffered records with equal timestamps. It keeps increasing across restarts.
     sequence: i64,
-    /// Copies of what the store has for keys in a burst.
+    /// The decoded state of keys that receive a burst of records.
     cache: HashMap<Vec<u8>, KeyState<V::NonNull>>,
     types: PhantomData<fn() -> (K, V)>,
 }
@@ -54,12 +54,13 @@ impl<K: Nullable, V: Nullable, R: 'static> Detect<K, V, R> {
     fn load(&mut self, ctx: Context<'_>, key: &[u8]) -> Result<KeyState<V::NonNull>, ProcessError> {
         match self.cache.remove(key) {
             Some(state) => Ok(state),
-            // Ids are not used again, so a changelog that a crash cut short never pairs a partial match with other records.
+            // Ids are never reused, so a changelog that a crash truncated never pairs a partial match with the wrong
+            // records.
             None => ctx.read_store(self.store, |store| KeyState::load(store, key, (ctx.now().max(0) as u64) << 16)),
         }
     }
 
-    /// When stream time next ends something in `state`.
+    /// The next stream time at which something in `state` expires.
     fn deadline(&self, ctx: Context<'_>, state: &KeyState<V::NonNull>) -> Option<i64> {
         let pattern = &self.pattern;
         // Otherwise one key may lag far behind the others, and only its own records end its partial matches.
@@ -107,7 +108,7 @@ impl<K: Nullable, V: Nullable, R: 'static> Detect<K, V, R> {
             state.save(store, key, row.timestamp)
         })?;
         if state.partials.records.len() > CACHED_FROM {
-            if self.cache.len() >= MOST_CACHED {
+            if self.cache.len() >= MAX_CACHED {
                 self.cache.clear();
             }
             self.cache.insert(key.to_vec(), state);
@@ -115,7 +116,7 @@ impl<K: Nullable, V: Nullable, R: 'static> Detect<K, V, R> {
         Ok(())
     }
 
-    /// Shows a record to the partial matches of its key. Timers before `now` may have fired.
+    /// Applies a record to the partial matches of its key. Timers before `now` may have fired.
     fn apply(&mut self, ctx: Context<'_>, row: Row<'_>, key: &[u8], now: i64) -> Result<(), ProcessError> {
         let (Some(value), time) = (row.value::<V>(ctx)?.value(), row.timestamp) else { return Ok(()) };
         let mut state = self.load(ctx, key)?;
@@ -133,7 +134,7 @@ impl<K: Nullable, V: Nullable, R: 'static> Detect<K, V, R> {
         self.finish(ctx, row, key, state, outcome)
     }
 
-    /// Ends the partial matches of a key whose time is over at `now`.
+    /// Ends the partial matches of a key that have expired at `now`.
     fn fire(&mut self, ctx: Context<'_>, timer: &Due, now: i64) -> Result<(), ProcessError> {
         let mut state = self.load(ctx, &timer.name)?;
         state.timer.take_if(|due| *due < now);
@@ -168,9 +169,10 @@ impl<K: Nullable, V: Nullable, R: 'static> Detect<K, V, R> {
         ctx.buffered(raw, || self.apply(ctx, Row::new(&key, &value, due.time, &update.headers), bytes, due.time))
     }
 
-    /// Matches the waiting records up to `until`, then fires the timers before it. Returns false after `most` of them, if more are due.
-    fn drain(&mut self, ctx: Context<'_>, until: i64, most: usize) -> Result<bool, ProcessError> {
-        for _ in 0..most {
+    /// Matches the buffered records up to `until`, then fires the timers before it. Returns false after `limit` of
+    /// them, if more are due.
+    fn drain(&mut self, ctx: Context<'_>, until: i64, limit: usize) -> Result<bool, ProcessError> {
+        for _ in 0..limit {
             if let Some(due) = ctx.write_store(self.store, |store, _| self.waiting.pop(store, until))? {
                 self.release(ctx, &due)?;
                 continue;
@@ -223,7 +225,8 @@ impl<K: Nullable, V: Nullable, R: 'static> Operator for Detect<K, V, R> {
     }
 }
 
-/// An operator that forwards what `select` makes of each match, and `timed_out` of each partial match whose time is over.
+/// An operator that forwards the result of `select` for each match, and that of `timed_out` for each expired partial
+/// match.
 pub(crate) fn detect<K: Nullable, V: Nullable, R: 'static>(
     pattern: Pattern<V::NonNull>,
     store: StoreId,

@@ -1,4 +1,4 @@
-//! Rows of a pattern's store that become due at a time: records that wait for their turn, and timers of keys.
+//! Time-ordered queues in a pattern's store: buffered records, and the timers of keys.
 
 use crate::store::{Order, StateStore, StoreError};
 
@@ -10,7 +10,7 @@ pub(super) struct Due {
     pub value: Vec<u8>,
 }
 
-/// The rows with one first byte, which a time and a name follow.
+/// The rows whose keys consist of one prefix byte, a time and a name.
 pub(super) struct Queue {
     prefix: u8,
     /// No row sorts before this key; `None` if there is no row. Scans start here, so they do not step over tombstones.
@@ -35,23 +35,23 @@ impl Queue {
         timestamp: i64,
     ) -> Result<(), StoreError> {
         let key = [&[self.prefix], time.max(0).to_be_bytes().as_slice(), name].concat();
-        store.put_deferred(&key, Some(value), timestamp)?;
+        store.key_values_mut()?.put_deferred(&key, Some(value), timestamp)?;
         if self.first.as_ref().is_none_or(|first| key < *first) {
             self.first = Some(key);
         }
         Ok(())
     }
 
-    /// Takes out the first row, if its time is at most `until`.
+    /// Removes and returns the first row, if its time is at most `until`.
     pub(super) fn pop(&mut self, store: &mut StateStore, until: i64) -> Result<Option<Due>, StoreError> {
         let Some(from) = self.first.take_if(|first| time_of(first) <= until) else { return Ok(None) };
         let mut value = Vec::new();
-        store.range(&from, Some(&[self.prefix + 1]), Order::Forward, &mut |key, row| {
+        store.rows().range(&from, Some(&[self.prefix + 1]), Order::Forward, &mut |key, row| {
             (self.first, value) = (Some(key.to_vec()), row.value().to_vec());
             Ok(false)
         })?;
         let Some(key) = self.first.as_ref().filter(|key| time_of(key) <= until) else { return Ok(None) };
-        store.put_deferred(key, None, until)?;
+        store.key_values_mut()?.put_deferred(key, None, until)?;
         Ok(Some(Due { time: time_of(key), name: key.get(9..).unwrap_or_default().to_vec(), value }))
     }
 }

@@ -20,9 +20,10 @@ const RECORD: u8 = b'e';
 const PAGE: u8 = b'j';
 /// First byte of a key's own row: its times and its first page.
 const HEAD: u8 = b'k';
-/// How a head starts. One of an earlier version starts with the number of a step, and has the records inside its partial matches.
+/// The prefix of a head row. In the earlier format a head starts with a step index, and has the records inside its
+/// partial matches.
 const FORMAT: [u8; 2] = [0xff, 1];
-/// A page takes no further partial match beyond this size.
+/// A page accepts no further partial match beyond this size.
 const PAGE_BYTES: usize = 128 * 1024;
 
 impl From<TryGetError> for StoreError {
@@ -31,14 +32,14 @@ impl From<TryGetError> for StoreError {
     }
 }
 
-/// What the store has of one key.
+/// The stored state of one key.
 pub(super) struct KeyState<V> {
     pub partials: Partials<V>,
     /// Largest timestamp of the key's records in ms, where the pattern needs it.
     pub latest: Option<i64>,
     /// When the key's timer is due, in ms.
     pub timer: Option<i64>,
-    /// What the key's bytes omit.
+    /// The window end, which the serialized key omits.
     pub window_end: Option<i64>,
     /// Records from this id on have no row yet.
     unsaved_from: u64,
@@ -55,7 +56,7 @@ impl<V: Serde> KeyState<V> {
     pub(super) fn load(store: &StateStore, key: &[u8], first_id: u64) -> Result<Self, StoreError> {
         let partials = Partials::new(first_id);
         let mut state = Self { partials, latest: None, timer: None, window_end: None, unsaved_from: 0, pages: 0 };
-        let Some(head) = store.get(&[&[HEAD], key].concat())? else { return Ok(state) };
+        let Some(head) = store.rows().get(&[&[HEAD], key].concat())? else { return Ok(state) };
         let Some(mut head) = head.value().strip_prefix(&FORMAT) else {
             state.pages = 1;
             read_earlier_format(head.value(), &mut state.partials)?;
@@ -69,13 +70,13 @@ impl<V: Serde> KeyState<V> {
         *next_id = state.unsaved_from;
         read_page(head, list)?;
         for number in 1..state.pages {
-            if let Some(page) = store.get(&row(PAGE, key, number))? {
+            if let Some(page) = store.rows().get(&row(PAGE, key, number))? {
                 read_page(page.value(), list)?;
             }
         }
         let first = list.iter().flat_map(|one| &one.runs).map(|run| run.first).min().unwrap_or(*next_id);
         let records = Arc::make_mut(records);
-        store.range(
+        store.rows().range(
             &row(RECORD, key, first),
             Some(&row(RECORD, key, *next_id)),
             Order::Forward,
@@ -90,18 +91,18 @@ impl<V: Serde> KeyState<V> {
     /// Writes what has changed, and removes what is no longer needed.
     pub(super) fn save(&mut self, store: &mut StateStore, key: &[u8], timestamp: i64) -> Result<(), StoreError> {
         for id in self.partials.remove_unused().into_iter().filter(|id| *id < self.unsaved_from) {
-            store.put_deferred(&row(RECORD, key, id), None, timestamp)?;
+            store.key_values_mut()?.put_deferred(&row(RECORD, key, id), None, timestamp)?;
         }
         for (id, value) in self.partials.records.range(self.unsaved_from..) {
             let mut bytes = Vec::new();
             value.encode(&mut bytes)?;
-            store.put_deferred(&row(RECORD, key, *id), Some(&bytes), timestamp)?;
+            store.key_values_mut()?.put_deferred(&row(RECORD, key, *id), Some(&bytes), timestamp)?;
         }
         self.unsaved_from = self.partials.next_id;
         let pages = self.to_pages();
         for number in 0..self.pages.max(pages.len() as u64) {
             let at = if number == 0 { [&[HEAD], key].concat() } else { row(PAGE, key, number) };
-            store.put_deferred(&at, pages.get(number as usize).map(Vec::as_slice), timestamp)?;
+            store.key_values_mut()?.put_deferred(&at, pages.get(number as usize).map(Vec::as_slice), timestamp)?;
         }
         self.pages = pages.len() as u64;
         Ok(())
@@ -178,8 +179,8 @@ fn read_page(mut bytes: &[u8], list: &mut Vec<Partial>) -> Result<(), StoreError
     Ok(())
 }
 
-/// The earlier format does not say which records are shared. All first records get their ids before the others, so a match with several
-/// records still discards the partial matches that began during it.
+/// The earlier format does not record which records are shared. All first records get their ids before the others, so a
+/// match with several records still discards the partial matches that began during it.
 fn read_earlier_format<V: Serde>(mut bytes: &[u8], partials: &mut Partials<V>) -> Result<(), StoreError> {
     let mut values = Vec::new();
     while !bytes.is_empty() {
@@ -206,7 +207,7 @@ fn read_earlier_format<V: Serde>(mut bytes: &[u8], partials: &mut Partials<V>) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Materialized, MemoryStore, Pattern, task::Outputs, topology::StoreKind};
+    use crate::{Materialized, MemoryStore, Pattern, outputs::Outputs, topology::StoreKind};
 
     fn store() -> StateStore {
         StateStore::open(
@@ -229,7 +230,7 @@ mod tests {
             b"a1",
         ]
         .concat();
-        store.put(&mut Outputs::default(), b"kkey", Some(&stored.repeat(2)), 5).unwrap();
+        store.rows_mut().put(&mut Outputs::default(), b"kkey", Some(&stored.repeat(2)), 5).unwrap();
         KeyState::<String>::load(&store, b"key", 70).unwrap().save(&mut store, b"key", 5).unwrap();
         let mut state = KeyState::<String>::load(&store, b"key", 0).unwrap();
         let pattern = Pattern::begin("a", |_: &String, _| false).followed_by("b", |_, _| true);
@@ -240,7 +241,7 @@ mod tests {
             .collect();
         assert_eq!(found, ["a1b"]);
         state.save(&mut store, b"key", 6).unwrap();
-        store.range(&[], None, Order::Forward, &mut |key, _| panic!("{key:?} is left")).unwrap();
+        store.rows().range(&[], None, Order::Forward, &mut |key, _| panic!("{key:?} is left")).unwrap();
     }
 
     #[test]

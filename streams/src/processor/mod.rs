@@ -1,4 +1,4 @@
-//! The processor API: operators of the application's own, with stores and timers.
+//! The processor API: custom operators with stores and timers.
 
 mod stores;
 
@@ -71,9 +71,10 @@ impl<'a, K, V> Record<'a, K, V> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Timer(usize);
 
-/// An operator of the application's own: takes keys `K` and values `V`, and forwards keys `K2` and values `V2`. Each task has one of its own.
+/// A custom operator that receives keys `K` and values `V`, and forwards keys `K2` and values `V2`. Each task has its
+/// own instance.
 ///
-/// An error or a panic fails the task, unless `processing.exception.handler` says to skip the record.
+/// An error or a panic fails the task, unless `processing.exception.handler` is set to skip the record.
 ///
 /// ```
 /// use levada_streams::{BoxError, Processor, ProcessorContext, Record, StoreBuilder, StreamsBuilder};
@@ -112,14 +113,14 @@ pub trait Processor<K, V, K2, V2>: Send + 'static {
     /// Called for each record.
     fn process(&mut self, ctx: ProcessorContext<'_, K2, V2>, record: Record<'_, K, V>) -> Result<(), BoxError>;
 
-    /// Called when a timer is due; `time` is in ms on the timer's clock. Ticks that were missed are one call.
+    /// Called when a timer is due; `time` is in ms on the timer's clock. Missed ticks are combined into one call.
     fn punctuate(&mut self, ctx: ProcessorContext<'_, K2, V2>, timer: Timer, time: i64) -> Result<(), BoxError> {
         let _ = (ctx, timer, time);
         Ok(())
     }
 }
 
-/// What a processor may do.
+/// A processor's access to its task: forwarding, stores, timers and time.
 #[derive(Debug)]
 pub struct ProcessorContext<'t, K, V> {
     ctx: Ctx<'t>,
@@ -127,7 +128,7 @@ pub struct ProcessorContext<'t, K, V> {
     types: PhantomData<fn(K, V)>,
 }
 
-/// [`Context`] with a `Debug` that says nothing.
+/// [`Context`] with an opaque `Debug`.
 #[derive(Clone, Copy)]
 struct Ctx<'t>(Context<'t>);
 
@@ -146,18 +147,18 @@ impl<K, V> Clone for ProcessorContext<'_, K, V> {
 impl<K, V> Copy for ProcessorContext<'_, K, V> {}
 
 impl<'t, K: 'static, V: 'static> ProcessorContext<'t, K, V> {
-    /// Hands a record to all operators below.
+    /// Forwards a record to all child operators.
     pub fn forward(&self, record: Record<'_, K, V>) -> Result<(), ProcessError> {
         self.ctx.0.forward(Row::new(record.key, record.value, record.timestamp, record.headers))
     }
 
-    /// Hands a record to the operator with this name only.
+    /// Forwards a record only to the child with this name.
     pub fn forward_to(&self, child: &str, record: Record<'_, K, V>) -> Result<(), BoxError> {
         let number = self.ctx.0.child_named(child).ok_or_else(|| format!("there is no operator `{child}` below"))?;
         Ok(self.ctx.0.forward_to(number, Row::new(record.key, record.value, record.timestamp, record.headers))?)
     }
 
-    /// Starts a timer. Stream time timers tick with the first record and then on a grid of `interval` from 1970.
+    /// Starts a timer. A stream time timer fires with the first record, and then at multiples of `interval` since 1970.
     pub fn schedule(&self, interval: Duration, clock: PunctuationType) -> Timer {
         Timer(self.ctx.0.schedule(millis(interval), clock))
     }
@@ -167,12 +168,13 @@ impl<'t, K: 'static, V: 'static> ProcessorContext<'t, K, V> {
         self.ctx.0.cancel(timer.0);
     }
 
-    /// The largest timestamp that the task has seen, or behind a repartition topic its watermark. In ms; -1 at first.
+    /// The largest timestamp that the task has seen, or its watermark downstream of a repartition topic. In ms;
+    /// initially -1.
     pub fn current_stream_time(&self) -> i64 {
         self.ctx.0.timer_time()
     }
 
-    /// The time of day in ms since 1970; in a test driver, the driver's.
+    /// The wall-clock time in ms since 1970; in a test driver, the driver's time.
     pub fn current_system_time(&self) -> i64 {
         self.ctx.0.now()
     }
@@ -204,7 +206,7 @@ impl<'t, K: 'static, V: 'static> ProcessorContext<'t, K, V> {
     }
 }
 
-/// The types that a processor takes and gives.
+/// The input and output types of a processor.
 type Types<K, V, K2, V2> = PhantomData<fn(K, V) -> (K2, V2)>;
 
 struct Custom<P, K, V, K2, V2> {
@@ -221,7 +223,7 @@ impl<P, K: 'static, V: 'static, K2: 'static, V2: 'static> Custom<P, K, V, K2, V2
     ) -> Result<(), ProcessError> {
         let context = ProcessorContext { ctx: Ctx(ctx), stores: &self.stores, types: PhantomData };
         call(&mut self.processor, context).map_err(|error| match error.downcast::<ProcessError>() {
-            // An operator below has failed, or a store.
+            // A downstream operator or a store has failed.
             Ok(error) => *error,
             Err(cause) => Failure::User { node: ctx.name().clone(), cause }.into(),
         })
@@ -251,7 +253,7 @@ where
     }
 }
 
-/// An operator around the processors that `supplier` makes.
+/// An operator that wraps the processors that `supplier` creates.
 pub(crate) fn custom<K: 'static, V: 'static, K2: 'static, V2: 'static, P: Processor<K, V, K2, V2>>(
     supplier: impl Fn() -> P + Send + Sync + 'static,
     stores: Vec<(String, StoreId)>,

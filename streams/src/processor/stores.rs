@@ -3,8 +3,8 @@
 use crate::{
     error::ProcessError,
     serde::Serde,
-    store::{Order, Sessions, Table, Windows, prefix_end},
-    task::Context,
+    store::{Order, prefix_end},
+    task::{Context, Sessions, Table, Windows},
     topology::{StoreId, StoreKind, StoreSpec},
     window::{SessionWindow, millis},
 };
@@ -24,18 +24,18 @@ impl StoreBuilder {
         Self { spec }
     }
 
-    /// Rows by key.
+    /// A key-value store.
     pub fn key_value(name: &str) -> Self {
         Self::new(name, StoreKind::KeyValue)
     }
 
-    /// Rows by key and window start, kept for `retention` behind the latest.
+    /// A window store, which retains rows for `retention` behind the latest one.
     pub fn window(name: &str, retention: Duration, size: Duration) -> Self {
         let (retention, size) = (millis(retention), millis(size));
         Self::new(name, StoreKind::Window { retention, duplicates: false, emits_on_close: false, size })
     }
 
-    /// Rows by key and session, kept for `retention` behind the latest.
+    /// A session store, which retains rows for `retention` behind the latest one.
     pub fn session(name: &str, retention: Duration) -> Self {
         Self::new(name, StoreKind::Session { retention: millis(retention), emits_on_close: false })
     }
@@ -92,17 +92,17 @@ macro_rules! store {
 }
 
 store!(
-    /// Rows by key, as a processor uses them.
+    /// A processor's handle to a key-value store.
     KeyValueStore,
     Table
 );
 store!(
-    /// Rows by key and window start, as a processor uses them.
+    /// A processor's handle to a window store.
     WindowStore,
     Windows
 );
 store!(
-    /// Rows by key and session, as a processor uses them.
+    /// A processor's handle to a session store.
     SessionStore,
     Sessions
 );
@@ -133,13 +133,13 @@ impl<K: Serde, V: Serde> KeyValueStore<'_, K, V> {
         self.store.scan(self.ctx, &[], None)
     }
 
-    /// The same for keys from `from` to `to`, both included, compared by their bytes.
+    /// Like [`Self::all`], for keys from `from` to `to` inclusive, compared by their bytes.
     pub fn range(&self, from: &K, to: &K) -> Result<Vec<(K, V)>, ProcessError> {
         let to = self.ctx.serialized(to, |to| Ok([to, &[0]].concat()))?;
         self.ctx.serialized(from, |from| self.store.scan(self.ctx, from, Some(&to)))
     }
 
-    /// The same for keys whose bytes start with `prefix`.
+    /// Like [`Self::all`], for keys whose bytes start with `prefix`.
     pub fn prefix_scan(&self, prefix: impl AsRef<[u8]>) -> Result<Vec<(K, V)>, ProcessError> {
         self.store.scan(self.ctx, prefix.as_ref(), prefix_end(prefix.as_ref()).as_deref())
     }
@@ -158,7 +158,7 @@ impl<K: Serde, V: Serde> WindowStore<'_, K, V> {
         Ok(written)
     }
 
-    /// Starts (ms) and values of a key's windows that start between `from` and `to`, both included.
+    /// The start times (ms) and values of a key's windows that start between `from` and `to` inclusive.
     pub fn fetch(&self, key: &K, from: i64, to: i64) -> Result<Vec<(i64, V)>, ProcessError> {
         let rows = self.store.range(self.ctx, key, from, to, Order::Forward)?;
         Ok(rows.into_iter().map(|(start, value, _)| (start, value)).collect())

@@ -1,7 +1,7 @@
-//! Which thread of which instance gets which tasks. Pure.
+//! The pure assignment of tasks to the threads of all instances.
 //!
-//! Tasks stay where they are, as far as that leaves the threads equally loaded. The others go to an instance that has their state on disk, else
-//! to the least loaded thread.
+//! The assignment is sticky as long as the threads stay equally loaded. Other tasks go to an instance that has their
+//! state on disk, or else to the least loaded thread.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,14 +16,14 @@ impl std::fmt::Display for TaskId {
 }
 
 impl TaskId {
-    /// Reads `0_3`.
+    /// Parses an id such as `0_3`.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let (group, partition) = text.split_once('_')?;
         Some(Self(group.parse().ok()?, partition.parse().ok()?))
     }
 }
 
-/// What a thread says of itself when it joins.
+/// The subscription data that a thread sends when it joins.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Member {
     /// The instance that it belongs to.
@@ -38,7 +38,7 @@ pub(crate) struct Member {
     pub server: Option<String>,
 }
 
-/// Tasks of each member.
+/// Returns the tasks of each member.
 pub(crate) fn assign(
     tasks: &BTreeSet<TaskId>,
     members: &BTreeMap<String, Member>,
@@ -77,13 +77,14 @@ pub(crate) fn assign(
     assigned
 }
 
-/// Standby replicas of each member: `copies` of each task, on instances that have neither the task nor another copy of it. Those with its state on
-/// disk come first, then the least loaded. Where there are too few instances, there are fewer copies.
+/// Returns the standby replicas of each member: `replicas` for each task, on instances that have neither the task nor
+/// another standby of it. Instances with its state on disk come first, then the least loaded. With too few instances
+/// there are fewer standbys.
 pub(crate) fn assign_standbys(
     tasks: &BTreeSet<TaskId>,
     members: &BTreeMap<String, Member>,
     active: &BTreeMap<String, BTreeSet<TaskId>>,
-    copies: usize,
+    replicas: usize,
 ) -> BTreeMap<String, BTreeSet<TaskId>> {
     let mut assigned: BTreeMap<String, BTreeSet<TaskId>> = BTreeMap::new();
     for task in tasks {
@@ -92,7 +93,7 @@ pub(crate) fn assign_standbys(
             .filter(|(name, _)| active.get(*name).is_some_and(|tasks| tasks.contains(task)))
             .map(|(_, member)| member.instance)
             .collect();
-        for _ in 0..copies {
+        for _ in 0..replicas {
             let free = members.iter().filter(|(_, member)| !taken.contains(&member.instance));
             let load = |name: &String| assigned.get(name).map_or(0, BTreeSet::len);
             let best = free.min_by_key(|(name, member)| (!member.stored.contains(task), load(name)));

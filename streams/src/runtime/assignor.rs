@@ -1,8 +1,8 @@
-//! The group's assignor: brings what a thread runs to the leader, and turns tasks into partitions.
+//! The group's assignor: sends each thread's tasks to the leader, and converts assigned tasks to partitions.
 
 use super::{
     assign::{Member, TaskId, assign, assign_standbys},
-    instance::Shared,
+    instance::InstanceState,
     plan::source_topics,
 };
 use bytes::Bytes;
@@ -18,25 +18,25 @@ use std::{
 
 /// The assignor of one thread.
 pub(super) struct StreamsAssignor {
-    shared: Arc<Shared>,
-    /// Number of the thread.
+    shared: Arc<InstanceState>,
+    /// The index of the thread.
     thread: usize,
-    /// The tasks that the thread runs, told by itself.
+    /// The tasks that the thread runs, which the thread keeps up to date.
     pub running: Arc<Mutex<BTreeSet<TaskId>>>,
 }
 
-/// What the leader sends each member besides its partitions.
+/// The user data that the leader sends each member with its partitions.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(untagged)]
 enum Extras {
-    /// The member's standby replicas: all that earlier versions can read.
+    /// Only the member's standby replicas. Earlier versions can read no other form.
     Standbys(BTreeSet<TaskId>),
     /// For a member that has an `application.server`: also the tasks of each server.
     WithServers { standbys: BTreeSet<TaskId>, servers: BTreeMap<String, BTreeSet<TaskId>> },
 }
 
 impl StreamsAssignor {
-    pub(super) fn new(shared: Arc<Shared>, thread: usize) -> Self {
+    pub(super) fn new(shared: Arc<InstanceState>, thread: usize) -> Self {
         Self { shared, thread, running: Arc::default() }
     }
 }
@@ -58,12 +58,12 @@ impl Assignor for StreamsAssignor {
         topics: &'a BTreeMap<String, i32>,
         members: &'a Members,
     ) -> BoxFuture<'a, Result<Assignment, ClientError>> {
-        let told = |data: &Bytes| serde_json::from_slice(data).unwrap_or_default();
-        let told = members.iter().map(|(name, member)| (name.clone(), told(&member.user_data))).collect();
-        let assigned = assign(&self.shared.all_tasks(), &told);
-        let copies = self.shared.config.standbys;
-        let mut standbys = assign_standbys(&self.shared.tasks_with_changelogs(), &told, &assigned, copies);
-        let server = |member: &String| told.get(member).and_then(|member| member.server.as_ref());
+        let decode = |data: &Bytes| serde_json::from_slice(data).unwrap_or_default();
+        let subscriptions = members.iter().map(|(name, member)| (name.clone(), decode(&member.user_data))).collect();
+        let assigned = assign(&self.shared.all_tasks(), &subscriptions);
+        let replicas = self.shared.config.standbys;
+        let mut standbys = assign_standbys(&self.shared.tasks_with_changelogs(), &subscriptions, &assigned, replicas);
+        let server = |member: &String| subscriptions.get(member).and_then(|member| member.server.as_ref());
         let mut servers = BTreeMap::<String, BTreeSet<TaskId>>::new();
         for (server, tasks) in assigned.iter().filter_map(|(member, tasks)| Some((server(member)?, tasks))) {
             servers.entry(server.clone()).or_default().extend(tasks);
@@ -100,14 +100,14 @@ impl Assignor for StreamsAssignor {
     }
 }
 
-impl Shared {
+impl InstanceState {
     /// All tasks of the application.
     pub(super) fn all_tasks(&self) -> BTreeSet<TaskId> {
         let groups = self.plan.tasks.iter().enumerate();
         groups.flat_map(|(group, tasks)| (0..*tasks).map(move |partition| TaskId(group, partition))).collect()
     }
 
-    /// The tasks that have state which can be copied.
+    /// The tasks that have changelogs, and so can have standby replicas.
     fn tasks_with_changelogs(&self) -> BTreeSet<TaskId> {
         let has_changelog = |task: &TaskId| {
             self.topology.sub_topologies[task.0].stores.iter().any(|store| self.changelog_ids.contains_key(store))
@@ -115,7 +115,7 @@ impl Shared {
         self.all_tasks().into_iter().filter(has_changelog).collect()
     }
 
-    /// The partitions that a task reads, of topics with these counts.
+    /// The partitions that a task reads, given the partition counts of the topics.
     fn partitions<'a>(
         &'a self,
         task: TaskId,

@@ -1,14 +1,13 @@
-//! A commit: results are acknowledged first, then the offsets of the input, then the stores on disk.
+//! Commits: waits until the results are acknowledged, then commits the input offsets, then the stores on disk.
 //!
 //! A crash between two of these steps repeats records and loses none. With `exactly_once_v2` the first two steps are one transaction.
 
 use super::{
     StreamsError,
     metrics::{LAG, LATE, PROCESSED, WATERMARK},
+    offset_metadata::metadata,
     thread::StreamThread,
 };
-use crate::task::WindowTimes;
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use levada_client::{ClientError, offsets::CommittedOffset};
 use levada_env::Instant;
 use levada_wire::ErrorCode;
@@ -20,59 +19,21 @@ const PURGE_INTERVAL: Duration = Duration::from_secs(30);
 /// How often a thread publishes its metrics between commits.
 const METRICS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Bytes of an offset's metadata before its entries: version, the partition's time, and the number of entries.
-const HEAD_BYTES: usize = 13;
-/// Most bytes of the entries. In base64 the metadata then fits the default of the brokers' `offset.metadata.max.bytes`.
-const MOST_ENTRY_BYTES: usize = 4096 / 4 * 3 - HEAD_BYTES;
-
-/// The metadata of a committed offset, in Kafka Streams' format: version 2, the partition's time, and as many of `times` as fit.
-fn metadata(time: i64, times: &WindowTimes) -> String {
-    let (mut entries, mut count) = (Vec::new(), 0_i32);
-    for (name, time) in times {
-        let entry = [(name.len() as u32).to_be_bytes().as_slice(), name.as_bytes(), &time.to_be_bytes()].concat();
-        if entries.len() + entry.len() <= MOST_ENTRY_BYTES {
-            entries.extend(entry);
-            count += 1;
-        }
-    }
-    STANDARD.encode([[2].as_slice(), &time.to_be_bytes(), &count.to_be_bytes(), &entries].concat())
-}
-
-/// The operators' times in a committed offset's metadata.
-pub(super) fn window_times_in(metadata: &str) -> WindowTimes {
-    let bytes = STANDARD.decode(metadata).unwrap_or_default();
-    let mut entries = bytes.get(HEAD_BYTES..).unwrap_or_default();
-    let next = || {
-        let (length, rest) = entries.split_first_chunk::<4>()?;
-        let (name, rest) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)?;
-        let (time, rest) = rest.split_first_chunk::<8>()?;
-        entries = rest;
-        Some((String::from_utf8_lossy(name).into_owned(), i64::from_be_bytes(*time)))
-    };
-    std::iter::from_fn(next).collect()
-}
-
-/// The partition's time in a committed offset's metadata; -1 if there is none.
-pub(super) fn time_in(metadata: &str) -> i64 {
-    let bytes = STANDARD.decode(metadata).unwrap_or_default();
-    let time = bytes.split_first().and_then(|(_, rest)| rest.first_chunk::<8>());
-    time.map_or(-1, |time| i64::from_be_bytes(*time))
-}
-
 impl StreamThread {
-    /// Whether the interval is over, or the stores hold more changes in memory than they may, or downstream watermarks wait for a commit.
+    /// Whether the interval has passed, the stores' uncommitted changes exceed their memory limit, or downstream
+    /// watermarks wait for a commit.
     pub(super) fn is_commit_due(&self) -> bool {
         let held: usize = self.tasks.values().map(|running| running.task.uncommitted_bytes()).sum();
-        let most = self.shared.config.state_memory as usize / 4 / self.shared.config.threads.max(1);
+        let limit = self.shared.config.state_memory as usize / 4 / self.shared.config.threads.max(1);
         let is_report_due = || {
             self.committed_at.elapsed() >= self.shared.config.watermark_interval
                 && self.tasks.keys().any(|task| self.shared.watermarks.reports(task.0))
                 && self.offsets() != self.committed_offsets
         };
-        self.committed_at.elapsed() >= self.shared.config.commit_interval() || held > most || is_report_due()
+        self.committed_at.elapsed() >= self.shared.config.commit_interval() || held > limit || is_report_due()
     }
 
-    /// See the module's documentation.
+    /// Commits results, offsets and stores, in that order.
     pub(super) async fn commit(&mut self) -> Result<(), StreamsError> {
         self.committed_at = Instant::now();
         if !self.owns {
@@ -106,7 +67,7 @@ impl StreamThread {
         Ok(())
     }
 
-    /// How far the tasks have processed their partitions.
+    /// The offsets up to which the tasks have processed their partitions.
     fn offsets(&self) -> Vec<CommittedOffset> {
         let mut offsets = Vec::new();
         for running in self.tasks.values() {
@@ -119,7 +80,7 @@ impl StreamThread {
         offsets
     }
 
-    /// Commits the offsets once the results are acknowledged. Returns false when the group did not take them.
+    /// Commits the offsets once the results are acknowledged. Returns false if the group rejected them.
     async fn commit_offsets(&mut self, offsets: Vec<CommittedOffset>) -> Result<bool, StreamsError> {
         self.producer.finish().await?;
         let entries = offsets.iter().cloned().map(|entry| (entry.topic, entry.partition, entry.offset, entry.metadata));
@@ -128,7 +89,7 @@ impl StreamThread {
                 self.committed_offsets = offsets;
                 Ok(true)
             }
-            // The group divides its partitions anew: what follows from it comes with the next poll.
+            // The group is rebalancing. The next poll reports the outcome.
             Err(error) if is_rebalance(&error) => {
                 tracing::info!(thread = self.number + 1, %error, "offsets were not committed; their records are processed again");
                 Ok(false)
@@ -137,7 +98,7 @@ impl StreamThread {
         }
     }
 
-    /// Notes how far the changelogs are.
+    /// Updates the changelog positions from the acknowledged records.
     fn note_deliveries(&mut self) {
         for delivery in self.producer.take_deliveries() {
             let Ok(first) = delivery.result else { continue };
@@ -181,7 +142,7 @@ impl StreamThread {
         *metrics.series.lock() = series;
     }
 
-    /// Deletes what has been processed from repartition topics, now and then.
+    /// Periodically deletes processed records from repartition topics.
     async fn purge(&mut self) {
         if self.purged_at.elapsed() < PURGE_INTERVAL {
             return;
@@ -211,24 +172,4 @@ pub(super) fn is_rebalance(error: &ClientError) -> bool {
             code,
             Some(ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId)
         )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_partitions_time_comes_back_from_its_offset() {
-        let written = metadata(1_700_000_000_000, &WindowTimes::new());
-        assert_eq!([time_in(&written), time_in(""), time_in("x y")], [1_700_000_000_000, -1, -1]);
-    }
-
-    #[test]
-    fn the_times_of_windows_come_back_as_far_as_a_broker_takes_them() {
-        let times = |count| (0..count).map(|time| (format!("store-{time}"), time)).collect::<WindowTimes>();
-        assert_eq!(window_times_in(&metadata(7, &times(3))), times(3));
-        assert_eq!([window_times_in(""), window_times_in("x y")], [times(0), times(0)]);
-        let full = metadata(7, &times(1000));
-        assert!(full.len() <= 4096 && window_times_in(&full).len() > 100);
-    }
 }

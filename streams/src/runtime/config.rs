@@ -9,27 +9,25 @@ use levada_client::{ClientSecurity, ProducerOptions, is_security_key};
 use levada_env::RealDisk;
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
-const UNKNOWN_KEY: &str = "there is no such key; `StreamsConfig` in the documentation lists them all";
-
 /// A setting that can't be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// The value of one key.
+    /// The value of one key is invalid.
     #[error("{key}={value}: {mend}")]
     Value {
         /// The key.
         key: String,
         /// Its value.
         value: String,
-        /// What to write instead.
+        /// How to fix it.
         mend: String,
     },
-    /// Keys of authentication and encryption, whose values are not shown.
+    /// The authentication or encryption settings are invalid. Their values are not shown.
     #[error("{0}")]
     Security(String),
 }
 
-/// Settings of an application. Keys and defaults are Kafka Streams', where nothing else is said.
+/// The settings of an application. Keys and defaults are those of Kafka Streams, unless noted otherwise.
 ///
 /// | key | default | |
 /// |---|---|---|
@@ -102,7 +100,7 @@ pub struct StreamsConfig {
     mistake: Option<ConfigError>,
 }
 
-/// A text that is not shown.
+/// A string that `Debug` redacts.
 #[derive(Clone)]
 struct Secret(String);
 
@@ -113,7 +111,7 @@ impl std::fmt::Debug for Secret {
 }
 
 impl StreamsConfig {
-    /// `application.id` and `bootstrap.servers` (`host:port`, several with commas between).
+    /// Takes `application.id` and `bootstrap.servers` (a comma-separated list of `host:port`).
     pub fn new(application_id: &str, bootstrap_servers: &str) -> Self {
         let servers = bootstrap_servers.split(',').map(str::trim).filter(|server| !server.is_empty());
         Self {
@@ -168,13 +166,13 @@ impl StreamsConfig {
         })
     }
 
-    /// Sets a key. A mistake is reported when the application starts.
+    /// Sets a key. An invalid setting is reported when the application starts.
     pub fn set(mut self, key: &str, value: impl ToString) -> Self {
         let value = value.to_string();
-        if let Err(mend) = self.apply(key, value.trim()) {
-            // An unknown key may be a misspelt key of a password.
-            let value = if mend == UNKNOWN_KEY { "[hidden]".to_owned() } else { value };
-            self.mistake.get_or_insert(ConfigError::Value { key: key.to_owned(), value, mend });
+        if let Err(error) = self.apply(key, value.trim()) {
+            // An unknown key may be a misspelt password key.
+            let value = if matches!(error, SettingError::UnknownKey) { "[hidden]".to_owned() } else { value };
+            self.mistake.get_or_insert(ConfigError::Value { key: key.to_owned(), value, mend: error.to_string() });
         }
         self
     }
@@ -195,8 +193,10 @@ impl StreamsConfig {
         for (key, value) in levada_java::properties::parse(text) {
             match self.apply(&key, value.trim()) {
                 Ok(()) => {}
-                Err(mend) if mend == UNKNOWN_KEY => self.ignored.push(key),
-                Err(mend) => drop(self.mistake.get_or_insert(ConfigError::Value { key, value, mend })),
+                Err(SettingError::UnknownKey) => self.ignored.push(key),
+                Err(error) => {
+                    self.mistake.get_or_insert(ConfigError::Value { key, value, mend: error.to_string() });
+                }
             }
         }
         self
@@ -222,7 +222,7 @@ impl StreamsConfig {
         self.exactly_once || self.reads_committed
     }
 
-    /// How connections are encrypted, and authenticated. Reads the files of certificates.
+    /// The TLS and SASL settings of connections. Reads the certificate files.
     pub(crate) fn security(&self) -> Result<ClientSecurity, ConfigError> {
         let get =
             |key: &str| self.security.iter().find(|(own, _)| unprefixed(own) == key).map(|(_, value)| value.0.clone());
@@ -246,8 +246,8 @@ impl StreamsConfig {
         if let Some(mistake) = &self.mistake {
             return Err(mistake.clone());
         }
-        let mistake = |key: &str, value: &str, mend: &str| {
-            Err(ConfigError::Value { key: key.into(), value: value.into(), mend: mend.into() })
+        let mistake = |key: &str, value: &str, fix: &str| {
+            Err(ConfigError::Value { key: key.into(), value: value.into(), mend: fix.into() })
         };
         let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
         if self.application_id.is_empty() || !self.application_id.bytes().all(allowed) {
@@ -260,7 +260,7 @@ impl StreamsConfig {
         Ok(())
     }
 
-    fn apply(&mut self, key: &str, value: &str) -> Result<(), String> {
+    fn apply(&mut self, key: &str, value: &str) -> Result<(), SettingError> {
         if let Some(config) = key.strip_prefix("topic.") {
             self.topic_configs.insert(config.to_owned(), value.to_owned());
             return Ok(());
@@ -274,7 +274,7 @@ impl StreamsConfig {
             return Ok(());
         }
         if let Some((class, fix)) = java_class(unprefixed(key)) {
-            return if value.rsplit('.').next() == Some(class) { Ok(()) } else { Err(fix.to_owned()) };
+            return if value.rsplit('.').next() == Some(class) { Ok(()) } else { Err(fix.into()) };
         }
         match unprefixed(key) {
             "application.id" => value.clone_into(&mut self.application_id),
@@ -299,7 +299,7 @@ impl StreamsConfig {
             "application.server" => {
                 let is_address = value.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
                 if !is_address && !value.is_empty() {
-                    return Err("use `host:port`".to_owned());
+                    return Err("use `host:port`".into());
                 }
                 self.server = is_address.then(|| value.to_owned());
             }
@@ -307,7 +307,7 @@ impl StreamsConfig {
                 self.reads_committed = match value {
                     "read_committed" => true,
                     "read_uncommitted" => false,
-                    _ => return Err("use `read_committed` or `read_uncommitted`".to_owned()),
+                    _ => return Err("use `read_committed` or `read_uncommitted`".into()),
                 }
             }
             "compression.type" => {
@@ -321,7 +321,7 @@ impl StreamsConfig {
                 self.starts_at_end = match value {
                     "earliest" => false,
                     "latest" => true,
-                    _ => return Err("use `earliest` or `latest`".to_owned()),
+                    _ => return Err("use `earliest` or `latest`".into()),
                 }
             }
             "max.task.idle.ms" => self.idle = if value == "-1" { None } else { Some(millis(value)?) },
@@ -356,19 +356,40 @@ impl StreamsConfig {
                 self.exactly_once = match value {
                     "at_least_once" => false,
                     "exactly_once_v2" => true,
-                    _ => return Err("use `at_least_once` or `exactly_once_v2`".to_owned()),
+                    _ => return Err("use `at_least_once` or `exactly_once_v2`".into()),
                 }
             }
             "transaction.timeout.ms" => self.transaction_timeout = millis(value)?,
             "num.standby.replicas" => self.standbys = number(value, 0)? as usize,
-            _ => return Err(UNKNOWN_KEY.to_owned()),
+            _ => return Err(SettingError::UnknownKey),
         }
         Ok(())
     }
 
-    /// The name of an internal topic: that of the application in front.
+    /// The name of an internal topic, prefixed with the application id.
     pub(crate) fn internal_topic(&self, name: &str) -> String {
         format!("{}-{name}", self.application_id)
+    }
+}
+
+/// Why one key could not be set. The message is the fix.
+#[derive(Debug, thiserror::Error)]
+enum SettingError {
+    #[error("there is no such key; `StreamsConfig` in the documentation lists them all")]
+    UnknownKey,
+    #[error("{0}")]
+    InvalidValue(String),
+}
+
+impl From<String> for SettingError {
+    fn from(fix: String) -> Self {
+        Self::InvalidValue(fix)
+    }
+}
+
+impl From<&str> for SettingError {
+    fn from(fix: &str) -> Self {
+        Self::InvalidValue(fix.to_owned())
     }
 }
 
@@ -381,7 +402,7 @@ fn millis(value: &str) -> Result<Duration, String> {
     Ok(Duration::from_millis(number(value, 0)? as u64))
 }
 
-/// A handler by Kafka's short or Java name.
+/// Parses an exception handler from its short name or its Java class name.
 fn handler(value: &str) -> Result<OnError, String> {
     let name = value.rsplit('.').next().unwrap_or_default();
     if name.starts_with("LogAndContinue") {
@@ -398,7 +419,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mistakes_name_the_key_and_the_mend() {
+    fn errors_name_the_key_and_the_fix() {
         let error =
             |key: &str, value: &str| StreamsConfig::new("app", "x:1").set(key, value).check().unwrap_err().to_string();
         assert_eq!(error("num.stream.threads", "0"), "num.stream.threads=0: use a whole number from 1");
@@ -409,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn logins_and_encryption_are_those_of_java_clients() {
+    fn accepts_the_sasl_and_tls_keys_of_java_clients() {
         let jaas = "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"a\" password=\"hush\";";
         let config =
             StreamsConfig::new("app", "x:1").set("security.protocol", "SASL_SSL").set("sasl.jaas.config", jaas);

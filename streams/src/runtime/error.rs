@@ -1,4 +1,4 @@
-//! Why an application does not start, or stops.
+//! The errors that prevent an application from starting, or stop it.
 
 use super::{ConfigError, PlanError};
 use crate::{error::ProcessError, store::StoreError};
@@ -7,22 +7,22 @@ use levada_client::ClientError;
 /// Why an application does not start, or has stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum StreamsError {
-    /// A setting.
+    /// A setting is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// Stores or topics with numbered names.
+    /// Stores or topics have generated names.
     #[error(
         "these stores and topics have numbered names, which change with the topology so that state is lost: {0}. Name them, or set \
          ensure.explicit.internal.resource.naming=false"
     )]
     Unnamed(String),
-    /// An application that is to be reset still runs.
+    /// The application to be reset is still running.
     #[error("the application has {0} running threads: stop all its instances, and wait until the group has no members")]
     IsRunning(usize),
     /// The topics don't fit the topology.
     #[error(transparent)]
     Plan(#[from] PlanError),
-    /// The cluster.
+    /// A request to the cluster failed.
     #[error(transparent)]
     Client(#[from] ClientError),
     /// A record could not be processed.

@@ -1,10 +1,11 @@
-//! Global tables: read to their end before any thread starts, then followed by a thread of their own.
+//! Global tables: loaded completely before any stream thread starts, then updated by a dedicated thread.
 
-use super::{StreamsConfig, StreamsError, instance::Shared, plan::PlanError};
+use super::{StreamsConfig, StreamsError, instance::InstanceState, plan::PlanError};
 use crate::{
+    outputs::Target,
     store::{MemoryStore, StateStore},
-    task::{StoreSlot, Target, Task, sources},
-    topology::{Body, Topics, Topology},
+    task::{StoreSlot, Task},
+    topology::{Body, Topics, Topology, sources},
 };
 use levada_client::{Admin, Cluster, PartitionReader, Producer, ProducerOptions, ProducerRecord, ReaderOptions};
 use levada_env::Env;
@@ -27,7 +28,7 @@ pub(super) struct GlobalTables {
 }
 
 impl GlobalTables {
-    /// Reads the tables as they are now; `None` if the topology has none.
+    /// Loads the current content of the tables; `None` if the topology has none.
     pub(super) async fn load(
         topology: &Topology,
         cluster: &Cluster,
@@ -50,7 +51,7 @@ impl GlobalTables {
             stores.push(store);
         }
         let slots = stores.iter().map(|store| store.clone().map_or(StoreSlot::Absent, StoreSlot::Global)).collect();
-        let mut task = Task::new(topology, &nodes, slots, 0, config.policy.clone());
+        let mut task = Task::new(topology.task_spec(&nodes), slots, 0, config.policy.clone());
         task.init()?;
         let (mut inputs, mut partitions) = (HashMap::new(), Vec::new());
         for source in sources(topology, &nodes) {
@@ -80,12 +81,12 @@ impl GlobalTables {
         Ok(Some(tables))
     }
 
-    /// The stores, by number.
+    /// The stores, indexed by store id.
     pub(super) fn stores(&self) -> Vec<Option<Arc<RwLock<StateStore>>>> {
         self.stores.clone()
     }
 
-    /// Applies the next records, waiting a moment for some.
+    /// Applies the next records, waiting briefly if there are none.
     async fn follow(&mut self) -> Result<(), StreamsError> {
         let Self { task, reader, inputs, .. } = self;
         let mut failed = Ok(());
@@ -120,8 +121,8 @@ impl GlobalTables {
     }
 }
 
-/// Follows the tables until the instance stops.
-pub(super) async fn run(shared: &Shared, mut tables: GlobalTables) -> Result<(), StreamsError> {
+/// Keeps the tables up to date until the instance stops.
+pub(super) async fn run(shared: &InstanceState, mut tables: GlobalTables) -> Result<(), StreamsError> {
     let mut stopped = shared.stopped.subscribe();
     while !*stopped.borrow_and_update() {
         tables.follow().await?;

@@ -6,7 +6,7 @@ use super::{
     global::{GlobalTables, run as run_global},
     metrics::Metrics,
     plan::Plan,
-    query::Question,
+    query::Query,
     standby::{self, Standbys},
     thread::StreamThread,
     topics::{ChangelogIds, prepare, resolve_patterns},
@@ -23,7 +23,7 @@ use parking_lot::{Mutex, RwLock};
 use std::{collections::BTreeMap, sync::Arc, thread::JoinHandle};
 use tokio::sync::{mpsc, watch};
 
-/// What an instance is doing.
+/// The state of an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
     /// Its threads wait for tasks, or restore their state.
@@ -36,8 +36,8 @@ pub enum State {
     Error,
 }
 
-/// What the threads of an instance share.
-pub(super) struct Shared {
+/// The state that the threads of an instance share.
+pub(super) struct InstanceState {
     pub topology: Arc<Topology>,
     pub config: StreamsConfig,
     pub plan: Plan,
@@ -52,15 +52,15 @@ pub(super) struct Shared {
     pub stopped: watch::Sender<bool>,
     pub metrics: Metrics,
     pub standbys: Standbys,
-    /// Tells instances apart, whose standby replicas must not be where their tasks are.
+    /// Identifies the instance, so that a standby replica is not placed with its active task.
     pub instance: u64,
     /// The `application.server` of the instance that runs each task, as of the last assignment.
     pub servers: Mutex<BTreeMap<TaskId, String>>,
     pub failure: Mutex<Option<StreamsError>>,
 }
 
-impl Shared {
-    /// A topic's name at the broker; that of the topology has no application in it.
+impl InstanceState {
+    /// A topic's name at the broker. The topology's names of internal topics lack the application id.
     pub(super) fn topic_name(&self, topic: &str) -> Arc<str> {
         if self.topology.repartition_topics.contains_key(topic) {
             self.config.internal_topic(topic).into()
@@ -69,7 +69,7 @@ impl Shared {
         }
     }
 
-    /// A way to the brokers with connections of its own: one that waits for records must not hold up others.
+    /// A transport with its own connections, so that a long fetch does not block other clients.
     pub(super) fn connection(&self, name: &str) -> Arc<dyn Transport> {
         Arc::new(self.cluster.for_client(&format!("{}-{name}", self.config.application_id)))
     }
@@ -102,15 +102,16 @@ impl Shared {
 
 /// A running application: one of its instances. More instances with the same `application.id` share the work.
 pub struct KafkaStreams {
-    pub(super) shared: Arc<Shared>,
-    pub(super) questions: Vec<mpsc::UnboundedSender<Question>>,
+    pub(super) shared: Arc<InstanceState>,
+    pub(super) queries: Vec<mpsc::UnboundedSender<Query>>,
     threads: Vec<JoinHandle<()>>,
-    /// Connections and heartbeats run here, so that a long batch of records doesn't hold them up.
+    /// Runs connections and heartbeats, so that a long batch of records does not delay them.
     runtime: Option<tokio::runtime::Runtime>,
 }
 
 impl KafkaStreams {
-    /// Makes the internal topics, and starts to process. Returns when the threads run; [`KafkaStreams::state`] says how far they are.
+    /// Creates the internal topics and starts processing. Returns once the threads run; [`KafkaStreams::state`] reports
+    /// their progress.
     pub fn start(topology: Topology, config: StreamsConfig) -> Result<Self, StreamsError> {
         let (runtime, cluster) = connect(&config)?;
         Self::start_apart(cluster, runtime, topology, config)
@@ -122,7 +123,7 @@ impl KafkaStreams {
         Self::start_apart(cluster, runtime()?, topology, config)
     }
 
-    /// Starts on a thread of its own, so that the caller may be inside an async runtime, which must not block.
+    /// Starts on a separate thread, because the caller may be inside an async runtime, which must not block.
     fn start_apart(
         cluster: Cluster,
         runtime: tokio::runtime::Runtime,
@@ -158,7 +159,7 @@ impl KafkaStreams {
         let disk = uses_disk.then(|| DiskStores::open(&directory, config.state_memory)).transpose()?;
         let mut globals = runtime.block_on(GlobalTables::load(&topology, &cluster, &admin, &config))?;
         let threads = config.threads;
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(InstanceState {
             metrics: Metrics::new(threads),
             standbys: Standbys::default(),
             instance: Env::real().rng.next_u64(),
@@ -176,7 +177,7 @@ impl KafkaStreams {
             servers: Mutex::default(),
             failure: Mutex::new(None),
         });
-        let mut streams = Self { shared, questions: Vec::new(), threads: Vec::new(), runtime: Some(runtime) };
+        let mut streams = Self { shared, queries: Vec::new(), threads: Vec::new(), runtime: Some(runtime) };
         if let Some(tables) = globals.take() {
             let shared = streams.shared.clone();
             streams.spawn("streams-global", move |handle| handle.block_on(run_global(&shared, tables)))?;
@@ -186,11 +187,11 @@ impl KafkaStreams {
             streams.spawn("streams-standby", move |handle| handle.block_on(standby::run(&shared)))?;
         }
         for number in 0..threads {
-            let (sender, questions) = mpsc::unbounded_channel();
-            streams.questions.push(sender);
+            let (sender, queries) = mpsc::unbounded_channel();
+            streams.queries.push(sender);
             let shared = streams.shared.clone();
             let name = format!("streams-{}", number + 1);
-            streams.spawn(&name, move |handle| handle.block_on(StreamThread::run(shared, number, questions)))?;
+            streams.spawn(&name, move |handle| handle.block_on(StreamThread::run(shared, number, queries)))?;
         }
         Ok(streams)
     }
@@ -203,7 +204,7 @@ impl KafkaStreams {
         let Some(runtime) = &self.runtime else { return Ok(()) };
         let (handle, shared) = (runtime.handle().clone(), self.shared.clone());
         let run = move || {
-            // The application's own code may panic: then the instance stops with that as its error.
+            // If the application's code panics, the instance stops with the panic as its error.
             let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| body(&handle)));
             match result {
                 Ok(Ok(())) => {}
@@ -216,7 +217,7 @@ impl KafkaStreams {
         Ok(())
     }
 
-    /// What the instance is doing.
+    /// The current state of the instance.
     pub fn state(&self) -> State {
         if self.shared.failure.lock().is_some() {
             State::Error
@@ -234,7 +235,7 @@ impl KafkaStreams {
         self.shared.metrics.text(&self.shared.config.application_id)
     }
 
-    /// Commits, and stops all threads. Fails with what made the instance stop before.
+    /// Commits and stops all threads. Returns the error that stopped the instance earlier, if any.
     pub fn close(mut self) -> Result<(), StreamsError> {
         self.shared.stop(None);
         self.join()
@@ -304,7 +305,7 @@ impl std::fmt::Debug for KafkaStreams {
     }
 }
 
-/// A runtime, and the cluster that the settings name.
+/// Creates a runtime and connects to the configured cluster.
 pub(super) fn connect(config: &StreamsConfig) -> Result<(tokio::runtime::Runtime, Cluster), StreamsError> {
     config.check()?;
     let ClientSecurity { tls, login } = config.security()?;

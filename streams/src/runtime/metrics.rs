@@ -1,4 +1,4 @@
-//! Counters of an instance, written by its threads and read by anybody.
+//! The metrics of an instance, which its threads update.
 
 use parking_lot::Mutex;
 use prometheus_client::{
@@ -63,7 +63,7 @@ impl Collector for Snapshot {
     }
 }
 
-/// Counters of one thread.
+/// The metrics of one thread.
 #[derive(Default)]
 pub(super) struct ThreadMetrics {
     pub is_running: AtomicBool,
@@ -71,10 +71,10 @@ pub(super) struct ThreadMetrics {
     pub dropped: AtomicU64,
     /// Records that were read from changelogs.
     pub restored: AtomicU64,
-    /// Records that are still to be read from them before the thread's tasks begin.
+    /// Records that remain to be restored before the thread's tasks start.
     pub to_restore: AtomicI64,
     pub commits: AtomicU64,
-    /// Labels and values, of the tasks that the thread runs now. Those with equal labels are added up.
+    /// The series of the thread's current tasks. Series with equal labels are summed.
     pub series: Mutex<Vec<(Family, Labels, i64)>>,
 }
 
@@ -99,7 +99,7 @@ impl Metrics {
         self.threads.iter().all(|thread| thread.is_running.load(Relaxed))
     }
 
-    /// Prometheus' text format.
+    /// Renders the metrics in Prometheus' text format.
     pub(super) fn text(&self, application: &str) -> String {
         let sum = |read: fn(&ThreadMetrics) -> u64| self.threads.iter().map(read).sum::<u64>();
         let mut snapshot = Snapshot::default();

@@ -1,8 +1,8 @@
 //! Runs a topology against a broker: threads, tasks, commits, restored state.
 //!
-//! An instance has some threads, each a member of the consumer group that is named after the application. The group's leader spreads the tasks
-//! over all threads of all instances ([`assign`]). What a thread does is in [`thread`]; how many partitions internal topics have is in
-//! [`plan`].
+//! Each thread of an instance is a member of the consumer group that is named after the application. The group's leader
+//! distributes the tasks over all threads of all instances ([`assign`]). [`thread`] has the processing loop, and
+//! [`plan`] decides the partition counts of internal topics.
 //!
 //! By default results are at least once: after a crash, records since the last commit are processed again, on state that is as old as the commit of its
 //! store or newer. [`transaction`] makes them exactly once.
@@ -16,6 +16,7 @@ mod global;
 mod instance;
 mod java_config;
 mod metrics;
+mod offset_metadata;
 mod plan;
 mod query;
 mod readiness;

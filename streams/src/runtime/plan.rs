@@ -1,35 +1,35 @@
-//! How many partitions internal topics have, and so how many tasks there are. Pure.
+//! The pure computation of the partition counts of internal topics, and so of the number of tasks.
 
 use crate::topology::{Body, NodeId, SinkTopic, StoreKind, Topics, Topology};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Partitions of topics, by name; those of repartition topics are without the application's id.
+/// Partition counts by topic name. The names of repartition topics lack the application id.
 pub(crate) type Counts = BTreeMap<String, i32>;
 
 /// Why an application can't run on these topics.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
-    /// A topic that the application reads is not there.
+    /// A source topic does not exist.
     #[error("the topic `{0}` does not exist: create it before the application starts")]
     MissingTopic(String),
-    /// Topics that are joined and differ.
+    /// Joined topics have different partition counts.
     #[error("`{0}` and `{1}` are joined and have {2} and {3} partitions: call `repartition` on one of the streams")]
     NotCopartitioned(String, String, i32, i32),
-    /// A topic of an earlier version of the application.
+    /// An existing internal topic, from an earlier version of the application, has the wrong partition count.
     #[error(
         "the internal topic `{topic}` has {found} partitions and needs {needed}: reset the application, or give it a new application.id"
     )]
     ChangedPartitions {
         /// The topic.
         topic: String,
-        /// Its partitions.
+        /// Its partition count.
         found: i32,
-        /// What the topology needs.
+        /// The partition count that the topology needs.
         needed: i32,
     },
 }
 
-/// What an application needs before it can run.
+/// The partition and task counts of an application.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Plan {
     /// Partitions of repartition topics.
@@ -54,7 +54,7 @@ pub(crate) fn source_topics(topology: &Topology, group: usize) -> impl Iterator<
     topology.sub_topologies[group].nodes.iter().flat_map(|node| listed(topology, *node))
 }
 
-/// The plan for source topics with these partitions.
+/// Computes the plan from the partition counts of the source topics.
 pub(crate) fn plan(topology: &Topology, external: &Counts) -> Result<Plan, PlanError> {
     let mut fixed: Counts = external.clone();
     for (topic, partitions) in &topology.repartition_topics {
@@ -89,7 +89,7 @@ fn tasks(topology: &Topology, group: usize, counts: &Counts) -> i32 {
 /// Fills in the counts of repartition topics: as many as the largest topic of the sub-topologies that write them.
 fn derive(topology: &Topology, fixed: &Counts) -> Counts {
     let mut counts = fixed.clone();
-    // A topology has no circles but through topics of the user's, so that this many rounds reach every topic.
+    // A topology has cycles only through the user's topics, so this many rounds reach every topic.
     for _ in 0..=topology.repartition_topics.len() {
         for (group, sub) in topology.sub_topologies.iter().enumerate() {
             let own = tasks(topology, group, &counts);
@@ -107,7 +107,7 @@ fn derive(topology: &Topology, fixed: &Counts) -> Counts {
     counts
 }
 
-/// A repartition topic that must get another count, because it is joined with others.
+/// Finds a repartition topic whose partition count must change to match the topics that it is joined with.
 fn uneven(topology: &Topology, external: &Counts, counts: &Counts) -> Result<Option<(String, i32)>, PlanError> {
     for sources in &topology.copartitioned {
         let topics: BTreeSet<&str> = sources.iter().flat_map(|node| listed(topology, *node)).collect();
@@ -131,7 +131,8 @@ fn uneven(topology: &Topology, external: &Counts, counts: &Counts) -> Result<Opt
     Ok(None)
 }
 
-/// Configs of a store's changelog topic, as Kafka Streams sets them. The application's override the defaults, and the store's `own` both.
+/// The configs of a store's changelog topic. The defaults are those of Kafka Streams; `application` overrides them, and
+/// the store's `own` override both.
 pub(crate) fn changelog_configs(
     kind: StoreKind,
     application: &BTreeMap<String, String>,

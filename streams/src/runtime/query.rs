@@ -13,8 +13,8 @@ use std::{
     sync::mpsc::sync_channel,
 };
 
-/// A question to a thread: it gets the thread's tasks.
-pub(super) type Question = Box<dyn FnOnce(&mut BTreeMap<TaskId, Running>) + Send>;
+/// A query that a thread runs on its tasks.
+pub(super) type Query = Box<dyn FnOnce(&mut BTreeMap<TaskId, Running>) + Send>;
 
 /// Why a query has no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -52,13 +52,13 @@ impl KafkaStreams {
     /// The value of a key in a key-value store.
     pub fn store_value<K: Serde, V: Serde>(&self, store: &str, key: &K) -> Result<Option<V>, QueryError> {
         let bytes = encoded(key)?;
-        self.ask(store, &bytes.clone(), move |store| {
+        self.query_key(store, &bytes.clone(), move |store| {
             let value = store.present(&bytes)?;
             Ok(value.map(|value| V::decode(&value)).transpose()?)
         })
     }
 
-    /// Starts (ms) and values of a key's windows that start between `from` and `to` (ms, both included).
+    /// The start times (ms) and values of a key's windows that start between `from` and `to` (ms, inclusive).
     pub fn store_windows<K: Serde, V: Serde>(
         &self,
         store: &str,
@@ -67,9 +67,10 @@ impl KafkaStreams {
         to: i64,
     ) -> Result<Vec<(i64, V)>, QueryError> {
         let bytes = encoded(key)?;
-        self.ask(store, &bytes.clone(), move |store| {
+        self.query_key(store, &bytes.clone(), move |store| {
             let mut found = Vec::new();
-            store.windows(&bytes, from, to, Order::Forward, &mut |start, row| {
+            let Some(store) = store.windows() else { return Ok(found) };
+            store.range(&bytes, from, to, Order::Forward, &mut |start, row| {
                 found.push((start, V::decode(row.value())?));
                 Ok(())
             })?;
@@ -144,7 +145,7 @@ impl KafkaStreams {
         }
         let read = move |store: &StateStore| {
             let mut rows = Vec::new();
-            store.range(&from, to.as_deref(), Order::Forward, &mut |key, row| {
+            store.rows().range(&from, to.as_deref(), Order::Forward, &mut |key, row| {
                 rows.push((key.to_vec(), V::decode(row.value())?));
                 Ok(true)
             })?;
@@ -154,14 +155,14 @@ impl KafkaStreams {
         if let Some(global) = self.global(id) {
             rows = read(&global.read())?;
         } else {
-            for thread in &self.questions {
-                let ((answer, answered), read) = (sync_channel(1), read.clone());
-                let question: Question = Box::new(move |tasks| {
+            for thread in &self.queries {
+                let ((reply, response), read) = (sync_channel(1), read.clone());
+                let query: Query = Box::new(move |tasks| {
                     let stores = tasks.values_mut().filter_map(|running| running.task.store(id));
-                    let _ = answer.send(stores.map(|store| read(store)).collect::<Result<Vec<_>, _>>());
+                    let _ = reply.send(stores.map(|store| read(store)).collect::<Result<Vec<_>, _>>());
                 });
-                if thread.send(question).is_ok()
-                    && let Ok(found) = answered.recv()
+                if thread.send(query).is_ok()
+                    && let Ok(found) = response.recv()
                 {
                     rows.extend(found?.into_iter().flatten());
                 }
@@ -171,7 +172,7 @@ impl KafkaStreams {
         rows.into_iter().map(|(key, value)| Ok((K::decode(&key)?, value))).collect()
     }
 
-    /// The store's number and the sub-topology that has it.
+    /// The store's id and the index of its sub-topology.
     fn find(&self, name: &str) -> Result<(usize, usize), QueryError> {
         let topology = &self.shared.topology;
         let id = topology.stores.iter().position(|store| &*store.name == name && store.active);
@@ -179,7 +180,7 @@ impl KafkaStreams {
         id.zip(group).ok_or_else(|| QueryError::UnknownStore(name.to_owned()))
     }
 
-    fn ask<R: Send + 'static>(
+    fn query_key<R: Send + 'static>(
         &self,
         name: &str,
         key: &[u8],
@@ -193,20 +194,20 @@ impl KafkaStreams {
         let partition = partition_of(key, self.shared.plan.tasks[group]);
         let task = TaskId(group, partition);
         let mut read = Some(read);
-        for thread in &self.questions {
-            let (answer, answered) = sync_channel(1);
+        for thread in &self.queries {
+            let (reply, response) = sync_channel(1);
             let Some(own) = read.take() else { break };
-            let question: Question = Box::new(move |tasks| {
+            let query: Query = Box::new(move |tasks| {
                 let result = match tasks.get_mut(&task).and_then(|running| running.task.store(id)) {
                     Some(store) => Ok(own(&*store)),
                     None => Err(own),
                 };
-                let _ = answer.send(result);
+                let _ = reply.send(result);
             });
-            if thread.send(question).is_err() {
+            if thread.send(query).is_err() {
                 break;
             }
-            match answered.recv() {
+            match response.recv() {
                 Ok(Ok(result)) => return Ok(result?),
                 Ok(Err(unused)) => read = Some(unused),
                 Err(_) => break,

@@ -1,11 +1,11 @@
-//! Whether a task may take its next record although some of its partitions have none fetched. Pure.
+//! The pure decision whether a task may process its next record while some of its partitions have no fetched records.
 //!
 //! Records of several partitions are processed in the order of their timestamps, so a task waits for a partition that has records at the
 //! broker, and `max.task.idle.ms` longer for one that has none.
 
 use crate::task::Input;
 
-/// What one task waits for.
+/// Tracks the empty partitions of one task.
 #[derive(Debug, Default)]
 pub(super) struct Readiness {
     /// Since when each partition has had no records, here and at the broker; wall time in ms.
@@ -13,8 +13,9 @@ pub(super) struct Readiness {
 }
 
 impl Readiness {
-    /// Whether the task need not wait. `idle` is `max.task.idle.ms`, and `None` never waits. `lag` says how many records of a partition are at
-    /// the broker and not yet with the task, and is `None` before the first fetch. `now` is wall time in ms.
+    /// Whether the task may proceed. `idle` is `max.task.idle.ms`, where `None` never waits. `lag` returns the number
+    /// of a partition's records that the task has yet to receive, or `None` before the first fetch. `now` is wall-clock
+    /// time in ms.
     pub(super) fn check(
         &mut self,
         inputs: &[Input],

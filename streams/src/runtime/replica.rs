@@ -1,6 +1,6 @@
-//! The stores of one task while they follow their changelogs: before the task begins, and as a standby replica.
+//! The stores of one task while they replay their changelogs: during restoration, and as a standby replica.
 
-use super::{StreamsError, assign::TaskId, instance::Shared};
+use super::{StreamsError, assign::TaskId, instance::InstanceState};
 use crate::{
     error::{Failure, ProcessError},
     store::StateStore,
@@ -10,7 +10,6 @@ use crate::{
 use levada_client::{PartitionReader, ReaderOptions};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// See the module's documentation.
 pub(super) struct Replica {
     id: TaskId,
     /// An entry for each of the topology's stores.
@@ -21,8 +20,8 @@ pub(super) struct Replica {
 }
 
 impl Replica {
-    /// Opens the stores with what this instance's disk has of them.
-    pub(super) async fn open(shared: &Shared, id: TaskId) -> Result<Self, StreamsError> {
+    /// Opens the stores with the state on this instance's disk.
+    pub(super) async fn open(shared: &InstanceState, id: TaskId) -> Result<Self, StreamsError> {
         let mut slots = shared.open_stores(id)?;
         let (mut changelogs, mut partitions) = (Vec::new(), Vec::new());
         for (store, slot) in slots.iter_mut().enumerate() {
@@ -33,7 +32,7 @@ impl Replica {
                 changelogs.push((store, topic));
             }
         }
-        // Whatever the guarantee is now, an earlier run may have left aborted records.
+        // An earlier run may have left aborted records, whatever the current guarantee is.
         let options = ReaderOptions { read_committed: true, ..ReaderOptions::default() };
         let reader = PartitionReader::new(shared.connection("restore"), options);
         let mut replica = Self { id, slots, reader, changelogs };
@@ -41,10 +40,10 @@ impl Replica {
         Ok(replica)
     }
 
-    /// Points the reader at the changelogs. Topics that were made a moment ago may not be known everywhere yet.
+    /// Assigns the changelogs to the reader. Newly created topics may not be known to every broker yet.
     async fn begin(
         &mut self,
-        shared: &Shared,
+        shared: &InstanceState,
         partitions: &[(Arc<str>, i32, Option<i64>)],
     ) -> Result<(), StreamsError> {
         let started = levada_env::Instant::now();
@@ -64,7 +63,8 @@ impl Replica {
         }
     }
 
-    /// Where the changelogs end now, by topic. A store that is ahead of its changelog follows another one, and is emptied.
+    /// The current end offset of each changelog. A store that is ahead of its changelog belongs to an earlier topic of
+    /// that name, and is cleared.
     pub(super) async fn ends(&mut self) -> Result<BTreeMap<Arc<str>, i64>, StreamsError> {
         let positions = self.reader.positions();
         let ends = self.reader.high_watermarks().await?;
@@ -81,7 +81,7 @@ impl Replica {
         Ok(positions.into_iter().map(|(topic, ..)| topic).zip(ends).collect())
     }
 
-    /// How many offsets the stores are behind these ends.
+    /// The total lag of the stores behind these end offsets.
     pub(super) fn left(&self, ends: &BTreeMap<Arc<str>, i64>) -> i64 {
         let positions = self.reader.positions();
         let left = positions
@@ -91,7 +91,7 @@ impl Replica {
         left.sum()
     }
 
-    /// Applies the next records, waiting up to `wait` for some; gives their number.
+    /// Applies the next records, waiting up to `wait` for them, and returns their number.
     pub(super) async fn follow(&mut self, wait: Duration) -> Result<u64, StreamsError> {
         if self.changelogs.is_empty() {
             return Ok(0);
@@ -114,7 +114,7 @@ impl Replica {
         failed.map_or(Ok(applied), |failure| Err(ProcessError::from(failure).into()))
     }
 
-    /// Offsets behind what the stores have of their changelogs.
+    /// The next changelog offset to apply for each store.
     fn positions(&self) -> BTreeMap<StoreId, i64> {
         let positions = self.reader.positions();
         let of = |topic: &Arc<str>| positions.iter().find(|(name, ..)| name == topic)?.2;
@@ -130,18 +130,19 @@ impl Replica {
         self.slots.iter_mut().map(bytes).sum()
     }
 
-    /// Makes what was applied last.
+    /// Persists the applied records.
     pub(super) fn commit(&mut self) -> Result<(), StreamsError> {
         for (store, position) in self.positions() {
             if let Some(state) = self.store(store) {
-                state.keep_times()?;
+                state.save_clock()?;
                 state.commit(position)?;
             }
         }
         Ok(())
     }
 
-    /// The stores, ready for a task, and the position of each changelog. `committed` gives a store's time at the last commit.
+    /// Returns the stores, ready for a task, and the position of each changelog. `committed` returns a store's time at
+    /// the last commit.
     pub(super) fn finish(
         mut self,
         committed: impl Fn(&str) -> Option<i64>,

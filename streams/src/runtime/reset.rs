@@ -1,4 +1,4 @@
-//! Resets an application, so that it starts over: its input from the start, its state empty.
+//! Resets an application, so that it reprocesses its input with empty state.
 
 use super::{StreamsConfig, StreamsError, instance::connect};
 use levada_client::{
@@ -8,15 +8,15 @@ use levada_client::{
 };
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
-/// How the names of internal topics end.
+/// The suffixes of internal topics.
 const ENDINGS: [&str; 4] =
     ["-changelog", "-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
-/// What is in the names of the two topics of a join by foreign key that has no name of its own.
+/// Occurs in the names of the two topics of an unnamed foreign-key join.
 const FOREIGN_KEY: &str = "KTABLE-FK-JOIN-SUBSCRIPTION-";
 
-/// What a reset of an application does. [`Reset::plan`] only looks, [`Reset::run`] changes.
+/// The reset of an application. [`Reset::plan`] changes nothing, and [`Reset::run`] applies the plan.
 ///
-/// State on the disks of instances needs no reset: a store is emptied when its changelog topic is another one than before.
+/// The state on the instances' disks needs no reset: a store is cleared when its changelog topic has been recreated.
 pub struct Reset {
     runtime: tokio::runtime::Runtime,
     cluster: Cluster,
@@ -29,7 +29,7 @@ pub struct Reset {
 }
 
 impl Reset {
-    /// Finds out what belongs to the application. Fails while an instance is running.
+    /// Finds the application's topics. Fails while an instance is running.
     pub fn plan(config: StreamsConfig) -> Result<Self, StreamsError> {
         let (runtime, cluster) = connect(&config)?;
         let admin = cluster.admin(config.request_timeout);
@@ -83,7 +83,7 @@ impl Reset {
                 offsets::commit(&cluster, &nobody, &entries, timeout).await?;
             }
             for (topic, partitions) in internal {
-                // The next topic of this name begins at 0 again.
+                // A recreated topic starts at offset 0.
                 let partitions: Vec<_> = (0..partitions).map(|partition| (topic.clone(), partition)).collect();
                 admin.delete_offsets(&group, &partitions).await?;
                 admin.delete_topic(&topic).await?;
@@ -100,7 +100,7 @@ impl fmt::Debug for Reset {
     }
 }
 
-/// Whether the name is that of an internal topic of this application, or of one whose id begins with this one's.
+/// Whether this is an internal topic of the application, or of one whose id starts with the application's id.
 fn is_internal(application: &str, topic: &str) -> bool {
     let rest = topic.strip_prefix(application).and_then(|rest| rest.strip_prefix('-'));
     rest.is_some_and(|rest| {
@@ -108,7 +108,8 @@ fn is_internal(application: &str, topic: &str) -> bool {
     })
 }
 
-/// Whether there is a group `APPLICATION-MORE` that the topic belongs to: `orders` must not delete a topic of `orders-eu`.
+/// Whether the topic belongs to a group named `APPLICATION-SUFFIX`. Resetting `orders` must not delete a topic of
+/// `orders-eu`.
 async fn is_of_another(admin: &Admin, application: &str, topic: &str) -> Result<bool, StreamsError> {
     for (at, _) in topic.match_indices('-').filter(|(at, _)| *at > application.len()) {
         if admin.describe_group(&topic[..at]).await?.is_some() {

@@ -1,12 +1,12 @@
-//! Brings a task's stores up to date from their changelogs, before it takes its first record.
+//! Restores a task's stores from their changelogs before it processes its first record.
 
 use super::{
     StreamsError,
     assign::TaskId,
-    commit::window_times_in,
+    offset_metadata::window_times_in,
     readiness::Readiness,
     replica::Replica,
-    standby::MOST_UNCOMMITTED,
+    standby::MAX_UNCOMMITTED_BYTES,
     thread::{Running, StreamThread},
     watermark::Watermarks,
 };
@@ -17,7 +17,8 @@ use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 /// How long a read of a changelog waits for records.
 const WAIT: Duration = Duration::from_millis(500);
 
-/// The time by which the rows of `store` expired at the task's last commit: -1 before the first commit, `None` if the commit does not say.
+/// The expiry time of `store` at the task's last commit: -1 before the first commit, `None` if the commit does not
+/// contain it.
 fn committed_time(partitions: &[Added], store: &str) -> Option<i64> {
     if partitions.iter().all(|partition| partition.committed.is_none()) {
         return Some(-1);
@@ -26,7 +27,8 @@ fn committed_time(partitions: &[Added], store: &str) -> Option<i64> {
 }
 
 impl StreamThread {
-    /// Makes a task, with the state of its last commit or what its changelogs have beyond it. A standby replica has most of that already.
+    /// Creates a task and restores its state up to the end of its changelogs. A standby replica already has most of
+    /// that state.
     pub(super) async fn restore(&mut self, id: TaskId, partitions: &[Added]) -> Result<Running, StreamsError> {
         let mut replica = match self.shared.standbys.take(id).await {
             Some(replica) => replica,
@@ -36,14 +38,14 @@ impl StreamThread {
         let (stores, changelogs) = replica.finish(|store| committed_time(partitions, store))?;
         let topology = &self.shared.topology;
         let nodes = &topology.sub_topologies[id.0].nodes;
-        let mut task = Task::new(topology, nodes, stores, id.1, self.shared.config.policy.clone())
+        let mut task = Task::new(topology.task_spec(nodes), stores, id.1, self.shared.config.policy.clone())
             .with_timing(&self.shared.watermarks.timing);
         if self.shared.config.checks_key_partitions {
             task.check_key_partitions(&self.shared.plan.hashed_inputs);
         }
-        // What was restored is kept, so that the next start needs not read it again.
+        // Persists the restored state, so that the next start does not read it again.
         task.commit_stores(&changelogs)?;
-        // Only now: what processors write when they start belongs to the next commit.
+        // Must follow the commit, because what processors write in `init` belongs to the next one.
         task.init()?;
         Ok(Running {
             task,
@@ -67,7 +69,7 @@ impl StreamThread {
                 return Ok(());
             }
             let restored = replica.follow(WAIT).await?;
-            if replica.uncommitted_bytes() > MOST_UNCOMMITTED {
+            if replica.uncommitted_bytes() > MAX_UNCOMMITTED_BYTES {
                 replica.commit()?;
             }
             if let Some(metrics) = metrics {

@@ -1,7 +1,7 @@
-//! Standby replicas: copies of stores of tasks that run elsewhere. They follow the changelogs, so that a task whose instance is lost continues here
-//! with little to restore.
+//! Standby replicas of the stores of tasks that run elsewhere. They replay the changelogs continuously, so that a task
+//! whose instance is lost resumes here with little to restore.
 
-use super::{StreamsError, assign::TaskId, instance::Shared, replica::Replica};
+use super::{StreamsError, assign::TaskId, instance::InstanceState, replica::Replica};
 use levada_env::Instant;
 use parking_lot::Mutex;
 use std::{
@@ -13,92 +13,93 @@ use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
 /// How long to wait when no changelog had anything new.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Changes of one replica that are kept in memory at most.
-pub(super) const MOST_UNCOMMITTED: usize = 4 << 20;
+/// The maximum size of one replica's uncommitted changes, in bytes.
+pub(super) const MAX_UNCOMMITTED_BYTES: usize = 4 << 20;
 
-/// A copy; `None` before it is open, and once a task has taken it.
+/// A replica; `None` before it is opened, and after a task has taken it.
 type Slot = Arc<AsyncMutex<Option<Replica>>>;
 
 /// All standby replicas of an instance.
 #[derive(Default)]
 pub(super) struct Standbys {
-    /// What each thread was told to keep copies of, and in which generation of the group.
-    told: Mutex<BTreeMap<usize, (i32, BTreeSet<TaskId>)>>,
+    /// The standby tasks assigned to each thread, with the group generation of the assignment.
+    assigned: Mutex<BTreeMap<usize, (i32, BTreeSet<TaskId>)>>,
     /// The tasks that each thread is to run.
     reserved: Mutex<BTreeMap<usize, BTreeSet<TaskId>>>,
-    copies: Mutex<BTreeMap<TaskId, Slot>>,
+    replicas: Mutex<BTreeMap<TaskId, Slot>>,
 }
 
 impl Standbys {
-    /// Keeps the copies of tasks that a thread is to run until the thread takes them. Call it before [`Standbys::assign`].
+    /// Retains the replicas of a thread's new active tasks until the thread takes them. Call it before
+    /// [`Standbys::assign`].
     pub(super) fn reserve(&self, thread: usize, tasks: BTreeSet<TaskId>) {
         self.reserved.lock().insert(thread, tasks);
     }
 
-    /// A thread has its assignment.
+    /// Records a thread's standby assignment.
     pub(super) fn assign(&self, thread: usize, generation: i32, tasks: BTreeSet<TaskId>) {
-        self.told.lock().insert(thread, (generation, tasks));
+        self.assigned.lock().insert(thread, (generation, tasks));
     }
 
-    /// Drops copies that are not wanted any more, and gives those that are to be opened. Nothing happens while the threads have assignments of
-    /// different generations, which may contradict each other.
+    /// Drops the replicas that are no longer assigned, and returns those to open. Does nothing while the threads have
+    /// assignments of different generations, which may contradict each other.
     fn update(&self, threads: usize) -> Vec<(TaskId, OwnedMutexGuard<Option<Replica>>)> {
-        // One step with `take`, so that no copy is opened of a task that has just begun to run here.
-        let mut copies = self.copies.lock();
-        let told = self.told.lock();
-        let generations: BTreeSet<i32> = told.values().map(|(generation, _)| *generation).collect();
-        if told.len() != threads || generations.len() != 1 {
+        // Atomic with respect to `take`, so that no replica is opened for a task that has just become active here.
+        let mut replicas = self.replicas.lock();
+        let assigned = self.assigned.lock();
+        let generations: BTreeSet<i32> = assigned.values().map(|(generation, _)| *generation).collect();
+        if assigned.len() != threads || generations.len() != 1 {
             return Vec::new();
         }
-        let wanted: BTreeSet<TaskId> = told.values().flat_map(|(_, tasks)| tasks.iter().copied()).collect();
+        let wanted: BTreeSet<TaskId> = assigned.values().flat_map(|(_, tasks)| tasks.iter().copied()).collect();
         let reserved = self.reserved.lock();
-        copies.retain(|task, _| wanted.contains(task) || reserved.values().any(|tasks| tasks.contains(task)));
+        replicas.retain(|task, _| wanted.contains(task) || reserved.values().any(|tasks| tasks.contains(task)));
         let mut new = Vec::new();
         for task in wanted {
-            if let Entry::Vacant(entry) = copies.entry(task) {
-                let copy = Slot::default();
-                new.extend(copy.clone().try_lock_owned().map(|copy| (task, copy)));
-                entry.insert(copy);
+            if let Entry::Vacant(entry) = replicas.entry(task) {
+                let slot = Slot::default();
+                new.extend(slot.clone().try_lock_owned().map(|slot| (task, slot)));
+                entry.insert(slot);
             }
         }
         new
     }
 
-    /// Tasks that there are copies of.
+    /// The tasks that have a standby replica here.
     pub(super) fn tasks(&self) -> BTreeSet<TaskId> {
-        self.copies.lock().keys().copied().collect()
+        self.replicas.lock().keys().copied().collect()
     }
 
-    /// Gives a copy away, for its task to run here.
+    /// Hands over a replica whose task becomes active here.
     pub(super) async fn take(&self, id: TaskId) -> Option<Replica> {
-        let copy = self.copies.lock().remove(&id)?;
-        copy.lock().await.take()
+        let slot = self.replicas.lock().remove(&id)?;
+        slot.lock().await.take()
     }
 }
 
-/// Keeps the copies up to date until the instance stops.
-pub(super) async fn run(shared: &Shared) -> Result<(), StreamsError> {
+/// Keeps the replicas up to date until the instance stops.
+pub(super) async fn run(shared: &InstanceState) -> Result<(), StreamsError> {
     let mut stopped = shared.stopped.subscribe();
     let mut committed_at = Instant::now();
     while !*stopped.borrow_and_update() {
-        for (task, mut copy) in shared.standbys.update(shared.config.threads) {
+        for (task, mut slot) in shared.standbys.update(shared.config.threads) {
             match Replica::open(shared, task).await {
-                Ok(replica) => *copy = Some(replica),
+                Ok(replica) => *slot = Some(replica),
                 Err(error) => {
                     tracing::warn!(%task, %error, "a standby replica can't be opened; retrying");
-                    shared.standbys.copies.lock().remove(&task);
+                    shared.standbys.replicas.lock().remove(&task);
                 }
             }
         }
-        let copies: Vec<Slot> = shared.standbys.copies.lock().values().cloned().collect();
+        let replicas: Vec<Slot> = shared.standbys.replicas.lock().values().cloned().collect();
         let is_due = committed_at.elapsed() >= shared.config.commit_interval();
         let mut applied = 0;
-        for copy in copies {
-            if let Some(replica) = &mut *copy.lock().await {
+        for slot in replicas {
+            if let Some(replica) = &mut *slot.lock().await {
                 let read = replica.follow(Duration::ZERO).await?;
                 shared.metrics.standby_records.fetch_add(read, Relaxed);
                 applied += read;
-                if is_due || replica.uncommitted_bytes() > MOST_UNCOMMITTED {
+                if is_due || replica.uncommitted_bytes() > MAX_UNCOMMITTED_BYTES {
                     replica.commit()?;
                 }
             }
@@ -118,7 +119,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn copies_are_made_when_all_threads_know_the_same_assignment() {
+    async fn opens_standbys_once_all_threads_have_the_same_generation() {
         let standbys = Standbys::default();
         let tasks = |partition| BTreeSet::from([TaskId(0, partition)]);
         let new = |standbys: &Standbys| standbys.update(2).iter().map(|(task, _)| task.1).collect::<Vec<_>>();

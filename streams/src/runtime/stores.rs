@@ -1,6 +1,6 @@
 //! Opens the stores of a task, and the one database on disk that they share.
 
-use super::{assign::TaskId, instance::Shared};
+use super::{assign::TaskId, instance::InstanceState};
 use crate::{
     store::{ByteStore, MemoryStore, StateStore, StoreError},
     task::StoreSlot,
@@ -8,7 +8,7 @@ use crate::{
 };
 use std::{cell::RefCell, collections::BTreeSet, sync::Arc};
 
-impl Shared {
+impl InstanceState {
     /// Tasks that this instance has state of, on disk or as a standby replica.
     pub(super) fn stored_tasks(&self) -> BTreeSet<TaskId> {
         let names = self.disk.as_ref().and_then(|disk| disk.names().ok()).unwrap_or_default();
@@ -22,7 +22,7 @@ impl Shared {
         self.config.internal_topic(&format!("{}-changelog", self.topology.stores[store].name)).into()
     }
 
-    /// The stores of a task, with what its disk has of them.
+    /// Opens the stores of a task with the state on disk.
     pub(super) fn open_stores(&self, task: TaskId) -> Result<Vec<StoreSlot>, StoreError> {
         let own = &self.topology.sub_topologies[task.0].stores;
         let mut slots = Vec::with_capacity(self.topology.stores.len());

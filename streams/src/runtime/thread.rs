@@ -1,18 +1,19 @@
-//! What a thread does: take records, process them, send results, commit. It never waits but for the brokers.
+//! The loop of a stream thread: fetch records, process them, send the results, commit. It waits only for the brokers.
 
 use super::{
     StreamsError,
     assign::TaskId,
     assignor::StreamsAssignor,
-    instance::Shared,
+    instance::InstanceState,
     plan::source_topics,
-    query::Question,
+    query::Query,
     readiness::Readiness,
     watermark::{Snapshots, Watermarks},
 };
 use crate::{
-    task::{Input, Target, Task, sources},
-    topology::{Body, SinkTopic, Topics},
+    outputs::Target,
+    task::{Input, Task},
+    topology::{Body, SinkTopic, Topics, sources},
 };
 use levada_client::{
     ClientError, Consumer, ConsumerOptions, Producer, ProducerRecord,
@@ -31,15 +32,15 @@ use tokio::sync::mpsc;
 
 /// How long a thread waits for records at most, so that timers and commits are not late.
 const MAX_WAIT: Duration = Duration::from_millis(100);
-/// Results that are sent together, in records of a task.
+/// The number of records that a task processes before its results are sent.
 const STEPS: usize = 256;
 /// `buffered.records.per.partition`: above it a partition is not read until its task has caught up.
-const MOST_BUFFERED: usize = 1000;
+const MAX_BUFFERED: usize = 1000;
 
 /// A task that this thread runs.
 pub(super) struct Running {
     pub task: Task,
-    /// Position of each store's changelog: the offset behind its last record that is ours.
+    /// The position of each store's changelog: the offset after the last record that this task restored or wrote.
     pub changelogs: BTreeMap<usize, i64>,
     /// Which partitions without records the task waits for.
     pub readiness: Readiness,
@@ -48,9 +49,8 @@ pub(super) struct Running {
     pub is_advancing: bool,
 }
 
-/// See the module's documentation.
 pub(super) struct StreamThread {
-    pub shared: Arc<Shared>,
+    pub shared: Arc<InstanceState>,
     pub number: usize,
     pub env: Env,
     pub consumer: Consumer,
@@ -63,9 +63,9 @@ pub(super) struct StreamThread {
     sinks: Vec<Option<Arc<str>>>,
     /// The changelog of each store.
     pub changelogs: Vec<Arc<str>>,
-    /// Whether the thread has its partitions. Between two assignments its tasks rest.
+    /// Whether the thread owns its partitions. Its tasks are suspended between two assignments.
     pub owns: bool,
-    /// The thread's place in the group at its last assignment.
+    /// The thread's group membership at its last assignment.
     pub assigned_as: Option<GroupMetadata>,
     /// The offsets of the last commit.
     pub committed_offsets: Vec<CommittedOffset>,
@@ -73,19 +73,19 @@ pub(super) struct StreamThread {
     pub purged_at: Instant,
     pub metrics_at: Instant,
     snapshots: Snapshots,
-    /// Partitions that are not read because their tasks have enough.
+    /// Partitions that are paused because their tasks have buffered enough records.
     paused: BTreeSet<(Arc<str>, i32)>,
 }
 
 impl StreamThread {
-    /// Runs until the instance stops, and leaves the group in any case, so that others take over at once.
+    /// Runs until the instance stops. Always leaves the group, so that other members take over at once.
     pub(super) async fn run(
-        shared: Arc<Shared>,
+        shared: Arc<InstanceState>,
         number: usize,
-        questions: mpsc::UnboundedReceiver<Question>,
+        queries: mpsc::UnboundedReceiver<Query>,
     ) -> Result<(), StreamsError> {
         let mut thread = Self::new(shared, number).await?;
-        let mut result = thread.work(questions).await;
+        let mut result = thread.work(queries).await;
         if result.is_ok() {
             result = thread.commit().await;
         }
@@ -98,7 +98,7 @@ impl StreamThread {
         result
     }
 
-    async fn work(&mut self, mut questions: mpsc::UnboundedReceiver<Question>) -> Result<(), StreamsError> {
+    async fn work(&mut self, mut queries: mpsc::UnboundedReceiver<Query>) -> Result<(), StreamsError> {
         let mut stopped = self.shared.stopped.subscribe();
         let waker = self.consumer.waker();
         while !*stopped.borrow_and_update() {
@@ -110,8 +110,9 @@ impl StreamThread {
                     tokio::select! {
                         biased;
                         event = &mut poll => break event?,
-                        // The poll goes on: waking it would break off a join, and frequent queries would keep the thread out of its group.
-                        Some(question) = questions.recv() => question(&mut *tasks),
+                        // The poll continues: waking it would abort a join, and frequent queries would keep the thread
+                        // out of its group.
+                        Some(query) = queries.recv() => query(&mut *tasks),
                         _ = stopped.changed() => waker.notify_one(),
                         sent = producer.run_for(MAX_WAIT) => sent?,
                     }
@@ -137,7 +138,7 @@ impl StreamThread {
         Ok(())
     }
 
-    async fn new(shared: Arc<Shared>, number: usize) -> Result<Self, StreamsError> {
+    async fn new(shared: Arc<InstanceState>, number: usize) -> Result<Self, StreamsError> {
         let config = &shared.config;
         let assignor = StreamsAssignor::new(shared.clone(), number);
         let running = assignor.running.clone();
@@ -186,7 +187,7 @@ impl StreamThread {
         self.env.clock.wall_ms()
     }
 
-    /// How long there is nothing to do but to wait for records.
+    /// How long the thread may block waiting for records.
     fn wait(&self) -> Duration {
         if self.owns && self.tasks.values().any(|running| running.is_advancing) {
             return Duration::ZERO;
@@ -198,7 +199,7 @@ impl StreamThread {
         until_tick.min(until_commit).min(MAX_WAIT)
     }
 
-    /// New partitions: makes their tasks, or continues with those that stayed.
+    /// Handles an assignment: creates the new tasks, and resumes those that remain.
     async fn assigned(&mut self, partitions: Vec<Added>) -> Result<(), StreamsError> {
         let mut wanted: BTreeMap<TaskId, Vec<Added>> = BTreeMap::new();
         for partition in partitions {
@@ -225,7 +226,7 @@ impl StreamThread {
         *self.running.lock() = wanted.keys().copied().collect();
         tracing::info!(thread = self.number + 1, tasks = ?wanted.keys().map(ToString::to_string).collect::<Vec<_>>(), "tasks assigned");
         self.committed_at = Instant::now();
-        // A stop cuts a restore short, and a task must not run on a part of its state.
+        // A shutdown interrupts restoration, and a task must not run on partial state.
         self.owns = !*self.shared.stopped.borrow();
         if let Some(metrics) = self.shared.metrics.thread(self.number) {
             metrics.tasks.store(wanted.len() as u64, Relaxed);
@@ -234,7 +235,7 @@ impl StreamThread {
         Ok(())
     }
 
-    /// Tells a task its partitions, and where they are.
+    /// Adds a task's input partitions with their committed times.
     async fn connect(&mut self, id: TaskId, partitions: &[Added]) -> Result<(), StreamsError> {
         let Some(running) = self.tasks.get_mut(&id) else { return Ok(()) };
         running.task.forget_inputs();
@@ -252,10 +253,10 @@ impl StreamThread {
             });
             let Some(source) = source else { continue };
             let input = running.task.add_input(partition.topic.clone(), partition.partition, source);
-            running.task.set_time(input, super::commit::time_in(&partition.metadata));
-            running.task.graph().resume(&super::commit::window_times_in(&partition.metadata))?;
+            running.task.set_time(input, super::offset_metadata::time_in(&partition.metadata));
+            running.task.graph().resume(&super::offset_metadata::window_times_in(&partition.metadata))?;
             self.routes.insert((partition.topic.clone(), partition.partition), (id, input));
-            // What other tasks have written for this one must not be passed over.
+            // Records that upstream tasks wrote for this one must not be skipped.
             let is_internal = topology.nodes[source].body.reads_any(&topology.repartition_topics);
             if is_internal && self.shared.config.starts_at_end && partition.committed.is_none() {
                 let own = [(partition.topic.clone(), partition.partition)];
@@ -266,7 +267,7 @@ impl StreamThread {
         Ok(())
     }
 
-    /// The partitions go away. What was processed is committed, unless another member may have them already.
+    /// Handles a revocation. Commits the processed records, unless another member may already own the partitions.
     async fn revoked(&mut self, lost: bool) -> Result<(), StreamsError> {
         if let Some(metrics) = self.shared.metrics.thread(self.number) {
             metrics.is_running.store(false, Relaxed);
@@ -320,7 +321,7 @@ impl StreamThread {
         Ok(failed?)
     }
 
-    /// Processes what waits, and calls timers that are due.
+    /// Processes the buffered records, and fires the timers that are due.
     async fn process(&mut self) -> Result<(), StreamsError> {
         if !self.owns {
             return Ok(());
@@ -361,7 +362,8 @@ impl StreamThread {
         Ok(())
     }
 
-    /// Lets a task process up to [`STEPS`] records, as far as it need not wait for others; gives their number.
+    /// Lets a task process up to [`STEPS`] records, until it must wait for an empty partition, and returns their
+    /// number.
     fn steps(&mut self, id: TaskId) -> Result<usize, StreamsError> {
         let now = self.now();
         let idle = self.shared.config.idle.map(crate::window::millis);
@@ -372,7 +374,7 @@ impl StreamThread {
         let lag = |input: &Input| self.consumer.lag_of(&input.topic, input.partition);
         let (mut steps, mut checked) = (0, None);
         while steps < STEPS {
-            // Nothing comes in meanwhile: the answer changes only when another partition has run out of records.
+            // No records arrive during this loop, so readiness changes only when another partition runs empty.
             let empty = task.inputs().iter().filter(|input| input.queue.is_empty()).count();
             if checked != Some(empty) && !readiness.check(task.inputs(), idle, now, lag) {
                 break;
@@ -386,11 +388,11 @@ impl StreamThread {
         Ok(steps)
     }
 
-    /// Stops reading partitions that tasks have enough records of, and reads the others.
+    /// Pauses the partitions whose tasks have buffered enough records, and resumes the others.
     fn hold_back(&mut self) {
         for input in self.tasks.values().flat_map(|running| running.task.inputs()) {
             let key = (input.topic.clone(), input.partition);
-            if input.queue.len() > MOST_BUFFERED {
+            if input.queue.len() > MAX_BUFFERED {
                 self.consumer.pause(&input.topic, input.partition);
                 self.paused.insert(key);
             } else if self.paused.remove(&key) {
@@ -419,8 +421,8 @@ impl StreamThread {
                 timestamp: Some(output.timestamp),
             };
             let headers = output.headers.as_slice().iter().map(|header| (&header.key[..], header.value.as_deref()));
-            if !producer.has_room() {
-                producer.room().await?;
+            if !producer.has_capacity() {
+                producer.wait_for_capacity().await?;
             }
             match producer.append(record, headers.clone()) {
                 Err(ClientError::UnknownTopic { .. }) => producer.send_with_headers(record, headers).await?,

@@ -1,4 +1,4 @@
-//! Finds the topics that a topology reads, and makes its internal ones.
+//! Resolves the source topics of a topology, and creates its internal topics.
 
 use super::{
     PlanError, StreamsConfig, StreamsError,
@@ -10,7 +10,7 @@ use levada_client::{Admin, ClientError};
 use levada_env::Instant;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// Replaces patterns by the topics that match them now. Topics made later are found at the next start.
+/// Replaces patterns by the topics that match them now. Topics created later are found at the next start.
 pub(super) async fn resolve_patterns(topology: &mut Topology, admin: &Admin) -> Result<(), StreamsError> {
     let has_pattern =
         |node: &crate::topology::NodeSpec| matches!(node.body, Body::Source { topics: Topics::Pattern(_), .. });
@@ -37,7 +37,7 @@ pub(super) async fn resolve_patterns(topology: &mut Topology, admin: &Admin) -> 
 /// Ids of the changelog topics, by store.
 pub(super) type ChangelogIds = BTreeMap<StoreId, [u8; 16]>;
 
-/// Looks up the source topics and makes the internal ones, as far as they are missing.
+/// Looks up the source topics, and creates the missing internal ones.
 pub(super) async fn prepare(
     topology: &Topology,
     config: &StreamsConfig,
@@ -71,7 +71,7 @@ pub(super) async fn prepare(
     Ok((plan, watermarks, ids))
 }
 
-/// Makes a topic unless it exists, and gives its id.
+/// Creates a topic unless it exists, and returns its id.
 async fn make(
     config: &StreamsConfig,
     admin: &Admin,
@@ -85,7 +85,7 @@ async fn make(
         if let Some(found) = admin.topic(&topic).await? {
             break found;
         }
-        // `false`: another instance was quicker. Either way not every broker may know the topic at once.
+        // `false` means that another instance created it first. In both cases some brokers may not know the topic yet.
         if admin.create_topic(&topic, Some(partitions), config.replication, configs).await? {
             tracing::info!(%topic, partitions, "created an internal topic");
         } else if started.elapsed() > config.request_timeout {

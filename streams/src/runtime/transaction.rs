@@ -15,7 +15,8 @@ impl StreamThread {
             return Ok(true);
         }
         let commit = async {
-            // Unchanged offsets are sent too: the group refuses them when another thread has the tasks by now (KIP-447).
+            // Unchanged offsets are sent too, so that the group rejects the transaction if another thread now owns the
+            // tasks (KIP-447).
             self.producer.send_offsets_to_transaction(&offsets, &self.consumer.group_metadata()).await?;
             self.producer.commit_transaction().await
         };
@@ -48,7 +49,7 @@ impl StreamThread {
             self.producer.take_deliveries();
             return Ok(());
         }
-        // The outcome is unknown. The coordinator settles it before a new producer gets the transactional id.
+        // The outcome is unknown. The coordinator resolves it before a new producer gets the transactional id.
         while !*self.shared.stopped.borrow() {
             match self.shared.producer(self.number).await {
                 Ok(producer) => {

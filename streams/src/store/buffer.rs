@@ -1,17 +1,17 @@
-//! What `suppress` holds back: the latest update of each key, in the order of the times that their waiting counts from.
+//! The buffer of `suppress`: the latest update of each key, ordered by the time from which its delay is measured.
 //!
-//! A row has the format of Kafka Streams' changelog, so that it is written there as it is. Changes reach the changelog at
-//! commits only: a key that is updated often in between costs one record.
+//! A row has the format of Kafka Streams' changelog, and is logged unchanged. Changes are logged only at commits, so a
+//! key that is updated often between two commits costs one record.
 
-use super::{Order, StateStore, StoreError};
-use crate::{headers::Headers, task::Outputs, topology::StoreKind};
+use super::{Order, StoreError, rows::Rows};
+use crate::{headers::Headers, outputs::Outputs};
 use bytes::Bytes;
 use levada_wire::records::RecordHeader;
 use std::collections::BTreeSet;
 
-/// First byte of rows by time.
+/// The first key byte of the rows that are ordered by time.
 const BY_TIME: u8 = b't';
-/// First byte of rows that say a key's time.
+/// The first key byte of the index from a key to its time.
 const BY_KEY: u8 = b'k';
 
 /// An update of a table.
@@ -25,139 +25,146 @@ pub(crate) struct Update {
     pub window_end: Option<i64>,
 }
 
-/// An update that is held back.
+/// A buffered update.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Held {
     pub key: Vec<u8>,
-    /// The time that the waiting counts from, in ms.
+    /// The time from which the delay is measured, in ms.
     pub time: i64,
     pub update: Update,
-    /// The value downstream operators know.
+    /// The last value that downstream operators received.
     pub prior: Option<Vec<u8>>,
 }
 
-/// A value as it was before the changes that are held back.
+/// The value of a key before its buffered changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Prior(pub Option<Vec<u8>>);
 
-/// How much is held.
-#[derive(Debug, Default)]
-pub(crate) struct Totals {
-    pub records: usize,
-    pub bytes: usize,
+/// The state of a `suppress` buffer or of a join's grace period buffer.
+pub(crate) struct BufferRows {
+    pub(super) rows: Rows,
+    records: usize,
+    bytes: usize,
     /// Keys that changed since the last commit.
     changed: BTreeSet<Vec<u8>>,
-    /// No row by time sorts before this key. Scans start here, so they do not step over the tombstones of released rows.
+    /// No row of the time index sorts before this key. Scans start here, so they do not step over the tombstones of released rows.
     first: Vec<u8>,
 }
 
-impl StateStore {
-    pub(super) fn reopen_buffer(&mut self) -> Result<(), StoreError> {
-        if self.spec.kind != StoreKind::Buffer {
-            return Ok(());
-        }
-        let totals = &mut self.totals;
-        self.bytes.scan(&[BY_TIME], &[BY_TIME + 1], Order::Forward, &mut |key, row| {
-            totals.records += 1;
-            totals.bytes += key.len() + row.len();
+impl BufferRows {
+    pub(super) fn open(rows: Rows) -> Result<Self, StoreError> {
+        let mut buffer = Self { rows, records: 0, bytes: 0, changed: BTreeSet::new(), first: Vec::new() };
+        buffer.reload()?;
+        Ok(buffer)
+    }
+
+    /// Derives the totals from the rows.
+    pub(super) fn reload(&mut self) -> Result<(), StoreError> {
+        (self.records, self.bytes) = (0, 0);
+        self.changed.clear();
+        self.first.clear();
+        self.rows.bytes.scan(&[BY_TIME], &[BY_TIME + 1], Order::Forward, &mut |key, row| {
+            self.records += 1;
+            self.bytes += key.len() + row.len();
             true
         })
     }
 
-    /// Records and bytes held.
-    pub(crate) fn held(&self) -> (usize, usize) {
-        (self.totals.records, self.totals.bytes)
+    /// The number of buffered records, and their size in bytes.
+    pub(crate) fn size(&self) -> (usize, usize) {
+        (self.records, self.bytes)
     }
 
     fn time_of(&self, key: &[u8]) -> Result<Option<i64>, StoreError> {
-        let row = self.bytes.get(&[&[BY_KEY], key].concat())?;
+        let row = self.rows.bytes.get(&[&[BY_KEY], key].concat())?;
         Ok(row.and_then(|row| row.first_chunk().map(|time| i64::from_be_bytes(*time))))
     }
 
-    /// Holds an update back. A key keeps its place; only its value changes.
+    /// Buffers an update. A key that is already buffered keeps its time, and only its value changes.
     pub(crate) fn hold(&mut self, time: i64, key: &[u8], update: Update) -> Result<(), StoreError> {
-        let (place, prior) = match self.time_of(key)? {
-            Some(place) => (place, self.bytes.get(&by_time(place, key))?.and_then(|row| decode(&row).ok()?.prior)),
+        let (since, prior) = match self.time_of(key)? {
+            Some(since) => (since, self.rows.bytes.get(&by_time(since, key))?.and_then(|row| decode(&row).ok()?.prior)),
             None => (time, update.old.clone()),
         };
-        let held = Held { key: key.to_vec(), time: place, update, prior };
-        let (at, row) = (by_time(place, key), held.encode());
-        match self.bytes.get(&at)?.map(|old| old.len()) {
-            Some(old) => self.totals.bytes = (self.totals.bytes + row.len()).saturating_sub(old),
+        let held = Held { key: key.to_vec(), time: since, update, prior };
+        let (at, row) = (by_time(since, key), held.encode());
+        match self.rows.bytes.get(&at)?.map(|old| old.len()) {
+            Some(old) => self.bytes = (self.bytes + row.len()).saturating_sub(old),
             None => {
-                self.totals.records += 1;
-                self.totals.bytes += at.len() + row.len();
-                self.bytes.put(&[&[BY_KEY], key].concat(), &place.to_be_bytes())?;
+                self.records += 1;
+                self.bytes += at.len() + row.len();
+                self.rows.bytes.put(&[&[BY_KEY], key].concat(), &since.to_be_bytes())?;
             }
         }
-        self.bytes.put(&at, &row)?;
-        if at < self.totals.first {
-            self.totals.first = at;
+        self.rows.bytes.put(&at, &row)?;
+        if at < self.first {
+            self.first = at;
         }
-        if self.spec.logged {
-            self.totals.changed.insert(held.key);
+        if self.rows.changelog.is_some() {
+            self.changed.insert(held.key);
         }
         Ok(())
     }
 
-    /// The value that downstream operators know of a key that is held back; `None` if the key is not.
+    /// The last value that downstream operators received for a buffered key; `None` if the key is not buffered.
     pub(crate) fn prior(&self, key: &[u8]) -> Result<Option<Prior>, StoreError> {
         let Some(time) = self.time_of(key)? else { return Ok(None) };
-        Ok(self.bytes.get(&by_time(time, key))?.and_then(|row| decode(&row).ok()).map(|held| Prior(held.prior)))
+        Ok(self.rows.bytes.get(&by_time(time, key))?.and_then(|row| decode(&row).ok()).map(|held| Prior(held.prior)))
     }
 
-    /// Takes out the earliest update, if its time is at most `until`.
+    /// Removes and returns the earliest update, if its time is at most `until`.
     pub(crate) fn release(&mut self, until: i64) -> Result<Option<Held>, StoreError> {
         let time =
             |at: &[u8]| at.get(1..).and_then(|rest| rest.first_chunk()).map_or(0, |time| i64::from_be_bytes(*time));
-        if self.totals.records == 0 || time(&self.totals.first) > until {
+        if self.records == 0 || time(&self.first) > until {
             return Ok(None);
         }
         let mut first = None;
-        let from = self.totals.first.as_slice().max(&[BY_TIME]);
-        self.bytes.scan(from, &[BY_TIME + 1], Order::Forward, &mut |key, row| {
+        let from = self.first.as_slice().max(&[BY_TIME]);
+        self.rows.bytes.scan(from, &[BY_TIME + 1], Order::Forward, &mut |key, row| {
             first = Some((key.to_vec(), row.to_vec()));
             false
         })?;
         let Some((at, row)) = first else { return Ok(None) };
-        self.totals.first.clone_from(&at);
+        self.first.clone_from(&at);
         if time(&at) > until {
             return Ok(None);
         }
         let key = at.get(9..).unwrap_or_default().to_vec();
-        self.bytes.remove(&at)?;
-        self.bytes.remove(&[&[BY_KEY], &key[..]].concat())?;
-        self.totals.records = self.totals.records.saturating_sub(1);
-        self.totals.bytes = self.totals.bytes.saturating_sub(at.len() + row.len());
-        if self.spec.logged {
-            self.totals.changed.insert(key.clone());
+        self.rows.bytes.remove(&at)?;
+        self.rows.bytes.remove(&[&[BY_KEY], &key[..]].concat())?;
+        self.records = self.records.saturating_sub(1);
+        self.bytes = self.bytes.saturating_sub(at.len() + row.len());
+        if self.rows.changelog.is_some() {
+            self.changed.insert(key.clone());
         }
         let mut held = decode(&row)?;
         held.key = key;
         Ok(Some(held))
     }
 
-    pub(super) fn log_buffer(&mut self, log: &mut Outputs) -> Result<(), StoreError> {
-        for key in std::mem::take(&mut self.totals.changed) {
+    pub(super) fn flush(&mut self, log: &mut Outputs) -> Result<(), StoreError> {
+        let Some(store) = self.rows.changelog else { return Ok(()) };
+        for key in std::mem::take(&mut self.changed) {
             let time = self.time_of(&key)?;
-            let row = time.map(|time| self.bytes.get(&by_time(time, &key))).transpose()?.flatten();
+            let row = time.map(|time| self.rows.bytes.get(&by_time(time, &key))).transpose()?.flatten();
             let timestamp =
                 row.as_deref().and_then(|row| row.first_chunk()).map_or(0, |time| i64::from_be_bytes(*time));
-            log.buffer_change(self.id, &key, row.as_deref(), timestamp);
+            log.buffer_change(store, &key, row.as_deref(), timestamp);
         }
         Ok(())
     }
 
-    pub(super) fn restore_buffer(&mut self, key: &[u8], row: Option<&[u8]>) -> Result<(), StoreError> {
+    pub(super) fn restore(&mut self, key: &[u8], row: Option<&[u8]>) -> Result<(), StoreError> {
         if let Some(time) = self.time_of(key)? {
-            self.bytes.remove(&by_time(time, key))?;
-            self.bytes.remove(&[&[BY_KEY], key].concat())?;
+            self.rows.bytes.remove(&by_time(time, key))?;
+            self.rows.bytes.remove(&[&[BY_KEY], key].concat())?;
         }
         if let Some(row) = row {
             let time =
                 row.last_chunk::<8>().ok_or_else(|| StoreError("a row of the buffer is too short".to_owned()))?;
-            self.bytes.put(&[&[BY_KEY], key].concat(), time)?;
-            self.bytes.put(&by_time(i64::from_be_bytes(*time), key), row)?;
+            self.rows.bytes.put(&[&[BY_KEY], key].concat(), time)?;
+            self.rows.bytes.put(&by_time(i64::from_be_bytes(*time), key), row)?;
         }
         Ok(())
     }
@@ -184,7 +191,7 @@ impl Held {
     }
 }
 
-/// Record context, prior, old and new value, and the time that the waiting counts from.
+/// Encodes the record context, the prior, old and new value, and the buffer time.
 fn encode(held: &Held) -> Vec<u8> {
     let Held { time, update, prior, .. } = held;
     let mut out = Vec::new();
@@ -208,7 +215,7 @@ fn encode(held: &Held) -> Vec<u8> {
     out
 }
 
-/// Reads what [`encode`] wrote, but for the key.
+/// Reads what [`encode`] wrote. The key is left empty.
 fn decode(mut row: &[u8]) -> Result<Held, StoreError> {
     fn damaged() -> StoreError {
         StoreError("a row of the buffer is damaged".to_owned())

@@ -1,9 +1,9 @@
-//! What a state store needs of whatever keeps its bytes.
+//! The storage interface beneath a state store.
 
 use bytes::Bytes;
 use std::ops::Deref;
 
-/// Why a store can't be read or written, in its own words.
+/// A store could not be read or written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct StoreError(pub String);
@@ -20,7 +20,7 @@ pub enum Order {
 /// A value that is borrowed where the store allows that.
 #[derive(Debug)]
 pub enum Value<'a> {
-    /// Inside the store.
+    /// Borrowed from the store.
     Borrowed(&'a [u8]),
     /// Shared with the store's cache, or read from disk.
     Shared(Bytes),
@@ -37,13 +37,13 @@ impl Deref for Value<'_> {
     }
 }
 
-/// Keys and values in the order of the keys' bytes. One thread writes.
+/// A map that is ordered by the bytes of its keys. Only one thread writes to it.
 pub trait ByteStore: Send + Sync {
     /// The value of a key.
     fn get(&self, key: &[u8]) -> Result<Option<Value<'_>>, StoreError>;
     /// Writes a value, in place of an earlier one.
     fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), StoreError>;
-    /// Removes a key, if it is there.
+    /// Removes a key, if it exists.
     fn remove(&mut self, key: &[u8]) -> Result<(), StoreError>;
     /// Calls `visit` for the keys from `from` up to `to`, which is excluded, until it returns false.
     fn scan(
@@ -59,7 +59,7 @@ pub trait ByteStore: Send + Sync {
         Ok(None)
     }
 
-    /// Makes all writes since the last commit last, together with the offset in the changelog that they reach.
+    /// Persists all writes since the last commit, together with the changelog offset that they reach.
     fn commit(&mut self, position: i64) -> Result<(), StoreError> {
         let _ = position;
         Ok(())
@@ -70,7 +70,7 @@ pub trait ByteStore: Send + Sync {
         0
     }
 
-    /// Removes everything, the offset too.
+    /// Removes all rows and the changelog offset.
     fn clear(&mut self) -> Result<(), StoreError>;
 }
 

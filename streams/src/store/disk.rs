@@ -1,33 +1,35 @@
-//! Stores on disk: all of an instance in one database, with one budget of memory.
+//! Stores on disk. All stores of an instance share one database and one memory budget.
 //!
-//! Writes stay in memory until the next commit, which writes them together with the store's place in its changelog, all or nothing. So after a
-//! crash the rows are those of an earlier commit, and the changelog has what is missing. Nothing needs to be synced, and nothing is wiped.
+//! Writes stay in memory until the next commit, which persists them atomically with the store's changelog position. So
+//! after a crash the rows are those of an earlier commit, and the changelog has the rest. Nothing needs to be synced or
+//! wiped.
 
 use super::{ByteStore, Order, StoreError, Value};
 use bytes::Bytes;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use std::{borrow::Cow, cmp::Ordering, collections::BTreeMap, ops::Bound, path::Path};
 
-/// Name of the keyspace that has each store's place in its changelog.
+/// The keyspace that holds each store's changelog position.
 const POSITIONS: &str = "changelog-positions";
-/// The version of the rows' format, kept behind each position. A store in another format is restored from its changelog.
+/// The version of the row format, stored after each position. A store in another format is restored from its changelog.
 const FORMAT: &[u8] = &[1];
 
-/// Most bytes of a key: the database's limit, less the byte that [`to_stored`] may add.
-const LONGEST_KEY: usize = 65_534;
+/// The maximum key length: the database's limit, less the byte that [`to_stored`] may add.
+const MAX_KEY_BYTES: usize = 65_534;
 
 /// Rejects a key that is too long for the database, before the changelog gets it.
 fn check_key(key: &[u8]) -> Result<(), StoreError> {
     let size = key.len();
-    if size > LONGEST_KEY {
+    if size > MAX_KEY_BYTES {
         return Err(StoreError(format!(
-            "a key has {size} bytes, and a store on disk accepts at most {LONGEST_KEY}: shorten the key, or keep the store in memory"
+            "a key has {size} bytes, and a store on disk accepts at most {MAX_KEY_BYTES}: shorten the key, or keep the store in memory"
         )));
     }
     Ok(())
 }
 
-/// A key as the database has it. The database takes no empty key, so a key of nothing but zeros gets one more. The order stays the same.
+/// Converts a key to its stored form. The database rejects empty keys, so a key that consists only of zeros gets one
+/// more. This preserves the order.
 fn to_stored(key: &[u8]) -> Cow<'_, [u8]> {
     if key.iter().all(|byte| *byte == 0) { Cow::Owned(vec![0; key.len() + 1]) } else { Cow::Borrowed(key) }
 }
@@ -42,7 +44,7 @@ fn from_stored(key: &[u8]) -> &[u8] {
 pub struct DiskStores {
     database: Database,
     positions: Keyspace,
-    /// Most bytes that are written and not yet in files.
+    /// The maximum size of the write buffers, in bytes.
     write_buffers: u64,
 }
 
@@ -50,7 +52,7 @@ pub struct DiskStores {
 pub struct DiskStore {
     stores: DiskStores,
     name: String,
-    /// Id of the topic that the position is in.
+    /// The id of the topic to which the position refers.
     changelog: [u8; 16],
     rows: Keyspace,
     /// Rows written and removed since the last commit.
@@ -65,7 +67,8 @@ impl From<fjall::Error> for StoreError {
 }
 
 impl DiskStores {
-    /// Opens the database in a directory, which is made if it is missing. `memory` bytes are for its cache and its write buffers together.
+    /// Opens the database in a directory, which is created if necessary. Its cache and write buffers share `memory`
+    /// bytes.
     pub fn open(directory: &Path, memory: u64) -> Result<Self, StoreError> {
         let opened = Database::builder(directory).cache_size(memory / 2).open();
         let database = opened.map_err(|error| match error {
@@ -78,8 +81,8 @@ impl DiskStores {
         Ok(Self { database, positions, write_buffers: memory / 2 })
     }
 
-    /// The store with this name, with the rows of its last commit. `changelog` is the id of its changelog topic: rows that follow another topic
-    /// are removed, so that nothing stays of an application that was reset.
+    /// Opens the named store with the rows of its last commit. `changelog` is the id of its changelog topic. Rows that
+    /// belong to another topic id are removed, so that no state survives an application reset.
     pub fn store(&self, name: &str, changelog: [u8; 16]) -> Result<DiskStore, StoreError> {
         let rows = self.database.keyspace(name, KeyspaceCreateOptions::default)?;
         let (stores, name, changes) = (self.clone(), name.to_owned(), BTreeMap::new());
@@ -92,7 +95,7 @@ impl DiskStores {
         Ok(store)
     }
 
-    /// Names of all stores that have rows of a commit.
+    /// The names of all stores that have been committed.
     pub fn names(&self) -> Result<Vec<String>, StoreError> {
         let mut names = Vec::new();
         for entry in self.positions.iter() {
@@ -170,15 +173,15 @@ impl ByteStore for DiskStore {
                     if order == Order::Forward { first } else { first.reverse() }
                 }
             };
-            let mut goes_on = true;
+            let mut continues = true;
             if first == Ordering::Less {
                 if let Some((key, value)) = &row {
-                    goes_on = visit(from_stored(key), value);
+                    continues = visit(from_stored(key), value);
                 }
             } else if let Some((key, Some(value))) = change {
-                goes_on = visit(key, value);
+                continues = visit(key, value);
             }
-            if !goes_on {
+            if !continues {
                 return Ok(());
             }
             if first != Ordering::Greater {
@@ -264,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_comes_back_as_it_was_at_its_last_commit() {
+    fn reopens_with_the_rows_of_the_last_commit() {
         let directory = tempfile::tempdir().unwrap();
         {
             let mut store = DiskStores::open(directory.path(), 16 << 20).unwrap().store("0_0.s", [1; 16]).unwrap();

@@ -59,16 +59,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scans_go_both_ways_and_end_when_told() {
+    fn scans_in_both_directions_and_stops_early() {
         let mut store = MemoryStore::default();
         for key in [b"a", b"c", b"b", b"d"] {
             store.put(key, b"1").unwrap();
         }
-        let keys = |from: &[u8], to: &[u8], order, most: usize| {
+        let keys = |from: &[u8], to: &[u8], order, limit: usize| {
             let mut found = Vec::new();
             let visit = &mut |key: &[u8], _: &[u8]| {
                 found.extend_from_slice(key);
-                found.len() < most
+                found.len() < limit
             };
             store.scan(from, to, order, visit).unwrap();
             String::from_utf8(found).unwrap()

@@ -1,19 +1,21 @@
-//! State: ordered bytes behind a trait, and on top of them the stores that operators use.
+//! State stores: ordered bytes behind a trait, and the kinds of store that are built on them.
 //!
-//! - [`ByteStore`] is what keeps bytes: [`MemoryStore`] or a store on disk.
-//! - [`StateStore`] gives them a meaning (key-value, window, session, buffers) and writes every change to the changelog.
-//! - [`Table`], [`Windows`] and [`Sessions`] are the typed views that operators hold.
+//! - [`ByteStore`] holds the bytes: [`MemoryStore`] or [`DiskStore`].
+//! - `Rows` adds the changelog, `StoreClock` the time by which rows expire, and `Segments` the expiry of windows and sessions.
+//! - Each kind of store (key-value, versioned, window, session, unmatched join records, buffer) is a component that owns its rows.
+//! - [`StateStore`] holds one such component, and restores, flushes and commits it.
 
 mod buffer;
 mod bytes_store;
-mod changelog;
+mod clock;
 mod disk;
 mod key_value;
 mod memory;
+mod rows;
+mod segments;
 mod session;
+mod spec;
 mod state;
-mod time_rows;
-mod typed;
 mod unmatched;
 mod versioned;
 mod window;
@@ -23,8 +25,8 @@ pub use disk::{DiskStore, DiskStores};
 pub use memory::MemoryStore;
 
 pub(crate) use buffer::{Held, Prior, Update};
-pub(crate) use key_value::prefix_end;
+pub(crate) use rows::prefix_end;
+pub(crate) use spec::{StoreKind, StoreSpec};
 pub(crate) use state::StateStore;
-pub(crate) use typed::{Sessions, Table, Versions, Windows};
 pub(crate) use unmatched::{JoinSide, Unmatched};
 pub(crate) use versioned::Written;

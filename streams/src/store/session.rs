@@ -1,27 +1,31 @@
-//! Rows by key and session: a session is found by the time of its end.
+//! Rows by key and session, ordered by the session's end.
 
 use super::{
-    Order, StateStore, StoreError,
-    state::Stamped,
-    time_rows::{ROW, row},
+    Order, StoreError,
+    rows::{Stamped, short_key},
+    segments::{ROW, Segments, row},
 };
-use crate::{task::Outputs, topology::StoreKind, window::SessionWindow};
+use crate::{outputs::Outputs, window::SessionWindow};
 
-impl StateStore {
-    /// Finds the length of the longest session.
-    pub(super) fn reopen_sessions(&mut self) -> Result<(), StoreError> {
-        if !matches!(self.spec.kind, StoreKind::Session { .. }) {
-            return Ok(());
-        }
-        let longest = &mut self.longest_session;
-        self.bytes.scan(&[ROW], &[ROW + 1], Order::Forward, &mut |key, _| {
-            *longest = times(key).map_or(0, |(end, start)| end.saturating_sub(start)).max(*longest);
+/// The state of a session store. A changelog key is the record key, the session's end and its start.
+pub(crate) struct SessionRows {
+    pub(super) segments: Segments,
+    /// No session in the store is longer, in ms.
+    longest: i64,
+}
+
+impl SessionRows {
+    pub(super) fn open(segments: Segments) -> Result<Self, StoreError> {
+        let mut longest = 0;
+        segments.rows.bytes.scan(&[ROW], &[ROW + 1], Order::Forward, &mut |key, _| {
+            longest = times(key).map_or(0, |(end, start)| end.saturating_sub(start)).max(longest);
             true
-        })
+        })?;
+        Ok(Self { segments, longest })
     }
 
-    /// Writes the value of a key's session, or deletes the session. False if its time has expired.
-    pub(crate) fn put_session(
+    /// Writes the value of a key's session, or deletes the session. Returns false if the session has expired.
+    pub(crate) fn put(
         &mut self,
         log: &mut Outputs,
         key: &[u8],
@@ -29,53 +33,78 @@ impl StateStore {
         value: Option<&[u8]>,
         timestamp: i64,
     ) -> Result<bool, StoreError> {
-        let StoreKind::Session { emits_on_close, .. } = self.spec.kind else { return Ok(false) };
-        if !self.advance(session.end) {
+        if !self.segments.advance(session.end) {
             return Ok(false);
         }
-        self.longest_session = self.longest_session.max(session.end.saturating_sub(session.start));
-        let (start, end) = (session.start.to_be_bytes(), session.end.to_be_bytes());
-        let segment = self.segment(session.end);
-        row(&mut self.key, segment, key, &[&end, &start]);
-        self.write_row(value, timestamp)?;
-        self.write_open(emits_on_close, session.end, &start, key, value.is_some())?;
-        if self.spec.logged {
-            self.key.clear();
-            self.key.extend_from_slice(key);
-            self.key.extend_from_slice(&end);
-            self.key.extend_from_slice(&start);
-            log.change(self.id, &self.key, value, timestamp);
-        }
+        self.write(key, session, value, timestamp)?;
+        let parts = [key, &session.end.to_be_bytes(), &session.start.to_be_bytes()];
+        self.segments.rows.log_parts(log, parts, value, timestamp);
         Ok(true)
     }
 
+    pub(super) fn restore(&mut self, key: &[u8], value: Option<&[u8]>, timestamp: i64) -> Result<(), StoreError> {
+        let (key, start) = key.split_last_chunk::<8>().ok_or_else(short_key)?;
+        let (key, end) = key.split_last_chunk::<8>().ok_or_else(short_key)?;
+        let session = SessionWindow { start: i64::from_be_bytes(*start), end: i64::from_be_bytes(*end) };
+        self.segments.clock.advance(session.end);
+        self.write(key, session, value, timestamp)
+    }
+
+    fn write(
+        &mut self,
+        key: &[u8],
+        session: SessionWindow,
+        value: Option<&[u8]>,
+        timestamp: i64,
+    ) -> Result<(), StoreError> {
+        self.longest = self.longest.max(session.end.saturating_sub(session.start));
+        let start = session.start.to_be_bytes();
+        self.segments.write(key, session.end, &start, value, timestamp)?;
+        self.segments.set_open(session.end, &start, key, value.is_some())
+    }
+
     /// The value of one session, expired or not.
-    pub(crate) fn session(&mut self, key: &[u8], session: SessionWindow) -> Result<Option<Stamped<'_>>, StoreError> {
-        let segment = self.segment(session.end);
-        row(&mut self.key, segment, key, &[&session.end.to_be_bytes(), &session.start.to_be_bytes()]);
-        self.bytes.get(&self.key)?.map(Stamped::new).transpose()
+    pub(crate) fn get(&mut self, key: &[u8], session: SessionWindow) -> Result<Option<Stamped<'_>>, StoreError> {
+        self.segments.get(key, session.end, &session.start.to_be_bytes())
+    }
+
+    /// Closes the sessions that end at `until` or before, and passes the key, window and row of each to `visit`.
+    pub(crate) fn close(
+        &mut self,
+        until: i64,
+        mut visit: impl FnMut(&[u8], SessionWindow, Stamped<'_>) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        for (end, suffix) in self.segments.closing(until)? {
+            let Some((start, key)) = suffix.split_first_chunk::<8>() else { continue };
+            let session = SessionWindow { start: i64::from_be_bytes(*start), end };
+            if let Some(row) = self.get(key, session)? {
+                visit(key, session, row)?;
+            }
+            self.segments.closed(end, &suffix)?;
+        }
+        Ok(())
     }
 
     /// A key's sessions that end at `earliest_end` or later and start at `latest_start` or earlier, by ascending end.
-    pub(crate) fn sessions(
+    pub(crate) fn find(
         &self,
         key: &[u8],
         earliest_end: i64,
         latest_start: i64,
         visit: &mut dyn FnMut(SessionWindow, Stamped<'_>) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        let from = earliest_end.max(self.visible_from());
-        if self.stream_time < from {
+        let from = earliest_end.max(self.segments.visible_from());
+        if self.segments.clock.stream_time() < from {
             return Ok(());
         }
         let (mut low, mut high) = (Vec::new(), Vec::new());
-        // Behind a repartition topic, other rows may be many segments ahead.
-        let to = self.stream_time.min(latest_start.saturating_add(self.longest_session));
-        for segment in self.segment(from)..=self.segment(to) {
+        // Downstream of a repartition topic, other rows may be many segments ahead.
+        let to = self.segments.clock.stream_time().min(latest_start.saturating_add(self.longest));
+        for segment in self.segments.segment(from)..=self.segments.segment(to) {
             row(&mut low, segment, key, &[&from.to_be_bytes()]);
             row(&mut high, segment, key, &[&[0xff; 8]]);
             let mut failed = Ok(());
-            self.bytes.scan(&low, &high, Order::Forward, &mut |found, value| {
+            self.segments.rows.bytes.scan(&low, &high, Order::Forward, &mut |found, value| {
                 let Some((end, start)) = times(found) else { return true };
                 if start > latest_start {
                     return true;
@@ -90,7 +119,7 @@ impl StateStore {
     }
 }
 
-/// End and start at the end of a row's key.
+/// Parses the session's end and start from the end of a row's key.
 fn times(key: &[u8]) -> Option<(i64, i64)> {
     let (rest, start) = key.split_last_chunk::<8>()?;
     let (_, end) = rest.split_last_chunk::<8>()?;

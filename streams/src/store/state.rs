@@ -1,160 +1,244 @@
-//! One state store of one task: its kind, its bytes, and the time up to which it has seen records.
+//! One state store of one task: the lifecycle that all kinds share, and access to the component of its kind.
 
-use super::{ByteStore, Order, StoreError, Value, buffer::Totals, key_value::Deferred, unmatched::JoinClock};
-use crate::{
-    task::Outputs,
-    topology::{StoreId, StoreSpec},
+use super::{
+    ByteStore, StoreError, StoreKind, StoreSpec, buffer::BufferRows, clock::StoreClock, key_value::KeyValueRows,
+    rows::Rows, segments::Segments, session::SessionRows, unmatched::UnmatchedRows, versioned::VersionedRows,
+    window::WindowRows,
 };
-use std::collections::BTreeMap;
+use crate::{ids::StoreId, outputs::Outputs};
+use std::sync::Arc;
 
-/// Where a store keeps what it must remember besides its rows; behind all of them. Key-value stores have nothing to remember.
-const META: &[u8] = b"\xffmeta";
-
-/// See the module's documentation. The operations of each kind are in files of their own.
+/// A named store. Its component owns the rows and everything derived from them.
 pub(crate) struct StateStore {
-    pub(super) id: StoreId,
-    pub(super) spec: StoreSpec,
-    pub(super) bytes: Box<dyn ByteStore>,
-    /// Largest time written, in ms; -1 before the first row. Windows and sessions expire by it.
-    pub(super) stream_time: i64,
-    /// Windows and sessions expire by this earlier time, in ms, while the task repeats records whose changes the store already has.
-    pub(super) held_time: Option<i64>,
-    /// Rows expire by this time at the latest, in ms: records from then on may still arrive. `i64::MAX` without watermarks.
-    pub(super) watermark: i64,
-    /// No session in the store is longer, in ms.
-    pub(super) longest_session: i64,
-    /// Tells rows with equal key and time apart.
-    pub(super) sequence: i32,
-    /// No row is in a segment before this one.
-    pub(super) first_segment: i64,
-    /// No window that is still to be emitted closes before this time, in ms.
-    pub(super) first_open: i64,
-    pub(super) totals: Totals,
-    /// Rows whose changes reach the changelog at the next commit.
-    pub(super) deferred: BTreeMap<Vec<u8>, Deferred>,
-    /// The stream time of a left or outer join, which both of its sides share.
-    pub clock: JoinClock,
-    /// Buffers for composed keys and values.
-    pub(super) key: Vec<u8>,
-    pub(super) row: Vec<u8>,
+    name: Arc<str>,
+    kind: Kind,
 }
 
-/// A value and the timestamp that it was written with.
-pub(crate) struct Stamped<'a>(Value<'a>);
-
-impl<'a> Stamped<'a> {
-    pub(super) fn new(value: Value<'a>) -> Result<Self, StoreError> {
-        if value.len() < 8 { Err(StoreError("a row is too short".to_owned())) } else { Ok(Self(value)) }
-    }
-
-    pub(crate) fn timestamp(&self) -> i64 {
-        self.0.first_chunk().map_or(-1, |bytes| i64::from_be_bytes(*bytes))
-    }
-
-    pub(crate) fn value(&self) -> &[u8] {
-        self.0.get(8..).unwrap_or_default()
-    }
+/// The component for each [`StoreKind`].
+enum Kind {
+    KeyValue(KeyValueRows),
+    Versioned(VersionedRows),
+    Window(WindowRows),
+    Session(SessionRows),
+    Unmatched(UnmatchedRows),
+    Buffer(BufferRows),
 }
 
 impl StateStore {
-    /// Opens the store over `bytes`, which may hold rows from earlier.
+    /// Opens the store over `bytes`, which may hold rows from an earlier run.
     pub(crate) fn open(id: StoreId, spec: StoreSpec, bytes: Box<dyn ByteStore>) -> Result<Self, StoreError> {
-        let (stream_time, sequence) = match bytes.get(META)?.as_deref() {
-            Some([time @ .., a, b, c, d]) if !spec.is_key_value() => {
-                (time.first_chunk().map_or(-1, |time| i64::from_be_bytes(*time)), i32::from_be_bytes([*a, *b, *c, *d]))
+        let rows = Rows::new(bytes, spec.logged.then_some(id));
+        let kind = match spec.kind {
+            StoreKind::KeyValue => Kind::KeyValue(KeyValueRows::new(rows)),
+            StoreKind::Versioned { history } => Kind::Versioned(VersionedRows::open(rows, history)?),
+            StoreKind::Window { retention, duplicates, emits_on_close, .. } => {
+                let (clock, sequence) = StoreClock::load(&rows)?;
+                let segments = Segments::open(rows, clock, retention, emits_on_close)?;
+                Kind::Window(WindowRows::new(segments, duplicates, sequence))
             }
-            _ => (-1, 0),
+            StoreKind::Session { retention, emits_on_close } => {
+                let (clock, _) = StoreClock::load(&rows)?;
+                Kind::Session(SessionRows::open(Segments::open(rows, clock, retention, emits_on_close)?)?)
+            }
+            StoreKind::Unmatched => Kind::Unmatched(UnmatchedRows::open(rows)?),
+            StoreKind::Buffer => Kind::Buffer(BufferRows::open(rows)?),
         };
-        let mut store = Self {
-            id,
-            spec,
-            bytes,
-            stream_time,
-            held_time: None,
-            watermark: i64::MAX,
-            longest_session: 0,
-            sequence,
-            first_segment: i64::MAX,
-            first_open: 0,
-            totals: Totals::default(),
-            deferred: BTreeMap::new(),
-            clock: JoinClock::default(),
-            key: Vec::new(),
-            row: Vec::new(),
-        };
-        store.reopen_segments()?;
-        store.reopen_buffer()?;
-        store.reopen_unmatched()?;
-        Ok(store)
+        Ok(Self { name: spec.name, kind })
     }
 
-    pub(crate) fn name(&self) -> &std::sync::Arc<str> {
-        &self.spec.name
+    pub(crate) fn name(&self) -> &Arc<str> {
+        &self.name
     }
 
-    /// Keeps the rows that records from `watermark` (ms) on need, however far ahead other rows are.
-    pub(crate) fn set_watermark(&mut self, watermark: i64) {
-        self.watermark = watermark;
-    }
-
-    /// The time by which rows expire, in ms.
-    pub(super) fn time(&self) -> i64 {
-        self.held_time.unwrap_or(self.stream_time).min(self.watermark)
-    }
-
-    /// Brings what is only in memory to the changelog and to the rows. Called before a commit.
-    pub(crate) fn flush(&mut self, log: &mut Outputs) -> Result<(), StoreError> {
-        self.log_buffer(log)?;
-        self.log_deferred(log)?;
-        self.keep_times()
-    }
-
-    /// Brings what the store remembers beside its rows to them.
-    pub(crate) fn keep_times(&mut self) -> Result<(), StoreError> {
-        if !self.spec.is_key_value() && self.stream_time >= 0 {
-            let meta = [self.stream_time.to_be_bytes().as_slice(), &self.sequence.to_be_bytes()].concat();
-            self.bytes.put(META, &meta)?;
+    /// The current value of a key in a key-value store, versioned or not.
+    pub(crate) fn present(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        match &self.kind {
+            Kind::Versioned(store) => Ok(store.get(key, i64::MAX)?.map(|(value, _)| value)),
+            _ => Ok(self.rows().get(key)?.map(|row| row.value().to_vec())),
         }
-        Ok(())
     }
 
-    /// The offset in the changelog up to which the store has all records; `None` for an empty one.
+    /// Retains the rows that records from `watermark` (ms) on need, however far ahead other rows are.
+    pub(crate) fn set_watermark(&mut self, watermark: i64) {
+        let clock = match &mut self.kind {
+            Kind::Versioned(store) => &mut store.clock,
+            Kind::Window(store) => &mut store.segments.clock,
+            Kind::Session(store) => &mut store.segments.clock,
+            Kind::Unmatched(store) => &mut store.clock,
+            Kind::KeyValue(_) | Kind::Buffer(_) => return,
+        };
+        clock.set_watermark(watermark);
+    }
+
+    /// The time by which rows expire, in ms; `None` for a store that has neither windows nor sessions.
+    pub(crate) fn expiry_time(&self) -> Option<i64> {
+        match &self.kind {
+            Kind::Window(store) => Some(store.segments.clock.time()),
+            Kind::Session(store) => Some(store.segments.clock.time()),
+            _ => None,
+        }
+    }
+
+    /// Removes expired windows or sessions.
+    pub(crate) fn expire(&mut self) -> Result<(), StoreError> {
+        self.segments_mut().map_or(Ok(()), Segments::expire)
+    }
+
+    /// Applies one record of the changelog. Its key and value have the format of Kafka Streams.
+    pub(crate) fn restore(&mut self, key: &[u8], value: Option<&[u8]>, timestamp: i64) -> Result<(), StoreError> {
+        match &mut self.kind {
+            Kind::KeyValue(store) => store.rows.write(key, value, timestamp),
+            Kind::Versioned(store) => store.write(key, value, timestamp).map(drop),
+            Kind::Window(store) => store.restore(key, value, timestamp),
+            Kind::Session(store) => store.restore(key, value, timestamp),
+            Kind::Unmatched(store) => store.restore(key, value),
+            Kind::Buffer(store) => store.restore(key, value),
+        }
+    }
+
+    /// Call once the whole changelog has been applied. `committed` is the [`StateStore::expiry_time`] of the last commit, if known.
+    pub(crate) fn restored(&mut self, committed: Option<i64>) -> Result<(), StoreError> {
+        match &mut self.kind {
+            Kind::Window(store) => store.segments.restored(committed),
+            Kind::Session(store) => store.segments.restored(committed),
+            Kind::Unmatched(store) => store.reload(),
+            Kind::Buffer(store) => store.reload(),
+            Kind::KeyValue(_) | Kind::Versioned(_) => Ok(()),
+        }
+    }
+
+    /// Logs deferred changes and saves the clock. Called before a commit.
+    pub(crate) fn flush(&mut self, log: &mut Outputs) -> Result<(), StoreError> {
+        match &mut self.kind {
+            Kind::KeyValue(store) => store.flush(log),
+            Kind::Buffer(store) => store.flush(log),
+            _ => self.save_clock(),
+        }
+    }
+
+    /// Writes the store's stream time to its metadata row, if its kind has one.
+    pub(crate) fn save_clock(&mut self) -> Result<(), StoreError> {
+        match &mut self.kind {
+            Kind::Versioned(store) => store.clock.save(&mut store.rows, 0),
+            Kind::Window(store) => store.save_clock(),
+            Kind::Session(store) => store.segments.clock.save(&mut store.segments.rows, 0),
+            Kind::Unmatched(store) => store.clock.save(&mut store.rows, 0),
+            Kind::KeyValue(_) | Kind::Buffer(_) => Ok(()),
+        }
+    }
+
+    /// The changelog offset up to which the store has all records; `None` for an empty store.
     pub(crate) fn position(&self) -> Result<Option<i64>, StoreError> {
-        self.bytes.position()
+        self.rows().bytes.position()
     }
 
-    /// Makes the changes last, together with the offset that the changelog reaches.
+    /// Persists the changes, together with the changelog offset that they reach.
     pub(crate) fn commit(&mut self, position: i64) -> Result<(), StoreError> {
-        self.bytes.commit(position)
+        self.rows_mut().bytes.commit(position)
     }
 
-    /// Removes all rows.
+    /// Removes all rows, before a restoration from the start of the changelog.
     pub(crate) fn clear(&mut self) -> Result<(), StoreError> {
-        (self.stream_time, self.sequence, self.first_segment, self.first_open) = (-1, 0, i64::MAX, 0);
-        self.held_time = None;
-        self.bytes.clear()
+        match &mut self.kind {
+            Kind::Versioned(store) => store.clock.reset(),
+            Kind::Window(store) => store.reset(),
+            Kind::Session(store) => store.segments.reset(),
+            Kind::Unmatched(store) => store.clock.reset(),
+            Kind::KeyValue(_) | Kind::Buffer(_) => {}
+        }
+        self.rows_mut().bytes.clear()
     }
 
     /// Memory held by changes that wait for the next commit.
     pub(crate) fn uncommitted_bytes(&self) -> usize {
-        self.bytes.uncommitted_bytes()
-    }
-
-    /// Writes `timestamp` and `value` under `self.key`.
-    pub(super) fn put_row(&mut self, timestamp: i64, value: &[u8]) -> Result<(), StoreError> {
-        self.row.clear();
-        self.row.extend_from_slice(&timestamp.to_be_bytes());
-        self.row.extend_from_slice(value);
-        self.bytes.put(&self.key, &self.row)
-    }
-
-    /// Keys from `from` up to `to`, which is excluded.
-    pub(super) fn keys(&self, from: &[u8], to: &[u8]) -> Result<Vec<Vec<u8>>, StoreError> {
-        let mut keys = Vec::new();
-        self.bytes.scan(from, to, Order::Forward, &mut |key, _| {
-            keys.push(key.to_vec());
-            true
-        })?;
-        Ok(keys)
+        self.rows().bytes.uncommitted_bytes()
     }
 }
+
+/// Access to the components.
+///
+/// Applications look up window and session stores by name, so those accessors return `None` for another kind, which callers treat as
+/// an empty store. The other kinds are wired by the DSL, where a mismatch is a bug and returns an error.
+impl StateStore {
+    pub(crate) fn rows(&self) -> &Rows {
+        match &self.kind {
+            Kind::KeyValue(store) => &store.rows,
+            Kind::Versioned(store) => &store.rows,
+            Kind::Window(store) => &store.segments.rows,
+            Kind::Session(store) => &store.segments.rows,
+            Kind::Unmatched(store) => &store.rows,
+            Kind::Buffer(store) => &store.rows,
+        }
+    }
+
+    pub(crate) fn rows_mut(&mut self) -> &mut Rows {
+        match &mut self.kind {
+            Kind::KeyValue(store) => &mut store.rows,
+            Kind::Versioned(store) => &mut store.rows,
+            Kind::Window(store) => &mut store.segments.rows,
+            Kind::Session(store) => &mut store.segments.rows,
+            Kind::Unmatched(store) => &mut store.rows,
+            Kind::Buffer(store) => &mut store.rows,
+        }
+    }
+
+    fn segments_mut(&mut self) -> Option<&mut Segments> {
+        match &mut self.kind {
+            Kind::Window(store) => Some(&mut store.segments),
+            Kind::Session(store) => Some(&mut store.segments),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn windows(&self) -> Option<&WindowRows> {
+        if let Kind::Window(store) = &self.kind { Some(store) } else { None }
+    }
+
+    pub(crate) fn windows_mut(&mut self) -> Option<&mut WindowRows> {
+        if let Kind::Window(store) = &mut self.kind { Some(store) } else { None }
+    }
+
+    pub(crate) fn sessions(&self) -> Option<&SessionRows> {
+        if let Kind::Session(store) = &self.kind { Some(store) } else { None }
+    }
+
+    pub(crate) fn sessions_mut(&mut self) -> Option<&mut SessionRows> {
+        if let Kind::Session(store) = &mut self.kind { Some(store) } else { None }
+    }
+
+    pub(crate) fn key_values_mut(&mut self) -> Result<&mut KeyValueRows, StoreError> {
+        if let Kind::KeyValue(store) = &mut self.kind { Ok(store) } else { Err(wrong_kind()) }
+    }
+
+    pub(crate) fn versions(&self) -> Result<&VersionedRows, StoreError> {
+        if let Kind::Versioned(store) = &self.kind { Ok(store) } else { Err(wrong_kind()) }
+    }
+
+    pub(crate) fn versions_mut(&mut self) -> Result<&mut VersionedRows, StoreError> {
+        if let Kind::Versioned(store) = &mut self.kind { Ok(store) } else { Err(wrong_kind()) }
+    }
+
+    pub(crate) fn unmatched(&self) -> Result<&UnmatchedRows, StoreError> {
+        if let Kind::Unmatched(store) = &self.kind { Ok(store) } else { Err(wrong_kind()) }
+    }
+
+    pub(crate) fn unmatched_mut(&mut self) -> Result<&mut UnmatchedRows, StoreError> {
+        if let Kind::Unmatched(store) = &mut self.kind { Ok(store) } else { Err(wrong_kind()) }
+    }
+
+    pub(crate) fn buffer(&self) -> Result<&BufferRows, StoreError> {
+        if let Kind::Buffer(store) = &self.kind { Ok(store) } else { Err(wrong_kind()) }
+    }
+
+    pub(crate) fn buffer_mut(&mut self) -> Result<&mut BufferRows, StoreError> {
+        if let Kind::Buffer(store) = &mut self.kind { Ok(store) } else { Err(wrong_kind()) }
+    }
+}
+
+#[cold]
+fn wrong_kind() -> StoreError {
+    StoreError("it is not the kind of store that the operator needs".to_owned())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,9 +1,14 @@
-//! Records of a left or outer stream join that have found no partner yet, by time.
+//! The unmatched records of a left or outer stream join, ordered by time.
 //!
-//! Rows are as in Kafka Streams' changelog: timestamp, side and key; all values of that key and time in one row.
+//! Rows have the format of Kafka Streams' changelog: the key is timestamp, side and record key, and the value lists all
+//! values with that key and time.
 
-use super::{Order, StateStore, StoreError};
-use crate::{task::Outputs, topology::StoreKind};
+use super::{
+    Order, StoreError,
+    clock::StoreClock,
+    rows::{Rows, short_key},
+};
+use crate::outputs::Outputs;
 
 /// A side of a join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,25 +29,7 @@ impl JoinSide {
     }
 }
 
-/// Times that both sides of a join share.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct JoinClock {
-    /// Largest timestamp of either side, in ms; -1 before the first record.
-    pub stream_time: i64,
-    /// The time that the next look at waiting rows counts from: that of the last row seen. As Kafka Streams, so a row may wait a little
-    /// longer than its window.
-    pub min_time: i64,
-    /// No row is earlier than this time. Scans start here, so they do not step over the tombstones of emitted rows.
-    first: i64,
-}
-
-impl Default for JoinClock {
-    fn default() -> Self {
-        Self { stream_time: -1, min_time: i64::MAX, first: i64::MAX }
-    }
-}
-
-/// A record without partner whose window has closed.
+/// An unmatched record whose window has closed.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Unmatched {
     pub side: JoinSide,
@@ -53,30 +40,70 @@ pub(crate) struct Unmatched {
 
 const LIST: u8 = 1;
 
-impl StateStore {
-    pub(super) fn reopen_unmatched(&mut self) -> Result<(), StoreError> {
-        if self.spec.kind != StoreKind::Unmatched {
-            return Ok(());
+/// The state that the two sides of a left or outer join share. All times are in ms.
+pub(crate) struct UnmatchedRows {
+    pub(super) rows: Rows,
+    /// The stream time as of the last row written, from which `stream_time` resumes after a restart.
+    pub(super) clock: StoreClock,
+    /// The largest timestamp of either side; -1 before the first record.
+    stream_time: i64,
+    /// The time from which the next scan is scheduled: that of the last row scanned. As in Kafka Streams, a row may therefore wait a
+    /// little longer than its window.
+    min_time: i64,
+    /// No row is earlier than this time. Scans start here, so they do not step over the tombstones of emitted rows.
+    first: i64,
+}
+
+impl UnmatchedRows {
+    pub(super) fn open(rows: Rows) -> Result<Self, StoreError> {
+        let (clock, _) = StoreClock::load(&rows)?;
+        let mut store = Self { rows, clock, stream_time: -1, min_time: i64::MAX, first: i64::MAX };
+        store.reload()?;
+        Ok(store)
+    }
+
+    pub(crate) fn stream_time(&self) -> i64 {
+        self.stream_time
+    }
+
+    pub(crate) fn set_stream_time(&mut self, time: i64) {
+        self.stream_time = time;
+    }
+
+    /// Whether a scan is due, for rows that wait `wait` ms for a match.
+    pub(crate) fn is_scan_due(&self, wait: i64) -> bool {
+        self.min_time.saturating_add(wait) < self.stream_time
+    }
+
+    pub(super) fn restore(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), StoreError> {
+        self.clock.advance(key.first_chunk().map(|time| i64::from_be_bytes(*time)).ok_or_else(short_key)?);
+        match value {
+            Some(value) => self.rows.bytes.put(key, value),
+            None => self.rows.bytes.remove(key),
         }
-        self.clock.stream_time = self.time();
+    }
+
+    /// Derives the times from the rows.
+    pub(super) fn reload(&mut self) -> Result<(), StoreError> {
+        self.stream_time = self.clock.time();
         let mut first = i64::MAX;
-        self.bytes.scan(&[0; 8], &[0x7f; 9], Order::Forward, &mut |key, _| {
+        self.rows.bytes.scan(&[0; 8], &[0x7f; 9], Order::Forward, &mut |key, _| {
             first = key.first_chunk().map_or(i64::MAX, |time| i64::from_be_bytes(*time));
             false
         })?;
-        (self.clock.min_time, self.clock.first) = (first, first);
+        (self.min_time, self.first) = (first, first);
         Ok(())
     }
 
-    fn unmatched_key(&mut self, side: JoinSide, timestamp: i64, key: &[u8]) {
-        self.key.clear();
-        self.key.extend_from_slice(&timestamp.to_be_bytes());
-        self.key.push(side.byte());
-        self.key.extend_from_slice(key);
+    fn compose_key(&mut self, side: JoinSide, timestamp: i64, key: &[u8]) {
+        self.rows.key.clear();
+        self.rows.key.extend_from_slice(&timestamp.to_be_bytes());
+        self.rows.key.push(side.byte());
+        self.rows.key.extend_from_slice(key);
     }
 
-    /// A record has no partner yet.
-    pub(crate) fn add_unmatched(
+    /// Adds a record that has no match yet.
+    pub(crate) fn add(
         &mut self,
         log: &mut Outputs,
         side: JoinSide,
@@ -84,13 +111,13 @@ impl StateStore {
         key: &[u8],
         value: &[u8],
     ) -> Result<(), StoreError> {
-        self.clock.min_time = self.clock.min_time.min(timestamp);
-        self.clock.first = self.clock.first.min(timestamp);
-        self.stream_time = self.stream_time.max(self.clock.stream_time);
-        self.unmatched_key(side, timestamp, key);
-        let mut row = std::mem::take(&mut self.row);
+        self.min_time = self.min_time.min(timestamp);
+        self.first = self.first.min(timestamp);
+        self.clock.advance(self.stream_time);
+        self.compose_key(side, timestamp, key);
+        let row = &mut self.rows.value;
         row.clear();
-        match self.bytes.get(&self.key)? {
+        match self.rows.bytes.get(&self.rows.key)? {
             Some(old) => row.extend_from_slice(&old),
             None => row.extend_from_slice(&[LIST, 0, 0, 0, 0]),
         }
@@ -100,15 +127,12 @@ impl StateStore {
         row.extend_from_slice(&(value.len() as i32 + 1).to_be_bytes());
         row.push(side.byte());
         row.extend_from_slice(value);
-        self.bytes.put(&self.key, &row)?;
-        if self.spec.logged {
-            log.change(self.id, &self.key, Some(&row), timestamp);
-        }
-        self.row = row;
+        self.rows.bytes.put(&self.rows.key, row)?;
+        self.rows.log(log, &self.rows.key, Some(&self.rows.value), timestamp);
         Ok(())
     }
 
-    /// The records of a key and time have found a partner.
+    /// Removes the records of a key and time, because they have found a match.
     pub(crate) fn matched(
         &mut self,
         log: &mut Outputs,
@@ -116,29 +140,27 @@ impl StateStore {
         timestamp: i64,
         key: &[u8],
     ) -> Result<(), StoreError> {
-        self.unmatched_key(side, timestamp, key);
-        if self.bytes.get(&self.key)?.is_some() {
-            self.bytes.remove(&self.key)?;
-            if self.spec.logged {
-                log.change(self.id, &self.key, None, self.clock.stream_time);
-            }
+        self.compose_key(side, timestamp, key);
+        if self.rows.bytes.get(&self.rows.key)?.is_some() {
+            self.rows.bytes.remove(&self.rows.key)?;
+            self.rows.log(log, &self.rows.key, None, self.stream_time);
         }
         Ok(())
     }
 
-    /// Takes out the records whose window has closed: those of the left side `after` ms behind the stream time, those
-    /// of the right one `before`, grace included in both. Only an `outer` join has any of the right side.
-    pub(crate) fn take_unmatched(
+    /// Removes and returns the records whose window has closed: left records more than `after` ms behind stream time,
+    /// and right records more than `before`. Both include the grace period. Only an `outer` join has right records.
+    pub(crate) fn take_closed(
         &mut self,
         log: &mut Outputs,
         before: i64,
         after: i64,
         outer: bool,
     ) -> Result<Vec<Unmatched>, StoreError> {
-        let (now, mut found) = (self.clock.stream_time, Vec::new());
+        let (now, mut found) = (self.stream_time, Vec::new());
         let (mut last, mut left_open, mut right_open) = (i64::MAX, false, false);
-        let (from, mut first) = (self.clock.first.max(0).to_be_bytes(), i64::MAX);
-        self.bytes.scan(&from, &[0x7f; 9], Order::Forward, &mut |key, row| {
+        let (from, mut first) = (self.first.max(0).to_be_bytes(), i64::MAX);
+        self.rows.bytes.scan(&from, &[0x7f; 9], Order::Forward, &mut |key, row| {
             let Some((time, [side, key @ ..])) = key.split_first_chunk::<8>() else { return true };
             let timestamp = i64::from_be_bytes(*time);
             let side = if *side == JoinSide::Left.byte() { JoinSide::Left } else { JoinSide::Right };
@@ -153,19 +175,19 @@ impl StateStore {
             if timestamp.saturating_add(wait) >= now {
                 *open = true;
                 first = first.min(timestamp);
-                // The rows behind are all open, unless there are some of the other side.
+                // All later rows are open too, except perhaps those of the other side.
                 return outer;
             }
             found.push(Unmatched { side, timestamp, key: key.to_vec(), values: values(row) });
             true
         })?;
         if left_open && !outer {
-            self.bytes.scan(&[0; 8], &[0x7f; 9], Order::Backward, &mut |key, _| {
+            self.rows.bytes.scan(&[0; 8], &[0x7f; 9], Order::Backward, &mut |key, _| {
                 last = key.first_chunk().map_or(last, |time| i64::from_be_bytes(*time));
                 false
             })?;
         }
-        (self.clock.min_time, self.clock.first) = (last, first);
+        (self.min_time, self.first) = (last, first);
         for row in &found {
             self.matched(log, row.side, row.timestamp, &row.key)?;
         }
@@ -177,10 +199,10 @@ impl StateStore {
 fn values(row: &[u8]) -> Vec<Vec<u8>> {
     let mut rest = row.get(5..).unwrap_or_default();
     let mut values = Vec::new();
-    while let Some((length, behind)) = rest.split_first_chunk::<4>() {
-        let Some((value, behind)) = behind.split_at_checked(i32::from_be_bytes(*length).max(0) as usize) else { break };
+    while let Some((length, tail)) = rest.split_first_chunk::<4>() {
+        let Some((value, tail)) = tail.split_at_checked(i32::from_be_bytes(*length).max(0) as usize) else { break };
         values.extend(value.get(1..).map(<[u8]>::to_vec));
-        rest = behind;
+        rest = tail;
     }
     values
 }

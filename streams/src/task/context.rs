@@ -1,18 +1,18 @@
-//! What an operator may do while it runs: forward, use stores, write records, set timers.
+//! An operator's access to its task: forwarding, stores, output records and timers.
 
 use super::{
-    Outputs, PunctuationType, Raw, Row, Target,
+    PunctuationType, Raw, Row,
     envelope::Envelope,
     graph::{Graph, Origin, StoreSlot},
-    outputs::Write,
     time::NodeTime,
 };
 use crate::{
     error::{Failure, ProcessError},
     headers::Headers,
+    ids::{NodeId, StoreId},
+    outputs::{Outputs, Target, Write},
     serde::{Nullable, Serde, SerdeError, window_end},
     store::{StateStore, StoreError},
-    topology::{NodeId, StoreId},
 };
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ impl<'t> Context<'t> {
         self.graph.forward(self.node, row)
     }
 
-    /// Forwards to one child only, by its number in the order of attachment.
+    /// Forwards to one child only, by its index in the order of attachment.
     pub(crate) fn forward_to(self, child: usize, row: Row<'_>) -> Result<(), ProcessError> {
         self.graph.forward_to(self.node, child, row)
     }
@@ -49,7 +49,7 @@ impl<'t> Context<'t> {
         self.graph.child_named(self.node, name)
     }
 
-    /// Counts a record that this operator leaves out, as Kafka Streams does.
+    /// Counts a record that this operator drops, as Kafka Streams does.
     pub(crate) fn dropped(self, reason: &str) {
         self.graph.dropped.set(self.graph.dropped.get() + 1);
         tracing::debug!(node = %self.name(), reason, "a record is dropped");
@@ -129,7 +129,7 @@ impl<'t> Context<'t> {
         self.graph.partition
     }
 
-    /// Where the current record was read; `None` for what a timer sends.
+    /// The origin of the current record; `None` in a timer's call.
     pub(crate) fn origin(self) -> Option<Origin> {
         self.graph.origin.borrow().clone()
     }
@@ -158,12 +158,12 @@ impl<'t> Context<'t> {
         result
     }
 
-    /// For records that no record caused.
+    /// Empty headers, for results that have no input record.
     pub(crate) fn no_headers() -> &'static Headers {
         Graph::no_headers()
     }
 
-    /// Gives `work` an empty buffer.
+    /// Calls `work` with an empty scratch buffer.
     fn buffer<R>(self, work: impl FnOnce(&mut Vec<u8>) -> R) -> R {
         let mut buffer = self.graph.buffers.borrow_mut().pop().unwrap_or_default();
         buffer.clear();
@@ -172,7 +172,7 @@ impl<'t> Context<'t> {
         result
     }
 
-    /// Gives `work` the bytes of a key or value.
+    /// Calls `work` with the serialized key or value.
     pub(crate) fn serialized<T: Serde, R>(
         self,
         value: &T,
@@ -184,7 +184,7 @@ impl<'t> Context<'t> {
         })
     }
 
-    /// The same where there may be no value.
+    /// Like [`Self::serialized`], for an optional value.
     pub(crate) fn serialized_option<T: Serde, R>(
         self,
         value: Option<&T>,
@@ -214,7 +214,7 @@ impl<'t> Context<'t> {
         Failure::Store { store: name.unwrap_or_else(|| "unknown".into()), cause: cause.to_string() }.into()
     }
 
-    /// Whether the store is kept; that of a table which nobody looks into is not.
+    /// Whether the store is materialized. That of a table which is never looked up is not.
     pub(crate) fn has_store(self, id: StoreId) -> bool {
         !matches!(self.graph.stores.get(id), None | Some(StoreSlot::Absent))
     }
@@ -275,12 +275,12 @@ impl<'t> Context<'t> {
         sent.map_err(|cause| self.serialize_error(cause))
     }
 
-    /// The partitions of this source's topic, if its keys must hash to the task's.
+    /// The partition count of this source's topic, if its keys must hash to the task's partition.
     pub(crate) fn checked_partitions(self) -> Option<i32> {
         self.graph.node(self.node).ok()?.checked_partitions
     }
 
-    /// Starts a timer of this node and gives its number. The interval is in ms.
+    /// Starts a timer of this node and returns its id. The interval is in ms.
     pub(crate) fn schedule(self, interval: i64, clock: PunctuationType) -> usize {
         self.graph.timers.borrow_mut().start(self.node, clock, interval, self.now())
     }

@@ -9,13 +9,12 @@ use std::borrow::Cow;
 const WINDOW_END: &str = "__levada.window.end";
 const TIME: &str = "__levada.time";
 
-/// See the module's documentation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Envelope {
     /// The end of the key's window, in ms.
     pub window_end: Option<i64>,
-    /// For an out-of-order record: the largest timestamp before it in its input partition, in ms. Lateness is judged by this time, so
-    /// it does not depend on how far the other partitions are.
+    /// For an out-of-order record: the largest timestamp before it in its input partition, in ms. Lateness is measured
+    /// against this time, so it does not depend on the progress of other partitions.
     pub time: Option<i64>,
 }
 
@@ -31,7 +30,7 @@ impl Envelope {
         )
     }
 
-    /// Takes the envelope out of a record's headers.
+    /// Removes the envelope from a record's headers.
     pub(crate) fn take(headers: &mut Vec<RecordHeader>) -> Self {
         let mut take = |name: &str| {
             let at = headers.iter().rposition(|header| header.key == name.as_bytes())?;

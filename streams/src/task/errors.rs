@@ -1,7 +1,8 @@
 //! Records that fail: the policy, panics of the application's code, and dead letter records.
 
-use super::{Raw, Target, graph::Graph};
+use super::{Raw, graph::Graph};
 use crate::error::{Failure, ProcessError};
+use crate::outputs::Target;
 use std::{any::Any, fmt, panic::AssertUnwindSafe, sync::Arc};
 
 /// What happens when a record can't be read or an operator fails.
@@ -18,13 +19,13 @@ pub enum OnError {
 /// How a task treats records that fail.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ErrorPolicy {
-    /// Bytes that are not what the topology says, and invalid timestamps.
+    /// Applies to deserialization errors and invalid timestamps.
     pub unreadable: OnError,
-    /// Errors and panics of operators.
+    /// Applies to errors and panics of operators.
     pub failing: OnError,
     /// The topic for records that were skipped.
     pub dead_letters: Option<Arc<str>>,
-    /// Decides in place of `unreadable` and `failing`.
+    /// Overrides `unreadable` and `failing`.
     pub handler: Option<ErrorHandler>,
 }
 

@@ -1,16 +1,19 @@
-//! The nodes and stores of one task, and the way of a record through them: depth first, children in the order they were attached.
+//! The nodes and stores of one task. A record traverses the nodes depth first, and children in the order in which they
+//! were attached.
 
 use super::{
-    Context, ErrorPolicy, Operator, Outputs, Raw, Row, Source,
+    Context, ErrorPolicy, Operator, Raw, Row, Source,
     envelope::Envelope,
+    spec::{Body, SinkTopic, TaskSpec},
     time::{ClockId, NodeTime},
     timers::Timers,
 };
 use crate::{
     error::{Failure, ProcessError},
     headers::Headers,
+    ids::{NodeId, StoreId},
+    outputs::Outputs,
     store::StateStore,
-    topology::{Body, NodeId, SinkTopic, StoreId, Topology},
 };
 use parking_lot::RwLock;
 use std::{
@@ -32,7 +35,7 @@ pub(super) struct Node {
     is_repartition: bool,
     /// For a source whose keys must hash to their partition: the partitions of its topic.
     pub checked_partitions: Option<i32>,
-    /// Records that came to this node.
+    /// The number of records that this node has received.
     processed: Cell<u64>,
     /// Present if the node takes part in watermarks.
     pub time: Option<NodeTime>,
@@ -43,7 +46,7 @@ pub(super) struct Node {
     pub next_warning: Cell<i64>,
 }
 
-/// A store as a task reaches it.
+/// A task's reference to a store.
 pub(crate) enum StoreSlot {
     /// Belongs to another sub-topology.
     Absent,
@@ -65,12 +68,12 @@ pub(crate) struct Origin {
 /// The time by which a store's rows expire is under [`expiry_name`].
 pub(crate) type WindowTimes = BTreeMap<String, i64>;
 
-/// The name of a store's own time in [`WindowTimes`]. It sorts behind the operators, so a commit that has no room for all keeps theirs.
+/// The name of a store's expiry time in [`WindowTimes`]. It sorts after the operators' times, which therefore have
+/// priority when a commit's metadata is full.
 pub(crate) fn expiry_name(store: &str) -> String {
     format!("~{store}")
 }
 
-/// See the module's documentation.
 pub(crate) struct Graph {
     pub(super) nodes: Vec<Option<Node>>,
     pub(super) store_clocks: Vec<(StoreId, ClockId)>,
@@ -78,9 +81,9 @@ pub(crate) struct Graph {
     pub(super) outputs: RefCell<Outputs>,
     pub(super) timers: RefCell<Timers>,
     pub(super) origin: RefCell<Option<Origin>>,
-    /// Number of the partitions that this task reads.
+    /// The partition number that this task reads.
     pub(super) partition: i32,
-    /// Wall time in ms, told by the task's owner.
+    /// Wall-clock time in ms, set by the task's owner.
     pub(super) now: Cell<i64>,
     /// Largest timestamp of any record, in ms.
     pub(super) stream_time: Cell<i64>,
@@ -91,7 +94,7 @@ pub(crate) struct Graph {
     pub(super) policy: ErrorPolicy,
     /// Whether this task maintains the global tables.
     pub(super) is_global: bool,
-    /// Of the record that is being processed.
+    /// The envelope of the current record.
     pub(super) envelope: Cell<Envelope>,
     /// Why the record that is being processed was skipped somewhere.
     pub(super) skipped: RefCell<Option<String>>,
@@ -101,23 +104,22 @@ pub(crate) struct Graph {
 
 impl Graph {
     pub(crate) fn new(
-        topology: &Topology,
-        nodes: &[NodeId],
+        TaskSpec { all_nodes, nodes, repartition_topics, is_global }: TaskSpec<'_>,
         stores: Vec<StoreSlot>,
         partition: i32,
         policy: ErrorPolicy,
     ) -> Self {
-        let mut made: Vec<Option<Node>> = topology.nodes.iter().map(|_| None).collect();
+        let mut made: Vec<Option<Node>> = all_nodes.iter().map(|_| None).collect();
         for id in nodes {
-            let spec = &topology.nodes[*id];
+            let spec = &all_nodes[*id];
             let work = match &spec.body {
                 Body::Source { make, .. } => Work::Source(make()),
                 Body::Processor { make } | Body::Sink { make, .. } => Work::Operator(RefCell::new(make())),
             };
             let children = spec.children.clone().into_boxed_slice();
             let is_repartition = match &spec.body {
-                Body::Sink { topic: SinkTopic::Topic(topic), .. } => topology.repartition_topics.contains_key(&**topic),
-                body => body.reads_any(&topology.repartition_topics),
+                Body::Sink { topic: SinkTopic::Topic(topic), .. } => repartition_topics.contains_key(&**topic),
+                body => body.reads_any(repartition_topics),
             };
             made[*id] = Some(Node {
                 name: spec.name.clone(),
@@ -145,10 +147,7 @@ impl Graph {
             dropped: Cell::new(0),
             store_accesses: Cell::new(0),
             policy,
-            is_global: topology
-                .sub_topologies
-                .iter()
-                .any(|group| group.global && group.nodes.iter().any(|id| nodes.contains(id))),
+            is_global,
             envelope: Cell::default(),
             skipped: RefCell::default(),
             buffers: RefCell::default(),
@@ -182,7 +181,7 @@ impl Graph {
         found
     }
 
-    /// What a commit keeps beside the offsets, for [`Graph::resume`] and for the restore of the stores.
+    /// The times that a commit stores with the offsets, for [`Graph::resume`] and for the restoration of the stores.
     pub(crate) fn window_times(&self) -> WindowTimes {
         let stores = self.stores.iter().filter_map(|slot| {
             let StoreSlot::Own(store) = slot else { return None };
@@ -197,7 +196,7 @@ impl Graph {
             .collect()
     }
 
-    /// Brings operators that are behind the times of the last commit up to them.
+    /// Advances the operators to the times of the last commit.
     pub(crate) fn resume(&self, times: &WindowTimes) -> Result<(), ProcessError> {
         self.resume_node_times(times);
         for (name, (id, own)) in self.windowed() {
@@ -232,20 +231,20 @@ impl Graph {
         }
     }
 
-    /// A record comes in from a topic.
+    /// Processes a record from a topic.
     pub(super) fn read(&self, id: NodeId, raw: Raw<'_>) -> Result<(), ProcessError> {
         let node = self.node(id)?;
         node.processed.set(node.processed.get() + 1);
         self.source(id)?.read(Context::new(self, id), raw)
     }
 
-    /// Hands a record to all children of a node.
+    /// Forwards a record to all children of a node.
     pub(super) fn forward(&self, from: NodeId, row: Row<'_>) -> Result<(), ProcessError> {
         let node = self.node(from)?;
         node.children.iter().try_for_each(|child| self.run(*child, row))
     }
 
-    /// Hands a record to one child of a node.
+    /// Forwards a record to one child of a node.
     pub(super) fn forward_to(&self, from: NodeId, child: usize, row: Row<'_>) -> Result<(), ProcessError> {
         self.node(from)?.children.get(child).map_or(Ok(()), |child| self.run(*child, row))
     }
@@ -274,7 +273,7 @@ impl Graph {
         Ok(())
     }
 
-    /// How many records each node has taken, by its name.
+    /// The number of records that each node has processed, by node name.
     pub(crate) fn processed(&self) -> impl Iterator<Item = (&Arc<str>, u64)> {
         self.nodes.iter().flatten().map(|node| (&node.name, node.processed.get()))
     }
@@ -284,7 +283,7 @@ impl Graph {
         self.nodes.iter().flatten().map(|node| (&node.name, node.late.get())).filter(|(_, count)| *count > 0)
     }
 
-    /// Headers for records that no record caused.
+    /// Empty headers, for results that have no input record.
     pub(super) fn no_headers() -> &'static Headers {
         static NONE: Headers = Headers::new();
         &NONE

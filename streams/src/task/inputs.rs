@@ -1,15 +1,15 @@
-//! Records that wait for a task, by partition, and which one is next.
+//! A task's input queues, one for each partition, and the choice of the next record.
 
 use super::{envelope::Envelope, errors::Panic, graph::Origin};
-use crate::{headers::Headers, topology::NodeId};
+use crate::{headers::Headers, ids::NodeId};
 use bytes::Bytes;
 use std::{collections::VecDeque, sync::Arc};
 
-/// A record that waits.
+/// A queued record.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Waiting {
     pub offset: i64,
-    /// In ms, as the source's extractor says.
+    /// In ms, from the source's timestamp extractor.
     pub timestamp: i64,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
@@ -30,7 +30,7 @@ pub(crate) struct Input {
     pub queue: VecDeque<Waiting>,
     /// Largest timestamp that was processed, in ms.
     pub processed_time: i64,
-    /// Offset behind the last record that was processed.
+    /// The offset after the last processed record.
     pub position: Option<i64>,
 }
 
@@ -44,8 +44,8 @@ impl Input {
     }
 }
 
-/// The partition whose first record has the lowest timestamp; of equal ones the first by topic and partition, so that a replay of
-/// the same records gives the same order.
+/// The input whose first record has the lowest timestamp. Ties are broken by topic and partition, so that a replay has
+/// the same order.
 pub(super) fn next(inputs: &[Input]) -> Option<usize> {
     let heads = inputs.iter().enumerate().filter_map(|(at, input)| Some((at, input, input.queue.front()?)));
     let first = heads.min_by_key(|(_, input, head)| (head.timestamp, &input.topic, input.partition));

@@ -1,7 +1,7 @@
 //! A task: the operators and stores of one sub-topology for one partition number, and the records that wait for it.
 //!
-//! A task does no I/O but on its own stores. Records go in, records for topics and changelogs come out ([`Outputs`]), and the time is
-//! told to it. So the test driver and the application against a broker run the same code.
+//! A task does I/O only on its own stores. It receives records and the current time, and produces records for topics
+//! and changelogs ([`crate::outputs::Outputs`]). So the test driver and a real application run the same code.
 
 mod context;
 mod envelope;
@@ -9,9 +9,10 @@ mod errors;
 mod graph;
 mod inputs;
 mod operator;
-mod outputs;
 mod row;
 mod run;
+mod spec;
+mod stores;
 mod time;
 mod timers;
 
@@ -23,8 +24,9 @@ pub(crate) use inputs::Input;
 #[cfg(test)]
 pub(crate) use inputs::Waiting;
 pub(crate) use operator::{Operator, Raw, Source};
-pub(crate) use outputs::{Outputs, Target};
 pub(crate) use row::Row;
-pub(crate) use run::{Task, sources};
+pub(crate) use run::Task;
+pub(crate) use spec::{Body, Make, NodeSpec, SinkTopic, TaskSpec, Topics};
+pub(crate) use stores::{Sessions, Table, Versions, Windows};
 pub(crate) use time::{ClockId, NodeTiming, Timing, watermark_name, written_name};
 pub use timers::PunctuationType;

@@ -1,16 +1,16 @@
-//! What a task asks of its nodes.
+//! The traits that the nodes of a task implement.
 
 use super::{Context, Row};
-use crate::{error::ProcessError, headers::Headers, topology::StoreId};
+use crate::{error::ProcessError, headers::Headers, ids::StoreId};
 
-/// A node that takes records of the nodes above it.
+/// A node that processes the records of its parents.
 pub(crate) trait Operator: Send {
-    /// Called once, when all nodes and stores are there.
+    /// Called once, after all nodes and stores have been created.
     fn init(&mut self, _ctx: Context<'_>) -> Result<(), ProcessError> {
         Ok(())
     }
 
-    /// Takes a record, and forwards what comes of it before it returns.
+    /// Processes a record, and forwards all results before it returns.
     fn process(&mut self, ctx: Context<'_>, row: Row<'_>) -> Result<(), ProcessError>;
 
     /// A timer of this node is due.
@@ -36,7 +36,7 @@ pub(crate) trait Operator: Send {
     }
 }
 
-/// A record as it stands in a topic.
+/// A serialized record.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Raw<'a> {
     pub key: Option<&'a [u8]>,
@@ -50,6 +50,6 @@ pub(crate) struct Raw<'a> {
 pub(crate) trait Source: Send {
     /// The time of a record, in ms; negative ones are an error.
     fn timestamp(&self, raw: Raw<'_>, partition_time: i64) -> i64;
-    /// Makes values of a record's bytes, and forwards them.
+    /// Deserializes a record and forwards it.
     fn read(&self, ctx: Context<'_>, raw: Raw<'_>) -> Result<(), ProcessError>;
 }

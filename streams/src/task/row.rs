@@ -1,10 +1,11 @@
-//! A record on its way through a task: references to values that the operator before owns.
+//! A record as it passes through a task: references to values that the upstream operator owns.
 //!
-//! The graph knows no types, so the references are `dyn Any`. Only the DSL makes operators, and gives each the types of its parent; a
-//! mismatch is a defect and becomes an error. An operator keeps its result on the stack while the operators below it run, so a
-//! record costs no allocation on the way.
+//! The graph is untyped, so the references are `dyn Any`. Only the DSL creates operators, and it gives each the types
+//! of its parent; a mismatch is a bug and becomes an error. An operator keeps its result on the stack while its
+//! children run, so forwarding allocates nothing.
 //!
-//! In tables `value` is an `&Option<V>`, where `None` is a deletion, and `old` the value before, where an operator below needs it.
+//! In tables `value` is an `&Option<V>`, where `None` is a deletion. `old` is the previous value, if a downstream
+//! operator needs it.
 
 use super::Context;
 use crate::{
@@ -13,13 +14,12 @@ use crate::{
 };
 use std::any::Any;
 
-/// See the module's documentation.
 #[derive(Clone, Copy)]
 pub(crate) struct Row<'a> {
     key: &'a dyn Any,
     value: &'a dyn Any,
     old: Option<&'a dyn Any>,
-    /// Whether a table has no later value of the key. Only versioned tables tell.
+    /// Whether the table has no later value for the key. Only versioned tables set it to false.
     pub is_latest: bool,
     /// In ms.
     pub timestamp: i64,
@@ -39,7 +39,7 @@ impl<'a> Row<'a> {
         self.value.downcast_ref().ok_or_else(|| wrong_type(ctx))
     }
 
-    /// The value before, in a table that sends it; `None` in one that doesn't.
+    /// The previous value, if the table sends old values; otherwise `None`.
     pub(crate) fn old<V: 'static>(&self, ctx: Context<'_>) -> Result<&'a Option<V>, ProcessError> {
         self.old.map_or(Ok(&None), |old| old.downcast_ref().ok_or_else(|| wrong_type(ctx)))
     }
@@ -59,7 +59,7 @@ impl<'a> Row<'a> {
         Self { value: new, old: old.map(|old| old as &dyn Any), ..self }
     }
 
-    /// A change that came too late to change joins and aggregates of its table.
+    /// Marks a change as out of order, so that it does not update the joins and aggregates of its table.
     pub(crate) fn outdated(self) -> Self {
         Self { is_latest: false, ..self }
     }

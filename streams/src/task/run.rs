@@ -1,46 +1,41 @@
 //! The steps of a task: take a record, process it, punctuate, flush.
 
 use super::{
-    ClockId, ErrorPolicy, Outputs, PunctuationType, Raw, Timing, catch_panic,
+    ClockId, ErrorPolicy, PunctuationType, Raw, Timing, catch_panic,
     envelope::Envelope,
     graph::{Graph, StoreSlot},
     inputs::{self, Input, Waiting},
+    spec::TaskSpec,
 };
 use crate::{
     error::{Failure, ProcessError},
     headers::Headers,
+    ids::{NodeId, StoreId},
+    outputs::Outputs,
     store::{StateStore, StoreError},
-    topology::{Body, NodeId, StoreId, Topology},
 };
 use levada_wire::records::Record;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// See the module's documentation.
 pub(crate) struct Task {
     graph: Graph,
     inputs: Vec<Input>,
 }
 
 impl Task {
-    /// A task for `nodes`. `stores` has an entry for each of the topology's stores.
-    pub(crate) fn new(
-        topology: &Topology,
-        nodes: &[NodeId],
-        stores: Vec<StoreSlot>,
-        partition: i32,
-        policy: ErrorPolicy,
-    ) -> Self {
-        let graph = Graph::new(topology, nodes, stores, partition, policy);
+    /// Creates a task. `stores` has an entry for each of the topology's stores.
+    pub(crate) fn new(spec: TaskSpec<'_>, stores: Vec<StoreSlot>, partition: i32, policy: ErrorPolicy) -> Self {
+        let graph = Graph::new(spec, stores, partition, policy);
         Self { graph, inputs: Vec::new() }
     }
 
-    /// Makes operators and stores follow the watermarks that [`Task::advance`] is given.
+    /// Makes operators and stores follow the watermarks passed to [`Task::advance`].
     pub(crate) fn with_timing(mut self, timing: &Timing) -> Self {
         self.graph.set_timing(timing);
         self
     }
 
-    /// Makes these sources check that each key hashes to the task's partition, among so many.
+    /// Makes these sources check that each key hashes to the task's partition, given each topic's partition count.
     pub(crate) fn check_key_partitions(&mut self, sources: &BTreeMap<NodeId, i32>) {
         for (source, partitions) in sources {
             if let Some(Some(node)) = self.graph.nodes.get_mut(*source) {
@@ -57,12 +52,12 @@ impl Task {
         Ok(is_finished)
     }
 
-    /// Tells the operators to begin. Called once, when the stores have their state.
+    /// Initializes the operators. Called once, after the stores have been restored.
     pub(crate) fn init(&self) -> Result<(), ProcessError> {
         self.graph.init()
     }
 
-    /// Begins to read a partition, and gives the number to add records with.
+    /// Adds an input partition, and returns its index for [`Task::add`].
     pub(crate) fn add_input(&mut self, topic: Arc<str>, partition: i32, source: NodeId) -> usize {
         self.inputs.push(Input::new(topic, partition, source));
         self.inputs.len() - 1
@@ -72,7 +67,7 @@ impl Task {
         &self.inputs
     }
 
-    /// Drops all partitions and what waits of them. The stores stay.
+    /// Drops all inputs and their queued records, but keeps the stores.
     pub(crate) fn forget_inputs(&mut self) {
         self.inputs.clear();
     }
@@ -85,8 +80,8 @@ impl Task {
         self.graph.stream_time.set(self.graph.stream_time.get().max(time));
     }
 
-    /// Moves each partition's position to its next record; `fetched` gives the consumer's position. Commits then pass transaction markers
-    /// and aborted records, which would count as lag for ever.
+    /// Moves each partition's position to its next record; `fetched` returns the consumer's position. Commits then skip
+    /// transaction markers and aborted records, which would otherwise count as lag forever.
     pub(crate) fn advance_inputs(&mut self, fetched: impl Fn(&Input) -> Option<i64>) {
         for input in &mut self.inputs {
             let next = input.queue.front().map(|waiting| waiting.offset).or_else(|| fetched(input));
@@ -121,7 +116,8 @@ impl Task {
         Ok(())
     }
 
-    /// Processes the next record, then what is due in stream time. False if none waits. `now` is wall time in ms.
+    /// Processes the next record, then the stream time timers that are due. Returns false if no record is queued. `now`
+    /// is wall-clock time in ms.
     pub(crate) fn step(&mut self, now: i64) -> Result<bool, ProcessError> {
         let Some(at) = inputs::next(&self.inputs) else { return Ok(false) };
         let Some(input) = self.inputs.get_mut(at) else { return Ok(false) };
@@ -155,7 +151,7 @@ impl Task {
         Ok(true)
     }
 
-    /// Calls the processors whose timers are due on the wall's clock.
+    /// Fires the wall-clock timers that are due.
     pub(crate) fn tick(&mut self, now: i64) -> Result<(), ProcessError> {
         self.graph.now.set(now);
         self.punctuate(PunctuationType::WallClockTime, |_| now)
@@ -174,7 +170,7 @@ impl Task {
         self.graph.timers.borrow().next_wall_clock()
     }
 
-    /// Brings all state into the stores and changelogs. Called before a commit.
+    /// Flushes all state to the stores and changelogs. Called before a commit.
     pub(crate) fn flush(&mut self) -> Result<(), ProcessError> {
         let outputs = self.graph.outputs.get_mut();
         for slot in &mut self.graph.stores {
@@ -186,7 +182,7 @@ impl Task {
         Ok(())
     }
 
-    /// Makes the stores' changes last. `changelogs` has the offset that each store's changelog reaches.
+    /// Persists the stores' changes. `changelogs` has the offset that each store's changelog reaches.
     pub(crate) fn commit_stores(&mut self, changelogs: &BTreeMap<StoreId, i64>) -> Result<(), ProcessError> {
         for (id, slot) in self.graph.stores.iter_mut().enumerate() {
             if let StoreSlot::Own(store) = slot {
@@ -207,12 +203,12 @@ impl Task {
         self.graph.stores.iter().map(bytes).sum()
     }
 
-    /// What has been written since [`Outputs::clear`].
+    /// The records written since [`Outputs::clear`].
     pub(crate) fn outputs(&mut self) -> &mut Outputs {
         self.graph.outputs.get_mut()
     }
 
-    /// Records that were dropped.
+    /// The number of dropped records.
     pub(crate) fn dropped(&self) -> u64 {
         self.graph.dropped.get()
     }
@@ -232,9 +228,4 @@ impl Task {
 
 pub(super) fn store_failure(store: &StateStore, error: &StoreError) -> ProcessError {
     Failure::Store { store: store.name().clone(), cause: error.to_string() }.into()
-}
-
-/// The sources among `nodes`.
-pub(crate) fn sources<'a>(topology: &'a Topology, nodes: &'a [NodeId]) -> impl Iterator<Item = NodeId> + 'a {
-    nodes.iter().copied().filter(|node| matches!(topology.nodes[*node].body, Body::Source { .. }))
 }

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     error::ProcessError,
-    topology::{NodeId, StoreId},
+    ids::{NodeId, StoreId},
 };
 use std::{cell::Cell, collections::BTreeMap};
 
@@ -35,7 +35,8 @@ pub(crate) struct NodeTiming {
     pub reports: Option<String>,
 }
 
-/// The name in [`WindowTimes`] of the largest timestamp written to a repartition topic. It sorts first, so a commit always has room for it.
+/// The name in [`WindowTimes`] of the largest timestamp written to a repartition topic. It sorts first, so it always
+/// fits in a commit.
 pub(crate) fn written_name(topic: &str) -> String {
     format!("!w/{topic}")
 }
@@ -99,7 +100,8 @@ impl Graph {
 
     /// The stream time that the timers of a node follow, in ms.
     pub(super) fn timer_time(&self, id: NodeId) -> i64 {
-        // Not limited by the records that have reached the node: its timers must fire while none does.
+        // Not limited by the records that have reached the node, because its timers must also fire while no record
+        // arrives.
         let clocked = self.time_of(id).filter(|time| time.timing.clock.is_some());
         clocked.map_or(self.stream_time.get(), |time| time.watermark.get())
     }
@@ -136,7 +138,7 @@ impl Graph {
         Ok(true)
     }
 
-    /// What a commit keeps of the nodes' times: for a restart, and for the watermarks of downstream tasks.
+    /// The node times that a commit stores, for a restart and for the watermarks of downstream tasks.
     pub(super) fn node_times(&self) -> WindowTimes {
         let mut times = WindowTimes::new();
         for node in self.nodes.iter().flatten() {

@@ -1,13 +1,14 @@
-//! Punctuation: calls to a processor at regular times, on the stream's clock or on the wall's.
+//! Punctuation: periodic calls to a processor, in stream time or wall-clock time.
 
-use crate::topology::NodeId;
+use crate::ids::NodeId;
 
 /// Which clock a timer follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PunctuationType {
-    /// The largest timestamp that the task has seen, or behind a repartition topic its watermark. Without new records nothing is due.
+    /// The largest timestamp that the task has seen, or its watermark downstream of a repartition topic. It does not
+    /// advance without new records.
     StreamTime,
-    /// The time of day.
+    /// The system time.
     WallClockTime,
 }
 
@@ -29,7 +30,8 @@ pub(super) struct Timers {
 }
 
 impl Timers {
-    /// Starts a timer; `now` is wall time in ms. Stream time timers are on a grid from 0, the first record is the first tick.
+    /// Starts a timer; `now` is wall-clock time in ms. A stream time timer fires with the first record, and then at
+    /// multiples of its interval.
     pub(super) fn start(&mut self, node: NodeId, clock: PunctuationType, interval: i64, now: i64) -> usize {
         self.next_id += 1;
         let interval = interval.max(1);

@@ -1,4 +1,4 @@
-//! Grows a topology node by node. Used by the DSL's handles; the first mistake is kept until `build`.
+//! Builds a topology node by node, for the DSL's handles. The first error is kept until `build`.
 
 use super::{
     Body, NodeId, NodeSpec, SinkTopic, StoreId, StoreSpec, Timed, Topics, Topology, groups,
@@ -14,20 +14,19 @@ use std::{
     },
 };
 
-/// See the module's documentation.
 #[derive(Default)]
 pub(crate) struct GraphBuilder {
     numbers: Numbers,
     nodes: Vec<NodeSpec>,
     stores: Vec<StoreSpec>,
     used: HashSet<Arc<str>>,
-    /// Topics that are read, by the source that reads them and the types it reads.
+    /// The source node and record types of each source topic.
     read: HashMap<Arc<str>, (NodeId, TypeId)>,
     copartitioned: Vec<Vec<NodeId>>,
     repartition_topics: BTreeMap<String, Option<i32>>,
-    /// Sinks of repartition topics and the sources behind them.
+    /// The source of each repartition topic, by its sink.
     bridges: HashMap<NodeId, NodeId>,
-    /// Sources behind filters that drop null keys, unless told not to.
+    /// Repartition sources whose upstream filter drops null keys, unless the flag is set.
     null_filters: Vec<(NodeId, Arc<AtomicBool>)>,
     /// Joins that have a result for null keys.
     takes_null_keys: HashSet<NodeId>,
@@ -40,7 +39,7 @@ pub(crate) struct GraphBuilder {
 }
 
 impl GraphBuilder {
-    /// Keeps the first mistake.
+    /// Records an error, unless there is an earlier one.
     pub(crate) fn fail(&mut self, error: TopologyError) {
         self.error.get_or_insert(error);
     }
@@ -56,13 +55,13 @@ impl GraphBuilder {
         self.numbers.next(prefix)
     }
 
-    /// `named` as it is, or the next number with a prefix. The number is used up in either case, as Kafka Streams: to name an operator renames
-    /// no other.
+    /// Returns `named`, or else the next number with a prefix. As in Kafka Streams, the number is used up in either
+    /// case, so that naming one operator renames no other.
     pub(crate) fn name(&mut self, named: Option<&str>, prefix: &str) -> String {
         self.name_part(named, "", prefix)
     }
 
-    /// [`GraphBuilder::name`] with a suffix behind the given name.
+    /// [`GraphBuilder::name`] with a suffix after the given name.
     pub(crate) fn name_part(&mut self, named: Option<&str>, suffix: &str, prefix: &str) -> String {
         let numbered = self.number(prefix);
         named.map_or(numbered, |name| format!("{name}{suffix}"))
@@ -77,7 +76,7 @@ impl GraphBuilder {
         name
     }
 
-    /// Adds a node below `parents`.
+    /// Adds a child of `parents`.
     pub(crate) fn add(&mut self, name: &str, body: Body, parents: &[NodeId]) -> NodeId {
         let name = self.claim(name);
         let id = self.nodes.len();
@@ -98,7 +97,7 @@ impl GraphBuilder {
         id
     }
 
-    /// The source that reads these topics as `types` already, or the mistake of reading them in another way.
+    /// The existing source that reads these topics as `types`. Records an error if one reads them with other types.
     pub(crate) fn existing_source(&mut self, topics: &Topics, types: TypeId) -> Option<NodeId> {
         let Topics::List(list) = topics else { return None };
         let known = list.iter().find_map(|topic| self.read.get(topic).copied().map(|found| (topic.clone(), found)));
@@ -110,7 +109,7 @@ impl GraphBuilder {
         Some(node)
     }
 
-    /// Remembers who reads a source's topics.
+    /// Registers the source of these topics.
     pub(crate) fn reads(&mut self, node: NodeId, topics: &Topics, types: TypeId) {
         let Topics::List(list) = topics else { return };
         for topic in list {
@@ -134,7 +133,7 @@ impl GraphBuilder {
         self.stores.iter().position(|store| &*store.name == name)
     }
 
-    /// Somebody reads the store, so that it has to be kept.
+    /// Marks the store as read by an operator, so that it is materialized.
     pub(crate) fn activate(&mut self, store: StoreId) {
         self.stores[store].active = true;
     }
@@ -143,7 +142,7 @@ impl GraphBuilder {
         self.stores[store].active
     }
 
-    /// The node uses the store.
+    /// Connects the node to the store.
     pub(crate) fn connect(&mut self, node: NodeId, store: StoreId) {
         let stores = &mut self.nodes[node].stores;
         if !stores.contains(&store) {
@@ -167,20 +166,21 @@ impl GraphBuilder {
         self.copartitioned.push(sources);
     }
 
-    /// A topic between two sub-topologies. Twice the same name is a mistake.
+    /// Adds a topic between two sub-topologies. A duplicate name is an error.
     pub(crate) fn add_repartition_topic(&mut self, name: &str, partitions: Option<i32>) {
         if self.repartition_topics.insert(name.to_owned(), partitions).is_some() {
             self.fail(TopologyError::DuplicateName { name: name.to_owned() });
         }
     }
 
-    /// The records of `sink` come back in `source`. `keeps_nulls` is told at the end whether null keys are of use there.
+    /// Links the sink of a repartition topic to its source. `build` sets `keeps_nulls` if a downstream join needs null
+    /// keys.
     pub(crate) fn bridge(&mut self, sink: NodeId, source: NodeId, keeps_nulls: Arc<AtomicBool>) {
         self.bridges.insert(sink, source);
         self.null_filters.push((source, keeps_nulls));
     }
 
-    /// The node is a left or outer join, which has a result for a record without a key.
+    /// Marks the node as a left or outer join, which has a result for a record without a key.
     pub(crate) fn takes_null_keys(&mut self, node: NodeId) {
         self.takes_null_keys.insert(node);
     }
@@ -191,7 +191,7 @@ impl GraphBuilder {
             || self.bridges.get(&from).is_some_and(|source| self.null_keys_are_of_use(*source))
     }
 
-    /// The finished topology, or the first mistake.
+    /// Returns the finished topology, or the first error.
     pub(crate) fn build(&self) -> Result<Topology, TopologyError> {
         if let Some(error) = &self.error {
             return Err(error.clone());

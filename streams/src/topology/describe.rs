@@ -1,10 +1,10 @@
-//! `describe()`: the text that Kafka Streams prints, so that its visualisers read it.
+//! `describe()`: the same description that Kafka Streams prints, so that its visualisers can read it.
 
 use super::{Body, NodeId, SinkTopic, SubTopology, Topics, Topology};
 use std::fmt::Write as _;
 
 impl Topology {
-    /// The topology in Kafka Streams' own text, without the application's id in topic names.
+    /// Describes the topology in Kafka Streams' format, without the application id in topic names.
     pub fn describe(&self) -> String {
         let sizes = self.sizes();
         let mut text = String::from("Topologies:\n ");
@@ -55,7 +55,7 @@ impl Topology {
         if names.is_empty() { "none".to_owned() } else { names.join(", ") }
     }
 
-    /// Nodes with more below them first, then by name.
+    /// Sorts nodes by their number of descendants, largest first, then by name.
     fn sorted(&self, nodes: &[NodeId], sizes: &[usize]) -> Vec<NodeId> {
         let mut sorted = nodes.to_vec();
         sorted.sort_by(|a, b| sizes[*b].cmp(&sizes[*a]).then_with(|| self.nodes[*a].name.cmp(&self.nodes[*b].name)));
@@ -63,7 +63,7 @@ impl Topology {
         sorted
     }
 
-    /// How many nodes are below each node, itself included; a node counts once for each way to it.
+    /// The size of each node's subtree, including itself. A descendant counts once for each path to it.
     fn sizes(&self) -> Vec<usize> {
         let mut sizes = vec![1_usize; self.nodes.len()];
         // Children are always added after their parents.

@@ -1,4 +1,4 @@
-//! Which nodes belong together: those connected by a path or by a store.
+//! Divides a topology into sub-topologies: the nodes that are connected by a path or by a store.
 
 use super::{Body, NodeSpec, StoreSpec, SubTopology, Topics};
 
@@ -10,7 +10,7 @@ pub(super) fn sub_topologies(nodes: &[NodeSpec], stores: &[StoreSpec]) -> Vec<Su
         for parent in &node.parents {
             union.unite(*parent, id);
         }
-        // A global table is there for every task, so that it connects nothing.
+        // A global table is available to every task, so it connects no nodes.
         for store in node.stores.iter().filter(|store| stores[**store].global_topic.is_none()) {
             union.unite(*first_user[*store].get_or_insert(id), id);
         }

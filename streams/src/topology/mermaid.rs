@@ -1,4 +1,4 @@
-//! The topology as a picture, in Mermaid's text, which GitHub, GitLab and many wikis draw.
+//! Renders the topology as a Mermaid diagram, which GitHub, GitLab and many wikis display.
 
 use super::{Body, SinkTopic, Topics, Topology};
 use std::{collections::BTreeSet, fmt::Write as _};
@@ -51,7 +51,7 @@ impl Topology {
     }
 }
 
-/// An identifier that Mermaid takes, different for different topics.
+/// A valid Mermaid identifier that is unique to the topic.
 fn topic_id(topic: &str) -> String {
     let mut id = String::from("topic_");
     for byte in topic.bytes() {

@@ -1,19 +1,36 @@
 //! The graph that the DSL and the processor API build: nodes, stores, sub-topologies.
 //!
-//! [`GraphBuilder`] grows it, [`Topology`] is the finished one. It holds no record and no state: each task makes its own operators
-//! and stores from it ([`crate::task`]).
+//! [`GraphBuilder`] builds it, and [`Topology`] is the result. It holds no records and no state: each task creates its
+//! own operators and stores from it ([`crate::task`]).
 
 mod build;
 mod describe;
 mod groups;
 mod mermaid;
 mod names;
-mod spec;
 
 pub(crate) use build::GraphBuilder;
-pub(crate) use spec::{Body, Make, NodeId, NodeSpec, SinkTopic, StoreId, StoreKind, StoreSpec, Timed, Topics};
+// The parts of a topology, for the code that builds one.
+pub(crate) use crate::{
+    ids::{NodeId, StoreId},
+    store::{StoreKind, StoreSpec},
+    task::{Body, Make, NodeSpec, SinkTopic, Topics},
+};
 
+use crate::task::TaskSpec;
 use std::collections::BTreeMap;
+
+/// Operators and stores that depend on stream time, and share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Timed {
+    pub nodes: Vec<NodeId>,
+    /// Other nodes whose records count for the time.
+    pub readers: Vec<NodeId>,
+    /// Stores whose rows expire by the time.
+    pub stores: Vec<StoreId>,
+    /// Whether the operators forward records after stream time has passed their timestamps.
+    pub delays: bool,
+}
 
 /// Nodes that work on the same partitions, and so run in the same task.
 #[derive(Clone, Debug, Default)]
@@ -24,7 +41,7 @@ pub(crate) struct SubTopology {
     pub global: bool,
 }
 
-/// What an application does with its topics. Made by [`crate::StreamsBuilder::build`]; runs in a
+/// The processing graph of an application. [`crate::StreamsBuilder::build`] creates it, and it runs in a
 /// [`crate::TopologyTestDriver`] or against a broker.
 #[derive(Clone, Debug)]
 pub struct Topology {
@@ -35,12 +52,20 @@ pub struct Topology {
     pub(crate) copartitioned: Vec<Vec<NodeId>>,
     /// Sources of input topics that are joined with a repartition topic, so their keys must be in the partitions that they hash to.
     pub(crate) hashed_inputs: Vec<NodeId>,
-    /// Topics between sub-topologies, without the application's id, and their partitions where the application says so.
+    /// The topics between sub-topologies, without the application id, and their partition counts where the application
+    /// sets them.
     pub(crate) repartition_topics: BTreeMap<String, Option<i32>>,
     pub(crate) timed: Vec<Timed>,
 }
 
 impl Topology {
+    /// Describes the task that runs `nodes`.
+    pub(crate) fn task_spec<'a>(&'a self, nodes: &'a [NodeId]) -> TaskSpec<'a> {
+        let is_global =
+            self.sub_topologies.iter().any(|group| group.global && group.nodes.iter().any(|id| nodes.contains(id)));
+        TaskSpec { all_nodes: &self.nodes, nodes, repartition_topics: &self.repartition_topics, is_global }
+    }
+
     /// Names of stores and repartition topics that were numbered by the builder. Such a name changes when an operator is added
     /// before it, and the state under the old name is lost.
     pub fn numbered_names(&self) -> Vec<&str> {
@@ -52,7 +77,7 @@ impl Topology {
         found
     }
 
-    /// The topics that the application reads and that exist before it: no internal ones.
+    /// The external topics that the application reads, without its internal topics.
     pub fn source_topics(&self) -> Vec<&str> {
         let lists = self.nodes.iter().filter_map(|node| match &node.body {
             Body::Source { topics: Topics::List(list), .. } => Some(list),
@@ -61,4 +86,9 @@ impl Topology {
         let topics = lists.flatten().map(|topic| &**topic);
         topics.filter(|topic| !self.repartition_topics.contains_key(*topic)).collect()
     }
+}
+
+/// The sources among `nodes`.
+pub(crate) fn sources<'a>(topology: &'a Topology, nodes: &'a [NodeId]) -> impl Iterator<Item = NodeId> + 'a {
+    nodes.iter().copied().filter(|node| matches!(topology.nodes[*node].body, Body::Source { .. }))
 }

@@ -1,4 +1,4 @@
-//! Names as Kafka Streams gives them: a prefix and a counter of ten digits.
+//! Generated names, as in Kafka Streams: a prefix and a ten-digit counter.
 
 use crate::error::TopologyError;
 
@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_told_from_names() {
+    fn detects_generated_names() {
         let mut numbers = Numbers::default();
         numbers.next("A-");
         let name = numbers.next("KSTREAM-AGGREGATE-STATE-STORE-");
@@ -44,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_those_of_topics() {
+    fn accepts_only_valid_topic_names() {
         assert!(check("orders.per_minute-2").is_ok());
         assert!(["", "..", "a b", "ä", &"x".repeat(250)].iter().all(|name| check(name).is_err()));
     }

@@ -1,4 +1,4 @@
-//! When results of windows and tables go downstream.
+//! When the results of windows and tables are emitted downstream.
 
 use super::{Window, Windowed, millis};
 use std::{fmt, sync::Arc, time::Duration};
@@ -20,7 +20,7 @@ pub(crate) enum WhenFull {
     Stop,
 }
 
-/// How much `suppress` may hold back.
+/// The limits of a `suppress` buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BufferConfig {
     pub(crate) records: usize,
@@ -29,27 +29,27 @@ pub struct BufferConfig {
 }
 
 impl BufferConfig {
-    /// No limit. The memory of the machine is one all the same.
+    /// No limit other than the machine's memory.
     pub fn unbounded() -> Self {
         Self { records: usize::MAX, bytes: usize::MAX, when_full: WhenFull::Stop }
     }
 
-    /// At most so many keys; beyond it the oldest are sent early.
+    /// At most this many keys. Beyond that, the oldest are emitted early.
     pub fn max_records(records: usize) -> Self {
         Self { records, bytes: usize::MAX, when_full: WhenFull::Emit }
     }
 
-    /// At most so many bytes; beyond it the oldest are sent early.
+    /// At most this many bytes. Beyond that, the oldest keys are emitted early.
     pub fn max_bytes(bytes: usize) -> Self {
         Self { records: usize::MAX, bytes, when_full: WhenFull::Emit }
     }
 
-    /// The same limit in bytes too.
+    /// Adds a limit in bytes.
     pub fn with_max_bytes(self, bytes: usize) -> Self {
         Self { bytes, ..self }
     }
 
-    /// Sends the oldest when full.
+    /// Emits the oldest keys when the buffer is full.
     pub fn emit_early_when_full(self) -> Self {
         Self { when_full: WhenFull::Emit, ..self }
     }
@@ -60,10 +60,10 @@ impl BufferConfig {
     }
 }
 
-/// The time that the waiting of a key counts from, given the key and the update's timestamp.
+/// Returns the time from which a key's delay is measured, given the key and the update's timestamp.
 type WaitsFrom<K> = Arc<dyn Fn(&K, i64) -> i64 + Send + Sync>;
 
-/// Which updates of a table `suppress` holds back, and for how long.
+/// Which updates of a table `suppress` buffers, and for how long.
 pub struct Suppressed<K> {
     pub(crate) waits_from: WaitsFrom<K>,
     /// `None`: until the window closes.
@@ -85,7 +85,7 @@ impl<K> fmt::Debug for Suppressed<K> {
 }
 
 impl<K: 'static> Suppressed<K> {
-    /// Sends the latest update of a key once `limit` has passed in stream time since the first one held back.
+    /// Emits the latest update of a key once `limit` has passed in stream time since its first buffered update.
     pub fn until_time_limit(limit: Duration, buffer: BufferConfig) -> Self {
         let waits_from: WaitsFrom<K> = Arc::new(|_, timestamp| timestamp);
         Self { waits_from, wait: Some(millis(limit)), buffer, drop_tombstones: false }

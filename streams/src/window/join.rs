@@ -1,10 +1,10 @@
-//! How far apart two records may be to be joined.
+//! The time window of a stream-stream join.
 
 use super::millis;
 use crate::error::TopologyError;
 use std::time::Duration;
 
-/// A record of the left stream at `t` meets those of the right one from `t - before` to `t + after`.
+/// A record of the left stream at `t` joins those of the right stream from `t - before` to `t + after`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JoinWindows {
     pub(crate) before: i64,
@@ -13,12 +13,13 @@ pub struct JoinWindows {
 }
 
 impl JoinWindows {
-    /// Records at most `difference` apart. Left and outer joins wait `grace` longer before they call a record unmatched.
+    /// Joins records at most `difference` apart. Left and outer joins wait another `grace` before they emit a record as
+    /// unmatched.
     pub fn of_time_difference_and_grace(difference: Duration, grace: Duration) -> Self {
         Self { before: millis(difference), after: millis(difference), grace: millis(grace) }
     }
 
-    /// The same without grace.
+    /// Joins records at most `difference` apart, without a grace period.
     pub fn of_time_difference_with_no_grace(difference: Duration) -> Self {
         Self::of_time_difference_and_grace(difference, Duration::ZERO)
     }

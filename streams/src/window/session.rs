@@ -1,4 +1,4 @@
-//! Session windows: records of a key until there is none for a while.
+//! Session windows: the records of a key up to a period of inactivity.
 
 use super::{SessionWindow, millis};
 use std::time::Duration;
@@ -16,7 +16,7 @@ impl SessionWindows {
         Self { gap: millis(gap), grace: millis(grace) }
     }
 
-    /// The same without grace.
+    /// Sessions end after `gap` without a record, and have no grace period.
     pub fn of_inactivity_gap_with_no_grace(gap: Duration) -> Self {
         Self::of_inactivity_gap_and_grace(gap, Duration::ZERO)
     }

@@ -4,7 +4,7 @@ use super::millis;
 use crate::error::TopologyError;
 use std::time::Duration;
 
-/// Windows `[end - difference, end]`, both ends included, that exist only where records make them differ.
+/// Windows `[end - difference, end]`, inclusive at both ends. A window exists only for each distinct set of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SlidingWindows {
     pub(crate) difference: i64,
@@ -17,7 +17,7 @@ impl SlidingWindows {
         Self { difference: millis(difference), grace: millis(grace) }
     }
 
-    /// The same without grace.
+    /// Records at most `difference` apart share a window, which has no grace period.
     pub fn of_time_difference_with_no_grace(difference: Duration) -> Self {
         Self::of_time_difference_and_grace(difference, Duration::ZERO)
     }

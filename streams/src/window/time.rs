@@ -18,7 +18,7 @@ impl TimeWindows {
         Self { size: millis(size), advance: millis(size), grace: millis(grace) }
     }
 
-    /// Tumbling windows that close with their end.
+    /// Tumbling windows without a grace period.
     pub fn of_size_with_no_grace(size: Duration) -> Self {
         Self::of_size_and_grace(size, Duration::ZERO)
     }
@@ -32,8 +32,8 @@ impl TimeWindows {
         positive("the window size", self.size)?;
         positive("the window's advance", self.advance)?;
         if self.advance > self.size {
-            let mend = "use at most the window size, or records between two windows would be lost";
-            return Err(TopologyError::InvalidWindow { what: "the window's advance", value: self.advance, mend });
+            let fix = "use at most the window size, or records between two windows would be lost";
+            return Err(TopologyError::InvalidWindow { what: "the window's advance", value: self.advance, mend: fix });
         }
         Ok(())
     }
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn windows_without_size_or_with_gaps_are_refused() {
+    fn rejects_windows_without_size_or_with_gaps() {
         assert!(TimeWindows::of_size_with_no_grace(MS(0)).check().is_err());
         assert!(TimeWindows::of_size_with_no_grace(MS(5)).advance_by(MS(6)).check().is_err());
     }

@@ -6,11 +6,11 @@ use std::{
     hash::Hash,
 };
 
-/// A span of time that a key's records were gathered in.
+/// A span of time over which a key's records were aggregated.
 pub trait Window: Copy + Eq + Ord + Hash + Debug + Send + Sync + 'static {
     /// First millisecond.
     fn start(&self) -> i64;
-    /// Where it ends: exclusive for tumbling and hopping windows, inclusive for sliding ones and sessions.
+    /// The end: exclusive for tumbling and hopping windows, inclusive for sliding windows and sessions.
     fn end(&self) -> i64;
     /// Appends the window's part of a key in a topic.
     fn write(&self, out: &mut Vec<u8>);
@@ -97,7 +97,7 @@ impl Window for SessionWindow {
 /// A key and its window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Windowed<K, W = TimeWindow> {
-    /// The key that was grouped by.
+    /// The grouping key.
     pub key: K,
     /// The window.
     pub window: W,

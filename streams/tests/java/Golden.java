@@ -13,7 +13,7 @@ import org.apache.kafka.streams.kstream.*;
 import org.apache.kafka.streams.state.*;
 import org.apache.kafka.streams.test.TestRecord;
 
-/** Runs topologies on one seeded input and writes what comes out, for tests/golden.rs to compare. The topologies there have the same names. */
+/** Runs topologies on one seeded input and writes what comes out, for tests/it/golden.rs to compare. The topologies there have the same names. */
 public class Golden {
   static final Map<String, Consumer<StreamsBuilder>> CASES = new LinkedHashMap<>();
   static final Serde<String> S = Serdes.String();

@@ -1,6 +1,6 @@
-//! A hash that tells whether a left value is still the one that was asked for: Murmur3 with 128 bits, stable between versions.
+//! A hash that shows whether a left value has changed since it subscribed: 128-bit Murmur3, stable between versions.
 
-use crate::{dsl::View, error::ProcessError, serde::Serde, task::Context};
+use crate::{error::ProcessError, operator::view::View, serde::Serde, task::Context};
 
 /// The hash of a left row's stored bytes. Serializing the value again may give other bytes: a `HashMap` has no fixed order.
 pub(super) fn of_row<K, V: Serde>(

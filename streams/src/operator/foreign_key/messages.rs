@@ -1,25 +1,25 @@
-//! What the two sides of a foreign-key join tell each other. Subscriptions are written as Kafka Streams writes them; responses have one byte more,
-//! which tells an empty value from none.
+//! The messages between the two sides of a foreign-key join. Subscriptions have Kafka Streams' format. Responses have
+//! one extra byte, which distinguishes an empty value from null.
 
 use crate::serde::{Serde, SerdeError};
 
 /// What to do with a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Instruction {
-    /// Forget it.
+    /// Delete it.
     Delete = 0,
-    /// Forget it, and response that there is nothing.
-    DeleteAndAnswer = 1,
-    /// Keep it, and respond in any case.
-    AnswerAlways = 2,
-    /// Keep it, and respond if there is a right row.
-    AnswerIfFound = 3,
+    /// Delete it, and respond with null.
+    DeleteAndRespond = 1,
+    /// Store it, and always respond.
+    RespondAlways = 2,
+    /// Store it, and respond only if the right row exists.
+    RespondIfFound = 3,
 }
 
-/// A left row's interest in a right key.
+/// A left row's subscription to a right key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Subscription<K> {
-    /// Of the left value; `None` if that was deleted.
+    /// The hash of the left value; `None` if it was deleted.
     pub hash: Option<[u8; 16]>,
     pub instruction: Instruction,
     /// The left row's key.
@@ -28,9 +28,9 @@ pub(crate) struct Subscription<K> {
     pub partition: i32,
 }
 
-/// What a right row holds for a left one.
+/// The right row's value, sent to one subscriber.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Answer<V> {
+pub(crate) struct Response<V> {
     pub hash: Option<[u8; 16]>,
     pub value: Option<V>,
     pub partition: i32,
@@ -68,9 +68,9 @@ impl<K: Serde> Serde for Subscription<K> {
             let (key, partition) = rest.split_last_chunk::<4>()?;
             let instruction = match instruction {
                 0 => Instruction::Delete,
-                1 => Instruction::DeleteAndAnswer,
-                2 => Instruction::AnswerAlways,
-                3 => Instruction::AnswerIfFound,
+                1 => Instruction::DeleteAndRespond,
+                2 => Instruction::RespondAlways,
+                3 => Instruction::RespondIfFound,
                 _ => return None,
             };
             Some((hash, instruction, key, i32::from_be_bytes(*partition)))
@@ -81,8 +81,8 @@ impl<K: Serde> Serde for Subscription<K> {
     }
 }
 
-impl<V: Serde> Serde for Answer<V> {
-    /// The partition is not written: the response is in it.
+impl<V: Serde> Serde for Response<V> {
+    /// The partition is not encoded, because the response is written to it.
     fn encode(&self, out: &mut Vec<u8>) -> Result<(), SerdeError> {
         out.push(version(0, self.hash.as_ref()));
         out.extend_from_slice(self.hash.as_ref().map_or(&[], |hash| hash));
@@ -109,15 +109,15 @@ mod tests {
     fn messages_are_read_as_written() {
         for hash in [None, Some([7; 16])] {
             let subscription =
-                Subscription { hash, instruction: Instruction::AnswerAlways, key: "k".to_owned(), partition: 3 };
+                Subscription { hash, instruction: Instruction::RespondAlways, key: "k".to_owned(), partition: 3 };
             let mut out = Vec::new();
             subscription.encode(&mut out).unwrap();
             assert_eq!(Subscription::decode(&out), Ok(subscription));
             for value in [None, Some(String::new()), Some("v".to_owned())] {
-                let answer = Answer { hash, value, partition: -1 };
+                let response = Response { hash, value, partition: -1 };
                 out.clear();
-                answer.encode(&mut out).unwrap();
-                assert_eq!(Answer::decode(&out), Ok(answer));
+                response.encode(&mut out).unwrap();
+                assert_eq!(Response::decode(&out), Ok(response));
             }
         }
         assert!(Subscription::<String>::decode(&[1, 9]).is_err());

@@ -1,4 +1,4 @@
-//! Joins of tables where a left row names the key of its right row.
+//! Foreign-key joins of tables: a left row contains the key of its right row.
 //!
 //! The left side subscribes to the right key, in the task that has the right row. That task responds at once and again whenever the
 //! right row changes. A response carries a hash of the left value that it is for; the left side drops responses for values that are gone.
@@ -17,7 +17,7 @@ mod resolve;
 mod subscribe;
 mod subscriptions;
 
-pub(crate) use messages::{Answer, Subscription};
+pub(crate) use messages::{Response, Subscription};
 pub(crate) use resolve::resolve;
 pub(crate) use subscribe::subscribe;
-pub(crate) use subscriptions::{answer, notify, receive};
+pub(crate) use subscriptions::{notify, receive, respond};

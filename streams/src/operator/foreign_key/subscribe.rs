@@ -1,18 +1,18 @@
-//! The left side: follows which right key each row names.
+//! The left side: tracks the right key of each row.
 
 use super::{
     hash,
     messages::{Instruction, Subscription},
 };
 use crate::{
-    dsl::View,
-    operator::stateless::stateless,
+    operator::{stateless::stateless, view::View},
     serde::{Nullable, Serde},
     task::Operator,
     topology::Make,
 };
 
-/// Sends subscriptions, with the right key as theirs, for each change of a left row. `foreign_key` gives the right key, if any.
+/// Sends subscriptions, keyed by the right key, for each change of a left row. `foreign_key` returns the right key, if
+/// any.
 pub(crate) fn subscribe<K: Serde, V: Serde, KO: Nullable>(
     left: View<K, V>,
     foreign_key: impl Fn(&K, &V) -> KO + Send + Sync + 'static,
@@ -43,15 +43,15 @@ pub(crate) fn subscribe<K: Serde, V: Serde, KO: Nullable>(
             if moved {
                 send(&old_key, Instruction::Delete)?;
             }
-            return send(&new_key, Instruction::AnswerAlways);
+            return send(&new_key, Instruction::RespondAlways);
         }
         match (&new_key, &old_key) {
             (Some(_), Some(_)) if moved => {
                 send(&old_key, Instruction::Delete)?;
-                send(&new_key, Instruction::AnswerAlways)
+                send(&new_key, Instruction::RespondAlways)
             }
-            (Some(_), _) => send(&new_key, Instruction::AnswerIfFound),
-            (None, Some(_)) => send(&old_key, Instruction::DeleteAndAnswer),
+            (Some(_), _) => send(&new_key, Instruction::RespondIfFound),
+            (None, Some(_)) => send(&old_key, Instruction::DeleteAndRespond),
             (None, None) => {
                 ctx.dropped("a row to be joined names no key");
                 Ok(())

@@ -1,27 +1,26 @@
 //! The right side: keeps subscriptions, and responds to them.
 
-use super::messages::{Answer, Instruction, Subscription};
+use super::messages::{Instruction, Response, Subscription};
 use crate::{
-    dsl::View,
     error::ProcessError,
-    operator::stateless::stateless,
+    operator::{stateless::stateless, view::View},
     serde::Serde,
     store::{Order, prefix_end},
     task::{Context, Operator, Row},
     topology::{Make, StoreId},
 };
 
-/// The start of the keys of all subscriptions to a right key: its length and itself. The left key follows.
+/// The key prefix of all subscriptions to a right key: its length and its bytes. The left key follows.
 fn prefix(key: &[u8]) -> Vec<u8> {
     [&(key.len() as u32).to_be_bytes(), key].concat()
 }
 
-/// Takes subscriptions into `store`, and responds to what their instruction says with the right table's row.
+/// Adds subscriptions to `store` or deletes them, according to their instruction, and forwards them.
 pub(crate) fn receive<K: Serde, KO: Serde>(store: StoreId) -> Make<dyn Operator> {
     stateless(move |ctx, row| {
         let subscription = row.value::<Subscription<K>>(ctx)?;
         let Some(key) = row.key::<Option<KO>>(ctx)? else {
-            if subscription.instruction == Instruction::AnswerAlways {
+            if subscription.instruction == Instruction::RespondAlways {
                 return ctx.forward(row);
             }
             ctx.dropped("a subscription names no key");
@@ -31,10 +30,10 @@ pub(crate) fn receive<K: Serde, KO: Serde>(store: StoreId) -> Make<dyn Operator>
             ctx.serialized(&subscription.key, |left| {
                 ctx.serialized(subscription, |value| {
                     let deletes =
-                        matches!(subscription.instruction, Instruction::Delete | Instruction::DeleteAndAnswer);
+                        matches!(subscription.instruction, Instruction::Delete | Instruction::DeleteAndRespond);
                     let combined = [&prefix(key), left].concat();
                     let value = (!deletes).then_some(value);
-                    ctx.write_store(store, |store, log| store.put(log, &combined, value, row.timestamp))
+                    ctx.write_store(store, |store, log| store.rows_mut().put(log, &combined, value, row.timestamp))
                 })
             })
         })?;
@@ -43,13 +42,13 @@ pub(crate) fn receive<K: Serde, KO: Serde>(store: StoreId) -> Make<dyn Operator>
 }
 
 impl<K: Serde> Subscription<K> {
-    fn answer<V: Serde>(&self, ctx: Context<'_>, row: Row<'_>, value: Option<V>) -> Result<(), ProcessError> {
-        ctx.forward(row.with_key(&self.key).with_value(&Answer { hash: self.hash, value, partition: self.partition }))
+    fn respond<V: Serde>(&self, ctx: Context<'_>, row: Row<'_>, value: Option<V>) -> Result<(), ProcessError> {
+        ctx.forward(row.with_key(&self.key).with_value(&Response { hash: self.hash, value, partition: self.partition }))
     }
 }
 
-/// Responds to subscriptions out of the right table.
-pub(crate) fn answer<K: Serde, KO: Serde, VO: Serde>(right: View<KO, VO>) -> Make<dyn Operator> {
+/// Responds to subscriptions with the right table's row.
+pub(crate) fn respond<K: Serde, KO: Serde, VO: Serde>(right: View<KO, VO>) -> Make<dyn Operator> {
     stateless(move |ctx, row| {
         let subscription = row.value::<Subscription<K>>(ctx)?;
         let found = match row.key::<Option<KO>>(ctx)? {
@@ -60,10 +59,10 @@ pub(crate) fn answer<K: Serde, KO: Serde, VO: Serde>(right: View<KO, VO>) -> Mak
         let found = found.map(|(value, _)| value);
         match subscription.instruction {
             Instruction::Delete => Ok(()),
-            Instruction::DeleteAndAnswer => subscription.answer::<VO>(ctx, row, None),
-            Instruction::AnswerAlways => subscription.answer(ctx, row, found),
-            Instruction::AnswerIfFound if found.is_none() => Ok(()),
-            Instruction::AnswerIfFound => subscription.answer(ctx, row, found),
+            Instruction::DeleteAndRespond => subscription.respond::<VO>(ctx, row, None),
+            Instruction::RespondAlways => subscription.respond(ctx, row, found),
+            Instruction::RespondIfFound if found.is_none() => Ok(()),
+            Instruction::RespondIfFound => subscription.respond(ctx, row, found),
         }
     })
 }
@@ -79,13 +78,13 @@ pub(crate) fn notify<K: Serde, KO: Serde, VO: Serde>(store: StoreId) -> Make<dyn
             let from = prefix(key);
             ctx.read_store(store, |store| {
                 let mut found = Vec::new();
-                store.range(&from, prefix_end(&from).as_deref(), Order::Forward, &mut |_, row| {
+                store.rows().range(&from, prefix_end(&from).as_deref(), Order::Forward, &mut |_, row| {
                     found.push(Subscription::<K>::decode(row.value())?);
                     Ok(true)
                 })?;
                 Ok(found)
             })
         })?;
-        subscriptions.iter().try_for_each(|subscription| subscription.answer(ctx, row, new.clone()))
+        subscriptions.iter().try_for_each(|subscription| subscription.respond(ctx, row, new.clone()))
     })
 }

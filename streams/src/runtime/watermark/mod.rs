@@ -1,4 +1,4 @@
-//! Watermarks: stream time behind a repartition topic is the minimum over the upstream tasks.
+//! Watermarks: stream time downstream of a repartition topic is the minimum over the upstream tasks.
 //!
 //! Nothing is added to the topics for it. Each commit of an upstream task reports, in the metadata of its offsets, the largest timestamp that
 //! the task has written. Every instance reads the group's offsets and then the end offsets of the topics ([`monitor`]). Whatever a commit

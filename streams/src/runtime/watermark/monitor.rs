@@ -6,7 +6,7 @@ use super::{
 };
 use crate::runtime::{
     StreamsConfig,
-    commit::{time_in, window_times_in},
+    offset_metadata::{time_in, window_times_in},
 };
 use levada_client::{Admin, ClientError, Cluster, TopicName, Transport, admin::LATEST, offsets};
 use levada_env::Instant;
@@ -16,7 +16,8 @@ use tokio::sync::watch;
 /// The latest snapshot.
 pub(crate) type Snapshots = watch::Receiver<Option<Arc<Snapshot>>>;
 
-/// Starts the monitor on `runtime`, if the plan has any watermark. It ends when nobody reads the snapshots any more.
+/// Starts the monitor on `runtime`, if the plan has any watermark. It ends when the last receiver of the snapshots is
+/// dropped.
 pub(crate) fn start_monitor(
     runtime: &tokio::runtime::Handle,
     plan: &WatermarkPlan,
@@ -54,7 +55,7 @@ struct Monitor {
     timeout: Duration,
     /// The input partitions of upstream tasks, sorted.
     upstream: Vec<Partition>,
-    /// Those of upstream and downstream tasks.
+    /// The input partitions of both upstream and downstream tasks.
     all: Vec<Partition>,
     /// `upstream` with topic ids; empty until they are looked up.
     named: Vec<(TopicName, i32)>,

@@ -47,7 +47,7 @@ impl Writer {
     }
 }
 
-/// See the module's documentation. Empty if watermarks are off, or no operator needs one.
+/// Empty if watermarks are disabled, or if no operator needs one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WatermarkPlan {
     pub timing: Timing,
@@ -56,7 +56,8 @@ pub(crate) struct WatermarkPlan {
 }
 
 impl WatermarkPlan {
-    /// `external` has the partitions of the input topics; `internal_name` gives the broker's name of a repartition topic.
+    /// `external` has the partition counts of the input topics. `internal_name` returns the broker's name of a
+    /// repartition topic.
     pub(crate) fn new(
         topology: &Topology,
         plan: &Plan,
@@ -117,7 +118,8 @@ impl<'a> Planner<'a> {
 
     fn sources(&self, nodes: &[NodeId]) -> BTreeSet<NodeId> {
         let mut sources = self.ancestors(nodes);
-        // A join that waits for a table releases records by that table's time too. Backwards, so that joins upstream of the table count.
+        // A join that waits for a table also releases records by that table's time. Iterates backwards to include joins
+        // upstream of the table.
         for timed in self.topology.timed.iter().rev().filter(|timed| timed.delays) {
             if timed.nodes.iter().any(|node| sources.contains(node)) {
                 sources.extend(self.ancestors(&timed.readers));

@@ -1,4 +1,4 @@
-//! The commits of the upstream tasks at one moment, and what they say about each task's progress. Pure.
+//! The commits of the upstream tasks at one moment, and the pure derivation of each task's progress from them.
 
 use super::plan::{WatermarkPlan, Writer};
 use crate::task::{WindowTimes, watermark_name, written_name};
@@ -22,7 +22,7 @@ pub(super) struct Commit {
 /// Committed offsets, and the end offsets that were read after them.
 #[derive(Clone, Debug)]
 pub(crate) struct Snapshot {
-    /// A moment before anything was read.
+    /// A time before the snapshot's first request.
     pub(super) started: Instant,
     pub(super) commits: HashMap<Partition, Commit>,
     pub(super) ends: Arc<Ends>,
@@ -40,7 +40,7 @@ pub(super) struct Upstream {
 }
 
 impl Snapshot {
-    /// Each task of `writer`, judged against `ends`.
+    /// The progress of each task of `writer`, relative to `ends`.
     pub(super) fn upstream(&self, plan: &WatermarkPlan, writer: &Writer, ends: &Ends) -> Vec<Upstream> {
         let parents = writer.clock.iter().flat_map(|clock| &plan.clocks[*clock].writers);
         let parents: Vec<_> = parents.flat_map(|node| self.upstream(plan, &plan.writers[node], ends)).collect();

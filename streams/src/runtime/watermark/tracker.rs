@@ -12,8 +12,8 @@ use std::{
     time::Duration,
 };
 
-/// Most watermarks that wait for a task to catch up. Beyond it the steps get larger.
-const MOST_PENDING: usize = 1024;
+/// The maximum number of watermarks that wait for a task to catch up. Beyond it the steps get larger.
+const MAX_PENDING: usize = 1024;
 
 /// The watermarks of one task.
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ pub(crate) struct Watermarks {
 }
 
 impl Watermarks {
-    /// Takes in a snapshot. `inputs` are the task's partitions, and `idle` is `watermark.idle.ms`.
+    /// Applies a snapshot. `inputs` are the task's partitions, and `idle` is `watermark.idle.ms`.
     pub(crate) fn observe(
         &mut self,
         plan: &WatermarkPlan,
@@ -70,14 +70,14 @@ struct Pending {
     ends: Vec<(usize, i64)>,
 }
 
-/// Finds out which upstream tasks are idle. Such a task lets the watermark pass only up to a time that was seen before its input was
-/// found empty, so what it reported long ago never excuses it now.
+/// Detects idle upstream tasks. An idle task lets the watermark advance only up to a time that was seen before its
+/// input was found empty, so an old report never counts as current idleness.
 #[derive(Debug)]
 struct IdleCheck {
     since: Instant,
-    /// The largest time of any upstream task then.
+    /// The largest time of any upstream task when the check started.
     latest: i64,
-    /// The time of each upstream task then; `None` once it is known to be idle or active.
+    /// The time of each upstream task when the check started; `None` once it is known to be idle or active.
     times: Vec<Option<i64>>,
     /// The end offsets after the idle time had passed.
     ends: Option<Arc<Ends>>,
@@ -113,7 +113,7 @@ impl Tracker {
         for (index, input) in inputs.iter().enumerate() {
             let Some(topic) = clock.inputs.iter().find(|topic| topic.name == input.topic) else { continue };
             let end = |ends: &Ends| ends.get(&(input.topic.clone(), input.partition)).copied().unwrap_or(i64::MAX);
-            // Records of an earlier version are in no commit's report.
+            // No commit reports the records that an earlier version wrote.
             latest = latest.max(input.processed_time);
             if topic.is_repartition {
                 own_ends.push((index, end(&snapshot.ends)));
@@ -138,7 +138,7 @@ impl Tracker {
             });
         }
         if watermark > before {
-            self.pending.truncate(MOST_PENDING - 1);
+            self.pending.truncate(MAX_PENDING - 1);
             self.pending.push_back(Pending { watermark, ends: own_ends });
         }
     }
@@ -188,7 +188,7 @@ mod tests {
     }
 
     impl Downstream {
-        /// A windowed count of the stream that `build` makes; input topics have `partitions` partitions.
+        /// A windowed count of the stream that `build` returns. Input topics have `partitions` partitions.
         fn new(partitions: i32, build: impl Fn(&StreamsBuilder) -> KStream<String, String>) -> Self {
             let builder = StreamsBuilder::new();
             build(&builder).group_by_key().windowed_by(TimeWindows::of_size_with_no_grace(SECOND)).count("counts");

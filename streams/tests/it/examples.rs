@@ -1,16 +1,16 @@
-//! The examples do what their heads say.
+//! The examples behave as their documentation describes.
 
 use levada_streams::{Json, TopologyTestDriver};
 use serde_json::{Value, json};
 
 #[expect(dead_code, reason = "the example runs against a broker, its topology runs here")]
-#[path = "../examples/card_fraud.rs"]
+#[path = "../../examples/card_fraud.rs"]
 mod card_fraud;
 #[expect(dead_code, reason = "the example runs against a broker, its topology runs here")]
-#[path = "../examples/order_totals.rs"]
+#[path = "../../examples/order_totals.rs"]
 mod order_totals;
 #[expect(dead_code, reason = "the example runs against a broker, its topology runs here")]
-#[path = "../examples/word_count.rs"]
+#[path = "../../examples/word_count.rs"]
 mod word_count;
 
 #[test]

@@ -1,11 +1,11 @@
 //! Topologies give the same results as in Kafka Streams, record for record, and the same `describe()`.
 //!
-//! `golden/` is what Kafka Streams 4.3.1 itself wrote (`java/make-golden.sh`): for each topology its description and then, for each output,
+//! `tests/golden/` is what Kafka Streams 4.3.1 itself wrote (`tests/java/make-golden.sh`): for each topology its description and then, for each output,
 //! the number of the input record that caused it, timestamp, header, key and value.
 
-mod golden_cases;
+mod cases;
 
-use golden_cases::{CASES, Values};
+use cases::{CASES, Values};
 use levada_streams::{Headers, StreamsBuilder, TestInputTopic, TestRecord, TopologyTestDriver};
 use std::{fmt::Write as _, fs, path::Path};
 
@@ -55,7 +55,7 @@ fn run(build: fn(&StreamsBuilder), values: Values) -> (String, String) {
     (description, results)
 }
 
-/// Nodes that are listed beside a node are in no order: Kafka Streams' own depends on how its hash table is filled.
+/// Sorts the lists of adjacent nodes, because Kafka Streams prints them in hash table order.
 fn normal(description: &str) -> String {
     let normal_line = |line: &str| match line.split_once("--> ").or_else(|| line.split_once("<-- ")) {
         Some((arrow, nodes)) => {

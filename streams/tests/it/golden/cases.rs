@@ -6,7 +6,7 @@ use levada_streams::{
 };
 use std::time::Duration;
 
-/// What the values of the results are.
+/// The value type of the results.
 #[derive(Clone, Copy)]
 pub(crate) enum Values {
     Text,

@@ -1,10 +1,9 @@
-//! How operators look into a table: in its store, or computed from the tables above it.
+//! Table lookups: in the table's store, or computed from upstream tables.
 
 use crate::{
     error::ProcessError,
     serde::Serde,
-    store::{Sessions, Table, Versions, Windows},
-    task::Context,
+    task::{Context, Sessions, Table, Versions, Windows},
     topology::{GraphBuilder, StoreId, StoreKind},
     window::{SessionWindow, Windowed},
 };
@@ -13,21 +12,22 @@ use std::sync::{
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-/// Value and timestamp of a key.
+/// Looks up the value and timestamp of a key.
 pub(crate) type Get<K, V> = Arc<dyn Fn(Context<'_>, &K) -> Result<Option<(V, i64)>, ProcessError> + Send + Sync>;
 
-/// The same at a time in ms.
+/// Like [`Get`], at a given time in ms.
 type GetAt<K, V> = Arc<dyn Fn(Context<'_>, &K, i64) -> Result<Option<(V, i64)>, ProcessError> + Send + Sync>;
 
-/// A way to look up a table's value, and the stores that it needs.
+/// The lookup functions of a table, and the stores that they need.
 pub(crate) struct View<K, V> {
-    /// The present value.
+    /// The current value.
     pub get: Get<K, V>,
     /// The value at a time, of a versioned table.
     pub get_at: Option<GetAt<K, V>>,
-    /// The stored bytes that the present value is computed from. They identify the value even if serializing it twice gives different bytes.
+    /// The stored bytes from which the current value is computed. They identify the value even if its serialization is
+    /// not deterministic.
     pub stored: Get<K, Vec<u8>>,
-    /// Whether `stored` gives the bytes of the value itself, and not those of other tables.
+    /// Whether `stored` returns the bytes of the value itself, and not those of other tables.
     pub is_materialized: bool,
     pub stores: Vec<StoreId>,
 }
@@ -101,7 +101,8 @@ impl<K: 'static, V: 'static> View<K, V> {
         Self { is_materialized: false, ..Self::new(get, stored, stores) }
     }
 
-    /// [`View::stored`] of the rows that the table has. A row that a filter or a join leaves out changes without an update.
+    /// [`View::stored`], but only for rows that the table contains. A row that a filter or a join excludes changes
+    /// without an update.
     pub(crate) fn stored_if_present(&self) -> Get<K, Vec<u8>> {
         let (get, stored) = (self.get.clone(), self.stored.clone());
         if self.is_materialized {
@@ -110,7 +111,7 @@ impl<K: 'static, V: 'static> View<K, V> {
         Arc::new(move |ctx, key| if get(ctx, key)?.is_some() { stored(ctx, key) } else { Ok(None) })
     }
 
-    /// The values changed by `f`, which may leave them out.
+    /// A view of the values mapped by `f`, which may also drop them.
     pub(crate) fn then<R: 'static>(&self, f: impl Fn(&K, V) -> Option<R> + Send + Sync + 'static) -> View<K, R> {
         let change = Arc::new(move |key: &K, found: Option<(V, i64)>| {
             found.and_then(|(value, timestamp)| Some((f(key, value)?, timestamp)))
@@ -125,20 +126,20 @@ impl<K: 'static, V: 'static> View<K, V> {
     }
 }
 
-/// Whether a table sends the value before with each change. Some operators below need it; it costs a look-up, and for a
-/// table without a store of its own, a store.
+/// Whether a table sends the old value with each change. Some downstream operators need it. It costs a lookup, and a
+/// store if the table has none.
 pub(crate) struct OldValues {
     on: AtomicBool,
     from: Before,
 }
 
-/// Where a table has the value before from.
+/// Where a table gets its old values.
 pub(crate) enum Before {
-    /// Its own store, which is there anyway.
+    /// From its own store, which always exists.
     Own,
-    /// The store of a source table, which may not be there yet.
+    /// From the store of a source table, which may not be materialized yet.
     Source(StoreId),
-    /// The tables above; `true` if they get stores for it.
+    /// From the upstream tables; `true` if they are materialized for this purpose.
     Above(Vec<Arc<OldValues>>, bool),
 }
 
@@ -147,12 +148,12 @@ impl OldValues {
         Arc::new(Self { on: AtomicBool::new(false), from })
     }
 
-    /// Whether to send them. Asked when a task makes its operators.
+    /// Whether old values are sent. Read when a task creates its operators.
     pub(crate) fn are_sent(&self) -> bool {
         self.on.load(Relaxed)
     }
 
-    /// Asks for them. With `force` a store is added where one is needed; without, the request may be declined.
+    /// Requests old values. With `force`, a store is added where one is needed; otherwise the request may be declined.
     pub(crate) fn enable(&self, builder: &mut GraphBuilder, force: bool) -> bool {
         if self.are_sent() {
             return true;

@@ -1,6 +1,6 @@
 //! Error handlers and the dead letter queue.
 
-use crate::ms;
+use super::ms;
 use levada_streams::{
     BoxError, Consumed, JoinWindows, OnError, Processor, ProcessorContext, PunctuationType, Record, Serde, SerdeError,
     StreamsBuilder, StreamsConfig, Timer, Topology, TopologyTestDriver,
@@ -79,14 +79,14 @@ fn by_default_they_fail_with_the_position_of_the_record() {
 
 #[test]
 fn a_custom_handler_decides_once_for_each_failure() {
-    let (asked, questions) = std::sync::mpsc::channel();
+    let (called, calls) = std::sync::mpsc::channel();
     let config = StreamsConfig::new("app", "unused:1").with_error_handler(move |error| {
-        asked.send(()).unwrap();
+        called.send(()).unwrap();
         if error.to_string().contains("in the closure") { OnError::Fail } else { OnError::Continue }
     });
     let driver = TopologyTestDriver::with_config(fragile(), &config).unwrap();
     let results = BAD.map(|(value, time, _)| driver.input_topic::<String, String>("in").pipe("k", value, time).is_ok());
-    assert_eq!((results, questions.try_iter().count()), ([true, true, true, false], 4));
+    assert_eq!((results, calls.try_iter().count()), ([true, true, true, false], 4));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Stream time behind a repartition topic: results equal those of one partition in timestamp order.
 
-use crate::{World, wait_until};
+use super::{World, wait_until};
 use levada_client::{Producer, ProducerOptions, ProducerRecord};
 use levada_streams::{
     BufferConfig, EmitStrategy, JoinWindows, KStream, KTable, KafkaStreams, Pattern, Serde, SessionWindows,
@@ -58,7 +58,7 @@ fn keyed(builder: &StreamsBuilder) -> KStream<String, String> {
     events.select_key(|_, value| value[..1].to_owned()).repartition("keyed")
 }
 
-/// Every operator that depends on stream time, behind one or two repartition topics.
+/// Every operator that depends on stream time, downstream of one or two repartition topics.
 fn everything() -> Topology {
     let (builder, on_close) = (StreamsBuilder::new(), EmitStrategy::OnWindowClose);
     let keyed = keyed(&builder);

@@ -1,9 +1,10 @@
-//! What a task has written and its owner still has to send: all bytes in one buffer, so that a record costs no allocation.
+//! The records that a task has written but that have not been sent yet. All bytes share one buffer, so that a record
+//! costs no allocation.
 
 use crate::{
     headers::Headers,
+    ids::{NodeId, StoreId},
     serde::SerdeError,
-    topology::{NodeId, StoreId},
 };
 use std::{ops::Range, sync::Arc};
 
@@ -12,7 +13,7 @@ use std::{ops::Range, sync::Arc};
 pub(crate) enum Target {
     /// The topic of this sink.
     Sink(NodeId),
-    /// A topic that the record chose.
+    /// A topic chosen for this record.
     Topic(Arc<str>),
     /// The changelog of this store.
     Changelog(StoreId),
@@ -31,7 +32,6 @@ pub(crate) struct Output {
     pub headers: Headers,
 }
 
-/// See the module's documentation.
 #[derive(Debug, Default)]
 pub(crate) struct Outputs {
     bytes: Vec<u8>,
@@ -39,7 +39,7 @@ pub(crate) struct Outputs {
 }
 
 /// Writes a key or value; false for null.
-pub(super) type Write<'a> = &'a mut dyn FnMut(&mut Vec<u8>) -> Result<bool, SerdeError>;
+pub(crate) type Write<'a> = &'a mut dyn FnMut(&mut Vec<u8>) -> Result<bool, SerdeError>;
 
 impl Outputs {
     /// Adds a record, or nothing if its key or value can't be written.
@@ -80,13 +80,13 @@ impl Outputs {
         self.raw(Target::Changelog(store), Some(key), value, timestamp, Headers::new());
     }
 
-    /// Adds a change of a `suppress` buffer, whose header says the version of its format.
+    /// Adds a change of a `suppress` buffer, with the format version in a header.
     pub(crate) fn buffer_change(&mut self, store: StoreId, key: &[u8], value: Option<&[u8]>, timestamp: i64) {
         let headers = Headers::new().with("v", [3]);
         self.raw(Target::Changelog(store), Some(key), value, timestamp, headers);
     }
 
-    /// Adds a record whose parts are bytes already.
+    /// Adds a record that is already serialized.
     pub(crate) fn raw(
         &mut self,
         target: Target,
@@ -111,7 +111,7 @@ impl Outputs {
         self.bytes.get(output.value.clone()?)
     }
 
-    /// Forgets what has been sent, and keeps the memory.
+    /// Removes all records, and keeps the allocated memory.
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
         self.records.clear();

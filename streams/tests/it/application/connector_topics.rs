@@ -1,6 +1,6 @@
 //! Joins with a CDC topic, whose partitions were chosen by the bytes of Connect's envelope.
 
-use crate::{World, wait_until};
+use super::{World, wait_until};
 use levada_client::{Producer, ProducerOptions, ProducerRecord};
 use levada_streams::{Consumed, Json, KTable, KafkaStreams, State, StreamsBuilder};
 use serde_json::{Value, json};
@@ -79,7 +79,7 @@ fn every_order_finds_its_customer_in_a_cdc_topic() {
 #[test]
 fn a_table_whose_keys_do_not_hash_to_their_partitions_stops_the_application() {
     let world = world();
-    // The space is not there when the key is encoded again.
+    // Re-encoding the key drops the space.
     write(&world, "customers", 1000, (0..40).map(|id| (format!("{{\"id\": {id}}}"), json!({"name": "any"}))));
     let builder = StreamsBuilder::new();
     let streams = start(&world, &builder, &builder.table("customers", "customers"));

@@ -1,6 +1,6 @@
 //! Tables: foreign-key joins, windowed keys, global tables.
 
-use crate::ms;
+use super::ms;
 use levada_streams::{
     BoxError, BufferConfig, Json, KTable, Processor, ProcessorContext, Record, StreamsBuilder, Suppressed, TimeWindows,
     TopologyTestDriver,

@@ -1,6 +1,8 @@
-//! Whole applications against a broker: counts stay right when instances come, go and lose their state.
+//! Whole applications against a broker: counts stay correct when instances join, leave and lose their state.
 
-mod application_cases;
+mod connector_topics;
+mod queries;
+mod watermarks;
 
 use levada_broker::{Broker, BrokerConfig};
 use levada_client::{Admin, PartitionReader, Producer, ProducerOptions, ProducerRecord, ReaderOptions, Transport};
@@ -14,12 +16,12 @@ use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// A broker with its directory, and a way to it.
+/// A broker with its data directory, and a client connection to it.
 struct World {
     runtime: tokio::runtime::Runtime,
     broker: Broker,
     transport: Arc<dyn Transport>,
-    /// For the stores of applications.
+    /// The state directories of the applications.
     states: tempfile::TempDir,
     _dir: tempfile::TempDir,
 }
@@ -132,7 +134,7 @@ fn word_count() -> Topology {
 }
 
 #[test]
-fn counts_go_on_after_a_restart_and_without_the_state_on_disk() {
+fn counts_survive_a_restart_and_the_loss_of_local_state() {
     let world = World::start();
     world.create("lines", 2);
     world.create("word-counts", 1);
@@ -224,7 +226,7 @@ fn split(text: &str) -> (String, i64) {
 }
 
 #[test]
-fn what_keeps_an_application_from_starting_is_said() {
+fn reports_why_an_application_cannot_start() {
     let world = World::start();
     let start = |topology, config| match KafkaStreams::start(topology, config) {
         Err(error) => error.to_string(),
@@ -402,7 +404,7 @@ fn a_window_that_closed_since_the_last_commit_keeps_its_records_after_a_crash() 
 }
 
 #[test]
-fn a_reset_application_begins_anew() {
+fn a_reset_application_reprocesses_its_input() {
     let world = World::start();
     world.create("lines", 2);
     world.create("word-counts", 1);
@@ -440,10 +442,11 @@ fn a_standby_replica_takes_over_without_reading_the_changelog() {
     let expected: Vec<_> = "abcdefgh".chars().map(|word| (word.to_string(), 2)).collect();
     let expected: Vec<_> = expected.iter().map(|(word, count)| (&**word, *count)).collect();
     world.wait_for("word-counts", &expected);
-    let copies = |streams: &KafkaStreams| metric(streams, "standby_records_total");
-    wait_until("the copies have all 16 changes", || copies(&first) + copies(&second) == 16);
-    // The one with fewer copies has more tasks with state.
-    let (owner, other) = if copies(&first) < copies(&second) { (first, second) } else { (second, first) };
+    let standby_records = |streams: &KafkaStreams| metric(streams, "standby_records_total");
+    wait_until("the copies have all 16 changes", || standby_records(&first) + standby_records(&second) == 16);
+    // The instance with fewer standby replicas has more stateful tasks.
+    let (owner, other) =
+        if standby_records(&first) < standby_records(&second) { (first, second) } else { (second, first) };
     owner.close().unwrap();
     world.write("lines", &["a", "h"]);
     let expected: Vec<_> = expected.iter().map(|(word, n)| (*word, n + i64::from(["a", "h"].contains(word)))).collect();

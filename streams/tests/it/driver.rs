@@ -1,6 +1,8 @@
-//! What a test driver shows of a topology: timers, stores, errors, pictures.
+//! Tests with the test driver: timers, stores, errors and diagrams.
 
-mod driver_cases;
+mod errors;
+mod patterns;
+mod tables;
 
 use levada_streams::{
     BoxError, Headers, Json, Materialized, Processor, ProcessorContext, PunctuationType, Record, StoreBuilder,
@@ -12,7 +14,7 @@ fn ms(n: u64) -> Duration {
     Duration::from_millis(n)
 }
 
-/// Counts records by key, and sends the counts when a timer says so.
+/// Counts records by key, and emits the counts when a timer fires.
 struct Tally {
     clock: PunctuationType,
 }
@@ -79,7 +81,7 @@ fn wall_clock_timers_tick_when_the_test_moves_the_clock() {
 }
 
 #[test]
-fn stores_and_changelogs_can_be_looked_into() {
+fn stores_and_changelogs_can_be_inspected() {
     let builder = StreamsBuilder::new();
     let grouped = builder.stream::<String, i64>("in").group_by_key();
     let kept = Materialized::named("per-window").with_retention(ms(1_000));
@@ -99,7 +101,7 @@ fn stores_and_changelogs_can_be_looked_into() {
 }
 
 #[test]
-fn bad_records_say_where_they_are() {
+fn errors_name_the_position_of_the_record() {
     #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
     struct Order {
         total: u32,
@@ -126,7 +128,7 @@ fn bad_records_say_where_they_are() {
 }
 
 #[test]
-fn mistakes_are_told_by_build() {
+fn build_reports_topology_errors() {
     let builder = StreamsBuilder::new();
     let grouped = builder.stream::<String, i64>("in").group_by_key();
     grouped.count("same");
@@ -144,7 +146,7 @@ fn mistakes_are_told_by_build() {
 }
 
 #[test]
-fn numbered_names_are_found_and_pictures_are_drawn() {
+fn lists_numbered_names_and_renders_diagrams() {
     let builder = StreamsBuilder::new();
     let words = builder.stream::<String, String>("in");
     words.named("words").group_by(|_, word| word.clone()).count("counts").to_stream().to("out");

@@ -1,7 +1,7 @@
 //! Patterns: event-time order, timeouts, bursts.
 
 use super::errors::{dead_letters, with_dead_letters};
-use crate::ms;
+use super::ms;
 use levada_streams::{Match, Pattern, StreamsBuilder, Topology, TopologyTestDriver};
 
 fn is(wanted: &'static str) -> impl Fn(&String, &Match<String>) -> bool + Send + Sync + 'static {

@@ -1,6 +1,6 @@
 //! Queries across instances, metrics, and the settings of producers and topics.
 
-use crate::{DEADLINE, World, wait_until, word_count};
+use super::{DEADLINE, World, wait_until, word_count};
 use levada_client::Admin;
 use levada_streams::{KafkaStreams, State};
 

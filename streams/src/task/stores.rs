@@ -1,7 +1,13 @@
-//! Typed views of a task's stores, as operators hold them: only a number, the bytes are the task's.
+//! The typed store handles that operators hold. A handle is only an id; the task owns the store.
 
-use super::{Order, StoreError, Written};
-use crate::{error::ProcessError, serde::Serde, task::Context, topology::StoreId, window::SessionWindow};
+use super::Context;
+use crate::{
+    error::ProcessError,
+    ids::StoreId,
+    serde::Serde,
+    store::{Order, StoreError, Written},
+    window::SessionWindow,
+};
 use std::marker::PhantomData;
 
 /// A key-value store.
@@ -32,11 +38,11 @@ macro_rules! handle {
 handle!(Table, Versions, Windows, Sessions);
 
 impl<K: Serde, V: Serde> Versions<K, V> {
-    /// The value that a key had at a time in ms, and since when; [`i64::MAX`] for the latest.
+    /// The value of a key at a time in ms, and that version's timestamp. [`i64::MAX`] selects the latest version.
     pub(crate) fn get(self, ctx: Context<'_>, key: &K, at: i64) -> Result<Option<(V, i64)>, ProcessError> {
         ctx.serialized(key, |key| {
             ctx.read_store(self.0, |store| {
-                let Some((value, timestamp)) = store.version(key, at)? else { return Ok(None) };
+                let Some((value, timestamp)) = store.versions()?.get(key, at)? else { return Ok(None) };
                 Ok(Some((V::decode(&value)?, timestamp)))
             })
         })
@@ -52,7 +58,7 @@ impl<K: Serde, V: Serde> Versions<K, V> {
     ) -> Result<Written, ProcessError> {
         ctx.serialized(key, |key| {
             ctx.serialized_option(value, |value| {
-                ctx.write_store(self.0, |store, log| store.put_version(log, key, value, timestamp))
+                ctx.write_store(self.0, |store, log| store.versions_mut()?.put(log, key, value, timestamp))
             })
         })
     }
@@ -63,7 +69,7 @@ impl<K: Serde, V: Serde> Table<K, V> {
     pub(crate) fn get(self, ctx: Context<'_>, key: &K) -> Result<Option<(V, i64)>, ProcessError> {
         ctx.serialized(key, |key| {
             ctx.read_store(self.0, |store| {
-                let Some(row) = store.get(key)? else { return Ok(None) };
+                let Some(row) = store.rows().get(key)? else { return Ok(None) };
                 Ok(Some((V::decode(row.value())?, row.timestamp())))
             })
         })
@@ -73,7 +79,7 @@ impl<K: Serde, V: Serde> Table<K, V> {
     pub(crate) fn scan(self, ctx: Context<'_>, from: &[u8], to: Option<&[u8]>) -> Result<Vec<(K, V)>, ProcessError> {
         ctx.read_store(self.0, |store| {
             let mut rows = Vec::new();
-            store.range(from, to, Order::Forward, &mut |key, row| {
+            store.rows().range(from, to, Order::Forward, &mut |key, row| {
                 rows.push((K::decode(key)?, V::decode(row.value())?));
                 Ok(true)
             })?;
@@ -85,7 +91,7 @@ impl<K: Serde, V: Serde> Table<K, V> {
     pub(crate) fn put(self, ctx: Context<'_>, key: &K, value: Option<&V>, timestamp: i64) -> Result<(), ProcessError> {
         ctx.serialized(key, |key| {
             ctx.serialized_option(value, |value| {
-                ctx.write_store(self.0, |store, log| store.put(log, key, value, timestamp))
+                ctx.write_store(self.0, |store, log| store.rows_mut().put(log, key, value, timestamp))
             })
         })
     }
@@ -96,7 +102,8 @@ impl<K: Serde, V: Serde> Windows<K, V> {
     pub(crate) fn get(self, ctx: Context<'_>, key: &K, start: i64) -> Result<Option<(V, i64)>, ProcessError> {
         ctx.serialized(key, |key| {
             ctx.write_store(self.0, |store, _| {
-                let Some(row) = store.window(key, start)? else { return Ok(None) };
+                let Some(store) = store.windows_mut() else { return Ok(None) };
+                let Some(row) = store.get(key, start)? else { return Ok(None) };
                 Ok(Some((V::decode(row.value())?, row.timestamp())))
             })
         })
@@ -117,7 +124,9 @@ impl<K: Serde, V: Serde> Windows<K, V> {
     ) -> Result<bool, ProcessError> {
         ctx.serialized(key, |key| {
             ctx.serialized_option(value, |value| {
-                ctx.write_store(self.0, |store, log| store.put_window(log, key, start, value, timestamp))
+                ctx.write_store(self.0, |store, log| {
+                    store.windows_mut().map_or(Ok(false), |store| store.put(log, key, start, value, timestamp))
+                })
             })
         })
     }
@@ -134,7 +143,8 @@ impl<K: Serde, V: Serde> Windows<K, V> {
         ctx.serialized(key, |key| {
             ctx.read_store(self.0, |store| {
                 let mut found = Vec::new();
-                store.windows(key, from, to, order, &mut |start, row| {
+                let Some(store) = store.windows() else { return Ok(found) };
+                store.range(key, from, to, order, &mut |start, row| {
                     found.push((start, V::decode(row.value())?, row.timestamp()));
                     Ok(())
                 })?;
@@ -143,21 +153,20 @@ impl<K: Serde, V: Serde> Windows<K, V> {
         })
     }
 
-    /// Takes the results of windows that start at `until` or before off the list of those to be sent.
+    /// Closes the windows that start at `until` or before, and returns their results.
     pub(crate) fn close(self, ctx: Context<'_>, until: i64) -> Result<Vec<(K, i64, V, i64)>, ProcessError> {
         ctx.write_store(self.0, |store, _| {
             let mut results = Vec::new();
-            for (start, key) in store.closing(until)? {
-                if let Some(row) = store.window_even_if_expired(&key, start)? {
-                    results.push((K::decode(&key)?, start, V::decode(row.value())?, row.timestamp()));
-                }
-                store.closed(start, &key)?;
-            }
+            let Some(store) = store.windows_mut() else { return Ok(results) };
+            store.close(until, |key, start, row| {
+                results.push((K::decode(key)?, start, V::decode(row.value())?, row.timestamp()));
+                Ok(())
+            })?;
             Ok(results)
         })
     }
 
-    /// Removes what has expired.
+    /// Removes expired rows.
     pub(crate) fn expire(self, ctx: Context<'_>) -> Result<(), ProcessError> {
         ctx.write_store(self.0, |store, _| store.expire())
     }
@@ -175,7 +184,8 @@ impl<K: Serde, V: Serde> Sessions<K, V> {
         ctx.serialized(key, |key| {
             ctx.read_store(self.0, |store| {
                 let mut found = Vec::new();
-                store.sessions(key, earliest_end, latest_start, &mut |session, row| {
+                let Some(store) = store.sessions() else { return Ok(found) };
+                store.find(key, earliest_end, latest_start, &mut |session, row| {
                     found.push((session, V::decode(row.value())?));
                     Ok(())
                 })?;
@@ -192,7 +202,8 @@ impl<K: Serde, V: Serde> Sessions<K, V> {
     pub(crate) fn get(self, ctx: Context<'_>, key: &K, session: SessionWindow) -> Result<Option<V>, ProcessError> {
         ctx.serialized(key, |key| {
             ctx.write_store(self.0, |store, _| {
-                let row = store.session(key, session)?;
+                let Some(store) = store.sessions_mut() else { return Ok(None) };
+                let row = store.get(key, session)?;
                 row.map(|row| V::decode(row.value())).transpose().map_err(StoreError::from)
             })
         })
@@ -209,28 +220,27 @@ impl<K: Serde, V: Serde> Sessions<K, V> {
     ) -> Result<bool, ProcessError> {
         ctx.serialized(key, |key| {
             ctx.serialized_option(value, |value| {
-                ctx.write_store(self.0, |store, log| store.put_session(log, key, session, value, timestamp))
+                ctx.write_store(self.0, |store, log| {
+                    store.sessions_mut().map_or(Ok(false), |store| store.put(log, key, session, value, timestamp))
+                })
             })
         })
     }
 
-    /// Takes the results of sessions that end at `until` or before off the list of those to be sent.
+    /// Closes the sessions that end at `until` or before, and returns their results.
     pub(crate) fn close(self, ctx: Context<'_>, until: i64) -> Result<Vec<(K, SessionWindow, V)>, ProcessError> {
         ctx.write_store(self.0, |store, _| {
             let mut results = Vec::new();
-            for (end, rest) in store.closing(until)? {
-                let Some((start, key)) = rest.split_first_chunk::<8>() else { continue };
-                let session = SessionWindow { start: i64::from_be_bytes(*start), end };
-                if let Some(row) = store.session(key, session)? {
-                    results.push((K::decode(key)?, session, V::decode(row.value())?));
-                }
-                store.closed(end, &rest)?;
-            }
+            let Some(store) = store.sessions_mut() else { return Ok(results) };
+            store.close(until, |key, session, row| {
+                results.push((K::decode(key)?, session, V::decode(row.value())?));
+                Ok(())
+            })?;
             Ok(results)
         })
     }
 
-    /// Removes what has expired.
+    /// Removes expired rows.
     pub(crate) fn expire(self, ctx: Context<'_>) -> Result<(), ProcessError> {
         ctx.write_store(self.0, |store, _| store.expire())
     }

@@ -1,4 +1,4 @@
-//! A place in the topology that is being built: what every handle has.
+//! A reference to a node of the topology under construction, which every DSL handle contains.
 
 use crate::{
     task::Operator,
@@ -14,23 +14,22 @@ use std::{
 /// The builder that all handles of one topology share.
 pub(crate) type SharedBuilder = Rc<RefCell<GraphBuilder>>;
 
-/// See the module's documentation.
 #[derive(Clone)]
-pub(crate) struct Place {
+pub(crate) struct NodeRef {
     pub(super) shared: SharedBuilder,
     pub node: NodeId,
     pub name: Arc<str>,
     /// The sources whose partitions the records here come from.
     pub sources: Rc<BTreeSet<NodeId>>,
-    /// What the user wants the next operator to be called.
+    /// The user's name for the next operator.
     pub next_name: Option<Rc<str>>,
     /// How long, in ms, records wait in the next join with a table.
     pub next_grace: Option<i64>,
-    /// Where the operators below write late records.
+    /// The topic to which downstream operators write late records.
     pub late_topic: Option<Arc<str>>,
 }
 
-impl Place {
+impl NodeRef {
     pub(crate) fn source(shared: &SharedBuilder, node: NodeId, name: &str) -> Self {
         Self {
             shared: shared.clone(),
@@ -55,7 +54,7 @@ impl Place {
         Self { next_name: Some(name.into()), ..self.clone() }
     }
 
-    /// The place below, of a node that has been added already.
+    /// A reference to a downstream node that has already been added.
     pub(crate) fn at(&self, node: NodeId, name: &str) -> Self {
         Self { node, name: name.into(), next_name: None, next_grace: None, ..self.clone() }
     }
@@ -74,19 +73,19 @@ impl Place {
         self.at(node, name)
     }
 
-    /// The node here uses stores.
+    /// Connects this node to stores.
     pub(crate) fn connect(&self, stores: impl IntoIterator<Item = StoreId>) {
         let mut builder = self.builder();
         stores.into_iter().for_each(|store| builder.connect(self.node, store));
     }
 
-    /// The node here depends on stream time, by which the rows of `stores` expire. See [`Timed::delays`].
+    /// Marks this node as dependent on stream time, by which the rows of `stores` expire. See [`Timed::delays`].
     pub(crate) fn uses_time(&self, stores: impl IntoIterator<Item = StoreId>, delays: bool) {
         let stores = stores.into_iter().collect();
         self.builder().add_timed(Timed { nodes: vec![self.node], stores, delays, ..Timed::default() });
     }
 
-    /// Whether both are of the same builder; a mistake if not.
+    /// Whether both belong to the same builder. Records an error if not.
     pub(crate) fn is_with(&self, other: &Self) -> bool {
         let same = Rc::ptr_eq(&self.shared, &other.shared);
         if !same {

@@ -1,5 +1,0 @@
-//! Further cases against a broker, by subject.
-
-mod connector_topics;
-mod queries;
-mod watermarks;

@@ -1,0 +1,6 @@
+//! Integration tests of the streams library, in one executable.
+
+mod application;
+mod driver;
+mod examples;
+mod golden;
