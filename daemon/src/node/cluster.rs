@@ -22,6 +22,6 @@ pub(super) fn transports(broker: &Broker, runtime: &tokio::runtime::Handle) -> (
         };
         Arc::new(TcpTransport::new(&runtime, format!("{}:{}", node.host, node.port), options))
     });
-    let cluster = Cluster::around(home, Arc::clone(&dial), "connect-worker");
+    let cluster = Cluster::with_local_broker(home, Arc::clone(&dial), "connect-worker");
     (Arc::new(move |client_id: &str| Arc::new(cluster.for_client(client_id))), dial)
 }

@@ -53,7 +53,7 @@ pub(super) async fn connect(env: &Env, settings: &Settings, servers: &[String]) 
     let keys = ClientKeys::below("", settings.table(Table::Worker));
     let security = Security::from_keys(&keys, env).map_err(wrong)?;
     let dial = security.dial(tokio::runtime::Handle::current());
-    let cluster = Cluster::dialling(servers, Arc::clone(&dial), "connect-worker");
+    let cluster = Cluster::with_dialer(servers, Arc::clone(&dial), "connect-worker");
     let all = cluster.clone();
     let transports: Transports = Arc::new(move |client_id: &str| Arc::new(all.for_client(client_id)));
     let bus = bus(env, servers, keys, security, &transports).map_err(wrong)?;

@@ -95,7 +95,7 @@ impl SourceTask for SpoolTask {
     fn start(&mut self, context: Arc<dyn SourceTaskContext>, config: Config) -> Result<()> {
         let settings = (self.read_config)(&config)?;
         settings.directory.check()?;
-        let reports_acknowledgements = context.tell_acknowledged();
+        let reports_acknowledgements = context.request_acknowledged();
         self.running = Some(Running {
             context,
             settings,

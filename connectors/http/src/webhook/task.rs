@@ -51,7 +51,7 @@ struct Running {
 impl SourceTask for WebhookTask {
     fn start(&mut self, context: Arc<dyn SourceTaskContext>, config: Config) -> Result<()> {
         let keys = WebhookConfig::parse(&config)?;
-        let (waker, reports_acknowledgements) = (context.waker(), context.tell_acknowledged());
+        let (waker, reports_acknowledgements) = (context.waker(), context.request_acknowledged());
         if !reports_acknowledgements {
             context.warn(
                 "responses are sent at the next offset commit: this runtime does not acknowledge records earlier",

@@ -107,11 +107,11 @@ impl BusProducer for NativeProducer {
     }
 
     fn has_capacity(&self) -> bool {
-        self.producer.has_room()
+        self.producer.has_capacity()
     }
 
     fn wait_for_capacity(&mut self) -> BoxFuture<'_, Result<()>> {
-        Box::pin(async move { self.producer.room().await.map_err(failed) })
+        Box::pin(async move { self.producer.wait_for_capacity().await.map_err(failed) })
     }
 
     fn submit_idle(&mut self) -> Result<()> {

@@ -58,7 +58,7 @@ impl Auth {
             ssl.client_stores(&|path| env.disk.read_file(Path::new(path), LARGEST_FILE))
         });
         let properties = properties::common(servers, stores.transpose()?.as_ref(), security.client.login.as_ref());
-        let cluster = Cluster::dialling(servers, security.dial(runtime.clone()), "connect-worker");
+        let cluster = Cluster::with_dialer(servers, security.dial(runtime.clone()), "connect-worker");
         let all = cluster.clone();
         let direct = NativeBus::new(
             Arc::new(move |client_id: &str| Arc::new(all.for_client(client_id))),

@@ -74,7 +74,7 @@ impl SourceTaskContext for Context {
         self.unresolved.get(key).cloned()
     }
 
-    fn tell_acknowledged(&self) -> bool {
+    fn request_acknowledged(&self) -> bool {
         // An acknowledged record of a transaction may still be aborted, so the task must wait for the commit.
         self.wants_acks.store(!self.exactly_once, Ordering::Release);
         !self.exactly_once

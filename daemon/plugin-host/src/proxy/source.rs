@@ -137,7 +137,7 @@ impl Listener for Context {
             }
             "wait" => Reply::of(runtime.wait(message.take_millis("timeout_ms")?)),
             "waker" => Reply::of(self.waker.get_or_init(|| runtime.waker()).is_some()),
-            "tell_acknowledged" => Reply::of(runtime.tell_acknowledged()),
+            "tell_acknowledged" => Reply::of(runtime.request_acknowledged()),
             "request_record_metadata" => Reply::of(runtime.request_record_metadata()),
             "define_transactions" => Reply::of(runtime.define_transactions()),
             "accept_signals" => {

@@ -126,7 +126,7 @@ impl SourceTaskContext for TaskContext {
         self.link.is_granted("waker").then(|| Arc::new(move || peer.notify(object, "wake", Json::Null)) as _)
     }
 
-    fn tell_acknowledged(&self) -> bool {
+    fn request_acknowledged(&self) -> bool {
         self.link.is_granted("tell_acknowledged")
     }
 

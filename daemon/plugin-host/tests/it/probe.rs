@@ -97,7 +97,7 @@ impl SourceTask for Source {
         self.saw("wait", context.wait(Duration::from_millis(7)));
         self.saw(
             "grants",
-            (context.tell_acknowledged(), context.request_record_metadata(), context.define_transactions()),
+            (context.request_acknowledged(), context.request_record_metadata(), context.define_transactions()),
         );
         self.saw("lookups", (context.max_record_bytes("t"), context.unresolved_value("k")));
         let topic = SignalTopic { topic: "signals".to_owned(), key: "k".to_owned(), from: vec![(1, 2)] };

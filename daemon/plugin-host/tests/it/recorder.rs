@@ -70,7 +70,7 @@ impl SourceTaskContext for Recorder {
         Some(Arc::new(move || lines.lock().push("wake: ()".to_owned())))
     }
 
-    fn tell_acknowledged(&self) -> bool {
+    fn request_acknowledged(&self) -> bool {
         self.note("tell_acknowledged", ());
         true
     }
