@@ -13,7 +13,7 @@ use crate::api::{
     Services, TopicCreator, TopicNames, TransactionsListener,
 };
 use crate::metrics::{BrokerMetrics, GroupLags, LogHealth, TopicMetrics};
-use crate::server::{BindError, BoundListener, Server, bind, serve_lobby};
+use crate::server::{BindError, BoundListener, Server, bind, serve_bootstrap_listener};
 use crate::transport::InProcessTransport;
 use levada_broker_cluster::{
     Cluster, ClusterOptions, EmptyNode, Identity, IdentityError, JoinError, JoinSecret, Links, Markers, SecretError,
@@ -34,7 +34,7 @@ use levada_broker_quorum::{
 use levada_broker_replica::ReplicaManager;
 use levada_broker_security::{Logins, QuotaManager, authorizer, node_tls, renew_node_tls};
 
-/// Why the broker does not start. The text is for the operator.
+/// Why the broker cannot start. The message is for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The log directory is locked, of another node, or cannot be read or written.
@@ -49,13 +49,13 @@ pub enum StartError {
     /// A listener cannot be bound.
     #[error(transparent)]
     Bind(#[from] BindError),
-    /// The consensus of the cluster cannot be opened.
+    /// The Raft quorum cannot be opened.
     #[error(transparent)]
     Consensus(#[from] RaftError),
-    /// The node's place in its cluster cannot be read.
+    /// The node's cluster membership cannot be read.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The cluster does not let this node in.
+    /// The node cannot join the cluster.
     #[error(transparent)]
     Join(#[from] JoinError),
     /// This node was chosen to found the cluster, and cannot.
@@ -67,7 +67,7 @@ pub enum StartError {
     /// A recovery has started a new generation of the cluster without this node.
     #[error("{0}")]
     Fenced(String),
-    /// The configuration wants something else than what is on disk.
+    /// The configuration conflicts with the data on disk.
     #[error("{0}")]
     Conflict(String),
 }
@@ -76,7 +76,7 @@ struct Inner {
     services: Arc<Services>,
     server: Mutex<Option<Server>>,
     listeners: Vec<Endpoint>,
-    /// Told true once the broker stops: requests are refused, waits end.
+    /// Set to true when the broker stops. Requests are then rejected, and waits end.
     stopping: watch::Sender<bool>,
 }
 
@@ -87,12 +87,13 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Open the log, take over leadership, and serve the configured listeners. A member of a cluster waits for its majority.
+    /// Opens the log, takes over leadership, and serves the configured listeners. A cluster member waits for its
+    /// majority.
     pub fn start(env: Env, config: BrokerConfig) -> levada_client::BoxFuture<'static, Result<Self, StartError>> {
         Self::start_with_progress(env, config, watch::Sender::default())
     }
 
-    /// [`Broker::start`], which tells `progress` what it is waiting for, in words for the operator.
+    /// Like [`Broker::start`], and reports to `progress` what it is waiting for, as a message for the operator.
     pub fn start_with_progress(
         env: Env,
         config: BrokerConfig,
@@ -115,7 +116,8 @@ impl Broker {
             "this node is opening its logs"
         };
         progress.send_replace(step.to_owned());
-        // Bound first: a taken port is told before anything is written. Clients that connect meanwhile wait.
+        // Bind first, so that a port conflict is reported before anything is written. Clients that connect meanwhile
+        // wait.
         let bound = bind(&config).await?;
         let advertised: Vec<Endpoint> = bound.iter().map(|listener| listener.advertised.clone()).collect();
         let listeners = bound
@@ -159,7 +161,7 @@ impl Broker {
         let started = tokio::select! {
             biased;
             started = ready => started,
-            cause = cluster.misplaced() => Err(StartError::Conflict(cause)),
+            cause = cluster.shutdown_reason() => Err(StartError::Conflict(cause)),
         };
         if started.is_err() {
             broker.shutdown().await;
@@ -188,8 +190,8 @@ impl Broker {
         Self { inner: Arc::new(inner) }
     }
 
-    /// A way for callers inside this process to make requests, as `User:levada`. Requests of one transport that append
-    /// are acted upon in the order in which they are made.
+    /// A transport for in-process callers, which act as `User:levada`. The appends of one transport are applied in the
+    /// order of the calls.
     pub fn transport(&self, client_id: &str) -> Arc<dyn Transport> {
         Arc::new(InProcessTransport::new(self.inner.services.clone(), self.inner.stopping.subscribe(), client_id))
     }
@@ -209,19 +211,20 @@ impl Broker {
         self.inner.services.quorum.image()
     }
 
-    /// How this node logs in to the other nodes of its cluster.
+    /// The credentials with which this node authenticates to the other nodes of its cluster.
     pub fn node_login(&self) -> Option<levada_client::SaslCredentials> {
         self.inner.services.cluster.node_login()
     }
 
-    /// How this node encrypts its connections to the other nodes of its cluster; not at all where there is nothing.
+    /// The TLS configuration for connections to the other nodes of its cluster. `None` if they are not encrypted.
     pub fn node_tls(&self) -> Option<Arc<rustls::ClientConfig>> {
         self.inner.services.node_tls.as_ref().map(|tls| tls.client())
     }
 
-    /// Resolves, with a text for the operator, when this node must not go on: it lost its data, and its cluster has met it.
+    /// Resolves with a message for the operator when this node must stop, for example because it lost its data and its
+    /// cluster has contacted it.
     pub async fn misplaced(&self) -> String {
-        self.inner.services.cluster.misplaced().await
+        self.inner.services.cluster.shutdown_reason().await
     }
 
     /// The cluster's id.
@@ -229,7 +232,7 @@ impl Broker {
         self.image().cluster_id.clone()
     }
 
-    /// Set which groups keep their offsets however long they are empty: those of existing connectors.
+    /// Sets the groups whose offsets never expire: those of existing connectors.
     pub fn protect_groups(&self, protected: ProtectedGroups) {
         self.inner.services.groups.protect_groups(protected);
     }
@@ -250,7 +253,7 @@ impl Broker {
         Box::pin(GroupLags::collect(&self.inner.services, max_partitions))
     }
 
-    /// What to tell the operator while this node is in a cluster and has no quorum.
+    /// A message for the operator while this node is in a cluster and has no quorum.
     pub fn quorum_problem(&self) -> Option<String> {
         self.inner.services.cluster.quorum_problem()
     }
@@ -273,7 +276,7 @@ impl Broker {
         self.inner.services.cluster.hand_over().await;
     }
 
-    /// Accept no more requests, answer those in flight, sync the log and mark it clean.
+    /// Stops accepting requests, completes those in flight, syncs the log and marks it clean.
     pub fn shutdown(&self) -> levada_client::BoxFuture<'_, ()> {
         Box::pin(self.leave_and_close())
     }
@@ -299,7 +302,7 @@ impl Broker {
     }
 }
 
-/// Everything a broker is without its listeners.
+/// Opens everything except the listeners.
 pub(crate) async fn open(
     env: Env,
     config: BrokerConfig,
@@ -331,7 +334,7 @@ async fn open_as(
     let generation = identity.as_ref().map(|identity| identity.generation.clone()).unwrap_or_default();
     links.set_cluster(logs.cluster_id(), &generation);
     secret.ensure_stored().map_err(SecretError::Io)?;
-    links.set_login(secret.login());
+    links.set_credentials(secret.login());
     let handle = match &identity {
         None => QuorumHandle::alone(open_quorum(&env, &config, &logs, advertised.clone()).await?),
         Some(identity) => {
@@ -349,7 +352,7 @@ async fn open_as(
         }
     };
     let quorum: Arc<dyn MetadataQuorum> = Arc::new(handle.clone());
-    // A node alone has registered already.
+    // A standalone node has already registered.
     let registered = quorum.image().brokers.get(&config.node_id).map(|broker| broker.incarnation);
     let incarnation = if identity.is_some() { incarnation } else { registered.unwrap_or(incarnation) };
     let cluster = Cluster::new(ClusterOptions {
@@ -363,7 +366,7 @@ async fn open_as(
         logs: logs.clone(),
         former_nodes: identity.and_then(|identity| identity.former_nodes),
     });
-    let replicas = ReplicaManager::new(logs.clone(), quorum.clone(), config.clone(), cluster.clone());
+    let replicas = ReplicaManager::new(logs.clone(), quorum.clone(), config.clone(), cluster.replica_link());
     replicas.load_existing().await;
     let topics = TopicCreator::new(env.clone(), config.clone(), quorum.clone());
     let coordinator_topic = |name| CoordinatorTopic {
@@ -376,7 +379,7 @@ async fn open_as(
     };
     let groups = open_groups(&config, coordinator_topic(OFFSETS_TOPIC));
     let producer_ids = Arc::new(ProducerIdAllocator::new(quorum.clone(), config.node_id));
-    let peers = Arc::new(Peers::new(cluster.clone()));
+    let peers = Arc::new(Peers::new(cluster.replica_link()));
     let markers = PartitionMarkers::new(Leaders {
         env: env.clone(),
         node_id: config.node_id,
@@ -400,12 +403,12 @@ async fn open_as(
         transactions,
         markers,
         peers,
-        lag_peers: Arc::new(Peers::new(cluster.clone())),
-        answer_memory: ResponseMemory::new(config.fetch_memory_bytes),
+        lag_peers: Arc::new(Peers::new(cluster.replica_link())),
+        response_memory: ResponseMemory::new(config.fetch_memory_bytes),
         sessions: FetchSessionCache::new(env.clone(), config.fetch_session_slots),
         producer_ids,
         rejected_batches: parking_lot::Mutex::default(),
-        logins: Logins::new(&env, &config.security, quorum.clone(), secret),
+        authenticator: Logins::new(&env, &config.security, quorum.clone(), secret),
         authorizer: authorizer(&config.security, quorum.clone()),
         quotas: QuotaManager::new(quorum.clone()),
         metrics: Arc::new(Metrics::default()),
@@ -430,7 +433,8 @@ fn open_groups(config: &BrokerConfig, offsets: CoordinatorTopic) -> GroupCoordin
     groups
 }
 
-/// Warns where the memory that the configuration allows is more than there is: under load the system would end the process.
+/// Warns if the configured memory budgets exceed the available memory, because the system would kill the process under
+/// load.
 fn check_memory(config: &BrokerConfig, options: &LogManagerOptions) {
     let budgets = [
         config.request_memory_bytes,
@@ -473,7 +477,8 @@ fn check_seeds(config: &BrokerConfig) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Lets a node without data poll its seeds until it has joined a cluster or is to found one. [`find_place`] reads the outcome from disk.
+/// Polls the seeds of a node without data until it has joined a cluster or is chosen as the founder. [`find_place`]
+/// reads the outcome from disk.
 async fn find_cluster(
     env: &Env,
     config: &BrokerConfig,
@@ -498,12 +503,12 @@ async fn find_cluster(
     let advertised: Vec<Endpoint> = bound.iter().map(|listener| listener.advertised.clone()).collect();
     tokio::select! {
         found = node.find_cluster(&links, &advertised, progress) => Ok(found?),
-        never = serve_lobby(env, config, listener, secret, node.clone()) => match never {},
+        never = serve_bootstrap_listener(env, config, listener, secret, node.clone()) => match never {},
     }
 }
 
-/// This node's place in a cluster: the one on disk, or a new one where the configuration names a cluster to join. `None` for a node that is
-/// alone.
+/// This node's cluster membership: the stored one, or a new one if the configuration names a cluster to join. `None`
+/// for a standalone node.
 async fn find_place(
     env: &Env,
     config: &mut BrokerConfig,
@@ -566,7 +571,8 @@ async fn open_quorum(
     Ok(SingleNodeQuorum::open(env, log, options).await?)
 }
 
-/// The metadata log keeps everything: it is the truth, and grows by one record per start and per change.
+/// The metadata log is never truncated, because it is the source of truth. It grows by one record per start and per
+/// change.
 fn metadata_log_config() -> LogConfig {
     LogConfig {
         retention_ms: -1,

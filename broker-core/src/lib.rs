@@ -6,7 +6,7 @@
 mod api;
 mod broker;
 pub mod metrics;
-pub mod server;
+mod server;
 mod transport;
 
 pub use broker::{Broker, StartError};

@@ -8,29 +8,29 @@ use levada_wire::messages::fetch::FetchResponse;
 use levada_wire::{ApiKey, RecordSet, RequestKind, ResponseKind, versions};
 use tokio::sync::{Mutex, watch};
 
-use crate::api::{Answer, Begun, Cancellation, FileRecords, RequestContext, Services, begin};
+use crate::api::{Begun, Cancellation, FileRecords, RequestContext, RequestOutcome, Services, begin};
 use levada_broker_log::ReadData;
 
 /// The [`Transport`] that `Broker::transport` gives.
 pub(crate) struct InProcessTransport {
     services: Arc<Services>,
-    /// Says true once the broker stops.
+    /// True once the broker stops.
     stopping: watch::Receiver<bool>,
     listener: Arc<str>,
     client_id: String,
-    /// Held while a produce request is begun, so that appends are queued in the order of the calls. Other requests do not
-    /// wait for it: who waits for one of them may not be driving the produce requests that he has begun.
+    /// Held while a produce request starts, so that appends are queued in the order of the calls. Other requests do not
+    /// take it, because a caller that awaits one of them may not be polling the produce requests that it has started.
     turn: Mutex<()>,
 }
 
 impl InProcessTransport {
     pub(crate) fn new(services: Arc<Services>, stopping: watch::Receiver<bool>, client_id: &str) -> Self {
-        // Addresses in answers are those of the first listener.
+        // Responses contain the addresses of the first listener.
         let listener = services.config.listeners.first().map_or_else(|| "PLAINTEXT".into(), |first| first.name.clone());
         Self { services, stopping, listener, client_id: client_id.to_owned(), turn: Mutex::default() }
     }
 
-    async fn answer(&self, request: RequestKind) -> Result<ResponseKind, TransportError> {
+    async fn respond(&self, request: RequestKind) -> Result<ResponseKind, TransportError> {
         let api = request.api_key();
         if *self.stopping.borrow() {
             return Err(TransportError::Closed);
@@ -45,15 +45,15 @@ impl InProcessTransport {
             }
             request => begin(&self.services, &ctx, request).await,
         };
-        let answer = match begun {
-            Begun::Ready(answer) => answer,
+        let reply = match begun {
+            Begun::Ready(reply) => reply,
             Begun::Pending(rest) => rest.await,
         };
-        match answer {
-            Answer::Response(ResponseKind::Fetch(response), _) => Ok(in_memory(response).await?.into()),
-            Answer::Response(response, _) => Ok(response),
-            Answer::Nothing => Ok(ProduceResponse::default().into()),
-            Answer::Disconnect => {
+        match reply {
+            RequestOutcome::Response(ResponseKind::Fetch(response), _) => Ok(in_memory(response).await?.into()),
+            RequestOutcome::Response(response, _) => Ok(response),
+            RequestOutcome::Nothing => Ok(ProduceResponse::default().into()),
+            RequestOutcome::Disconnect => {
                 Err(TransportError::Protocol { api, cause: "the request was rejected without a response".to_owned() })
             }
         }
@@ -62,11 +62,11 @@ impl InProcessTransport {
 
 impl Transport for InProcessTransport {
     fn call(&self, request: RequestKind) -> BoxFuture<'_, Result<ResponseKind, TransportError>> {
-        Box::pin(self.answer(request))
+        Box::pin(self.respond(request))
     }
 }
 
-/// Read record data that is still in files.
+/// Reads record data that is still in files.
 async fn in_memory(mut response: FetchResponse) -> Result<FetchResponse, TransportError> {
     let partitions = response.responses.iter_mut().flat_map(|topic| &mut topic.partitions);
     for records in partitions.filter_map(|partition| partition.records.as_mut()) {

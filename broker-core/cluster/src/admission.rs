@@ -1,149 +1,163 @@
-//! Letting nodes in, emptying them, and letting them go. The node that leads the consensus does it, whichever was asked.
+//! Admits, drains and removes nodes. Any node accepts these requests, and the Raft leader commits the change.
 
 use std::sync::Arc;
 
 use levada_env::net::TcpStream;
 use levada_env::time::{Duration, timeout};
+use tokio::sync::Mutex;
 use uuid::Uuid;
 
-use super::calls::{Newcomer, NodeAnswer, NodeRequest, Place};
-use super::node::{Cluster, Committed};
+use super::calls::{JoinRequest, MemberIds, NodeAnswer, NodeRequest};
+use super::founding::Founder;
+use super::links::Links;
+use super::local_node::{Committed, LocalNode};
+use super::secret::JoinSecret;
 use levada_broker_config::listeners::Endpoint;
-use levada_broker_quorum::cluster::{AdmissionError, Registration, admit, drain_broker, remove_broker};
-use levada_broker_quorum::raft::{Member, RaftQuorum};
+use levada_broker_quorum::cluster::{
+    AdmissionError, Registration, RemovalError, UnknownBroker, admit, drain_broker, remove_broker,
+};
+use levada_broker_quorum::raft::{Member, RaftError, RaftQuorum};
 use levada_broker_quorum::{MetadataImage, MetadataRecord, QuorumError, change};
 
-/// How long another node may take for the same request.
-const PASS_ON: Duration = Duration::from_secs(15);
+/// Timeout of a request that is forwarded to the controller.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long the controller may take to say how the cluster is. It may have just fallen silent, and the operator wants to know.
-const LOOK: Duration = Duration::from_secs(1);
+/// Timeout of the connection that checks whether a joining node is reachable.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A node that can be reached takes a connection within this time.
-const REACH: Duration = Duration::from_secs(3);
-
-/// Begins the rejection of a node whose address does not accept connections.
-pub(super) const CANNOT_REACH: &str = "the cluster can't reach the new node";
-
+/// Why a node is not admitted, drained or removed.
 #[derive(Debug, thiserror::Error)]
-enum Refusal {
+enum MembershipError {
     #[error(transparent)]
     Quorum(#[from] QuorumError),
     #[error(transparent)]
     Admission(#[from] AdmissionError),
-    #[error("{0}")]
-    Other(String),
+    #[error(transparent)]
+    UnknownBroker(#[from] UnknownBroker),
+    #[error(transparent)]
+    Removal(#[from] RemovalError),
+    #[error(transparent)]
+    Raft(#[from] RaftError),
+    #[error(transparent)]
+    Incarnation(#[from] uuid::Error),
+    #[error("no listener is given")]
+    NoListener,
+    #[error("the cluster can't reach the new node at {0}")]
+    Unreachable(String),
+    #[error("another node took the place")]
+    Displaced,
 }
 
-impl From<Refusal> for NodeAnswer {
-    fn from(refusal: Refusal) -> Self {
-        match &refusal {
-            Refusal::Quorum(_) | Refusal::Admission(AdmissionError::Running(_)) => Self::not_now(refusal),
-            Refusal::Admission(AdmissionError::LastReplica { .. }) | Refusal::Other(_) => Self::refused(refusal),
+impl From<MembershipError> for NodeAnswer {
+    fn from(error: MembershipError) -> Self {
+        match &error {
+            MembershipError::Quorum(_) | MembershipError::Admission(AdmissionError::Running(_)) => {
+                Self::retriable_error(error)
+            }
+            MembershipError::Unreachable(address) => Self::new_node_unreachable(address),
+            _ => Self::rejected(error),
         }
     }
 }
 
-impl Cluster {
-    /// Gives a newcomer its place. A node that was alone founds the cluster first.
-    pub(super) async fn admit(self: &Arc<Self>, newcomer: Newcomer) -> NodeAnswer {
-        let raft = match self.found().await {
+/// Changes the set of nodes in the cluster.
+pub(super) struct Admission {
+    node: Arc<LocalNode>,
+    founder: Arc<Founder>,
+    secret: Arc<JoinSecret>,
+    /// Held while a node is admitted, so that nodes join one at a time.
+    admitting: Mutex<()>,
+}
+
+impl Admission {
+    pub(super) fn new(node: Arc<LocalNode>, founder: Arc<Founder>, secret: Arc<JoinSecret>) -> Arc<Self> {
+        Arc::new(Self { node, founder, secret, admitting: Mutex::default() })
+    }
+
+    /// Admits a joining node. A standalone node founds the cluster first.
+    pub(super) async fn admit(self: &Arc<Self>, joining: JoinRequest) -> NodeAnswer {
+        let raft = match self.founder.found().await {
             Ok(raft) => raft,
-            Err(error) => return NodeAnswer::refused(error),
+            Err(error) => return NodeAnswer::rejected(error),
         };
         if !raft.is_leader() {
-            return self.pass_on(&raft, NodeRequest::Join(newcomer), PASS_ON).await;
+            return forward_to_controller(&self.node.links, &raft, NodeRequest::Join(joining), FORWARD_TIMEOUT).await;
         }
-        // On a task of its own: the newcomer's place must not be left half made when its connection breaks.
-        let cluster = self.clone();
+        // Spawned, so that the admission completes even if the joining node's connection breaks.
+        let admission = self.clone();
         let placed = tokio::spawn(async move {
-            let _one_at_a_time = cluster.admitting.lock().await;
-            cluster.place(&raft, &newcomer).await
+            let _one_at_a_time = admission.admitting.lock().await;
+            admission.place(&raft, &joining).await
         });
         match placed.await {
             Ok(Ok(place)) => {
-                NodeAnswer::Joined { place, secret: self.secret.text(), generation: self.links.generation() }
+                NodeAnswer::Joined { place, secret: self.secret.text(), generation: self.node.links.generation() }
             }
-            Ok(Err(refusal)) => refusal.into(),
-            Err(_) => NodeAnswer::not_now("joining was interrupted"),
+            Ok(Err(error)) => error.into(),
+            Err(_) => NodeAnswer::retriable_error("joining was interrupted"),
         }
     }
 
-    async fn place(&self, raft: &Arc<RaftQuorum>, newcomer: &Newcomer) -> Result<Place, Refusal> {
-        let endpoints: Vec<Endpoint> = newcomer.listeners.iter().map(Endpoint::from).collect();
-        let reached_at = endpoints
-            .first()
-            .map(Endpoint::address)
-            .ok_or_else(|| Refusal::Other("no listener is given".to_owned()))?;
-        if !matches!(timeout(REACH, TcpStream::connect(&reached_at)).await, Ok(Ok(_))) {
-            let text = format!(
-                "{CANNOT_REACH} at {reached_at}: set broker.advertised.listeners there to an address that can be reached"
-            );
-            return Err(Refusal::Other(text));
+    async fn place(&self, raft: &Arc<RaftQuorum>, joining: &JoinRequest) -> Result<MemberIds, MembershipError> {
+        let endpoints: Vec<Endpoint> = joining.listeners.iter().map(Endpoint::from).collect();
+        let reached_at = endpoints.first().map(Endpoint::address).ok_or(MembershipError::NoListener)?;
+        if !matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(&reached_at)).await, Ok(Ok(_))) {
+            return Err(MembershipError::Unreachable(reached_at));
         }
-        let incarnation = Uuid::parse_str(&newcomer.incarnation).map_err(|error| Refusal::Other(error.to_string()))?;
+        let incarnation = Uuid::parse_str(&joining.incarnation)?;
         let registration = |broker_id| Registration {
             broker_id,
             incarnation,
-            rack: newcomer.rack.clone(),
+            rack: joining.rack.clone(),
             endpoints: endpoints.clone(),
         };
-        let decide = |image: &MetadataImage| admit(image, newcomer.broker_id, registration).map_err(Refusal::from);
+        let decide =
+            |image: &MetadataImage| admit(image, joining.broker_id, registration).map_err(MembershipError::from);
         let (broker_id, image) = change(&Committed(raft.clone()), decide).await?;
         let registered = image.brokers.get(&broker_id).filter(|broker| broker.incarnation == incarnation);
         let epoch = registered.map(|broker| broker.epoch);
         let raft_id = epoch.and_then(|epoch| u64::try_from(epoch).ok());
-        let raft_id = raft_id.ok_or_else(|| Refusal::Other("another node took the place".to_owned()))?;
+        let raft_id = raft_id.ok_or(MembershipError::Displaced)?;
         let member = Member { id: raft_id, broker_id, address: reached_at };
-        raft.invite(raft_id, member).await.map_err(|error| Refusal::Other(error.to_string()))?;
+        raft.invite(raft_id, member).await?;
         tracing::info!(node = broker_id, "a node joins the cluster");
-        Ok(Place { cluster_id: image.cluster_id.to_string(), broker_id, raft_id })
+        Ok(MemberIds { cluster_id: image.cluster_id.to_string(), broker_id, raft_id })
     }
 
-    /// How the cluster is, by the node that leads it where there is one: it knows how far the others are.
-    pub(super) async fn current_status(&self) -> NodeAnswer {
-        if let Some(raft) = self.quorum.raft().filter(|raft| !raft.is_leader())
-            && let answer @ NodeAnswer::Status(_) = self.pass_on(&raft, NodeRequest::Status, LOOK).await
-        {
-            return answer;
-        }
-        let mut status = self.status();
-        self.add_lag(&mut status).await;
-        NodeAnswer::Status(Box::new(status))
-    }
-
-    /// Has the leader of the consensus answer.
-    async fn pass_on(&self, raft: &RaftQuorum, request: NodeRequest, limit: Duration) -> NodeAnswer {
-        let Some((_, leader)) = raft.leader().filter(|(id, _)| *id != raft.id()) else {
-            return NodeAnswer::not_now("the cluster has no controller at the moment");
-        };
-        let address = self.links.address_of(leader.broker_id).unwrap_or(leader.address);
-        self.links.ask(&address, request, limit).await.unwrap_or_else(NodeAnswer::not_now)
-    }
-
-    /// Has all partitions leave a node, or no longer.
+    /// Starts or stops moving all partitions off a node.
     pub(super) async fn drain(&self, broker_id: i32, drain: bool) -> NodeAnswer {
-        let decide = |image: &MetadataImage| drain_broker(image, broker_id, drain).map_err(|error| error.to_string());
-        self.decide(decide).await
+        self.submit(|image| Ok(drain_broker(image, broker_id, drain)?)).await
     }
 
-    /// Forgets a node that has stopped and holds nothing.
+    /// Unregisters a node that has stopped and holds no replicas.
     pub(super) async fn remove(&self, broker_id: i32) -> NodeAnswer {
-        let decide = |image: &MetadataImage| {
-            let record = remove_broker(image, broker_id).map_err(|error| error.to_string())?;
-            Ok(vec![record])
-        };
-        self.decide(decide).await
+        self.submit(|image| Ok(vec![remove_broker(image, broker_id)?])).await
     }
 
-    async fn decide(&self, decide: impl Fn(&MetadataImage) -> Result<Vec<MetadataRecord>, String>) -> NodeAnswer {
-        let Some(raft) = self.quorum.raft() else {
-            return NodeAnswer::refused("this node is alone: there is no cluster yet");
+    async fn submit(
+        &self,
+        decide: impl Fn(&MetadataImage) -> Result<Vec<MetadataRecord>, MembershipError>,
+    ) -> NodeAnswer {
+        let Some(raft) = self.node.quorum.raft() else {
+            return NodeAnswer::rejected("this node is alone: there is no cluster yet");
         };
-        let decide = |image: &MetadataImage| decide(image).map(|records| (records, ())).map_err(Refusal::Other);
-        match change(&Committed(raft), decide).await {
+        match change(&Committed(raft), |image| decide(image).map(|records| (records, ()))).await {
             Ok(_) => NodeAnswer::Done,
-            Err(refusal) => refusal.into(),
+            Err(error) => error.into(),
         }
     }
+}
+
+/// Sends `request` to the controller, and returns its response.
+pub(super) async fn forward_to_controller(
+    links: &Links,
+    raft: &RaftQuorum,
+    request: NodeRequest,
+    limit: Duration,
+) -> NodeAnswer {
+    let Some((_, leader)) = raft.leader().filter(|(id, _)| *id != raft.id()) else {
+        return NodeAnswer::retriable_error("the cluster has no controller at the moment");
+    };
+    let address = links.address_of(leader.broker_id).unwrap_or(leader.address);
+    links.ask(&address, request, limit).await.unwrap_or_else(NodeAnswer::retriable_error)
 }

@@ -1,157 +1,217 @@
-//! What nodes say to each other: JSON inside Kafka's Envelope.
+//! The protocol between nodes: JSON inside Kafka's Envelope API.
+
+use std::fmt::Display;
 
 use serde::{Deserialize, Serialize};
 
-use super::bootstrap::Vacancy;
-use super::discovery::Announcement;
-use super::elections::{PositionsRequest, PositionsResponse};
-use super::fork_check::CommittedHistory;
 use super::generation::Generation;
 use super::lease::Grant;
 use super::status::ClusterStatus;
 use levada_broker_config::listeners::Endpoint;
-use levada_broker_quorum::raft::{NodeId, PeerAnswer, PeerRequest};
+use levada_broker_quorum::cluster::LogPosition;
+use levada_broker_quorum::raft::{History, NodeId, PeerRequest, RaftResponse};
 
 /// A request of one node to another.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct NodeCall {
-    /// The cluster that the asking node belongs to, with its [`Generation`]; `None` for one that belongs to none yet, and for tools.
+    /// The caller's cluster id with its [`Generation`]. `None` for tools, and for a node that is not in a cluster yet.
     pub cluster_id: Option<String>,
-    /// What it wants.
+    /// The request.
     pub request: NodeRequest,
 }
 
-/// What a node can ask.
+/// The requests that a node serves.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum NodeRequest {
-    /// A message of the consensus.
+    /// A Raft message.
     Consensus {
-        /// The member that is meant: somebody else may be at its address by now.
+        /// The intended recipient. Another member may have taken over its address.
         to: NodeId,
         /// The message.
         request: PeerRequest,
     },
-    /// Which cluster this is, and who is in it.
+    /// Returns the cluster id and the nodes.
     Nodes,
-    /// How the cluster is.
+    /// Returns the status of the cluster.
     Status,
-    /// Where the node's logs of these partitions end.
+    /// Returns the node's log end offsets of these partitions.
     LogEnds(Vec<(String, i32)>),
-    /// How far the node's logs of these partitions reach, for an election.
+    /// Returns the node's log positions of these partitions, for an election.
     LogPositions(PositionsRequest),
     /// The calling node has started at this address.
     Announce(Announcement),
-    /// Which entries of the metadata log the node has committed.
+    /// Returns the history of the metadata log entries that the node has committed.
     CommittedHistory,
     /// Only carries the name of the caller's cluster, which stops a node of an earlier generation.
     Fence,
-    /// Whether the node has data.
+    /// Asks whether the node has data.
     Poll {
-        /// Set by a candidate for founding the cluster, which asks for a vote: how many nodes it lists.
+        /// Set when a candidate founder requests a vote: the number of nodes in its seed list.
         claim: Option<usize>,
     },
-    /// Let this node in.
-    Join(Newcomer),
-    /// The controller's question whether a node is there. As long as it waits for the answer, both know that the connection lives.
+    /// Asks the cluster to admit the caller.
+    Join(JoinRequest),
+    /// A liveness long poll. While it is pending, both sides notice a broken connection immediately.
     Watch {
-        /// The node that is meant: another one may be at its address by now. Earlier releases neither send nor check it.
+        /// The intended recipient. Another node may have taken over its address. Earlier releases neither send nor
+        /// check it.
         #[serde(default)]
         to: Option<i32>,
-        /// After so many milliseconds it is answered.
+        /// How long the node delays its response, in milliseconds.
         hold_millis: u64,
-        /// How long the node may go on leading without the controller.
+        /// How long the node may keep leading partitions without contact with the controller.
         lease: Option<Grant>,
     },
-    /// Move all partitions away from a node, or no longer.
+    /// Starts or stops moving all partitions off a node.
     Drain {
         /// The node.
         broker_id: i32,
-        /// Whether they go.
+        /// True to start, false to stop.
         drain: bool,
     },
-    /// Forget a node that has stopped and holds nothing.
+    /// Unregisters a node that has stopped and holds no replicas.
     Remove {
         /// The node.
         broker_id: i32,
     },
 }
 
-/// The answer to a [`NodeRequest`].
+/// The response to a [`NodeRequest`].
 #[derive(Serialize, Deserialize)]
 pub enum NodeAnswer {
-    /// To `Consensus`.
-    Consensus(PeerAnswer),
-    /// To `Nodes`.
+    /// Response to `Consensus`.
+    Consensus(RaftResponse),
+    /// Response to `Nodes`.
     Nodes(Nodes),
-    /// To `Status`.
+    /// Response to `Status`.
     Status(Box<ClusterStatus>),
-    /// To `LogEnds`, in the order of the question.
+    /// Response to `LogEnds`, in the order of the request.
     LogEnds(Vec<i64>),
-    /// To `LogPositions`.
+    /// Response to `LogPositions`.
     LogPositions(PositionsResponse),
-    /// To `Announce`.
+    /// Response to `Announce`.
     Announced {
         /// The responding node.
         node: Announcement,
-        /// Where it believes the other nodes to be.
+        /// The addresses that it has for the other nodes.
         others: Vec<String>,
     },
-    /// To `CommittedHistory`.
+    /// Response to `CommittedHistory`.
     CommittedHistory(CommittedHistory),
-    /// To `Watch`: the node's stamp.
+    /// Response to `Watch`: the node's lease timestamp.
     Watched(u64),
-    /// To `Poll`, from a node without data.
-    Empty(Vacancy),
-    /// To `Poll`, from a node with data.
+    /// Response to `Poll` from a node without data.
+    Empty(EmptyNodeStatus),
+    /// Response to `Poll` from a node with data.
     Occupied {
-        /// Whether it is alone or has a quorum, so that a node can join.
+        /// Whether the node is standalone or has a quorum, so that another node can join.
         admits: bool,
     },
-    /// To `Join`.
+    /// Response to `Join`.
     Joined {
-        /// Where the new node belongs.
-        place: Place,
-        /// The join secret, with which it is one of the cluster's nodes from now on.
+        /// The ids assigned to the new node.
+        place: MemberIds,
+        /// The join secret, with which the new node authenticates from now on.
         secret: Option<String>,
         /// The cluster's generation.
         #[serde(default)]
         generation: Generation,
     },
-    /// To any request from an earlier generation of the responding node's cluster.
+    /// Response to any request from an earlier generation of the responding node's cluster.
     Superseded,
-    /// To the others.
+    /// Response to any other successful request.
     Done,
-    /// It does not happen. The text is for the operator.
+    /// The request was rejected.
+    #[serde(rename = "Refused")]
     Refused {
-        /// Why, and what to do.
+        /// The cause and the remedy, for the operator.
         reason: String,
-        /// Whether the same request may succeed in a moment.
-        passing: bool,
+        /// Whether a retry may succeed.
+        #[serde(rename = "passing")]
+        retriable: bool,
+        /// What callers branch on. Earlier releases neither send nor read it.
+        #[serde(default)]
+        kind: RejectionKind,
     },
 }
 
+/// The category of a rejection.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RejectionKind {
+    /// The node cannot parse the request, because it runs another release.
+    OtherRelease,
+    /// The controller cannot connect to the address that a joining node advertises.
+    NewNodeUnreachable,
+    /// The sender runs a release without kinds. Decoding a response replaces this with one of the other variants.
+    #[default]
+    Unspecified,
+    /// Any other reason, including kinds that a later release adds.
+    #[serde(other)]
+    Other,
+}
+
+/// Identifies [`RejectionKind::OtherRelease`] to and from releases without kinds, so it must not change.
+const OTHER_RELEASE: &str = "runs another release";
+
+/// Identifies [`RejectionKind::NewNodeUnreachable`] to and from releases without kinds, so it must not change.
+const CANNOT_REACH: &str = "the cluster can't reach the new node";
+
 impl NodeAnswer {
-    /// It does not happen, now or later.
-    pub(super) fn refused(reason: impl std::fmt::Display) -> Self {
-        Self::Refused { reason: reason.to_string(), passing: false }
+    /// Parses a response. This is the only place that derives a kind from the message of an earlier release.
+    pub(super) fn decode(json: &[u8]) -> serde_json::Result<Self> {
+        let mut response = serde_json::from_slice(json)?;
+        if let Self::Refused { reason, kind: kind @ RejectionKind::Unspecified, .. } = &mut response {
+            *kind = if reason.contains(OTHER_RELEASE) {
+                RejectionKind::OtherRelease
+            } else if reason.contains(CANNOT_REACH) {
+                RejectionKind::NewNodeUnreachable
+            } else {
+                RejectionKind::Other
+            };
+        }
+        Ok(response)
     }
 
-    /// It does not happen now.
-    pub(super) fn not_now(reason: impl std::fmt::Display) -> Self {
-        Self::Refused { reason: reason.to_string(), passing: true }
+    /// A rejection that a retry does not change.
+    pub(super) fn rejected(reason: impl Display) -> Self {
+        Self::Refused { reason: reason.to_string(), retriable: false, kind: RejectionKind::Other }
+    }
+
+    /// A rejection after which a retry may succeed.
+    pub(super) fn retriable_error(reason: impl Display) -> Self {
+        Self::Refused { reason: reason.to_string(), retriable: true, kind: RejectionKind::Other }
+    }
+
+    /// Rejects a request that the node `node_id` cannot parse.
+    pub(super) fn other_release(node_id: i32, cause: impl Display) -> Self {
+        let reason = format!("node {node_id} {OTHER_RELEASE}: {cause}");
+        Self::Refused { reason, retriable: false, kind: RejectionKind::OtherRelease }
+    }
+
+    /// Rejects a joining node whose `address` does not accept connections.
+    pub(super) fn new_node_unreachable(address: &str) -> Self {
+        let reason = format!(
+            "{CANNOT_REACH} at {address}: set broker.advertised.listeners there to an address that can be reached"
+        );
+        Self::Refused { reason, retriable: false, kind: RejectionKind::NewNodeUnreachable }
+    }
+
+    /// Rejects a request for the node `meant`, whose address now belongs to the node `node_id`.
+    pub(super) fn misdirected(node_id: i32, meant: i32) -> Self {
+        Self::rejected(format!("this is node {node_id}, not node {meant}"))
     }
 }
 
-/// A cluster as it presents itself to a newcomer.
+/// The cluster's id and nodes, as returned to a joining node.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Nodes {
-    /// Its id.
+    /// The cluster id.
     pub cluster_id: String,
     /// Id and `host:port` of each node.
     pub nodes: Vec<(i32, String)>,
 }
 
-/// A listener as others reach it.
+/// An advertised listener.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Listener {
     name: String,
@@ -171,27 +231,139 @@ impl From<&Listener> for Endpoint {
     }
 }
 
-/// A node that wants to join.
+/// A node that requests to join.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Newcomer {
-    /// The id it has to have, where its configuration names one.
+pub struct JoinRequest {
+    /// The node id from its configuration, if one is set.
     pub broker_id: Option<i32>,
     /// A UUID of this start.
     pub incarnation: String,
     /// Rack.
     pub rack: Option<String>,
-    /// What it tells clients.
+    /// Its advertised listeners.
     pub listeners: Vec<Listener>,
 }
 
-/// A newcomer's place in the cluster.
+/// The ids of a cluster member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(clippy::struct_field_names, reason = "three ids of different things")]
-pub struct Place {
-    /// The cluster.
+pub struct MemberIds {
+    /// The cluster id.
     pub cluster_id: String,
     /// The node's id.
     pub broker_id: i32,
-    /// Its id in the consensus, of this disk only.
+    /// The Raft id. A node gets a new one when its disk is replaced.
     pub raft_id: NodeId,
+}
+
+/// A node and where it listens.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Announcement {
+    pub(super) broker_id: i32,
+    /// The Raft id. A node gets a new one when its disk is replaced.
+    pub(super) raft_id: NodeId,
+    pub(super) address: String,
+}
+
+/// Requests a node's log positions.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct PositionsRequest {
+    /// The intended recipient. Another node may have taken over its address.
+    pub(super) to: i32,
+    /// The metadata offset at which the partitions have no leader.
+    pub(super) metadata_offset: i64,
+    /// Topic name, topic id and partition index.
+    pub(super) partitions: Vec<(String, String, i32)>,
+}
+
+/// The response to a [`PositionsRequest`].
+#[derive(Debug, Serialize, Deserialize)]
+pub struct PositionsResponse {
+    /// See [`levada_broker_quorum::cluster::ReplicaReport::broker_epoch`].
+    pub(super) broker_epoch: Option<i64>,
+    /// In the order of the request.
+    pub(super) positions: Vec<LogPosition>,
+}
+
+/// What a running node has committed.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CommittedHistory {
+    pub(super) history: History,
+    /// A controller with a majority is in contact with the node.
+    pub(super) has_quorum: bool,
+    /// The node's term, if it is the Raft leader.
+    pub(super) leads_in_term: Option<u64>,
+}
+
+/// The status that an empty node reports.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EmptyNodeStatus {
+    pub(super) incarnation: [u8; 16],
+    pub(super) initial_nodes: Option<usize>,
+    /// It is a candidate, or is joining a cluster.
+    pub(super) is_busy: bool,
+    /// The longest seed list of any candidate that it voted for, or 0 before its first vote. DNS may give nodes
+    /// different lists.
+    pub(super) electorate: usize,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const UNREACHABLE: &str = "the cluster can't reach the new node at b:9092: set broker.advertised.listeners there to an address that can be reached";
+
+    /// The rejection as the releases 7b58d8b and 525a1e41 declare it.
+    #[derive(Deserialize)]
+    enum EarlierResponse {
+        #[serde(rename = "Refused")]
+        Rejected {
+            reason: String,
+            #[serde(rename = "passing")]
+            retriable: bool,
+        },
+    }
+
+    fn decode(json: &str) -> (RejectionKind, bool) {
+        let Ok(NodeAnswer::Refused { kind, retriable, .. }) = NodeAnswer::decode(json.as_bytes()) else {
+            panic!("not a rejection: {json}")
+        };
+        (kind, retriable)
+    }
+
+    #[test]
+    fn derives_the_kind_from_the_message_of_an_earlier_release() {
+        let json = r#"{"Refused":{"reason":"node 2 runs another release: unknown variant `Poll`","passing":false}}"#;
+        assert_eq!(decode(json), (RejectionKind::OtherRelease, false));
+        let json = format!(r#"{{"Refused":{{"reason":"{UNREACHABLE}","passing":false}}}}"#);
+        assert_eq!(decode(&json), (RejectionKind::NewNodeUnreachable, false));
+        let json = r#"{"Refused":{"reason":"joining was interrupted","passing":true}}"#;
+        assert_eq!(decode(json), (RejectionKind::Other, true));
+    }
+
+    #[test]
+    fn ignores_the_message_when_a_kind_is_sent() {
+        let json = r#"{"Refused":{"reason":"reworded","passing":false,"kind":"OtherRelease"}}"#;
+        assert_eq!(decode(json).0, RejectionKind::OtherRelease);
+        let json = r#"{"Refused":{"reason":"runs another release","passing":false,"kind":"AddedLater"}}"#;
+        assert_eq!(decode(json).0, RejectionKind::Other);
+    }
+
+    #[test]
+    fn earlier_releases_decode_rejections_and_find_their_messages() {
+        let other_release = NodeAnswer::other_release(2, "EOF");
+        for (response, message, is_retriable, kind) in [
+            (other_release, "node 2 runs another release: EOF", false, "OtherRelease"),
+            (NodeAnswer::new_node_unreachable("b:9092"), UNREACHABLE, false, "NewNodeUnreachable"),
+            (NodeAnswer::retriable_error("busy"), "busy", true, "Other"),
+        ] {
+            let json = serde_json::to_string(&response).unwrap();
+            assert_eq!(
+                json,
+                format!(r#"{{"Refused":{{"reason":"{message}","passing":{is_retriable},"kind":"{kind}"}}}}"#)
+            );
+            let EarlierResponse::Rejected { reason, retriable } = serde_json::from_str(&json).unwrap();
+            assert_eq!((reason.as_str(), retriable), (message, is_retriable));
+        }
+    }
 }

@@ -1,6 +1,6 @@
-//! The controller: the node that leads the consensus watches over the others and decides for the cluster.
+//! The controller: the Raft leader monitors the other nodes and makes the cluster's decisions.
 //!
-//! Every node runs this loop; all but the leader only wait in it.
+//! Every node runs this loop, but it is idle on all except the leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,159 +12,73 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::calls::{NodeAnswer, NodeRequest};
-use super::links::{Lane, is_refused};
-use super::node::Cluster;
+use super::lease::Lease;
+use super::lifecycle::Lifecycle;
+use super::links::{Lane, is_port_closed};
+use super::liveness::Liveness;
+use super::local_node::LocalNode;
 use super::voters::{MemberChange, next_change};
 use levada_broker_quorum::cluster::{
     Replication, balance, change_states, drain, grow_replication, prefer_first_replicas,
 };
-use levada_broker_quorum::raft::RaftQuorum;
+use levada_broker_quorum::raft::{RaftError, RaftQuorum};
 use levada_broker_quorum::{
     BoxFuture, BrokerState, ImageListener, MetadataImage, MetadataQuorum, MetadataRecord, QuorumError, change,
 };
 
-/// Time between two looks at who is there.
-const LOOK: Duration = Duration::from_millis(100);
+/// Time between two liveness checks.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A loop that comes so late was not running, and must not take that for silence of the others.
+/// A longer gap between two rounds means that this process was paused. The other nodes must not be fenced for that.
 const PAUSED: Duration = Duration::from_millis(700);
 
-/// How long a node answers a watch after it was asked. As long as it waits, a broken connection is noticed at once.
+/// How long a node holds a watch request. While the request is pending, a broken connection is noticed immediately.
 const WATCH: Duration = Duration::from_millis(250);
 
-/// Time between two tries to tell a stranger at a node's address of this cluster.
+/// Time between two attempts to send the cluster id to an unknown process at a node's address.
 const INTRODUCE: Duration = Duration::from_secs(2);
 
-/// Time between two looks at members and replicas.
+/// Time between two checks of the voters and replicas.
 const HOUSEKEEPING: Duration = Duration::from_millis(500);
 
-/// A voter that is away for so long may be replaced.
+/// A voter that is offline for this long may be replaced.
 const LOST: Duration = Duration::from_secs(60);
 
-/// Time between two looks at leaders that are not the preferred ones.
+/// Time between two rounds of preferred leader elections.
 const PREFER: Duration = Duration::from_secs(30);
 
-/// Most partitions that get their preferred leader back at a time.
+/// The maximum number of preferred leader elections in one round.
 const PREFERRED_AT_ONCE: usize = 200;
 
-/// Most partitions that move at a time only so that all nodes hold about as many.
+/// The maximum number of partitions that move at a time for balancing.
 const BALANCED_AT_ONCE: usize = 8;
 
-/// What the loop knows while this node leads.
-struct Reign {
+/// Why a round of the controller failed. The next round tries again.
+#[derive(Debug, thiserror::Error)]
+enum ControllerError {
+    #[error(transparent)]
+    Quorum(#[from] QuorumError),
+    #[error(transparent)]
+    Raft(#[from] RaftError),
+}
+
+/// The controller's state while this node is the Raft leader.
+struct LeaderState {
     since: Instant,
     watchers: BTreeMap<i32, JoinHandle<()>>,
-    /// State of each broker at the last look, and since when.
+    /// The epoch and state of each broker at the last check, and when they last changed.
     states: BTreeMap<i32, (i64, BrokerState, Instant)>,
     housekept: Instant,
     preferred: Instant,
 }
 
-impl Drop for Reign {
+impl Drop for LeaderState {
     fn drop(&mut self) {
         self.watchers.values().for_each(JoinHandle::abort);
     }
 }
 
-/// Runs until `stop` says true.
-pub(super) async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
-    let mut founded = cluster.founded.subscribe();
-    tokio::select! {
-        _ = stop.wait_for(|stop| *stop) => return,
-        _ = founded.wait_for(|founded| *founded) => {}
-    }
-    let Some(raft) = cluster.quorum.raft() else { return };
-    let mut reign: Option<Reign> = None;
-    loop {
-        let before = cluster.env.clock.now();
-        tokio::select! {
-            _ = stop.wait_for(|stop| *stop) => return,
-            () = cluster.liveness.changed.notified() => {}
-            () = raft.until_leader(), if reign.is_none() => {}
-            () = sleep(LOOK) => {}
-        }
-        let now = cluster.env.clock.now();
-        if let Some(cause) = raft.failure() {
-            let text = format!("the metadata quorum of this node has failed: {cause}. Start the node again");
-            cluster.misplaced.send_replace(Some(text));
-            return;
-        }
-        if !raft.is_leader() {
-            reign = None;
-            continue;
-        }
-        if now.saturating_duration_since(before) > PAUSED {
-            reign = None;
-        }
-        let current = reign.get_or_insert_with(|| {
-            cluster.liveness.forget();
-            Reign { since: now, watchers: BTreeMap::new(), states: BTreeMap::new(), housekept: now, preferred: now }
-        });
-        if let Err(error) = look(&cluster, &raft, current, now).await {
-            tracing::debug!(%error, "the controller could not decide");
-        }
-    }
-}
-
-/// While this node leads the consensus, makes sure of that again and again: its own lease and those of the others come of it. Runs until `stop`
-/// says true.
-pub(super) async fn keep_lease(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
-    let mut founded = cluster.founded.subscribe();
-    let work = async {
-        if founded.wait_for(|founded| *founded).await.is_err() {
-            return;
-        }
-        while let Some(raft) = cluster.quorum.raft() {
-            let before = cluster.env.clock.now();
-            if raft.is_leader() && matches!(timeout(WATCH, raft.confirm_leadership()).await, Ok(true)) {
-                cluster.lease.confirm(before);
-            }
-            sleep(LOOK).await;
-        }
-    };
-    tokio::select! {
-        _ = stop.wait_for(|stop| *stop) => {}
-        () = work => {}
-    }
-}
-
-async fn look(cluster: &Arc<Cluster>, raft: &Arc<RaftQuorum>, reign: &mut Reign, now: Instant) -> Result<(), String> {
-    let image = raft.committed_image();
-    reign.follow(cluster, &image, now);
-    fence_the_gone(cluster, raft, reign, &image, now).await.map_err(|error| error.to_string())?;
-    if now.saturating_duration_since(reign.housekept) >= HOUSEKEEPING {
-        reign.housekept = now;
-        tend_members(raft, reign, &image, now).await?;
-        tend_replicas(cluster, raft, reign, now).await.map_err(|error| error.to_string())?;
-    }
-    Ok(())
-}
-
-impl Reign {
-    /// Watches over each other broker.
-    fn follow(&mut self, cluster: &Arc<Cluster>, image: &MetadataImage, now: Instant) {
-        for broker in image.brokers.values().filter(|broker| broker.id != cluster.config.node_id) {
-            let known = self.states.get(&broker.id).map(|(epoch, state, _)| (*epoch, *state));
-            if known != Some((broker.epoch, broker.state)) {
-                self.states.insert(broker.id, (broker.epoch, broker.state, now));
-                if broker.state == BrokerState::Active {
-                    // It has just said so itself.
-                    cluster.liveness.heard(broker.id, now);
-                }
-            }
-            let id = broker.id;
-            self.watchers.entry(id).or_insert_with(|| tokio::spawn(watch_over(cluster.clone(), id)));
-        }
-        let gone = |id: &i32| !image.brokers.contains_key(id);
-        self.states.retain(|id, _| !gone(id));
-        self.watchers.retain(|id, watcher| {
-            if gone(id) {
-                watcher.abort();
-            }
-            !gone(id)
-        });
-    }
-
+impl LeaderState {
     fn is_lost(&self, broker: i32, now: Instant) -> bool {
         self.states.get(&broker).is_some_and(|(_, state, since)| {
             *state == BrokerState::Fenced && now.saturating_duration_since(*since) >= LOST
@@ -172,106 +86,252 @@ impl Reign {
     }
 }
 
-/// Watches over one node; ends when aborted.
-async fn watch_over(cluster: Arc<Cluster>, broker: i32) {
-    tokio::join!(keep_asking(&cluster, broker), claim_address(&cluster, broker));
+/// Fences failed brokers, grants leases and maintains voters and replicas while this node is the Raft leader.
+pub(super) struct Controller {
+    node: Arc<LocalNode>,
+    lifecycle: Arc<Lifecycle>,
+    lease: Arc<Lease>,
+    liveness: Arc<Liveness>,
 }
 
-/// The offset of the newest metadata, if the node is fenced there.
-fn fenced_at(cluster: &Cluster, broker: i32) -> Option<i64> {
-    let image = cluster.quorum.image();
-    (image.brokers.get(&broker)?.state == BrokerState::Fenced).then_some(image.offset)
-}
-
-/// Names this cluster to whoever listens at the address of a missing node. A node that lost its data and was started alone has to get
-/// this call before its startup guard ends.
-async fn claim_address(cluster: &Cluster, broker: i32) {
-    loop {
-        sleep(LOOK).await;
-        if !cluster.liveness.has_answered(broker, 2 * WATCH, cluster.env.clock.now())
-            && let Some(address) = cluster.links.address_of(broker)
-            && matches!(timeout(WATCH, TcpStream::connect(&address)).await, Ok(Ok(_)))
-        {
-            cluster.links.introduce(&address).await;
-            sleep(INTRODUCE).await;
-        }
+impl Controller {
+    pub(super) fn new(
+        node: Arc<LocalNode>,
+        lifecycle: Arc<Lifecycle>,
+        lease: Arc<Lease>,
+        liveness: Arc<Liveness>,
+    ) -> Arc<Self> {
+        Arc::new(Self { node, lifecycle, lease, liveness })
     }
-}
 
-/// Keeps a question open at a node.
-async fn keep_asking(cluster: &Cluster, broker: i32) {
-    let mut heard = None;
-    loop {
-        let Some(address) = cluster.links.address_of(broker) else {
-            sleep(WATCH).await;
-            continue;
-        };
-        // Without a stamp of the node it gets no lease: the first answer is wanted at once.
-        let stamp = heard.take();
-        let fenced_at = fenced_at(cluster, broker);
-        let lease = stamp.and_then(|stamp| cluster.lease.grant(stamp, fenced_at.unwrap_or(0), cluster.env.clock.now()));
-        let hold = match (stamp, lease) {
-            (None, _) => Duration::ZERO,
-            (Some(_), Some(_)) if fenced_at.is_none() => WATCH,
-            (Some(_), _) => LOOK,
-        };
-        let question = NodeRequest::Watch { to: Some(broker), hold_millis: hold.as_millis() as u64, lease };
-        match cluster.links.ask_on(Lane::Watch, &address, question, WATCH + Duration::from_secs(1)).await {
-            Ok(NodeAnswer::Watched(stamp)) => {
-                heard = Some(stamp);
-                cluster.liveness.heard(broker, cluster.env.clock.now());
+    /// Runs until `stop` is true. A round in progress is completed.
+    pub(super) async fn run(self: Arc<Self>, mut stop: watch::Receiver<bool>) {
+        tokio::select! {
+            _ = stop.wait_for(|stop| *stop) => return,
+            () = self.lifecycle.until_member() => {}
+        }
+        let Some(raft) = self.node.quorum.raft() else { return };
+        let mut leading: Option<LeaderState> = None;
+        loop {
+            let before = self.node.now();
+            tokio::select! {
+                _ = stop.wait_for(|stop| *stop) => return,
+                () = self.liveness.changed.notified() => {}
+                () = raft.until_leader(), if leading.is_none() => {}
+                () = sleep(CHECK_INTERVAL) => {}
             }
-            Ok(_) => sleep(WATCH).await,
-            Err(_) => {
-                if is_refused(&address).await {
-                    cluster.liveness.closed(broker);
+            let now = self.node.now();
+            if let Some(cause) = raft.failure() {
+                let text = format!("the metadata quorum of this node has failed: {cause}. Start the node again");
+                self.lifecycle.request_shutdown(text);
+                return;
+            }
+            if !raft.is_leader() {
+                leading = None;
+                continue;
+            }
+            if now.saturating_duration_since(before) > PAUSED {
+                leading = None;
+            }
+            let current = leading.get_or_insert_with(|| {
+                self.liveness.forget();
+                LeaderState {
+                    since: now,
+                    watchers: BTreeMap::new(),
+                    states: BTreeMap::new(),
+                    housekept: now,
+                    preferred: now,
                 }
-                sleep(LOOK).await;
+            });
+            if let Err(error) = self.run_round(&raft, current, now).await {
+                tracing::debug!(%error, "the controller could not decide");
             }
         }
     }
-}
 
-/// Takes brokers that are gone out of all in-sync sets and elects others in their place, all in one change.
-async fn fence_the_gone(
-    cluster: &Cluster,
-    raft: &Arc<RaftQuorum>,
-    reign: &Reign,
-    image: &MetadataImage,
-    now: Instant,
-) -> Result<(), QuorumError> {
-    let me = cluster.config.node_id;
-    let is_gone = |id: i32| id != me && cluster.liveness.is_gone(id, reign.since, now);
-    let watched = image.brokers.values().filter(|broker| broker.state != BrokerState::Fenced);
-    let gone: BTreeMap<i32, (i64, BrokerState)> = watched
-        .filter(|broker| is_gone(broker.id))
-        .map(|broker| (broker.id, (broker.epoch, BrokerState::Fenced)))
-        .collect();
-    if gone.is_empty() {
-        return Ok(());
+    /// While this node is the Raft leader, keeps confirming that with a majority. Its own lease and those that it grants depend on it.
+    pub(super) async fn keep_lease(self: Arc<Self>) {
+        self.lifecycle.until_member().await;
+        while let Some(raft) = self.node.quorum.raft() {
+            let before = self.node.now();
+            if raft.is_leader() && matches!(timeout(WATCH, raft.confirm_leadership()).await, Ok(true)) {
+                self.lease.confirm(before);
+            }
+            sleep(CHECK_INTERVAL).await;
+        }
     }
-    tracing::warn!(nodes = ?gone.keys().collect::<Vec<_>>(), "nodes are offline; electing new leaders for their partitions");
-    let decide = |image: &MetadataImage| {
-        // A node that has started anew meanwhile is another one, and one may have been heard from.
-        let same = |id: &i32, epoch: i64| image.brokers.get(id).is_some_and(|broker| broker.epoch == epoch);
-        let now = cluster.env.clock.now();
-        let states =
-            gone.iter().filter(|(id, (epoch, _))| same(id, *epoch) && cluster.liveness.is_gone(**id, reign.since, now));
-        let states = states.map(|(id, (_, state))| (*id, *state));
-        Ok((change_states(image, &states.collect()), ()))
-    };
-    change(&Reigning(raft.clone()), decide).await.map(drop)
+
+    async fn run_round(
+        self: &Arc<Self>,
+        raft: &Arc<RaftQuorum>,
+        leading: &mut LeaderState,
+        now: Instant,
+    ) -> Result<(), ControllerError> {
+        let image = raft.committed_image();
+        self.follow(leading, &image, now);
+        self.fence_offline_brokers(raft, leading, &image, now).await?;
+        if now.saturating_duration_since(leading.housekept) >= HOUSEKEEPING {
+            leading.housekept = now;
+            maintain_members(raft, leading, &image, now).await?;
+            self.maintain_replicas(raft, leading, now).await?;
+        }
+        Ok(())
+    }
+
+    /// Tracks the state of every other broker, and keeps a watcher task for each.
+    fn follow(self: &Arc<Self>, leading: &mut LeaderState, image: &MetadataImage, now: Instant) {
+        for broker in image.brokers.values().filter(|broker| broker.id != self.node.id()) {
+            let known = leading.states.get(&broker.id).map(|(epoch, state, _)| (*epoch, *state));
+            if known != Some((broker.epoch, broker.state)) {
+                leading.states.insert(broker.id, (broker.epoch, broker.state, now));
+                if broker.state == BrokerState::Active {
+                    // The broker has just activated itself, so it is alive.
+                    self.liveness.heard(broker.id, now);
+                }
+            }
+            let id = broker.id;
+            leading.watchers.entry(id).or_insert_with(|| tokio::spawn(self.clone().monitor(id)));
+        }
+        let gone = |id: &i32| !image.brokers.contains_key(id);
+        leading.states.retain(|id, _| !gone(id));
+        leading.watchers.retain(|id, watcher| {
+            if gone(id) {
+                watcher.abort();
+            }
+            !gone(id)
+        });
+    }
+
+    /// Monitors one node until the task is aborted.
+    async fn monitor(self: Arc<Self>, broker: i32) {
+        tokio::join!(self.long_poll(broker), self.claim_address(broker));
+    }
+
+    /// The offset of the newest metadata, if the node is fenced there.
+    fn fenced_at(&self, broker: i32) -> Option<i64> {
+        let image = self.node.quorum.image();
+        (image.brokers.get(&broker)?.state == BrokerState::Fenced).then_some(image.offset)
+    }
+
+    /// Sends the cluster id to any process that listens at the address of a missing node. A node that lost its data and
+    /// was started standalone must receive this call before its startup guard ends.
+    async fn claim_address(&self, broker: i32) {
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            if !self.liveness.has_responded(broker, 2 * WATCH, self.node.now())
+                && let Some(address) = self.node.links.address_of(broker)
+                && matches!(timeout(WATCH, TcpStream::connect(&address)).await, Ok(Ok(_)))
+            {
+                self.node.links.introduce(&address).await;
+                sleep(INTRODUCE).await;
+            }
+        }
+    }
+
+    /// Long-polls a node, and renews its lease with each request.
+    async fn long_poll(&self, broker: i32) {
+        let mut heard = None;
+        loop {
+            let Some(address) = self.node.links.address_of(broker) else {
+                sleep(WATCH).await;
+                continue;
+            };
+            // A lease needs a timestamp from the node, so the first response must not be delayed.
+            let stamp = heard.take();
+            let fenced_at = self.fenced_at(broker);
+            let lease = stamp.and_then(|stamp| self.lease.grant(stamp, fenced_at.unwrap_or(0), self.node.now()));
+            let hold = match (stamp, lease) {
+                (None, _) => Duration::ZERO,
+                (Some(_), Some(_)) if fenced_at.is_none() => WATCH,
+                (Some(_), _) => CHECK_INTERVAL,
+            };
+            let request = NodeRequest::Watch { to: Some(broker), hold_millis: hold.as_millis() as u64, lease };
+            match self.node.links.call_on(Lane::Watch, &address, request, WATCH + Duration::from_secs(1)).await {
+                Ok(NodeAnswer::Watched(stamp)) => {
+                    heard = Some(stamp);
+                    self.liveness.heard(broker, self.node.now());
+                }
+                Ok(_) => sleep(WATCH).await,
+                Err(_) => {
+                    if is_port_closed(&address).await {
+                        self.liveness.closed(broker);
+                    }
+                    sleep(CHECK_INTERVAL).await;
+                }
+            }
+        }
+    }
+
+    /// Fences the brokers that are offline. One metadata change removes them from all ISRs and elects new leaders.
+    async fn fence_offline_brokers(
+        &self,
+        raft: &Arc<RaftQuorum>,
+        leading: &LeaderState,
+        image: &MetadataImage,
+        now: Instant,
+    ) -> Result<(), QuorumError> {
+        let me = self.node.id();
+        let is_gone = |id: i32| id != me && self.liveness.is_gone(id, leading.since, now);
+        let watched = image.brokers.values().filter(|broker| broker.state != BrokerState::Fenced);
+        let gone: BTreeMap<i32, (i64, BrokerState)> = watched
+            .filter(|broker| is_gone(broker.id))
+            .map(|broker| (broker.id, (broker.epoch, BrokerState::Fenced)))
+            .collect();
+        if gone.is_empty() {
+            return Ok(());
+        }
+        tracing::warn!(nodes = ?gone.keys().collect::<Vec<_>>(), "nodes are offline; electing new leaders for their partitions");
+        let decide = |image: &MetadataImage| {
+            // Skip a node that has restarted or responded in the meantime.
+            let same = |id: &i32, epoch: i64| image.brokers.get(id).is_some_and(|broker| broker.epoch == epoch);
+            let now = self.node.now();
+            let states = gone
+                .iter()
+                .filter(|(id, (epoch, _))| same(id, *epoch) && self.liveness.is_gone(**id, leading.since, now));
+            let states = states.map(|(id, (_, state))| (*id, *state));
+            Ok((change_states(image, &states.collect()), ()))
+        };
+        change(&LeaderOnly(raft.clone()), decide).await.map(drop)
+    }
+
+    /// Adds missing replicas, drains nodes, balances partitions and restores preferred leaders.
+    async fn maintain_replicas(
+        &self,
+        raft: &Arc<RaftQuorum>,
+        leading: &mut LeaderState,
+        now: Instant,
+    ) -> Result<(), QuorumError> {
+        let prefer = now.saturating_duration_since(leading.preferred) >= PREFER;
+        let decide = |image: &MetadataImage| {
+            let mut records: Vec<MetadataRecord> = grow_replication(image, &self.node.rules, Replication::default());
+            if records.is_empty() {
+                records = drain(image, &self.node.rules, Replication::default().at_once);
+            }
+            if records.is_empty() && self.node.config.auto_partition_rebalance {
+                records = balance(image, &self.node.rules, BALANCED_AT_ONCE);
+            }
+            let preferred = records.is_empty() && prefer;
+            if preferred {
+                records = prefer_first_replicas(image, PREFERRED_AT_ONCE);
+            }
+            Ok((records, preferred))
+        };
+        if change(&LeaderOnly(raft.clone()), decide).await?.0 {
+            leading.preferred = now;
+        }
+        Ok(())
+    }
 }
 
-/// Has as many members vote as there should be, and forgets those that are gone for good.
-async fn tend_members(
+/// Keeps the right number of voters, and removes members that will not return.
+async fn maintain_members(
     raft: &Arc<RaftQuorum>,
-    reign: &Reign,
+    leading: &LeaderState,
     image: &MetadataImage,
     now: Instant,
-) -> Result<(), String> {
+) -> Result<(), ControllerError> {
     let members = raft.members();
-    let changed = match next_change(&members, image, raft.id(), |broker| reign.is_lost(broker, now)) {
+    let changed = match next_change(&members, image, raft.id(), |broker| leading.is_lost(broker, now)) {
         // An earlier controller stopped halfway.
         None if raft.is_joint() => {
             raft.set_voters(members.iter().filter(|member| member.votes).map(|member| member.id).collect()).await
@@ -283,41 +343,13 @@ async fn tend_members(
         }
         Some(MemberChange::Remove(former)) => raft.remove_observers(former).await,
     };
-    changed.map_err(|error| error.to_string())
+    Ok(changed?)
 }
 
-/// Gives topics the replicas that they lack, empties nodes that are to go, and leaders their places back.
-async fn tend_replicas(
-    cluster: &Cluster,
-    raft: &Arc<RaftQuorum>,
-    reign: &mut Reign,
-    now: Instant,
-) -> Result<(), QuorumError> {
-    let prefer = now.saturating_duration_since(reign.preferred) >= PREFER;
-    let decide = |image: &MetadataImage| {
-        let mut records: Vec<MetadataRecord> = grow_replication(image, &cluster.rules, Replication::default());
-        if records.is_empty() {
-            records = drain(image, &cluster.rules, Replication::default().at_once);
-        }
-        if records.is_empty() && cluster.config.auto_partition_rebalance {
-            records = balance(image, &cluster.rules, BALANCED_AT_ONCE);
-        }
-        let preferred = records.is_empty() && prefer;
-        if preferred {
-            records = prefer_first_replicas(image, PREFERRED_AT_ONCE);
-        }
-        Ok((records, preferred))
-    };
-    if change(&Reigning(raft.clone()), decide).await?.0 {
-        reign.preferred = now;
-    }
-    Ok(())
-}
+/// The quorum for the controller's decisions. A change fails if this node is no longer the leader.
+struct LeaderOnly(Arc<RaftQuorum>);
 
-/// The consensus for decisions of the controller: what it decides is void once it is none any more.
-struct Reigning(Arc<RaftQuorum>);
-
-impl MetadataQuorum for Reigning {
+impl MetadataQuorum for LeaderOnly {
     fn image(&self) -> Arc<MetadataImage> {
         self.0.committed_image()
     }

@@ -1,23 +1,25 @@
 //! Nodes find each other again after their addresses have changed.
 //!
-//! A node's identity is its id. Its address is in the metadata, but a node that has moved cannot register the new one: the consensus
-//! still calls it at the old one. So a starting node announces its address, outside of the consensus, to every node that it knows of and
-//! to `--join`, until it has registered. Each response has the responder's own address and those of the others that it knows.
+//! A node is identified by its id. Its address is in the metadata, but a node that has moved cannot register the new
+//! one, because Raft still calls it at the old one. So until it has registered, a starting node announces its address
+//! outside of Raft, to every node that it knows and to `--join`. Each response has the responder's own address and the
+//! other addresses that it knows.
 //!
-//! Only what a node says about itself redirects connections. Second-hand addresses may be outdated, and are only announced to.
+//! Only a node's own announcement redirects connections. Second-hand addresses may be stale, and are used only as
+//! targets for announcements.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_env::time::{Duration, sleep};
-use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::calls::{NodeAnswer, NodeRequest};
-use super::node::Cluster;
+use super::calls::{Announcement, NodeAnswer, NodeRequest};
+use super::failure_detector::FailureDetector;
+use super::lifecycle::Lifecycle;
+use super::local_node::LocalNode;
 use super::seeds::Seeds;
-use levada_broker_quorum::raft::{NodeId, RaftQuorum};
+use levada_broker_quorum::raft::RaftQuorum;
 
 /// Time between two rounds of announcements.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -25,87 +27,89 @@ const INTERVAL: Duration = Duration::from_millis(250);
 /// How long a node may take to respond.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A node and where it listens.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Announcement {
-    broker_id: i32,
-    /// Its id in the consensus, which differs for each disk that the node has had.
-    raft_id: NodeId,
-    address: String,
+/// Announces this node's address, and applies the announcements of other nodes.
+pub(super) struct Discovery {
+    node: Arc<LocalNode>,
+    detector: Arc<FailureDetector>,
 }
 
-impl Cluster {
+impl Discovery {
+    pub(super) fn new(node: Arc<LocalNode>, detector: Arc<FailureDetector>) -> Arc<Self> {
+        Arc::new(Self { node, detector })
+    }
+
     fn announcement(&self, raft: &RaftQuorum) -> Option<Announcement> {
-        let address = self.advertised.first()?.address();
-        Some(Announcement { broker_id: self.config.node_id, raft_id: raft.id(), address })
+        let address = self.node.advertised.first()?.address();
+        Some(Announcement { broker_id: self.node.id(), raft_id: raft.id(), address })
     }
 
     /// Responds to the announcement of another node.
-    pub(super) fn answer_announcement(&self, other: &Announcement) -> NodeAnswer {
-        let Some((node, raft)) = self.quorum.raft().and_then(|raft| Some((self.announcement(&raft)?, raft))) else {
-            return NodeAnswer::refused("this node is not in a cluster");
+    pub(super) fn respond_to_announcement(&self, other: &Announcement) -> NodeAnswer {
+        let Some((node, raft)) = self.node.quorum.raft().and_then(|raft| Some((self.announcement(&raft)?, raft)))
+        else {
+            return NodeAnswer::rejected("this node is not in a cluster");
         };
         self.redirect(&raft, other);
-        NodeAnswer::Announced { node, others: self.links.addresses().into_values().collect() }
+        NodeAnswer::Announced { node, others: self.node.links.addresses().into_values().collect() }
     }
 
-    /// Follows a node to its new address. A disk that was replaced, or a clone of a node that still runs, must not draw its traffic away.
+    /// Switches to a node's new address. Ignores a replaced disk and a clone of a running node, which must not divert
+    /// its traffic.
     fn redirect(&self, raft: &RaftQuorum, node: &Announcement) {
         let Announcement { broker_id, raft_id, address } = node;
         let is_replaced =
             raft.members().iter().any(|known| known.member.broker_id == *broker_id && known.id > *raft_id);
-        let runs = *broker_id == self.config.node_id || self.was_just_there(*broker_id);
-        if !is_replaced && !runs && self.links.address_of(*broker_id).as_ref() != Some(address) {
+        let runs = *broker_id == self.node.id() || self.detector.responded_recently(*broker_id);
+        if !is_replaced && !runs && self.node.links.address_of(*broker_id).as_ref() != Some(address) {
             tracing::info!(node = broker_id, address, "a node has announced its address");
-            self.links.redirect(*broker_id, address.clone());
+            self.node.links.redirect(*broker_id, address.clone());
         }
     }
-}
 
-/// Announces this node until it has registered, or `stop` says true.
-pub(super) async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
-    let Some(raft) = cluster.quorum.raft() else { return };
-    let Some(me) = cluster.announcement(&raft) else { return };
-    let announce = async {
-        let mut hearsay = BTreeSet::new();
-        loop {
-            hearsay = announce_once(&cluster, &raft, &me, hearsay).await;
-            sleep(INTERVAL).await;
+    /// Announces this node until it has registered.
+    pub(super) async fn run(self: Arc<Self>, lifecycle: Arc<Lifecycle>) {
+        let Some(raft) = self.node.quorum.raft() else { return };
+        let Some(me) = self.announcement(&raft) else { return };
+        let announce = async {
+            let mut second_hand = BTreeSet::new();
+            loop {
+                second_hand = self.announce_once(&raft, &me, second_hand).await;
+                sleep(INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            () = lifecycle.until_caught_up() => {}
+            () = announce => {}
         }
-    };
-    tokio::select! {
-        _ = stop.wait_for(|stop| *stop) => {}
-        () = cluster.caught_up() => {}
-        () = announce => {}
     }
-}
 
-/// Announces this node to all known addresses and to `hearsay`. Returns the addresses that the responses name.
-async fn announce_once(
-    cluster: &Cluster,
-    raft: &RaftQuorum,
-    me: &Announcement,
-    hearsay: BTreeSet<String>,
-) -> BTreeSet<String> {
-    let mut known = cluster.links.addresses();
-    for state in raft.members() {
-        known.entry(state.member.broker_id).or_insert(state.member.address);
-    }
-    known.remove(&me.broker_id);
-    let mut targets = hearsay;
-    targets.extend(known.into_values().chain(Seeds::resolve(&cluster.config).await.addresses));
-    targets.remove(&me.address);
-    let mut calls = JoinSet::new();
-    for address in targets {
-        let (links, request) = (cluster.links.clone(), NodeRequest::Announce(me.clone()));
-        calls.spawn(async move { links.ask(&address, request, TIMEOUT).await });
-    }
-    let mut heard = BTreeSet::new();
-    while let Some(response) = calls.join_next().await {
-        if let Ok(Ok(NodeAnswer::Announced { node, others })) = response {
-            cluster.redirect(raft, &node);
-            heard.extend(others);
+    /// Announces this node to all known addresses and to the second-hand ones. Returns the addresses in the responses.
+    async fn announce_once(
+        &self,
+        raft: &RaftQuorum,
+        me: &Announcement,
+        second_hand: BTreeSet<String>,
+    ) -> BTreeSet<String> {
+        let mut known = self.node.links.addresses();
+        for state in raft.members() {
+            known.entry(state.member.broker_id).or_insert(state.member.address);
         }
+        known.remove(&me.broker_id);
+        let mut targets = second_hand;
+        targets.extend(known.into_values().chain(Seeds::resolve(&self.node.config).await.addresses));
+        targets.remove(&me.address);
+        let mut calls = JoinSet::new();
+        for address in targets {
+            let (links, request) = (self.node.links.clone(), NodeRequest::Announce(me.clone()));
+            calls.spawn(async move { links.ask(&address, request, TIMEOUT).await });
+        }
+        let mut heard = BTreeSet::new();
+        while let Some(response) = calls.join_next().await {
+            if let Ok(Ok(NodeAnswer::Announced { node, others })) = response {
+                self.redirect(raft, &node);
+                heard.extend(others);
+            }
+        }
+        heard
     }
-    heard
 }

@@ -4,20 +4,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_env::time::{Duration, sleep, timeout};
-use tokio::sync::watch;
+use parking_lot::Mutex;
 
-use super::node::Cluster;
-use super::registration::wanted_state;
+use super::lifecycle::Lifecycle;
+use super::local_node::LocalNode;
 use levada_broker_log::{LogManager, TopicPartition};
-use levada_broker_quorum::{BrokerState, MetadataQuorum};
+use levada_broker_quorum::{BrokerState, MetadataImage, MetadataQuorum};
 
 /// Time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// A disk that makes no progress for so many checks hangs. Checks are counted, not time: the whole process may have been paused.
+/// A disk is hung after this many checks without progress. Checks are counted instead of time, because the whole
+/// process may have been paused.
 const HUNG_AFTER: u32 = 6;
 
-/// What the log directories of this node can do.
+/// The health of this node's log directories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum DiskHealth {
     Healthy,
@@ -45,32 +46,6 @@ impl Stalls {
     }
 }
 
-/// Keeps [`Cluster::disk_health`] current while this node is in a cluster. Runs until `stop` says true.
-pub(super) async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
-    let work = async {
-        let _ = cluster.founded.subscribe().wait_for(|founded| *founded).await;
-        let mut stalls = Stalls::default();
-        loop {
-            let is_full = is_any_full(&cluster.logs, || report(&cluster, DiskHealth::Hung)).await;
-            let logs = cluster.logs.partitions();
-            let waiting = logs.iter().filter(|log| log.is_syncing() && log.durable_end_offset() < log.log_end_offset());
-            let stall = stalls.check(waiting.map(|log| (log.topic_partition().clone(), log.durable_end_offset())));
-            let health = match (has_failed(&cluster.logs), stall >= HUNG_AFTER, is_full) {
-                (true, ..) => DiskHealth::Failed,
-                (_, true, _) => DiskHealth::Hung,
-                (.., true) => DiskHealth::Full,
-                _ => DiskHealth::Healthy,
-            };
-            report(&cluster, health);
-            sleep(INTERVAL).await;
-        }
-    };
-    tokio::select! {
-        _ = stop.wait_for(|stop| *stop) => {}
-        () = work => {}
-    }
-}
-
 fn has_failed(logs: &LogManager) -> bool {
     logs.log_dirs().iter().any(|(dir, _)| dir.offline_cause().is_some())
 }
@@ -83,7 +58,8 @@ async fn is_any_full(logs: &LogManager, on_hang: impl Fn()) -> bool {
     is_full
 }
 
-/// Waits for a probe that queues behind other jobs, and calls `on_hang` while the count of `finished_jobs` stalls. A long queue is no hang.
+/// Waits for a probe that queues behind other jobs, and calls `on_hang` while the count of `finished_jobs` stalls. A
+/// long queue does not count as a hang.
 async fn await_probe<T>(probe: impl Future<Output = T>, finished_jobs: impl Fn() -> u64, on_hang: impl Fn()) -> T {
     let mut probe = std::pin::pin!(probe);
     let mut checks = 0;
@@ -99,35 +75,88 @@ async fn await_probe<T>(probe: impl Future<Output = T>, finished_jobs: impl Fn()
     }
 }
 
-fn report(cluster: &Cluster, health: DiskHealth) {
-    if std::mem::replace(&mut *cluster.probed_disk_health.lock(), health) == health {
-        return;
+/// Probes this node's log directories, and keeps the latest result.
+pub(super) struct DiskMonitor {
+    node: Arc<LocalNode>,
+    logs: Arc<LogManager>,
+    probed: Mutex<DiskHealth>,
+}
+
+impl DiskMonitor {
+    pub(super) fn new(node: Arc<LocalNode>, logs: Arc<LogManager>) -> Arc<Self> {
+        Arc::new(Self { node, logs, probed: Mutex::new(DiskHealth::Healthy) })
     }
-    match health {
-        DiskHealth::Healthy => tracing::info!("the disk works again; this node returns to the in-sync replicas"),
-        DiskHealth::Full => {
-            tracing::error!("the disk is full: other nodes take over, if they can, until there is space");
+
+    pub(super) fn withdraws_for_hung_disk(&self) -> bool {
+        self.health() == DiskHealth::Hung
+            && wanted_state(&self.node.quorum.image(), self.node.id(), DiskHealth::Hung) == BrokerState::Fenced
+    }
+
+    /// The result of the last check. A failed log directory is reported immediately.
+    pub(super) fn health(&self) -> DiskHealth {
+        if has_failed(&self.logs) { DiskHealth::Failed } else { *self.probed.lock() }
+    }
+
+    /// Keeps [`Self::health`] up to date once this node is in a cluster.
+    pub(super) async fn run(self: Arc<Self>, lifecycle: Arc<Lifecycle>) {
+        lifecycle.until_member().await;
+        let mut stalls = Stalls::default();
+        loop {
+            let is_full = is_any_full(&self.logs, || self.report(DiskHealth::Hung)).await;
+            let logs = self.logs.partitions();
+            let waiting = logs.iter().filter(|log| log.is_syncing() && log.durable_end_offset() < log.log_end_offset());
+            let stall = stalls.check(waiting.map(|log| (log.topic_partition().clone(), log.durable_end_offset())));
+            let health = match (has_failed(&self.logs), stall >= HUNG_AFTER, is_full) {
+                (true, ..) => DiskHealth::Failed,
+                (_, true, _) => DiskHealth::Hung,
+                (.., true) => DiskHealth::Full,
+                _ => DiskHealth::Healthy,
+            };
+            self.report(health);
+            sleep(INTERVAL).await;
         }
-        DiskHealth::Hung => {
-            tracing::error!("the disk hangs: other nodes take over, if they can, until writes complete again");
+    }
+
+    fn report(&self, health: DiskHealth) {
+        if std::mem::replace(&mut *self.probed.lock(), health) == health {
+            return;
         }
-        DiskHealth::Failed => {
-            tracing::error!(
-                "the log directory has failed: other nodes lead this node's partitions until it is restarted"
-            );
+        match health {
+            DiskHealth::Healthy => tracing::info!("the disk works again; this node returns to the in-sync replicas"),
+            DiskHealth::Full => {
+                tracing::error!("the disk is full: other nodes take over, if they can, until there is space");
+            }
+            DiskHealth::Hung => {
+                tracing::error!("the disk hangs: other nodes take over, if they can, until writes complete again");
+            }
+            DiskHealth::Failed => {
+                tracing::error!(
+                    "the log directory has failed: other nodes lead this node's partitions until it is restarted"
+                );
+            }
         }
     }
 }
 
-impl Cluster {
-    pub(super) fn steps_aside_for_hung_disk(&self) -> bool {
-        self.disk_health() == DiskHealth::Hung
-            && wanted_state(&self.quorum.image(), self.config.node_id, DiskHealth::Hung) == BrokerState::Fenced
-    }
-
-    /// As of the last check; a failure counts at once.
-    pub(super) fn disk_health(&self) -> DiskHealth {
-        if has_failed(&self.logs) { DiskHealth::Failed } else { *self.probed_disk_health.lock() }
+/// The state that the running node `me` should be in.
+///
+/// With a full disk it keeps leading the partitions that no other node can lead, so that their records can be read and
+/// deleted. Disks tend to fill together, and internal topics still work from the reserved space, so the node withdraws
+/// only while at least half of the nodes remain active. The same limit applies to a hung disk, because shared storage
+/// or a common load can slow down all disks at once.
+pub(super) fn wanted_state(image: &MetadataImage, me: i32, disk: DiskHealth) -> BrokerState {
+    let half_remain =
+        || 2 * image.brokers.keys().filter(|id| **id != me && image.is_active(**id)).count() >= image.brokers.len();
+    // Only an active node is elected.
+    let is_needed = || {
+        let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
+        partitions.any(|partition| partition.leader == -1 && partition.is_candidate(me))
+    };
+    match disk {
+        DiskHealth::Failed => BrokerState::Fenced,
+        DiskHealth::Hung if half_remain() => BrokerState::Fenced,
+        DiskHealth::Full if half_remain() && !is_needed() => BrokerState::Stopping,
+        DiskHealth::Hung | DiskHealth::Full | DiskHealth::Healthy => BrokerState::Active,
     }
 }
 
@@ -136,7 +165,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_probe_behind_a_moving_queue_is_no_hang() {
+    async fn slow_probe_is_not_a_hang_while_the_queue_advances() {
         for (is_moving, is_hung) in [(true, false), (false, true)] {
             let (start, reported) = (levada_env::Instant::now(), std::cell::Cell::new(false));
             let finished_jobs = || if is_moving { start.elapsed().as_secs() } else { 0 };

@@ -8,15 +8,14 @@ use std::sync::Arc;
 
 use levada_env::Instant;
 use levada_env::time::{Duration, timeout};
-use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-use super::calls::{NodeAnswer, NodeRequest};
+use super::calls::{NodeAnswer, NodeRequest, PositionsRequest, PositionsResponse, RejectionKind};
+use super::lifecycle::Lifecycle;
 use super::links::Links;
-use super::node::{Cluster, Committed, OTHER_RELEASE};
-use levada_broker_log::{TopicPartition, decode_uuid, encode_uuid};
+use super::local_node::{Committed, LocalNode};
+use levada_broker_log::{LogManager, TopicPartition, decode_uuid, encode_uuid};
 use levada_broker_quorum::cluster::{
     ElectionError, ElectionMode, LogPosition, ReplicaReport, Reports, TopicRules, elect_by_logs, may_be_electable,
 };
@@ -39,28 +38,8 @@ const RETRY: Duration = Duration::from_millis(200);
 /// Time between two scans while no partition needs a leader. This node may become the controller without a change of the metadata.
 const IDLE: Duration = Duration::from_secs(1);
 
-/// Most partitions in one request.
+/// The maximum number of partitions in one request.
 const PARTITIONS_PER_REQUEST: usize = 5000;
-
-/// Asks a node how far its logs reach.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct PositionsRequest {
-    /// The node that is meant: another one may be at its address by now.
-    to: i32,
-    /// In the metadata at this offset the partitions have no leader.
-    metadata_offset: i64,
-    /// Topic name, topic id and partition index.
-    partitions: Vec<(String, String, i32)>,
-}
-
-/// The response to a [`PositionsRequest`].
-#[derive(Debug, Serialize, Deserialize)]
-pub struct PositionsResponse {
-    /// See [`ReplicaReport::broker_epoch`].
-    broker_epoch: Option<i64>,
-    /// In the order of the request.
-    positions: Vec<LogPosition>,
-}
 
 /// The reports on some leaderless partitions, by topic id, partition index and the leader epoch in which they were collected.
 #[derive(Debug, Default)]
@@ -82,10 +61,20 @@ impl Survey {
     }
 }
 
-impl Cluster {
-    /// Asks the replicas of those `partitions` that have no leader in `image` how far their logs reach. Fenced nodes are asked too: they
-    /// can show that an active one is stale.
-    pub async fn survey(self: &Arc<Self>, image: &MetadataImage, partitions: &[TopicPartition]) -> Survey {
+/// Collects log positions from replicas, reports those of this node, and elects leaders from them.
+pub(super) struct Elections {
+    node: Arc<LocalNode>,
+    logs: Arc<LogManager>,
+}
+
+impl Elections {
+    pub(super) fn new(node: Arc<LocalNode>, logs: Arc<LogManager>) -> Arc<Self> {
+        Arc::new(Self { node, logs })
+    }
+
+    /// Collects the log positions of the replicas of those `partitions` that have no leader in `image`. Fenced nodes
+    /// are included, because their logs can show that an active replica is stale.
+    pub(super) async fn survey(self: &Arc<Self>, image: &MetadataImage, partitions: &[TopicPartition]) -> Survey {
         let mut by_node: BTreeMap<i32, Vec<_>> = BTreeMap::new();
         for name in partitions {
             let index = name.partition();
@@ -101,8 +90,9 @@ impl Cluster {
             for chunk in held.chunks(PARTITIONS_PER_REQUEST) {
                 let (keys, partitions): (Vec<_>, Vec<_>) = chunk.iter().cloned().unzip();
                 let request = PositionsRequest { to: *to, metadata_offset: image.offset, partitions };
-                let (cluster, broker_epoch) = (self.clone(), image.brokers.get(to).map(|broker| broker.epoch));
-                calls.spawn(async move { (request.to, keys, cluster.ask_positions(request, broker_epoch).await) });
+                let (elections, broker_epoch) = (self.clone(), image.brokers.get(to).map(|broker| broker.epoch));
+                calls
+                    .spawn(async move { (request.to, keys, elections.request_positions(request, broker_epoch).await) });
             }
         }
         let mut survey = Survey::default();
@@ -115,15 +105,19 @@ impl Cluster {
         survey
     }
 
-    async fn ask_positions(&self, request: PositionsRequest, broker_epoch: Option<i64>) -> Option<PositionsResponse> {
-        if request.to == self.config.node_id {
+    async fn request_positions(
+        &self,
+        request: PositionsRequest,
+        broker_epoch: Option<i64>,
+    ) -> Option<PositionsResponse> {
+        if request.to == self.node.id() {
             return Some(self.positions(&request).await);
         }
-        let address = self.links.address_of(request.to)?;
-        match self.links.ask(&address, NodeRequest::LogPositions(request.clone()), REPORT_TIMEOUT).await.ok()? {
+        let address = self.node.links.address_of(request.to)?;
+        match self.node.links.ask(&address, NodeRequest::LogPositions(request.clone()), REPORT_TIMEOUT).await.ok()? {
             NodeAnswer::LogPositions(response) => Some(response),
-            NodeAnswer::Refused { reason, .. } if reason.contains(OTHER_RELEASE) => {
-                let positions = ask_log_ends(&self.links, &address, request).await?;
+            NodeAnswer::Refused { kind: RejectionKind::OtherRelease, .. } => {
+                let positions = request_log_ends(&self.node.links, &address, request).await?;
                 Some(PositionsResponse { broker_epoch, positions })
             }
             _ => None,
@@ -132,22 +126,20 @@ impl Cluster {
 
     /// Responds to another node's [`PositionsRequest`].
     pub(super) async fn report_positions(&self, request: &PositionsRequest) -> NodeAnswer {
-        if request.to != self.config.node_id {
-            return self.reject_misdirected(request.to);
+        if request.to != self.node.id() {
+            return NodeAnswer::misdirected(self.node.id(), request.to);
         }
         NodeAnswer::LogPositions(self.positions(request).await)
     }
 
     async fn positions(&self, request: &PositionsRequest) -> PositionsResponse {
         let mut broker_epoch = None;
-        if let Some(raft) = self.quorum.raft() {
+        if let Some(raft) = self.node.quorum.raft() {
             // Until this node has applied that metadata it may follow the previous leader, and its logs may grow.
             let mut progress = raft.progress();
             let applied = progress.wait_for(|offset| *offset >= request.metadata_offset);
             if timeout(METADATA_TIMEOUT, applied).await.is_ok_and(|applied| applied.is_ok()) {
-                let image = raft.committed_image();
-                let me = image.brokers.get(&self.config.node_id).filter(|me| me.incarnation == self.incarnation);
-                broker_epoch = me.map(|me| me.epoch);
+                broker_epoch = self.node.registration(&raft.committed_image()).map(|me| me.epoch);
             }
         }
         let partition = |(topic, id, index): &(String, String, i32)| {
@@ -156,31 +148,21 @@ impl Cluster {
         let partitions: Vec<_> = request.partitions.iter().map(partition).collect();
         PositionsResponse { broker_epoch, positions: log_positions(&self.logs, &partitions) }
     }
-}
 
-/// Earlier releases report only their log end offsets.
-async fn ask_log_ends(links: &Links, address: &str, request: PositionsRequest) -> Option<Vec<LogPosition>> {
-    let partitions = request.partitions.into_iter().map(|(topic, _, index)| (topic, index)).collect();
-    let response = links.ask(address, NodeRequest::LogEnds(partitions), REPORT_TIMEOUT).await.ok()?;
-    let NodeAnswer::LogEnds(ends) = response else { return None };
-    Some(ends.into_iter().map(|end_offset| LogPosition { end_offset, ..LogPosition::EMPTY }).collect())
-}
-
-/// Runs until `stop` says true.
-pub(super) async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) {
-    let work = async {
-        cluster.caught_up().await;
-        let _ = cluster.founded.subscribe().wait_for(|founded| *founded).await;
-        let Some(raft) = cluster.quorum.raft() else { return };
+    /// Keeps electing leaders once this node is in a cluster and has caught up.
+    pub(super) async fn run(self: Arc<Self>, lifecycle: Arc<Lifecycle>) {
+        lifecycle.until_caught_up().await;
+        lifecycle.until_member().await;
+        let Some(raft) = self.node.quorum.raft() else { return };
         let mut progress = raft.progress();
         let mut waiting = BTreeMap::new();
         loop {
             progress.mark_unchanged();
-            let (image, now) = (raft.committed_image(), cluster.env.clock.now());
+            let (image, now) = (raft.committed_image(), self.node.now());
             let since = |name: TopicPartition| (name.clone(), waiting.get(&name).copied().unwrap_or(now));
-            waiting = electable(&cluster, &raft, &image).into_iter().map(since).collect();
+            waiting = self.electable(&raft, &image).into_iter().map(since).collect();
             if !waiting.is_empty()
-                && let Err(error) = elect(&cluster, &raft, &image, &waiting).await
+                && let Err(error) = self.elect(&raft, &image, &waiting).await
             {
                 tracing::debug!(%error, "cannot elect leaders yet");
             }
@@ -188,51 +170,56 @@ pub(super) async fn run(cluster: Arc<Cluster>, mut stop: watch::Receiver<bool>) 
                 return;
             }
         }
-    };
-    tokio::select! {
-        _ = stop.wait_for(|stop| *stop) => {}
-        () = work => {}
+    }
+
+    /// The leaderless partitions that this node tries to elect a leader for.
+    fn electable(&self, raft: &RaftQuorum, image: &MetadataImage) -> Vec<TopicPartition> {
+        let is_controller = raft.is_leader();
+        let mut names = Vec::new();
+        for topic in image.topics() {
+            for (partition, index) in topic.partitions.iter().zip(0..) {
+                let is_mine = is_controller || partition.replicas.contains(&self.node.id());
+                if is_mine && may_be_electable(image, &self.node.rules, topic, partition) {
+                    names.push(TopicPartition::new(topic.name.clone(), index));
+                }
+            }
+        }
+        names
+    }
+
+    /// One attempt. `waiting` has the time since which each partition could have had a leader.
+    async fn elect(
+        self: &Arc<Self>,
+        raft: &Arc<RaftQuorum>,
+        image: &MetadataImage,
+        waiting: &BTreeMap<TopicPartition, Instant>,
+    ) -> Result<(), QuorumError> {
+        let survey = self.survey(image, &waiting.keys().cloned().collect::<Vec<_>>()).await;
+        let now = self.node.now();
+        let decide = |image: &MetadataImage| {
+            let (mut records, mut unclean) = (Vec::new(), Vec::new());
+            for (name, since) in waiting {
+                let mode =
+                    if now < *since + GRACE { ElectionMode::AwaitReplicas } else { ElectionMode::ActiveReplicas };
+                let Ok(record) = survey.elect(image, &self.node.rules, name, mode) else { continue };
+                if matches!(&record, MetadataRecord::PartitionState { partition, .. } if partition.recovering) {
+                    unclean.push(name.clone());
+                }
+                records.push(record);
+            }
+            Ok::<_, QuorumError>((records, unclean))
+        };
+        for partition in change(&Committed(raft.clone()), decide).await?.0 {
+            tracing::warn!(%partition, "unclean leader election: committed records may be lost");
+        }
+        Ok(())
     }
 }
 
-/// The leaderless partitions that this node tries to elect a leader for.
-fn electable(cluster: &Cluster, raft: &RaftQuorum, image: &MetadataImage) -> Vec<TopicPartition> {
-    let is_controller = raft.is_leader();
-    let mut names = Vec::new();
-    for topic in image.topics() {
-        for (partition, index) in topic.partitions.iter().zip(0..) {
-            let is_mine = is_controller || partition.replicas.contains(&cluster.config.node_id);
-            if is_mine && may_be_electable(image, &cluster.rules, topic, partition) {
-                names.push(TopicPartition::new(topic.name.clone(), index));
-            }
-        }
-    }
-    names
-}
-
-/// One attempt. `waiting` has the time since which each partition could have had a leader.
-async fn elect(
-    cluster: &Arc<Cluster>,
-    raft: &Arc<RaftQuorum>,
-    image: &MetadataImage,
-    waiting: &BTreeMap<TopicPartition, Instant>,
-) -> Result<(), QuorumError> {
-    let survey = cluster.survey(image, &waiting.keys().cloned().collect::<Vec<_>>()).await;
-    let now = cluster.env.clock.now();
-    let decide = |image: &MetadataImage| {
-        let (mut records, mut unclean) = (Vec::new(), Vec::new());
-        for (name, since) in waiting {
-            let mode = if now < *since + GRACE { ElectionMode::AwaitReplicas } else { ElectionMode::ActiveReplicas };
-            let Ok(record) = survey.elect(image, &cluster.rules, name, mode) else { continue };
-            if matches!(&record, MetadataRecord::PartitionState { partition, .. } if partition.recovering) {
-                unclean.push(name.clone());
-            }
-            records.push(record);
-        }
-        Ok::<_, QuorumError>((records, unclean))
-    };
-    for partition in change(&Committed(raft.clone()), decide).await?.0 {
-        tracing::warn!(%partition, "unclean leader election: committed records may be lost");
-    }
-    Ok(())
+/// Earlier releases report only their log end offsets.
+async fn request_log_ends(links: &Links, address: &str, request: PositionsRequest) -> Option<Vec<LogPosition>> {
+    let partitions = request.partitions.into_iter().map(|(topic, _, index)| (topic, index)).collect();
+    let response = links.ask(address, NodeRequest::LogEnds(partitions), REPORT_TIMEOUT).await.ok()?;
+    let NodeAnswer::LogEnds(ends) = response else { return None };
+    Some(ends.into_iter().map(|end_offset| LogPosition { end_offset, ..LogPosition::EMPTY }).collect())
 }

@@ -1,47 +1,24 @@
-//! Before a member takes part, it compares its metadata log with that of the running cluster: see [`StoredLog::yield_to`].
+//! Before a member starts Raft, it compares its metadata log with that of the running cluster: see
+//! [`StoredLog::yield_to`].
 
 use std::collections::BTreeSet;
 
 use levada_env::Env;
 use levada_env::time::Duration;
-use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
 use super::calls::{NodeAnswer, NodeRequest};
 use super::links::Links;
-use super::node::Cluster;
 use super::seeds::Seeds;
 use levada_broker_config::BrokerConfig;
 use levada_broker_log::RAFT_DIR;
-use levada_broker_quorum::raft::{History, RaftError, StoredLog};
+use levada_broker_quorum::raft::{RaftError, StoredLog};
 
 /// How long a start waits for nodes that do not respond. They may be starting too.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a running node has committed.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct CommittedHistory {
-    history: History,
-    /// A controller with a majority is in contact with the node.
-    pub(super) has_quorum: bool,
-    /// The node's term, if it leads the consensus.
-    leads_in_term: Option<u64>,
-}
-
-impl Cluster {
-    pub(super) fn committed_history(&self) -> NodeAnswer {
-        let Some(raft) = self.quorum.raft().filter(|raft| raft.failure().is_none()) else {
-            return NodeAnswer::not_now("this node is not in the metadata quorum");
-        };
-        NodeAnswer::CommittedHistory(CommittedHistory {
-            history: raft.committed_history(),
-            has_quorum: self.lease.is_held(self.env.clock.now()),
-            leads_in_term: raft.is_leader().then(|| raft.term()),
-        })
-    }
-}
-
-/// Removes from this member's metadata log what contradicts the running cluster's. Does nothing if no cluster runs.
+/// Removes the entries of this member's metadata log that conflict with the running cluster's. Does nothing if no
+/// cluster runs.
 pub async fn resolve_fork(env: &Env, config: &BrokerConfig, links: &Links) -> Result<(), RaftError> {
     let stored = StoredLog::open(env, &config.log_dir.join(RAFT_DIR)).await?;
     let Some(last_term) = stored.history().last_term() else { return Ok(()) };

@@ -1,7 +1,7 @@
-//! Who this node is in its cluster, on disk.
+//! This node's cluster membership, as stored on disk.
 //!
-//! The file `member` in the directory of the consensus is written last when a node founds a cluster or joins one. As long as it is not there,
-//! the node is alone and whatever else is in the directory is the rest of an attempt.
+//! The file `member` in the Raft directory is written last when a node founds or joins a cluster. Without it the node
+//! is standalone, and any other files in the directory are left over from a failed attempt.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use levada_env::disk::run;
 use levada_env::{Disk, IoClass};
 use serde::{Deserialize, Serialize};
 
-use super::calls::Place;
+use super::calls::MemberIds;
 use super::generation::{FormerNodes, Generation};
 use levada_broker_config::BrokerConfig;
 use levada_broker_config::listeners::Endpoint;
@@ -20,14 +20,14 @@ use levada_broker_log::RAFT_DIR;
 const FILE: &str = "member";
 const VERSION: u32 = 1;
 
-/// A node's place in its cluster.
+/// A node's membership in its cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     version: u32,
-    /// Cluster, node id, and id in the consensus.
+    /// The cluster id, node id and Raft id.
     #[serde(flatten)]
-    pub place: Place,
-    /// The host by which others reach this node where its listener is on all interfaces.
+    pub place: MemberIds,
+    /// The host to advertise for a listener that is bound to all interfaces.
     pub host: Option<String>,
     /// The generation of the cluster.
     #[serde(default, skip_serializing_if = "Generation::is_first")]
@@ -37,10 +37,10 @@ pub struct Identity {
     pub former_nodes: Option<FormerNodes>,
 }
 
-/// The identity can't be read or written. The text is for the operator.
+/// Why the identity cannot be read or written. The message is for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// The system refuses.
+    /// An I/O operation failed.
     #[error("{}: {error}", path.display())]
     Io {
         /// The file.
@@ -48,7 +48,7 @@ pub enum IdentityError {
         /// Cause.
         error: io::Error,
     },
-    /// It is damaged.
+    /// The file is corrupt.
     #[error(
         "{} can't be understood: {cause}. Its cluster has everything that this node had: empty the data directory, and start with --join", path.display()
     )]
@@ -61,27 +61,27 @@ pub enum IdentityError {
 }
 
 impl Identity {
-    /// A place in a cluster.
-    pub fn new(place: Place, host: Option<String>) -> Self {
+    /// An identity in the first generation of a cluster.
+    pub fn new(place: MemberIds, host: Option<String>) -> Self {
         Self { version: VERSION, place, host, generation: Generation::default(), former_nodes: None }
     }
 
-    /// The same place in another generation of the cluster.
+    /// The same identity in another generation of the cluster.
     pub(super) fn in_generation(self, generation: Generation) -> Self {
         Self { generation, ..self }
     }
 
-    /// Has others told the host that they reach this node by, where its listener is on all interfaces.
+    /// Sets the stored host in `advertised` for each listener that is bound to all interfaces.
     pub fn advertise(&self, config: &BrokerConfig, advertised: &mut [Endpoint]) {
         let Some(host) = &self.host else { return };
-        for (listener, told) in config.listeners.iter().zip(advertised) {
+        for (listener, endpoint) in config.listeners.iter().zip(advertised) {
             if needs_host(config, listener) {
-                told.host.clone_from(host);
+                endpoint.host.clone_from(host);
             }
         }
     }
 
-    /// The identity in a log directory; `None` where the node is alone.
+    /// Reads the identity from a log directory. `None` for a standalone node.
     pub async fn read(env: &Env, log_dir: &Path) -> Result<Option<Self>, IdentityError> {
         let path = log_dir.join(RAFT_DIR).join(FILE);
         let bytes = match on_disk(env, &path, |disk, path| disk.read_file(path, 1 << 20)).await {
@@ -99,7 +99,7 @@ impl Identity {
         }
     }
 
-    /// Makes this the identity of a log directory: from now on a start takes part in the consensus.
+    /// Stores the identity in a log directory. From then on the node starts as a Raft member.
     pub async fn write(&self, env: &Env, log_dir: &Path) -> Result<(), IdentityError> {
         let path = log_dir.join(RAFT_DIR).join(FILE);
         let bytes = serde_json::to_vec_pretty(self);
@@ -111,7 +111,7 @@ impl Identity {
         written.await.map_err(|error| IdentityError::Io { path, error })
     }
 
-    /// Removes what an attempt to found or join left.
+    /// Removes the files of a failed attempt to found or join a cluster.
     pub async fn clear(env: &Env, log_dir: &Path) -> Result<(), IdentityError> {
         let path = log_dir.join(RAFT_DIR);
         let removed =
@@ -120,7 +120,7 @@ impl Identity {
     }
 }
 
-/// Whether the configuration leaves open by which host others reach a listener.
+/// Whether the configuration gives no host to advertise for a listener.
 pub(super) fn needs_host(config: &BrokerConfig, listener: &Endpoint) -> bool {
     let is_given = config.advertised_listeners.iter().any(|given| given.name == listener.name);
     !is_given && matches!(listener.host.as_str(), "" | "0.0.0.0" | "::")
@@ -140,10 +140,10 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_identity_reads_back_and_a_damaged_one_says_what_to_do() {
+    async fn identity_round_trips_and_corruption_names_the_remedy() {
         let (dir, env) = (tempfile::tempdir().unwrap(), Env::real());
         assert_eq!(Identity::read(&env, dir.path()).await.unwrap(), None);
-        let place = Place { cluster_id: "c".to_owned(), broker_id: 3, raft_id: 17 };
+        let place = MemberIds { cluster_id: "c".to_owned(), broker_id: 3, raft_id: 17 };
         let identity = Identity::new(place, Some("10.0.0.3".to_owned()));
         identity.write(&env, dir.path()).await.unwrap();
         assert_eq!(Identity::read(&env, dir.path()).await.unwrap(), Some(identity));

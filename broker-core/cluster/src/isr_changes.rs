@@ -1,4 +1,4 @@
-//! Leaders of partitions ask for other in-sync sets: many at once become one change of the metadata.
+//! Batches the ISR changes of this node's partition leaders into single metadata changes.
 
 use tokio::sync::{mpsc, oneshot};
 
@@ -7,12 +7,12 @@ use levada_broker_quorum::cluster::{IsrChange, IsrError, alter_isr};
 use levada_broker_quorum::{MetadataRecord, PartitionImage, QuorumError, QuorumHandle, change};
 use levada_broker_replica::state::IsrAnswer;
 
-/// Most sets that change at a time.
+/// The maximum number of ISR changes in one batch.
 const AT_ONCE: usize = 1000;
 
 struct Request {
     change: IsrChange,
-    answer: oneshot::Sender<IsrAnswer>,
+    response: oneshot::Sender<IsrAnswer>,
 }
 
 /// The queue of ISR change requests.
@@ -26,15 +26,15 @@ impl IsrChanges {
         Self(requests)
     }
 
-    /// Asks for one set.
+    /// Requests one ISR change.
     pub(super) fn alter(&self, change: IsrChange) -> impl Future<Output = IsrAnswer> + Send + use<> {
         let requests = self.0.clone();
         async move {
-            let (answer, answered) = oneshot::channel();
-            if requests.send(Request { change, answer }).await.is_err() {
+            let (response, responded) = oneshot::channel();
+            if requests.send(Request { change, response }).await.is_err() {
                 return IsrAnswer::Lost;
             }
-            answered.await.unwrap_or(IsrAnswer::Lost)
+            responded.await.unwrap_or(IsrAnswer::Lost)
         }
     }
 }
@@ -42,10 +42,10 @@ impl IsrChanges {
 async fn run(quorum: QuorumHandle, rules: ConfiguredRules, mut queue: mpsc::Receiver<Request>) {
     let mut requests = Vec::new();
     while queue.recv_many(&mut requests, AT_ONCE).await > 0 {
-        let answers = decide(&quorum, &rules, &requests).await;
-        for (request, answer) in requests.drain(..).zip(answers) {
-            // Who asked may have stopped leading.
-            let _ = request.answer.send(answer);
+        let responses = decide(&quorum, &rules, &requests).await;
+        for (request, response) in requests.drain(..).zip(responses) {
+            // The requester may no longer be the leader.
+            let _ = request.response.send(response);
         }
     }
 }
@@ -54,7 +54,7 @@ async fn decide(quorum: &QuorumHandle, rules: &ConfiguredRules, requests: &[Requ
     let decided = change(quorum, |image| {
         let mut image = image.clone();
         let mut records = Vec::new();
-        let answers: Vec<IsrAnswer> = requests
+        let responses: Vec<IsrAnswer> = requests
             .iter()
             .map(|request| match alter_isr(&image, rules, &request.change) {
                 Ok(record) => {
@@ -64,15 +64,15 @@ async fn decide(quorum: &QuorumHandle, rules: &ConfiguredRules, requests: &[Requ
                     partition.map_or(IsrAnswer::Outdated, IsrAnswer::Changed)
                 }
                 Err(IsrError::IneligibleReplica(_)) => IsrAnswer::Ineligible,
-                // This node has not seen the metadata yet that the leader acted upon.
+                // This node has not yet seen the metadata on which the leader based its request.
                 Err(IsrError::NotController) => IsrAnswer::Lost,
                 Err(_) => IsrAnswer::Outdated,
             })
             .collect();
-        Ok::<_, QuorumError>((records, answers))
+        Ok::<_, QuorumError>((records, responses))
     });
     match decided.await {
-        Ok((answers, _)) => answers,
+        Ok((responses, _)) => responses,
         Err(error) => {
             tracing::debug!(%error, "in-sync sets are not changed now");
             requests.iter().map(|_| IsrAnswer::Lost).collect()

@@ -1,4 +1,4 @@
-//! A new node asks a running cluster for its place.
+//! Joins a new node to a running cluster.
 
 use std::net::IpAddr;
 
@@ -7,7 +7,7 @@ use levada_env::time::{Duration, sleep, timeout};
 use levada_env::{Env, Instant};
 use uuid::Uuid;
 
-use super::calls::{Listener, Newcomer, NodeAnswer, NodeRequest, Nodes, Place};
+use super::calls::{JoinRequest, Listener, MemberIds, NodeAnswer, NodeRequest, Nodes, RejectionKind};
 use super::generation::Generation;
 use super::identity::{Identity, IdentityError, needs_host};
 use super::links::Links;
@@ -16,13 +16,13 @@ use super::seeds::{entries, local_ip};
 use levada_broker_config::BrokerConfig;
 use levada_broker_config::listeners::Endpoint;
 
-/// The cluster may start at the same time: so long it is tried again.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+/// How long a join is retried. The cluster may be starting at the same time.
+pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Time for one question.
-const QUESTION: Duration = Duration::from_secs(20);
+/// Timeout of one request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Time for a connection.
+/// Timeout of one connection attempt.
 const CONNECT: Duration = Duration::from_secs(5);
 
 /// How long a member without `--join` waits for its IP address, which an interface that is still coming up does not have.
@@ -31,13 +31,13 @@ const NETWORK_GRACE: Duration = Duration::from_secs(5);
 /// Time between two checks for that address.
 const NETWORK_POLL: Duration = Duration::from_millis(200);
 
-/// Why a node does not join. The text is for the operator.
+/// Why a node cannot join. The message is for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// Its place can't be written down.
+    /// The identity cannot be stored.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The join secret can't be written down.
+    /// The join secret cannot be stored.
     #[error("the join secret can't be written: {0}")]
     Secret(std::io::Error),
     /// Empty nodes could not authenticate to each other.
@@ -46,10 +46,10 @@ pub enum JoinError {
          `openssl rand -hex 24`, and pass it as LEVADA_NODE_JOIN_SECRET"
     )]
     NoSecret,
-    /// No answer.
+    /// The cluster does not respond.
     #[error("no cluster responds at {address}: {cause}")]
     Unreachable {
-        /// Where it was looked for.
+        /// The address that was tried.
         address: String,
         /// Cause.
         cause: String,
@@ -76,17 +76,20 @@ pub enum JoinError {
         /// Cause.
         cause: String,
     },
-    /// The cluster does not let it in.
+    /// The cluster rejects this node.
     #[error("the cluster at {address} rejects this node: {reason}")]
-    Refused {
-        /// Where it was asked.
+    Rejected {
+        /// The address that responded.
         address: String,
-        /// Why, and what to do.
+        /// The cause and the remedy.
         reason: String,
+        /// The category of the reason.
+        kind: RejectionKind,
     },
 }
 
-/// Asks the cluster of which `address` is a node for a place, and writes it down. `advertised` becomes what others are told of this node.
+/// Joins the cluster that has a node at `address`, and stores the assigned identity. Updates `advertised` with this
+/// node's host.
 pub async fn join(
     env: &Env,
     config: &BrokerConfig,
@@ -98,33 +101,34 @@ pub async fn join(
 ) -> Result<Identity, JoinError> {
     let local = connect(env, address).await?;
     let host = local.to_string();
-    let place = Place { cluster_id: String::new(), broker_id: 0, raft_id: 0 };
+    let place = MemberIds { cluster_id: String::new(), broker_id: 0, raft_id: 0 };
     Identity::new(place, Some(host.clone())).advertise(config, advertised);
     check_advertised(advertised, local)?;
     check_nodes(&ask(env, links, address, || NodeRequest::Nodes, nodes).await?, local).await?;
-    let newcomer = Newcomer {
+    let joining = JoinRequest {
         broker_id: config.given("node.id").and_then(|id| id.trim().parse().ok()),
         incarnation: incarnation.to_string(),
         rack: config.rack.clone(),
         listeners: advertised.iter().map(Listener::from).collect(),
     };
-    let (place, told, generation) = ask(env, links, address, || NodeRequest::Join(newcomer.clone()), joined).await?;
+    let (place, received, generation) = ask(env, links, address, || NodeRequest::Join(joining.clone()), joined).await?;
     tracing::info!(cluster_id = place.cluster_id, node = place.broker_id, "this node has joined the cluster");
     let identity = Identity::new(place, Some(host)).in_generation(generation);
     Identity::clear(env, &config.log_dir).await?;
     env.disk.create_dir_all(&config.log_dir).map_err(JoinError::Secret)?;
-    if let Some(text) = secret.text().or(told) {
+    if let Some(text) = secret.text().or(received) {
         secret.keep(&text).map_err(JoinError::Secret)?;
-        links.set_login(secret.login());
+        links.set_credentials(secret.login());
     }
     identity.write(env, &config.log_dir).await?;
     Ok(identity)
 }
 
-/// Has a founder that listens on all interfaces advertise its IP address, as the nodes that join it do: they may not know its host name.
+/// Makes a founder that listens on all interfaces advertise its IP address, as joining nodes do. They may be unable to
+/// resolve its host name.
 pub async fn advertise_founder(config: &BrokerConfig, advertised: &mut [Endpoint]) {
     if config.listeners.iter().any(|listener| needs_host(config, listener)) {
-        let place = Place { cluster_id: String::new(), broker_id: 0, raft_id: 0 };
+        let place = MemberIds { cluster_id: String::new(), broker_id: 0, raft_id: 0 };
         Identity::new(place, local_ip(config).await.map(|ip| ip.to_string())).advertise(config, advertised);
     }
 }
@@ -156,7 +160,7 @@ async fn current_host(
     config: &BrokerConfig,
     mut is_foreign: impl FnMut(IpAddr) -> bool,
 ) -> Option<IpAddr> {
-    let end = env.clock.now() + if config.join.is_some() { PATIENCE } else { NETWORK_GRACE };
+    let end = env.clock.now() + if config.join.is_some() { JOIN_TIMEOUT } else { NETWORK_GRACE };
     while is_foreign(stored) {
         // Where `join` lists this node too, loopback may be all that it reaches for now.
         let is_useful = |ip: &IpAddr| !ip.is_loopback() || entries(config).count() == 1;
@@ -176,17 +180,21 @@ fn is_foreign(ip: IpAddr) -> bool {
     levada_env::net::listen((ip, 0).into(), 1).is_err_and(|error| error.kind() == std::io::ErrorKind::AddrNotAvailable)
 }
 
-fn nodes(answer: NodeAnswer) -> Option<Nodes> {
-    if let NodeAnswer::Nodes(nodes) = answer { Some(nodes) } else { None }
+fn nodes(response: NodeAnswer) -> Option<Nodes> {
+    if let NodeAnswer::Nodes(nodes) = response { Some(nodes) } else { None }
 }
 
-fn joined(answer: NodeAnswer) -> Option<(Place, Option<String>, Generation)> {
-    if let NodeAnswer::Joined { place, secret, generation } = answer { Some((place, secret, generation)) } else { None }
+fn joined(response: NodeAnswer) -> Option<(MemberIds, Option<String>, Generation)> {
+    if let NodeAnswer::Joined { place, secret, generation } = response {
+        Some((place, secret, generation))
+    } else {
+        None
+    }
 }
 
 /// The address by which this machine reaches the cluster.
 async fn connect(env: &Env, address: &str) -> Result<IpAddr, JoinError> {
-    let end = env.clock.now() + PATIENCE;
+    let end = env.clock.now() + JOIN_TIMEOUT;
     loop {
         let cause = match timeout(CONNECT, TcpStream::connect(address)).await {
             Ok(Ok(stream)) => match stream.local_addr() {
@@ -200,7 +208,8 @@ async fn connect(env: &Env, address: &str) -> Result<IpAddr, JoinError> {
     }
 }
 
-/// Tries again for a while: the cluster may be electing its controller, or still miss this node's former self.
+/// Sends a request with retries. The cluster may be electing its controller, or may not yet have fenced the previous
+/// start of this node.
 async fn ask<T>(
     env: &Env,
     links: &Links,
@@ -208,15 +217,18 @@ async fn ask<T>(
     request: impl Fn() -> NodeRequest,
     pick: impl Fn(NodeAnswer) -> Option<T>,
 ) -> Result<T, JoinError> {
-    let end = env.clock.now() + PATIENCE;
+    let end = env.clock.now() + JOIN_TIMEOUT;
     loop {
-        let refused = |reason| JoinError::Refused { address: address.to_owned(), reason };
-        let cause = match links.ask(address, request(), QUESTION).await {
-            Ok(NodeAnswer::Refused { reason, passing: false }) => return Err(refused(reason)),
-            Ok(NodeAnswer::Refused { reason, passing: true }) => reason,
-            Ok(answer) => return pick(answer).ok_or_else(|| refused("it sent an unexpected response".to_owned())),
-            Err(error) if links.has_login() => error.cause,
-            // Only a listener without logins lets strangers ask, and only from its own machine.
+        let rejected = |reason, kind| JoinError::Rejected { address: address.to_owned(), reason, kind };
+        let cause = match links.ask(address, request(), REQUEST_TIMEOUT).await {
+            Ok(NodeAnswer::Refused { reason, kind, retriable: false }) => return Err(rejected(reason, kind)),
+            Ok(NodeAnswer::Refused { reason, retriable: true, .. }) => reason,
+            Ok(response) => {
+                return pick(response)
+                    .ok_or_else(|| rejected("it sent an unexpected response".to_owned(), RejectionKind::Other));
+            }
+            Err(error) if links.has_credentials() => error.cause,
+            // Only a listener without authentication accepts such a request, and only from its own machine.
             Err(error) => format!(
                 "{}; a listener with authentication needs the cluster's join secret, node.join.secret: `levada cluster secret` prints it",
                 error.cause
@@ -249,7 +261,7 @@ fn check_advertised(advertised: &[Endpoint], local: IpAddr) -> Result<(), JoinEr
     }
 }
 
-/// Why an address in the metadata is of no use.
+/// Why a loopback address in the metadata cannot be used.
 const HERE: &str = "it means this machine here";
 
 async fn check_nodes(cluster: &Nodes, local: IpAddr) -> Result<(), JoinError> {
@@ -260,11 +272,11 @@ async fn check_nodes(cluster: &Nodes, local: IpAddr) -> Result<(), JoinError> {
             return Err(JoinError::NodeUnreachable { node: *node, address: address.clone(), cause });
         }
         let cause = match timeout(CONNECT, TcpStream::connect(address)).await {
-            // A host name may mean something else here than where the node runs.
+            // A host name may resolve differently here than on the node's own machine.
             Ok(Ok(stream)) if stream.peer_addr().is_ok_and(|peer| peer.ip().is_loopback()) && !local.is_loopback() => {
                 HERE.to_owned()
             }
-            // One that is down refuses; what matters is that its machine can be found.
+            // The node may also be down. It is enough that its machine is reachable.
             Ok(Ok(_)) => continue,
             Ok(Err(error)) if cluster.nodes.len() > 1 && error.kind() == std::io::ErrorKind::ConnectionRefused => {
                 continue;
@@ -315,7 +327,7 @@ mod tests {
         config.join = Some(peer.local_addr().unwrap().to_string());
         // The second address is reserved for documentation.
         for (stored, wanted) in [("127.0.0.2", "127.0.0.2"), ("203.0.113.77", "127.0.0.1")] {
-            let place = Place { cluster_id: "c".to_owned(), broker_id: 2, raft_id: 7 };
+            let place = MemberIds { cluster_id: "c".to_owned(), broker_id: 2, raft_id: 7 };
             let identity = refresh_host(&env, &config, Identity::new(place, Some(stored.to_owned()))).await.unwrap();
             assert_eq!(identity.host.as_deref(), Some(wanted));
         }

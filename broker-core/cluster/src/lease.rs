@@ -1,13 +1,14 @@
-//! How long a node may answer as a leader without news of the controller.
+//! The leader lease: how long a node may act as a partition leader without contact with the controller.
 //!
-//! The controller takes a silent node for gone, and then others lead in its place. Such a node can't hear of that: if it went on, it would
-//! acknowledge records that nobody ever sees. So each node answers for what it leads only while it holds a lease, and every lease ends
-//! before the controller may take its node for gone.
+//! The controller fences an unresponsive node and elects other leaders. The node may not learn of that, and would then
+//! acknowledge records that no consumer ever sees. So a node acts as a leader only while it holds a lease, and every
+//! lease expires before the controller may fence the node.
 //!
-//! - The controller asks the other voters whether it still is the controller. Another one begins to watch after that at the earliest, and has
-//!   to be patient for [`SILENCE`](super::liveness::SILENCE) as well.
-//! - Each node says with its answers when they were sent, by its own clock. The controller repeats what it has heard last. So the node knows a
-//!   time before which the lease can't have been given, however late the message comes, and no two clocks are compared.
+//! - The controller confirms its leadership with the other voters. A successor can start monitoring only after that,
+//!   and must also wait for [`SESSION_TIMEOUT`](super::liveness::SILENCE).
+//! - Each response of a node has a timestamp from the node's own clock, and the controller echoes the latest one. So
+//!   the node knows the earliest time at which the lease can have been granted, however late the message arrives, and
+//!   no two clocks are compared.
 
 use levada_env::time::Duration;
 use levada_env::{Env, Instant};
@@ -15,35 +16,36 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use super::liveness::SILENCE;
+use super::liveness::SESSION_TIMEOUT;
 
-/// Less than the controller's patience, as clocks may run at somewhat different speeds.
-const LEASE: Duration = SILENCE.saturating_sub(Duration::from_millis(200));
+/// Shorter than the controller's timeout, because clocks may run at slightly different speeds.
+const LEASE: Duration = SESSION_TIMEOUT.saturating_sub(Duration::from_millis(200));
 
-/// What the controller gives a node with each question.
+/// A lease renewal, which the controller sends with each watch request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// The stamp in the node's last answer.
+    /// The timestamp of the node's last response.
     pub heard: u64,
-    /// Milliseconds that the node may go on after it sent that answer.
+    /// The length of the lease in milliseconds, from the time of that response.
     pub millis: u64,
-    /// The grant counts only at a node that has the metadata up to this offset. A fenced node first has to learn what it no longer leads.
+    /// The grant is valid only once the node has applied the metadata up to this offset. A fenced node must first learn
+    /// which partitions it no longer leads.
     #[serde(default)]
     pub metadata_offset: i64,
 }
 
-/// This node's own lease, and what it may give to others while it is the controller.
+/// This node's own lease, and the basis of the leases that it grants as the controller.
 pub(super) struct Lease {
     started: Instant,
-    /// Stamps are counted from here, so that one of an earlier start is none of this one.
+    /// A random base for timestamps, so that those of an earlier start are not valid in this one.
     first_stamp: u64,
     until: watch::Sender<Option<Instant>>,
-    /// When this node last knew for certain that it was the controller.
+    /// When this node last confirmed that it was the controller.
     confirmed: Mutex<Option<Instant>>,
 }
 
 impl Lease {
-    /// None yet.
+    /// A lease that is not held yet.
     pub(super) fn new(env: &Env) -> Self {
         Self {
             started: env.clock.now(),
@@ -53,40 +55,39 @@ impl Lease {
         }
     }
 
-    /// Whether this node holds it.
     pub(super) fn is_held(&self, now: Instant) -> bool {
         self.until.borrow().is_some_and(|until| now < until)
     }
 
-    /// How long this node has been without it.
+    /// How long ago the lease expired, or the node started if it never held one.
     pub(super) fn lapsed_for(&self, now: Instant) -> Duration {
         now.saturating_duration_since(self.until.borrow().unwrap_or(self.started))
     }
 
-    /// Hears of every new end of the lease.
+    /// Subscribes to the expiry time of the lease.
     pub(super) fn watch(&self) -> watch::Receiver<Option<Instant>> {
         self.until.subscribe()
     }
 
-    /// This node was the controller at `at`.
+    /// Records that this node was the controller at `at`.
     pub(super) fn confirm(&self, at: Instant) {
         *self.confirmed.lock() = Some(at);
         self.extend(at + LEASE);
     }
 
-    /// For a node whose last answer had the stamp `heard`.
+    /// A grant for a node whose last response had the timestamp `heard`.
     pub(super) fn grant(&self, heard: u64, metadata_offset: i64, now: Instant) -> Option<Grant> {
         let end = (*self.confirmed.lock())? + LEASE;
         let millis = end.saturating_duration_since(now).as_millis() as u64;
         (millis > 0).then_some(Grant { heard, millis, metadata_offset })
     }
 
-    /// For an answer that is sent now.
+    /// The timestamp for a response that is sent now.
     pub(super) fn stamp(&self, now: Instant) -> u64 {
         self.first_stamp + now.saturating_duration_since(self.started).as_millis() as u64
     }
 
-    /// Takes what the controller gives. This node has applied the metadata up to `applied`.
+    /// Accepts a grant from the controller. This node has applied the metadata up to `applied`.
     pub(super) fn take(&self, grant: Grant, applied: i64, now: Instant) {
         let Some(sent) = grant.heard.checked_sub(self.first_stamp) else { return };
         let sent = self.started + Duration::from_millis(sent);
@@ -113,7 +114,7 @@ mod tests {
     const STEP: Duration = Duration::from_millis(250);
 
     #[test]
-    fn a_lease_counts_from_the_last_answer_that_the_controller_has_heard() {
+    fn lease_counts_from_the_last_response_that_the_controller_received() {
         let (controller, node) = (Lease::new(&Env::real()), Lease::new(&Env::real()));
         let start = Instant::now() + STEP;
         let stamp = node.stamp(start);
@@ -121,7 +122,7 @@ mod tests {
         controller.confirm(start);
         let grant = controller.grant(stamp, 0, start + STEP).unwrap();
         assert_eq!(grant.millis, LEASE.saturating_sub(STEP).as_millis() as u64);
-        // The node was stopped meanwhile, and reads the message late.
+        // The node was paused in the meantime, and reads the message late.
         node.take(grant, 0, start + 2 * LEASE);
         assert!(!node.is_held(start + 2 * LEASE));
         assert!(node.is_held(start + LEASE / 2) && !node.is_held(start + LEASE));
@@ -139,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stamp_of_an_earlier_start_gives_nothing() {
+    fn timestamp_of_an_earlier_start_grants_no_lease() {
         let (earlier, now) = (Lease::new(&Env::real()), Instant::now() + STEP);
         let node = Lease::new(&Env::real());
         node.take(Grant { heard: earlier.stamp(now), millis: 1000, metadata_offset: 0 }, 0, now);

@@ -1,12 +1,13 @@
-//! Several nodes as one cluster: founding it, joining it, and what its nodes say to each other.
+//! Cluster membership: founding a cluster, joining it, and the protocol between its nodes.
 //!
-//! A node alone has a metadata log of its own. When another asks to join, the running node founds the consensus ([`founding`]) and lets the
-//! other in ([`admission`]). From then on each node keeps itself registered ([`registration`]), and the one that leads the consensus is the
-//! controller ([`controller`]): it watches over the others, elects leaders and gives topics their replicas. What it decides is in
-//! [`levada_broker_quorum::cluster`]; this module does the waiting and asking. Each node also notices by itself when another one dies
-//! ([`failure_detector`]), and elects leaders for its partitions that have none ([`elections`]). If the majority is lost for good,
-//! [`recovery`] starts a new [`generation`] of the cluster from one node. Empty nodes with identical settings choose their founder in
-//! [`bootstrap`].
+//! A standalone node has its own metadata log. When another node asks to join, the running node founds the Raft quorum
+//! ([`founding`]) and admits it ([`admission`]). From then on each node keeps itself registered ([`registration`]). The
+//! Raft leader is the [`controller`], which monitors the other nodes, elects leaders and assigns replicas. Its
+//! decisions are pure functions in [`levada_broker_quorum::cluster`], and this crate adds the timers and the network
+//! calls. Each node also detects failed nodes itself ([`failure_detector`]), and elects leaders for its leaderless
+//! partitions ([`elections`]). If the majority is permanently lost, [`recovery`] starts a new [`generation`] of the
+//! cluster from one node. Empty nodes with identical settings choose their founder in [`bootstrap`]. [`Cluster`]
+//! connects these components.
 
 mod admission;
 mod bootstrap;
@@ -16,20 +17,23 @@ mod discovery;
 mod disk_health;
 mod elections;
 mod failure_detector;
+mod fencing;
 mod fork_check;
 mod founding;
 mod generation;
 mod identity;
 mod isr_changes;
 mod join;
-mod lag;
 mod lease;
+mod lifecycle;
 mod links;
 mod liveness;
+mod local_node;
 mod metrics;
 mod node;
 mod recovery;
 mod registration;
+mod reporter;
 mod rules;
 mod secret;
 mod seeds;
@@ -38,11 +42,11 @@ mod status;
 mod voters;
 
 pub use bootstrap::{EmptyNode, Markers};
-pub use calls::{NodeAnswer, NodeCall, NodeRequest};
+pub use calls::{NodeAnswer, NodeCall, NodeRequest, RejectionKind};
 pub use elections::Survey;
+pub use fencing::{fence_of, record_fence};
 pub use fork_check::resolve_fork;
-pub use generation::Generation;
-pub use generation::{fence_of, record_fence};
+
 pub use identity::Identity;
 pub use identity::IdentityError;
 pub use join::JoinError;

@@ -1,7 +1,7 @@
 //! Connections to other nodes.
 //!
-//! Each node has up to four connections to each other one: for the consensus, whose messages must not wait for anything, for the controller's
-//! watch, for the failure detector, and for the rest. Followers that copy partitions have their own.
+//! Each node has up to four connections to each other node: for Raft, whose messages must not queue behind others, for
+//! the controller's watch, for the failure detector, and for all other requests. Replica fetchers have their own.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::ErrorKind;
@@ -20,29 +20,29 @@ use tokio::sync::Notify;
 
 use super::calls::{NodeAnswer, NodeCall, NodeRequest};
 use super::generation::Generation;
-use levada_broker_quorum::raft::{Member, PeerAnswer, PeerError, PeerRequest, Peers};
+use levada_broker_quorum::raft::{Member, PeerError, PeerRequest, Peers, RaftResponse};
 use levada_broker_quorum::{BoxFuture, ImageListener, MetadataImage};
 use levada_broker_replica::LinkError;
 
-/// How long another machine may take to refuse a connection.
-const REFUSAL: Duration = Duration::from_millis(250);
+/// How long to wait for a connection refused error from another machine.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// What a connection is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Lane {
     /// Heartbeats and votes.
     Consensus,
-    /// Signs of life for the controller, and leases.
+    /// The controller's liveness polls and leases.
     Watch,
-    /// Signs of life for every node.
+    /// The failure detector's liveness polls.
     FailureDetector,
-    /// Everything that may take longer.
+    /// All requests that may take longer.
     Requests,
 }
 
 impl Lane {
-    /// A node that answers nothing for so long has its connection closed, and the next request makes a new one.
-    fn patience(self) -> Duration {
+    /// The connection is closed after this long without a response, and the next request reconnects.
+    fn request_timeout(self) -> Duration {
         match self {
             Self::Consensus | Self::Watch | Self::FailureDetector => Duration::from_secs(2),
             Self::Requests => Duration::from_secs(30),
@@ -59,19 +59,19 @@ struct Inner {
     superseded: Notify,
     login: Mutex<Option<SaslCredentials>>,
     tls: Mutex<Option<Arc<ClientConfig>>>,
-    /// Where each node is, by the newest metadata.
+    /// The address of each node in the latest metadata.
     addresses: Mutex<BTreeMap<i32, String>>,
-    /// Where nodes have said that they are, since their last registration: see [`super::discovery`].
+    /// The addresses that nodes have announced since their last registration: see [`super::discovery`].
     announced: Mutex<BTreeMap<i32, String>>,
     open: Mutex<HashMap<(String, Lane), Arc<TcpTransport>>>,
 }
 
-/// See the module. Cheap to clone.
+/// The connections to other nodes. Cheap to clone.
 #[derive(Clone)]
 pub struct Links(Arc<Inner>);
 
 impl Links {
-    /// Links of a node, or of a tool. Without a login nodes listen only to callers on their own machine.
+    /// Creates the links of a node or a tool. Without credentials, only nodes on the same machine accept its requests.
     pub fn new(client_id: &str, login: Option<SaslCredentials>) -> Self {
         let inner = Inner {
             client_id: client_id.to_owned(),
@@ -87,7 +87,7 @@ impl Links {
         Self(Arc::new(inner))
     }
 
-    /// The cluster that this node belongs to.
+    /// Sets the cluster that this node belongs to.
     pub fn set_cluster(&self, id: &str, generation: &Generation) {
         *self.0.cluster.lock() = Some((id.to_owned(), generation.clone()));
     }
@@ -97,7 +97,7 @@ impl Links {
         self.0.cluster.lock().as_ref().map(|(_, generation)| generation.clone()).unwrap_or_default()
     }
 
-    /// What this node calls its cluster in calls to others.
+    /// The cluster name that this node sends to others.
     pub(super) fn cluster_name(&self) -> Option<String> {
         self.0.cluster.lock().as_ref().map(|(id, generation)| generation.name(id))
     }
@@ -118,36 +118,36 @@ impl Links {
         self.0.superseded.notified().await;
     }
 
-    /// How this node logs in from now on, on new connections.
-    pub fn set_login(&self, login: Option<SaslCredentials>) {
+    /// Sets the credentials for new connections, and closes the existing ones.
+    pub fn set_credentials(&self, login: Option<SaslCredentials>) {
         *self.0.login.lock() = login;
         self.0.open.lock().clear();
     }
 
-    /// Whether this node shows others who it is.
-    pub(super) fn has_login(&self) -> bool {
+    /// Whether this node authenticates to others.
+    pub(super) fn has_credentials(&self) -> bool {
         self.0.login.lock().is_some()
     }
 
-    /// How connections made from now on are encrypted, if nodes listen so.
+    /// Sets the TLS configuration for new connections.
     pub fn set_tls(&self, tls: Option<Arc<ClientConfig>>) {
         *self.0.tls.lock() = tls;
     }
 
-    /// Where a node is.
+    /// The address of a node.
     pub(super) fn address_of(&self, broker: i32) -> Option<String> {
         let announced = self.0.announced.lock().get(&broker).cloned();
         announced.or_else(|| self.0.addresses.lock().get(&broker).cloned())
     }
 
-    /// Where all known nodes are.
+    /// The addresses of all known nodes.
     pub(super) fn addresses(&self) -> BTreeMap<i32, String> {
         let mut addresses = self.0.addresses.lock().clone();
         addresses.extend(self.0.announced.lock().clone());
         addresses
     }
 
-    /// Reaches a node at `address` until it registers again.
+    /// Uses `address` for a node until it registers again.
     pub(super) fn redirect(&self, broker: i32, address: String) {
         self.0.announced.lock().insert(broker, address);
     }
@@ -158,12 +158,12 @@ impl Links {
         *self.0.addresses.lock() = image.brokers.values().filter_map(first).collect();
     }
 
-    /// Asks the node at `address`.
+    /// Sends a request to the node at `address`.
     pub async fn ask(&self, address: &str, request: NodeRequest, limit: Duration) -> Result<NodeAnswer, PeerError> {
-        self.ask_on(Lane::Requests, address, request, limit).await
+        self.call_on(Lane::Requests, address, request, limit).await
     }
 
-    pub(super) async fn ask_on(
+    pub(super) async fn call_on(
         &self,
         lane: Lane,
         address: &str,
@@ -175,8 +175,8 @@ impl Links {
         let request_data = serde_json::to_vec(&call).map_err(|error| failed(error.to_string()))?.into();
         let request = EnvelopeRequest { request_data, request_principal: None, client_host_address: Bytes::new() };
         let transport = self.transport(address, lane);
-        let answer = match timeout(limit, transport.call(request.into())).await {
-            Ok(Ok(ResponseKind::Envelope(answer))) => answer,
+        let reply = match timeout(limit, transport.call(request.into())).await {
+            Ok(Ok(ResponseKind::Envelope(reply))) => reply,
             Ok(Ok(_)) => return Err(failed("it sent an unexpected response".to_owned())),
             Ok(Err(error)) => {
                 self.close(address, lane, &transport);
@@ -184,30 +184,30 @@ impl Links {
             }
             Err(_) => return Err(failed(format!("no response within {} ms", limit.as_millis()))),
         };
-        if let Some(code) = ErrorCode::from_code(answer.error_code).filter(|code| *code != ErrorCode::None) {
+        if let Some(code) = ErrorCode::from_code(reply.error_code).filter(|code| *code != ErrorCode::None) {
             return Err(failed(code.message().to_owned()));
         }
-        let response = serde_json::from_slice(&answer.response_data.unwrap_or_default());
+        let response = NodeAnswer::decode(&reply.response_data.unwrap_or_default());
         if matches!(response, Ok(NodeAnswer::Superseded)) {
             self.set_superseded();
         }
         response.map_err(|error| failed(error.to_string()))
     }
 
-    /// Tells whoever listens at the address of a node, and does not know the join secret, which cluster misses that node.
+    /// Sends the cluster id without authentication, so that it also reaches a node that has lost the join secret.
     pub(super) async fn introduce(&self, address: &str) {
-        let stranger = Self::new("levada-node", None);
-        stranger.0.cluster.lock().clone_from(&self.0.cluster.lock());
-        stranger.set_tls(self.0.tls.lock().clone());
-        // The answer says nothing new.
-        let _ = stranger.ask(address, NodeRequest::Nodes, Duration::from_secs(2)).await;
+        let anonymous = Self::new("levada-node", None);
+        anonymous.0.cluster.lock().clone_from(&self.0.cluster.lock());
+        anonymous.set_tls(self.0.tls.lock().clone());
+        // The response is of no interest.
+        let _ = anonymous.ask(address, NodeRequest::Nodes, Duration::from_secs(2)).await;
     }
 
-    fn options(&self, patience: Duration) -> TcpOptions {
+    fn options(&self, request_timeout: Duration) -> TcpOptions {
         TcpOptions {
             client_id: self.0.client_id.clone(),
             connect_timeout: Duration::from_secs(1),
-            request_timeout: patience,
+            request_timeout,
             reconnect_backoff: Duration::from_millis(20),
             login: self.0.login.lock().clone(),
             tls: self.0.tls.lock().clone(),
@@ -218,12 +218,12 @@ impl Links {
         let mut open = self.0.open.lock();
         let made = || {
             let runtime = tokio::runtime::Handle::current();
-            Arc::new(TcpTransport::new(&runtime, address.to_owned(), self.options(lane.patience())))
+            Arc::new(TcpTransport::new(&runtime, address.to_owned(), self.options(lane.request_timeout())))
         };
         open.entry((address.to_owned(), lane)).or_insert_with(made).clone()
     }
 
-    /// The next request connects anew, and at once.
+    /// Drops a broken connection, so that the next request reconnects without a backoff.
     fn close(&self, address: &str, lane: Lane, broken: &Arc<TcpTransport>) {
         let mut open = self.0.open.lock();
         let key = (address.to_owned(), lane);
@@ -232,7 +232,7 @@ impl Links {
         }
     }
 
-    /// A connection of the caller's own to a node.
+    /// Opens a dedicated connection to a node.
     pub(super) fn connect(&self, broker: i32) -> Result<Arc<dyn Transport>, LinkError> {
         let cause = || "it is not in the metadata".to_owned();
         let address = self.address_of(broker).ok_or_else(|| LinkError { broker, cause: cause() })?;
@@ -241,15 +241,15 @@ impl Links {
     }
 }
 
-/// Whether the machine at `address` says that nobody listens there.
-pub(super) async fn is_refused(address: &str) -> bool {
-    let connected = timeout(REFUSAL, TcpStream::connect(address)).await;
+/// Whether connecting to `address` fails with connection refused.
+pub(super) async fn is_port_closed(address: &str) -> bool {
+    let connected = timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await;
     matches!(connected, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
 }
 
 fn cause(error: &TransportError) -> String {
     match error {
-        // The address stands in the error around it.
+        // The enclosing error already names the address.
         TransportError::Connection { cause, .. } => cause.clone(),
         other => other.to_string(),
     }
@@ -271,9 +271,9 @@ impl Peers for Links {
         to: &Member,
         request: PeerRequest,
         limit: Duration,
-    ) -> BoxFuture<'static, Result<PeerAnswer, PeerError>> {
+    ) -> BoxFuture<'static, Result<RaftResponse, PeerError>> {
         let links = self.clone();
-        // A node that has moved is where it registered last.
+        // If the node has moved, its latest registration has the right address.
         let address = self.address_of(to.broker_id).unwrap_or_else(|| to.address.clone());
         let lane = match request {
             PeerRequest::Append(_) | PeerRequest::Vote(_) => Lane::Consensus,
@@ -281,8 +281,8 @@ impl Peers for Links {
         };
         let to = to.id;
         Box::pin(async move {
-            match links.ask_on(lane, &address, NodeRequest::Consensus { to, request }, limit).await? {
-                NodeAnswer::Consensus(answer) => Ok(answer),
+            match links.call_on(lane, &address, NodeRequest::Consensus { to, request }, limit).await? {
+                NodeAnswer::Consensus(reply) => Ok(reply),
                 NodeAnswer::Refused { reason, .. } => Err(PeerError { address, cause: reason }),
                 _ => Err(PeerError { address, cause: "it sent an unexpected response".to_owned() }),
             }

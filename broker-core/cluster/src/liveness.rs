@@ -1,4 +1,4 @@
-//! Which nodes are there, as the controller sees them.
+//! The controller's view of which nodes are alive.
 
 use std::collections::BTreeMap;
 
@@ -7,55 +7,55 @@ use levada_env::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// A node that is silent for so long is taken for gone.
-pub(super) const SILENCE: Duration = Duration::from_millis(1500);
+/// A node that does not respond for this long is considered offline.
+pub(super) const SESSION_TIMEOUT: Duration = Duration::from_millis(1500);
 
 #[derive(Debug, Clone, Copy)]
-struct Sign {
+struct Signal {
     heard: Option<Instant>,
-    /// Nobody listens at its address any more.
+    /// The node's port was found closed.
     closed: bool,
 }
 
-/// Signs of life of the other nodes.
+/// The latest liveness signal of each other node.
 #[derive(Debug, Default)]
 pub(super) struct Liveness {
-    signs: Mutex<BTreeMap<i32, Sign>>,
-    /// Woken when a node is found to be gone.
+    signals: Mutex<BTreeMap<i32, Signal>>,
+    /// Notified when a node's port is found closed.
     pub changed: Notify,
 }
 
 impl Liveness {
-    /// The node has answered.
+    /// Records a response from the node.
     pub(super) fn heard(&self, broker: i32, now: Instant) {
-        self.signs.lock().insert(broker, Sign { heard: Some(now), closed: false });
+        self.signals.lock().insert(broker, Signal { heard: Some(now), closed: false });
     }
 
-    /// The node's machine says that nobody listens there.
+    /// Records that the node's port is closed.
     pub(super) fn closed(&self, broker: i32) {
-        let mut signs = self.signs.lock();
-        let sign = signs.entry(broker).or_insert(Sign { heard: None, closed: false });
-        if !std::mem::replace(&mut sign.closed, true) {
+        let mut signals = self.signals.lock();
+        let signal = signals.entry(broker).or_insert(Signal { heard: None, closed: false });
+        if !std::mem::replace(&mut signal.closed, true) {
             self.changed.notify_one();
         }
     }
 
-    /// Forgets everything: this node did not look for a while, and must not take that for silence of the others.
+    /// Clears all state. A period in which this node was not monitoring must not count against the others.
     pub(super) fn forget(&self) {
-        self.signs.lock().clear();
+        self.signals.lock().clear();
     }
 
-    /// Whether the node's last answer is at most `within` old, and its port has not been found closed since.
-    pub(super) fn has_answered(&self, broker: i32, within: Duration, now: Instant) -> bool {
-        let heard = self.signs.lock().get(&broker).filter(|sign| !sign.closed).and_then(|sign| sign.heard);
+    /// Whether the node's last response is at most `within` old, and its port has not been found closed since.
+    pub(super) fn has_responded(&self, broker: i32, within: Duration, now: Instant) -> bool {
+        let heard = self.signals.lock().get(&broker).filter(|signal| !signal.closed).and_then(|signal| signal.heard);
         heard.is_some_and(|heard| now.saturating_duration_since(heard) <= within)
     }
 
-    /// Whether the node is gone. `since` is when this node began to watch.
+    /// Whether the node is offline. `since` is when this node started monitoring.
     pub(super) fn is_gone(&self, broker: i32, since: Instant, now: Instant) -> bool {
-        let sign = self.signs.lock().get(&broker).copied();
-        let heard = sign.and_then(|sign| sign.heard).map_or(since, |heard| heard.max(since));
-        sign.is_some_and(|sign| sign.closed) || now.saturating_duration_since(heard) > SILENCE
+        let signal = self.signals.lock().get(&broker).copied();
+        let heard = signal.and_then(|signal| signal.heard).map_or(since, |heard| heard.max(since));
+        signal.is_some_and(|signal| signal.closed) || now.saturating_duration_since(heard) > SESSION_TIMEOUT
     }
 }
 
@@ -71,8 +71,8 @@ mod tests {
         liveness.closed(1);
         assert!(liveness.is_gone(1, start, start));
         liveness.heard(1, start);
-        assert!(!liveness.is_gone(1, start, start + SILENCE));
-        let later = start + SILENCE + Duration::from_millis(1);
+        assert!(!liveness.is_gone(1, start, start + SESSION_TIMEOUT));
+        let later = start + SESSION_TIMEOUT + Duration::from_millis(1);
         assert!(liveness.is_gone(1, start, later));
         assert!(!liveness.is_gone(1, later, later), "who has just begun to watch has heard nobody yet");
     }

@@ -1,14 +1,15 @@
-//! The health of the cluster in numbers, as one node sees it. Each has the meaning of the Kafka metric that its documentation names.
+//! Cluster health metrics, as one node sees them. Each has the meaning of the Kafka metric that its documentation
+//! names.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use tokio::sync::watch;
-
-use super::node::Cluster;
+use super::lifecycle::Lifecycle;
+use super::local_node::LocalNode;
+use super::reporter::StatusReporter;
 use super::status::QuorumMember;
 use levada_broker_quorum::cluster::TopicRules;
-use levada_broker_quorum::{BrokerState, ImageListener, MetadataImage, MetadataQuorum, TopicImage};
+use levada_broker_quorum::{BrokerState, ImageListener, MetadataImage, MetadataQuorum};
 
 /// Replication and the metadata quorum, as one node sees them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -46,22 +47,16 @@ pub struct ClusterMetrics {
 /// Counts the changes of the partitions that one node leads.
 pub(super) struct ChangeCounters {
     me: i32,
-    /// The metadata that a start replays is not counted.
-    has_caught_up: watch::Receiver<bool>,
+    /// Changes that are replayed before the node has caught up are not counted.
+    lifecycle: Arc<Lifecycle>,
     isr_shrinks: AtomicU64,
     isr_expands: AtomicU64,
     unclean_elections: AtomicU64,
 }
 
-impl ChangeCounters {
-    pub(super) fn new(me: i32, has_caught_up: watch::Receiver<bool>) -> Arc<Self> {
-        Arc::new(Self { me, has_caught_up, isr_shrinks: 0.into(), isr_expands: 0.into(), unclean_elections: 0.into() })
-    }
-}
-
 impl ImageListener for ChangeCounters {
     fn on_image(&self, old: &MetadataImage, new: &Arc<MetadataImage>) {
-        if !new.is_cluster() || !*self.has_caught_up.borrow() {
+        if !new.is_cluster() || !self.lifecycle.has_caught_up() {
             return;
         }
         let count = |counter: &AtomicU64, has_happened: bool| counter.fetch_add(has_happened.into(), Ordering::Relaxed);
@@ -76,16 +71,15 @@ impl ImageListener for ChangeCounters {
     }
 }
 
-impl Cluster {
-    /// The effective `min.insync.replicas` of a topic.
-    pub fn min_insync_replicas(&self, image: &MetadataImage, topic: &TopicImage) -> usize {
-        self.rules.min_insync_replicas(image, topic)
+impl ChangeCounters {
+    pub(super) fn new(me: i32, lifecycle: Arc<Lifecycle>) -> Arc<Self> {
+        Arc::new(Self { me, lifecycle, isr_shrinks: 0.into(), isr_expands: 0.into(), unclean_elections: 0.into() })
     }
 
     /// The current values.
-    pub fn metrics(&self) -> ClusterMetrics {
-        let (image, view, me) = (self.quorum.image(), self.quorum_view(), self.config.node_id);
-        let (quorum_role, quorum_end_offset) = match self.quorum.raft().map(|raft| raft.local_state()) {
+    pub(super) fn metrics(&self, node: &LocalNode, reporter: &StatusReporter) -> ClusterMetrics {
+        let (image, view, me) = (node.quorum.image(), reporter.quorum_view(), node.id());
+        let (quorum_role, quorum_end_offset) = match node.quorum.raft().map(|raft| raft.local_state()) {
             Some((role, last_index)) => (role, last_index.map_or(0, |index| index as i64 + 1)),
             None => ("leader", view.high_watermark),
         };
@@ -95,19 +89,19 @@ impl Cluster {
             quorum_epoch: view.epoch,
             quorum_high_watermark: view.high_watermark,
             quorum_end_offset,
-            is_active_controller: view.leader == me && self.quorum_problem().is_none(),
+            is_active_controller: view.leader == me && reporter.quorum_problem().is_none(),
             fenced_brokers: image.brokers.values().filter(|broker| broker.state == BrokerState::Fenced).count(),
             voters: view.members.into_iter().filter(|member| member.votes).collect(),
-            isr_shrinks: self.counters.isr_shrinks.load(Ordering::Relaxed),
-            isr_expands: self.counters.isr_expands.load(Ordering::Relaxed),
-            unclean_elections: self.counters.unclean_elections.load(Ordering::Relaxed),
+            isr_shrinks: self.isr_shrinks.load(Ordering::Relaxed),
+            isr_expands: self.isr_expands.load(Ordering::Relaxed),
+            unclean_elections: self.unclean_elections.load(Ordering::Relaxed),
             ..ClusterMetrics::default()
         };
         for topic in image.topics() {
             for partition in &topic.partitions {
                 metrics.offline_partitions += usize::from(partition.leader == -1);
                 if partition.leader == me && partition.isr.len() + partition.adding.len() < partition.replicas.len() {
-                    let min_insync = partition.min_insync(self.rules.min_insync_replicas(&image, topic));
+                    let min_insync = partition.min_insync(node.rules.min_insync_replicas(&image, topic));
                     metrics.under_replicated_partitions += 1;
                     metrics.under_min_isr_partitions += usize::from(partition.isr.len() < min_insync);
                 }

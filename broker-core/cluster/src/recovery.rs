@@ -15,11 +15,11 @@ use rustls::ClientConfig;
 use serde::Serialize;
 use tokio::task::JoinSet;
 
-use super::calls::{NodeAnswer, NodeRequest};
-use super::generation::{FormerNodes, lift_fence};
+use super::calls::{NodeAnswer, NodeRequest, RejectionKind};
+use super::fencing::lift_fence;
+use super::generation::FormerNodes;
 use super::identity::{Identity, IdentityError};
 use super::links::Links;
-use super::node::OTHER_RELEASE;
 use super::secret::{JoinSecret, node_credentials};
 use levada_broker_log::{LogManager, LogManagerOptions, OpenError, PartitionLog, RAFT_DIR, TopicPartition};
 use levada_broker_quorum::cluster::take_over_all;
@@ -99,7 +99,7 @@ pub struct PartitionAtRisk {
     pub topic: String,
     /// Its number.
     pub partition: i32,
-    /// Why.
+    /// Why it is at risk.
     pub risk: Risk,
     /// Where the node's log ends.
     pub log_end_offset: i64,
@@ -277,9 +277,7 @@ async fn check_node(links: Links, address: String, lacks_tls: bool) -> Result<Op
     match response {
         Ok(NodeAnswer::CommittedHistory(theirs)) if theirs.has_quorum => Err(RecoveryError::HasQuorum(address)),
         Ok(NodeAnswer::Superseded) => Err(RecoveryError::AlreadyRecovered(address)),
-        Ok(NodeAnswer::Refused { reason, .. }) if reason.contains(OTHER_RELEASE) => {
-            Err(RecoveryError::OtherRelease(address))
-        }
+        Ok(NodeAnswer::Refused { kind: RejectionKind::OtherRelease, .. }) => Err(RecoveryError::OtherRelease(address)),
         Ok(_) => Ok(None),
         Err(_) => {
             let listens = matches!(timeout(TIMEOUT, TcpStream::connect(&address)).await, Ok(Ok(_)));

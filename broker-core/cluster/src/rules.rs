@@ -1,4 +1,4 @@
-//! What topics want of the controller, by their configuration.
+//! The topic settings that the controller's decisions depend on.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use levada_broker_config::{BrokerConfig, ConfigLayers, TopicConfig};
 use levada_broker_quorum::cluster::TopicRules;
 use levada_broker_quorum::{ConfigResource, MetadataImage, TopicImage, topic_config};
 
-/// The rules of the topics' own configurations over the broker's.
+/// Reads [`TopicRules`] from each topic's configuration, with the broker's as the default.
 #[derive(Debug, Clone)]
 pub struct ConfiguredRules(pub Arc<BrokerConfig>);
 
@@ -17,10 +17,10 @@ impl ConfiguredRules {
         topic_config(&self.0, image, &overrides)
     }
 
-    fn with_layers<T>(&self, image: &MetadataImage, look: impl FnOnce(&ConfigLayers<'_>) -> T) -> T {
+    fn with_layers<T>(&self, image: &MetadataImage, read: impl FnOnce(&ConfigLayers<'_>) -> T) -> T {
         let nothing = BTreeMap::new();
         let dynamic = |resource| image.config(&resource).map_or(&nothing, |values| &**values);
-        look(&ConfigLayers {
+        read(&ConfigLayers {
             broker: &self.0,
             dynamic_broker: dynamic(ConfigResource::Broker(Some(self.0.node_id))),
             dynamic_default: dynamic(ConfigResource::Broker(None)),
@@ -48,7 +48,7 @@ impl TopicRules for ConfiguredRules {
     }
 
     fn stays_in_place(&self, topic: &TopicImage) -> bool {
-        // All connectors would move with them.
+        // Moving the worker's topics would move all connectors.
         self.0.worker_topics.contains(&*topic.name)
     }
 }

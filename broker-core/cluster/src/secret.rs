@@ -22,7 +22,7 @@ const FILE: &str = "join-secret";
 /// The secret is a super user's password on every listener.
 const MIN_LENGTH: usize = 16;
 
-/// As many as Kafka asks for at least. The secret is random, so that more would not make it safer.
+/// Kafka's minimum. The secret is random, so more iterations would not make it safer.
 const ITERATIONS: NonZeroU32 = NonZeroU32::MIN.saturating_add(4095);
 
 /// Why the join secret cannot be used.
@@ -44,7 +44,7 @@ struct Known {
     credential: ScramCredential,
 }
 
-/// See the module.
+/// The current join secret, and the secondary one during a rotation.
 pub struct JoinSecret {
     env: Env,
     path: PathBuf,

@@ -11,12 +11,12 @@ use levada_broker_config::BrokerConfig;
 /// Longest wait for a name server, or for a connection.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the list stands for at one moment.
+/// The resolved list at one moment.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Seeds {
     /// The entries, and the IP addresses of those that name several nodes.
     pub addresses: BTreeSet<String>,
-    /// How many nodes that is. A name without an address counts as one.
+    /// The number of nodes. A name that does not resolve counts as one.
     pub nodes: usize,
 }
 
@@ -32,7 +32,7 @@ pub fn malformed_seed(config: &BrokerConfig) -> Option<&str> {
 }
 
 impl Seeds {
-    /// Looks the names up.
+    /// Resolves the names.
     pub(super) async fn resolve(config: &BrokerConfig) -> Self {
         let lookups: Vec<_> = entries(config).map(|entry| (entry, lookup(entry))).collect();
         let mut resolved = Vec::new();

@@ -1,8 +1,8 @@
 //! Keeps a node that lost its data, and was started without `--join`, from taking writes that belong in its cluster.
 //!
-//! Such a node looks like a new one until the controller calls it. So a node that finds no data holds back its clients' writes for a moment.
-//! After a call it refuses writes and stops. A marker file puts the next start under guard too: a service manager restarts the node, and
-//! its directory is no longer empty then.
+//! Such a node looks like a new one until the controller calls it. So a node that finds no data delays its clients'
+//! writes for a moment. After such a call it rejects writes and stops. A marker file also guards the next start,
+//! because a service manager restarts the node and its directory is then no longer empty.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,7 +30,8 @@ pub(super) struct StartupGuard {
 }
 
 impl StartupGuard {
-    /// `is_new` says that this start found no data. A new node that only its own machine can reach (`is_local`) does not wait.
+    /// `is_new` means that this start found no data. A new node that only its own machine can reach (`is_local`) does
+    /// not wait.
     pub(super) fn new(env: &Env, log_dir: &Path, is_new: bool, is_local: bool) -> Self {
         let marker = log_dir.join(MARKER);
         let is_marked = env.disk.exists(&marker);
@@ -54,7 +55,7 @@ impl StartupGuard {
         }
     }
 
-    /// Waits for the end of the hold; false if another cluster has claimed this node.
+    /// Waits until the delay is over. Returns false if another cluster has claimed this node.
     pub(super) async fn passed(&self) -> bool {
         let Some(until) = self.until else { return true };
         if self.env.clock.now() < until && !self.is_claimed.load(Ordering::Acquire) {
@@ -63,7 +64,7 @@ impl StartupGuard {
         let passed = !self.is_claimed.load(Ordering::Acquire);
         if passed && self.is_marked.load(Ordering::Acquire) {
             self.is_marked.store(false, Ordering::Release);
-            // A marker that stays only costs the next start another wait.
+            // If the marker cannot be removed, the next start only waits again.
             let _ = self.env.disk.remove_file(&self.marker);
         }
         passed
@@ -78,7 +79,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_claim_refuses_waiting_writes_and_outlasts_a_restart() {
+    async fn a_claim_rejects_waiting_writes_and_survives_a_restart() {
         let (env, dir) = (SimEnv::new(1).env(), Path::new("/data"));
         env.disk.create_dir_all(dir).unwrap();
         for is_new in [true, false] {

@@ -2,27 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use levada_env::time::Duration;
 use serde::{Deserialize, Serialize};
 
-use super::node::Cluster;
 use levada_broker_config::listeners::Endpoint;
-use levada_broker_quorum::cluster::TopicRules;
 use levada_broker_quorum::raft::MemberState;
-use levada_broker_quorum::{BrokerState, MetadataImage, MetadataQuorum, PartitionImage};
-
-/// Partitions that are named one by one.
-const NAMED: usize = 50;
-
-/// A node whose lease has lapsed for so long has no quorum. An election takes far less.
-const QUORUM_LOST: Duration = Duration::from_secs(4);
+use levada_broker_quorum::{BrokerState, MetadataImage, PartitionImage};
 
 /// What `levada cluster` shows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterStatus {
     /// Its id.
     pub cluster_id: String,
-    /// The node that decides; `None` while there is none.
+    /// The controller, or `None` while there is none.
     pub controller: Option<i32>,
     /// All nodes.
     pub nodes: Vec<NodeStatus>,
@@ -30,9 +21,9 @@ pub struct ClusterStatus {
     pub partitions: usize,
     /// How many of them are moving or getting more replicas.
     pub moving: usize,
-    /// Partitions that lack something, the worst first; not all where there are many.
+    /// Offline and under-replicated partitions, the worst first. The list is truncated if there are many.
     pub lacking: Vec<PartitionStatus>,
-    /// How many lack something.
+    /// The total number of such partitions.
     pub lacking_in_all: usize,
     /// What the operator should know or do, in sentences.
     pub advice: Vec<String>,
@@ -59,18 +50,18 @@ pub struct NodeStatus {
     pub replicas: usize,
     /// Those of them that are in sync.
     pub in_sync: usize,
-    /// Changes of the metadata that it lacks, as far as the controller knows.
+    /// How many metadata log entries it lags, as far as the controller knows.
     pub metadata_lag: Option<u64>,
 }
 
-/// A partition that lacks something.
+/// An offline or under-replicated partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionStatus {
     /// Its topic.
     pub topic: String,
     /// Its number.
     pub partition: i32,
-    /// Its leader; `None` when nobody may lead.
+    /// Its leader, or `None` if no replica is eligible.
     pub leader: Option<i32>,
     /// Nodes that hold it.
     pub replicas: Vec<i32>,
@@ -78,21 +69,21 @@ pub struct PartitionStatus {
     pub in_sync: Vec<i32>,
     /// `no leader`, `refuses acks=all` or `copies missing`.
     pub lack: String,
-    /// Records that each replica outside of the in-sync set lacks, by node. Nodes that do not answer are left out.
+    /// The lag in records of each replica outside the ISR, by node. Nodes that do not respond are omitted.
     #[serde(default)]
     pub lag: BTreeMap<i32, i64>,
 }
 
-/// The quorum of the metadata, in Kafka's terms.
+/// The metadata quorum, in Kafka's terms.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumView {
     /// The node that leads; -1 while there is none.
     pub leader: i32,
     /// Its epoch.
     pub epoch: i32,
-    /// Exclusive: what is committed of the consensus' log.
+    /// The committed end offset of the Raft log (exclusive).
     pub high_watermark: i64,
-    /// Who votes, and who only copies.
+    /// The voters and observers.
     pub members: Vec<QuorumMember>,
 }
 
@@ -103,91 +94,11 @@ pub struct QuorumMember {
     pub broker_id: i32,
     /// Whether it votes.
     pub votes: bool,
-    /// Exclusive: how far it has the consensus' log; -1 where this node does not know.
+    /// The end offset of its Raft log (exclusive), or -1 if this node does not know it.
     pub log_end_offset: i64,
 }
 
-impl Cluster {
-    /// The quorum as this node knows it.
-    pub fn quorum_view(&self) -> QuorumView {
-        let Some(raft) = self.quorum.raft() else {
-            let (leader, end) = (self.config.node_id, self.quorum.image().offset);
-            let alone = QuorumMember { broker_id: leader, votes: true, log_end_offset: end };
-            return QuorumView { leader, epoch: 0, high_watermark: end, members: vec![alone] };
-        };
-        let exclusive = |index: Option<u64>| index.and_then(|index| i64::try_from(index + 1).ok()).unwrap_or(-1);
-        let member = |state: &MemberState| QuorumMember {
-            broker_id: state.member.broker_id,
-            votes: state.votes,
-            log_end_offset: exclusive(state.last_entry),
-        };
-        // After a replacement the node's former disk is a member for a moment longer.
-        let members = raft.members();
-        let is_replaced = |old: &MemberState| {
-            !old.votes && members.iter().any(|new| new.member.broker_id == old.member.broker_id && new.id > old.id)
-        };
-        QuorumView {
-            leader: raft.leader().map_or(-1, |(_, member)| member.broker_id),
-            epoch: i32::try_from(raft.term()).unwrap_or(i32::MAX),
-            high_watermark: exclusive(raft.last_applied()),
-            members: members.iter().filter(|state| !is_replaced(state)).map(member).collect(),
-        }
-    }
-
-    /// What to tell the operator while no controller with a majority is in contact with this node.
-    pub fn quorum_problem(&self) -> Option<String> {
-        let lapsed_for = self.lease.lapsed_for(self.env.clock.now());
-        (self.quorum.raft().is_some() && lapsed_for >= QUORUM_LOST).then(|| {
-            format!(
-                "Node {} has had no contact with a controller for {} s: writes to replicated topics may fail, and what it knows of partitions may be \
-                 outdated. Start more than half of the voters, or restore the network between them. If they are permanently lost, see \
-                 `levada cluster recover --help`.",
-                self.config.node_id,
-                lapsed_for.as_secs()
-            )
-        })
-    }
-
-    /// The cluster as this node knows it.
-    pub fn status(&self) -> ClusterStatus {
-        let (image, members, controller) = match self.quorum.raft() {
-            Some(raft) => (raft.committed_image(), raft.members(), raft.leader().map(|(_, member)| member.broker_id)),
-            None => (self.quorum.image(), Vec::new(), Some(self.config.node_id)),
-        };
-        let quorum_problem = self.quorum_problem();
-        let mut status = describe(&image, &members, controller.filter(|_| quorum_problem.is_none()));
-        if quorum_problem.is_some() {
-            // Nobody can record in the metadata that a node is gone.
-            let is_silent = |node: &&mut NodeStatus| node.id != self.config.node_id && !self.was_just_there(node.id);
-            status.nodes.iter_mut().filter(is_silent).for_each(|node| "away".clone_into(&mut node.state));
-        }
-        let mut lacking = Vec::new();
-        for topic in image.topics() {
-            let min_insync = self.rules.min_insync_replicas(&image, topic);
-            for (partition, index) in topic.partitions.iter().zip(0..) {
-                lacking.extend(lack(partition, min_insync).map(|(rank, lack)| {
-                    let state = PartitionStatus {
-                        topic: topic.name.to_string(),
-                        partition: index,
-                        leader: Some(partition.leader).filter(|leader| *leader != -1),
-                        replicas: partition.replicas.clone(),
-                        in_sync: partition.isr.clone(),
-                        lack: lack.to_owned(),
-                        lag: BTreeMap::new(),
-                    };
-                    (rank, state)
-                }));
-            }
-        }
-        lacking.sort_by_key(|(rank, _)| *rank);
-        status.lacking_in_all = lacking.len();
-        status.lacking = lacking.into_iter().take(NAMED).map(|(_, partition)| partition).collect();
-        status.advice = quorum_problem.map_or_else(|| advice(&status), |problem| vec![problem]);
-        status
-    }
-}
-
-fn lack(partition: &PartitionImage, min_insync: usize) -> Option<(u8, &'static str)> {
+pub(super) fn lack(partition: &PartitionImage, min_insync: usize) -> Option<(u8, &'static str)> {
     let wanted = partition.replicas.len() - partition.adding.len().min(partition.replicas.len());
     if partition.leader == -1 {
         Some((0, "no leader"))
@@ -198,7 +109,7 @@ fn lack(partition: &PartitionImage, min_insync: usize) -> Option<(u8, &'static s
     }
 }
 
-fn describe(image: &MetadataImage, members: &[MemberState], controller: Option<i32>) -> ClusterStatus {
+pub(super) fn describe(image: &MetadataImage, members: &[MemberState], controller: Option<i32>) -> ClusterStatus {
     let last = members.iter().filter_map(|member| member.last_entry).max();
     // The newest member of a broker is the one that counts.
     let member_of: BTreeMap<i32, &MemberState> =
@@ -246,7 +157,7 @@ fn describe(image: &MetadataImage, members: &[MemberState], controller: Option<i
     }
 }
 
-fn advice(status: &ClusterStatus) -> Vec<String> {
+pub(super) fn advice(status: &ClusterStatus) -> Vec<String> {
     let mut advice = Vec::new();
     let voters: Vec<&NodeStatus> = status.nodes.iter().filter(|node| node.role != "observer").collect();
     if status.controller.is_none() {
@@ -316,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_that_lacks_most_comes_first() {
+    fn ranks_partitions_by_severity() {
         let partition = |leader, isr: &[i32]| PartitionImage {
             replicas: vec![1, 2, 3],
             isr: isr.to_vec(),

@@ -1,4 +1,5 @@
-//! Which members vote on the metadata: one of two nodes, three of three or four, five of more.
+//! Chooses the voters of the metadata quorum. A cluster of one or two nodes has one voter, one of three or four has
+//! three, and a larger one has five.
 //!
 //! Two voters would be worse than one: the loss of either stops both.
 
@@ -7,8 +8,8 @@ use std::collections::BTreeSet;
 use levada_broker_quorum::raft::{MemberState, NodeId};
 use levada_broker_quorum::{BrokerState, MetadataImage};
 
-/// A voter may lack so many entries when it begins to vote.
-const BEHIND: u64 = 100;
+/// The maximum lag, in entries, of a member that becomes a voter.
+const MAX_LAG: u64 = 100;
 
 /// Numbers of voters, the largest first.
 const SIZES: [usize; 3] = [5, 3, 1];
@@ -16,9 +17,9 @@ const SIZES: [usize; 3] = [5, 3, 1];
 /// A change of the members.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum MemberChange {
-    /// These vote from now on.
+    /// The new set of voters.
     Voters(BTreeSet<NodeId>),
-    /// These are gone for good.
+    /// Members that will not return.
     Remove(BTreeSet<NodeId>),
 }
 
@@ -27,7 +28,8 @@ pub(super) fn voters_of(nodes: usize) -> usize {
     SIZES.into_iter().find(|size| *size <= nodes).unwrap_or(1)
 }
 
-/// The next change, if there is to be one. `leader` is the member that asks; `is_lost` says of a broker that it is away for long.
+/// The next membership change, if one is needed. `leader` is the calling member, and `is_lost` returns whether a broker
+/// has been offline for a long time.
 pub(super) fn next_change(
     members: &[MemberState],
     image: &MetadataImage,
@@ -46,9 +48,9 @@ pub(super) fn next_change(
     let is_able = |member: &MemberState| {
         let broker = image.brokers.get(&member.member.broker_id);
         broker.is_some_and(|broker| broker.state == BrokerState::Active)
-            && member.last_entry.is_some_and(|entry| entry + BEHIND >= last)
+            && member.last_entry.is_some_and(|entry| entry + MAX_LAG >= last)
     };
-    // The leader first, then who votes already and is there, then newcomers, then voters that are away for long.
+    // The order is: the leader, current voters, caught-up observers, and voters that have been offline for a long time.
     let rank = |member: &&MemberState| {
         let is_lost = is_lost(member.member.broker_id);
         match (member.id == leader, member.votes && !is_lost, is_able(member)) {
@@ -63,7 +65,7 @@ pub(super) fn next_change(
     let now: BTreeSet<NodeId> = members.iter().filter(|member| member.votes).map(|member| member.id).collect();
     let most = voters_of(present.len());
     let wanted = voters_of(most.min(ranked.len()));
-    // Fewer than now only where there are fewer nodes: otherwise somebody who is to vote has not caught up yet.
+    // Reduce the number of voters only if there are fewer nodes. Otherwise a future voter has not caught up yet.
     if wanted >= now.len().min(most) {
         let voters: BTreeSet<NodeId> = ranked.into_iter().take(wanted).map(|(_, id)| id).collect();
         if voters != now {
@@ -107,7 +109,7 @@ mod tests {
     const ACTIVE: BrokerState = BrokerState::Active;
 
     #[test]
-    fn one_of_two_votes_and_all_of_three() {
+    fn two_nodes_have_one_voter_and_three_have_three() {
         let two = [member(1, 1, true), member(7, 2, false)];
         assert_eq!(next_change(&two, &image(&[(1, ACTIVE), (2, ACTIVE)]), 1, |_| false), None);
         let three = [member(1, 1, true), member(7, 2, false), member(9, 3, false)];
@@ -119,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_that_is_away_keeps_its_vote_until_somebody_can_replace_it_for_long() {
+    fn replaces_a_voter_only_after_a_long_outage_and_if_an_observer_exists() {
         let fenced = image(&[(1, ACTIVE), (2, ACTIVE), (3, BrokerState::Fenced), (4, ACTIVE)]);
         let three = [member(1, 1, true), member(7, 2, true), member(9, 3, true)];
         assert_eq!(next_change(&three, &fenced, 1, |id| id == 3), None);
@@ -141,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn who_lost_its_disk_votes_anew_and_its_former_self_goes() {
+    fn replaced_disk_becomes_a_voter_and_its_old_member_is_removed() {
         let all = image(&[(1, ACTIVE), (2, ACTIVE), (3, ACTIVE)]);
         let mut members = [member(1, 1, true), member(7, 2, true), member(9, 3, true), member(20, 3, false)];
         members[3].last_entry = None;

@@ -1,27 +1,27 @@
-//! Permissions as the metadata has them. What they mean is decided in `security`.
+//! ACLs as stored in the metadata. The security crate evaluates them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// One permission: Kafka's ACL binding, with the numbers of Kafka's ACL APIs.
+/// Kafka's ACL binding, with the numeric codes of Kafka's ACL APIs.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AclBinding {
     /// Type of the resource, such as 2 for topics.
     pub resource_type: i8,
-    /// Its name, `*` for all, or the beginning of names.
+    /// The resource name, a prefix, or `*` for all resources.
     pub resource_name: String,
-    /// Whether the name is the beginning of names, not a whole one.
+    /// Whether the name is a prefix.
     pub is_prefix: bool,
-    /// Whom it is about, as `User:alice`.
+    /// The principal, such as `User:alice`.
     pub principal: String,
-    /// Where they call from: an address, or `*`.
+    /// The client's address, or `*`.
     pub host: String,
-    /// What they do.
+    /// The operation.
     pub operation: i8,
-    /// Whether they may (3) or may not (2).
+    /// Allow (3) or deny (2).
     pub permission: i8,
 }
 
-/// The permissions about resources of one type, by name.
+/// The ACLs for resources of one type, by name.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct ByName {
     literal: BTreeMap<String, BTreeSet<AclBinding>>,
@@ -34,19 +34,18 @@ impl ByName {
     }
 }
 
-/// All permissions.
+/// All ACLs.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct AclSet(BTreeMap<i8, ByName>);
 
 impl AclSet {
-    /// Adds one. One that is there already changes nothing.
+    /// Adds an ACL. A duplicate has no effect.
     pub(super) fn insert(&mut self, binding: AclBinding) {
         let of_type = self.0.entry(binding.resource_type).or_default();
         let names = if binding.is_prefix { &mut of_type.prefixed } else { &mut of_type.literal };
         names.entry(binding.resource_name.clone()).or_default().insert(binding);
     }
 
-    /// Takes one away.
     pub(super) fn remove(&mut self, binding: &AclBinding) {
         let Some(of_type) = self.0.get_mut(&binding.resource_type) else { return };
         let names = if binding.is_prefix { &mut of_type.prefixed } else { &mut of_type.literal };
@@ -58,7 +57,7 @@ impl AclSet {
         }
     }
 
-    /// Whether this very one is there.
+    /// Whether exactly this ACL exists.
     pub fn contains(&self, binding: &AclBinding) -> bool {
         self.0.get(&binding.resource_type).is_some_and(|of_type| {
             let names = if binding.is_prefix { &of_type.prefixed } else { &of_type.literal };
@@ -66,17 +65,18 @@ impl AclSet {
         })
     }
 
-    /// All of them.
+    /// All ACLs.
     pub fn iter(&self) -> impl Iterator<Item = &AclBinding> {
         self.0.values().flat_map(ByName::iter)
     }
 
-    /// All about resources of a type.
+    /// The ACLs for resources of one type.
     pub fn of_type(&self, resource_type: i8) -> impl Iterator<Item = &AclBinding> {
         self.0.get(&resource_type).into_iter().flat_map(ByName::iter)
     }
 
-    /// Those that are about one resource: by its whole name, by the beginning of it, or about all of its type.
+    /// The ACLs that match one resource by literal name, prefix or wildcard.
+    #[inline]
     pub fn about<'a>(&'a self, resource_type: i8, name: &'a str) -> impl Iterator<Item = &'a AclBinding> {
         self.0.get(&resource_type).into_iter().flat_map(move |of_type| {
             let everything = (name != "*").then(|| of_type.literal.get("*")).flatten();
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn whole_names_beginnings_and_all_are_found_and_nothing_else() {
+    fn matches_only_literal_names_prefixes_and_the_wildcard() {
         let mut set = AclSet::default();
         for (name, is_prefix) in
             [("*", false), ("orders", false), ("ord", true), ("", true), ("order", false), ("x", true)]
@@ -119,7 +119,7 @@ mod tests {
         set.remove(&binding("orders", false));
         set.remove(&binding("orders", false));
         assert_eq!(set.about(2, "orders").count(), 3);
-        // Cuts inside of a character are no beginnings.
+        // A prefix must not end inside a character.
         assert_eq!(set.about(2, "xé").count(), 3);
     }
 }

@@ -5,20 +5,19 @@ use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
 
-use super::codec::{Input, put_optional, put_text};
-use super::record::RecordError;
+use super::codec::{Input, RecordError, put_optional, put_string};
 
 /// The user or the client id in a [`QuotaEntity`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum QuotaName {
-    /// Each name that has no quota of its own.
+    /// Applies to every name without its own quota.
     Default,
     /// This name.
     Exact(Arc<str>),
 }
 
 impl QuotaName {
-    /// Requests and records give no name for the default.
+    /// Requests and records represent the default as a missing name.
     pub fn of(name: Option<&str>) -> Self {
         name.map_or(Self::Default, |name| Self::Exact(name.into()))
     }
@@ -29,7 +28,7 @@ impl QuotaName {
     }
 }
 
-/// Whom a quota is for.
+/// The clients that a quota applies to.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QuotaEntity {
     /// `None`: all users share the quota.
@@ -41,7 +40,7 @@ pub struct QuotaEntity {
 /// Sets or removes one quota.
 #[derive(Debug, Clone, PartialEq)]
 pub struct QuotaChange {
-    /// Whom it is for.
+    /// The clients that it applies to.
     pub entity: QuotaEntity,
     /// For example `producer_byte_rate`.
     pub key: String,
@@ -58,7 +57,7 @@ impl QuotaChange {
             out.put_u8(u8::from(name.is_some()));
             put_optional(out, name.as_ref().and_then(QuotaName::text));
         }
-        put_text(out, &self.key);
+        put_string(out, &self.key);
         out.put_f64(self.value.unwrap_or(0.0));
     }
 
@@ -84,6 +83,7 @@ impl ClientQuotas {
     }
 
     /// The most specific quota that fits a client, in Kafka's order, and the clients that share it.
+    #[inline]
     pub fn find(&self, key: &str, user: &Arc<str>, client_id: Option<&Arc<str>>) -> Option<(f64, QuotaEntity)> {
         if self.0.is_empty() {
             return None;
@@ -114,7 +114,7 @@ impl ClientQuotas {
         }
     }
 
-    /// The changes that make these quotas from none.
+    /// The changes that recreate these quotas from an empty set.
     pub(super) fn changes(&self) -> impl Iterator<Item = QuotaChange> {
         self.0.iter().flat_map(|(entity, values)| {
             values.iter().map(|(key, value)| QuotaChange {
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
     use crate::{MetadataImage, MetadataRecord};
 
-    /// `*` is the default, an empty text leaves the part out.
+    /// `*` is the default, and an empty string omits the component.
     fn entity(user: &str, client_id: &str) -> QuotaEntity {
         let name = |text: &str| (!text.is_empty()).then(|| QuotaName::of((text != "*").then_some(text)));
         QuotaEntity { user: name(user), client_id: name(client_id) }

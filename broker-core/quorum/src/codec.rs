@@ -1,14 +1,42 @@
-//! The byte form of metadata records: big-endian numbers, length-prefixed text.
+//! The binary encoding of metadata records: big-endian numbers and length-prefixed strings.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
-use super::record::RecordError;
+/// Why a metadata record cannot be read.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RecordError {
+    /// It ends too early.
+    #[error("metadata record is truncated")]
+    Truncated,
+    /// A string is not valid UTF-8.
+    #[error("metadata record has a string that is not valid UTF-8")]
+    NotUtf8,
+    /// It was written by a newer release.
+    #[error(
+        "metadata record of type {kind} version {version} was written by a newer release; run that release or a later one"
+    )]
+    Newer {
+        /// Its type.
+        kind: i16,
+        /// Its version.
+        version: i16,
+    },
+    /// A config belongs to a kind of resource that does not exist.
+    #[error("metadata record has a config of unknown resource type {0}")]
+    Resource(i8),
+    /// A broker is in a state that does not exist.
+    #[error("metadata record has unknown broker state {0}")]
+    State(i8),
+    /// A credential is of an unknown mechanism, or has no iterations.
+    #[error("metadata record has a credential that cannot be used")]
+    Credential,
+}
 
-/// Longest text or list accepted when reading; a longer one means that the record is damaged.
+/// The longest string or list accepted when reading. A longer one means that the record is corrupt.
 const LIMIT: usize = 1 << 20;
 
-pub(super) fn put_text(out: &mut BytesMut, text: &str) {
+pub(super) fn put_string(out: &mut BytesMut, text: &str) {
     out.put_u32(text.len() as u32);
     out.put_slice(text.as_bytes());
 }
@@ -21,7 +49,7 @@ pub(super) fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
 pub(super) fn put_optional(out: &mut BytesMut, text: Option<&str>) {
     out.put_u8(u8::from(text.is_some()));
     if let Some(text) = text {
-        put_text(out, text);
+        put_string(out, text);
     }
 }
 
@@ -68,7 +96,7 @@ impl Input {
     }
 
     pub(super) fn text(&mut self) -> Result<String, RecordError> {
-        String::from_utf8(self.bytes()?).map_err(|_| RecordError::NotText)
+        String::from_utf8(self.bytes()?).map_err(|_| RecordError::NotUtf8)
     }
 
     pub(super) fn optional(&mut self) -> Result<Option<String>, RecordError> {

@@ -1,7 +1,7 @@
-//! The metadata quorum of a running node: its own log at first, the consensus of several nodes from the first join on.
+//! The metadata quorum of a running node: its own log at first, and a Raft quorum once another node joins.
 //!
-//! Everybody above holds this handle. The move from one to the other loses no change: those that were submitted before it are in what the
-//! consensus begins with, and those that come meanwhile wait.
+//! All higher layers hold this handle. The migration loses no change: earlier changes are part of the Raft quorum's
+//! initial state, and concurrent ones wait.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::raft::RaftQuorum;
 use super::{BoxFuture, ImageListener, MetadataImage, MetadataQuorum, MetadataRecord, QuorumError, SingleNodeQuorum};
 
-/// Where the metadata lives.
+/// Where the metadata is stored.
 #[derive(Clone)]
 enum Side {
     Alone(Arc<SingleNodeQuorum>),
@@ -31,13 +31,13 @@ impl Side {
 struct Inner {
     side: ArcSwap<Side>,
     listeners: Mutex<Vec<Arc<dyn ImageListener>>>,
-    /// Read by changes, written by the move.
+    /// Changes take the read lock, and the migration takes the write lock.
     moving: tokio::sync::RwLock<()>,
-    /// What this node knew of deleted topics and lost records when it started alone.
+    /// The quorum with which this node started standalone. It knows about deleted topics and lost records.
     first: Option<Arc<SingleNodeQuorum>>,
 }
 
-/// See the module. Cheap to clone.
+/// A handle to the current metadata quorum. Cheap to clone.
 #[derive(Clone)]
 pub struct QuorumHandle(Arc<Inner>);
 
@@ -57,7 +57,8 @@ impl QuorumHandle {
         Self(Arc::new(Inner { side, listeners: Mutex::default(), moving: tokio::sync::RwLock::default(), first }))
     }
 
-    /// The consensus, once there is one.
+    /// The Raft quorum, or `None` on a standalone node.
+    #[inline]
     pub fn raft(&self) -> Option<Arc<RaftQuorum>> {
         match &**self.0.side.load() {
             Side::Alone(_) => None,
@@ -65,8 +66,8 @@ impl QuorumHandle {
         }
     }
 
-    /// Moves the metadata to the consensus that `found` makes of it. `found` returns once a restart would open that consensus. When it
-    /// fails, everything stays as it was.
+    /// Migrates the metadata to the Raft quorum that `found` creates from it. `found` must return only once a restart
+    /// would open that quorum. If it fails, nothing changes.
     pub async fn move_to<E, F>(&self, found: impl FnOnce(Arc<MetadataImage>) -> F) -> Result<Arc<RaftQuorum>, E>
     where
         E: From<QuorumError>,

@@ -1,4 +1,4 @@
-//! The read model: what the metadata log says when replayed.
+//! The read model: the state that results from replaying the metadata log.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -9,44 +9,16 @@ use uuid::Uuid;
 use super::METADATA_TOPIC;
 use super::acl::AclSet;
 use super::client_quota::ClientQuotas;
+use super::entities::{BrokerState, ConfigResource, PartitionImage};
 use super::record::MetadataRecord;
 use super::topic_name::metric_name;
 use levada_broker_config::listeners::Endpoint;
 
-/// The feature whose level says which records a metadata log may have.
+/// The feature whose level determines which records a metadata log may contain.
 pub const METADATA_FEATURE: &str = "levada.metadata";
 
 /// From this level of [`METADATA_FEATURE`] on the log may have records of several nodes.
 pub const CLUSTER_LEVEL: i16 = 2;
-
-/// What a dynamic configuration belongs to.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum ConfigResource {
-    /// A topic.
-    Topic(Arc<str>),
-    /// One broker, or all of them.
-    Broker(Option<i32>),
-}
-
-impl ConfigResource {
-    /// Type and name as in the configuration APIs.
-    pub(crate) fn wire(&self) -> (i8, String) {
-        match self {
-            Self::Topic(name) => (2, name.to_string()),
-            Self::Broker(id) => (4, id.map(|id| id.to_string()).unwrap_or_default()),
-        }
-    }
-
-    /// The reverse of [`Self::wire`].
-    pub fn from_wire(kind: i8, name: &str) -> Option<Self> {
-        match (kind, name) {
-            (2, name) => Some(Self::Topic(name.into())),
-            (4, "") => Some(Self::Broker(None)),
-            (4, id) => id.parse().ok().map(|id| Self::Broker(Some(id))),
-            _ => None,
-        }
-    }
-}
 
 /// A registered broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,82 +31,19 @@ pub struct BrokerImage {
     pub incarnation: Uuid,
     /// Rack.
     pub rack: Option<String>,
-    /// What it tells clients, per listener.
+    /// Its advertised listeners.
     pub endpoints: Vec<Endpoint>,
     /// Whether it may lead partitions and be in sync.
     pub state: BrokerState,
-    /// Its partitions are to move to others, and it gets no new ones.
+    /// Its partitions are being moved to other brokers, and it gets no new ones.
     pub draining: bool,
-}
-
-/// What the controller lets a registered broker do.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum BrokerState {
-    /// It leads partitions and is in sync.
-    Active,
-    /// It has asked to stop: its partitions move to others, and it gets no new ones.
-    Stopping,
-    /// It is silent or has not caught up with the metadata yet: it leads nothing and is in no in-sync set.
-    Fenced,
-}
-
-impl BrokerState {
-    /// Its number in the metadata log.
-    pub(super) fn code(self) -> i8 {
-        match self {
-            Self::Active => 0,
-            Self::Stopping => 1,
-            Self::Fenced => 2,
-        }
-    }
-
-    /// The reverse of [`Self::code`].
-    pub(super) fn from_code(code: i8) -> Option<Self> {
-        [Self::Active, Self::Stopping, Self::Fenced].into_iter().find(|state| state.code() == code)
-    }
 }
 
 impl BrokerImage {
     /// The endpoint of a listener; the first one if the broker has no listener of that name.
+    #[inline]
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
         self.endpoints.iter().find(|endpoint| &*endpoint.name == listener).or_else(|| self.endpoints.first())
-    }
-}
-
-/// A partition.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct PartitionImage {
-    /// Brokers that hold it, the preferred leader first. While it moves: the target, then those that will go.
-    pub replicas: Vec<i32>,
-    /// Those in sync. When none of them is active the set stays as it was last: only its members have everything.
-    pub isr: Vec<i32>,
-    /// The leader; -1 when nobody may lead.
-    pub leader: i32,
-    /// Raised with each change of the leader, each start of it, and each removal of a replica.
-    pub leader_epoch: i32,
-    /// Raised with each change of this partition.
-    pub partition_epoch: i32,
-    /// Replicas that a reassignment adds.
-    pub adding: Vec<i32>,
-    /// Replicas that go once those are in sync.
-    pub removing: Vec<i32>,
-    /// Replicas that left the ISR and may lead when no ISR member can, because nothing was committed without them (KIP-966). The leader
-    /// has them dropped before it commits again.
-    pub eligible: Vec<i32>,
-    /// An election outside of the in-sync set lost records, and the leader has not said yet that it has dealt with it.
-    pub recovering: bool,
-}
-
-impl PartitionImage {
-    /// Whether the broker should have every committed record, and so may be elected.
-    pub fn is_candidate(&self, broker: i32) -> bool {
-        self.isr.contains(&broker) || self.eligible.contains(&broker)
-    }
-
-    /// How many replicas must be in sync for a record to be committed when the topic's `min.insync.replicas` is `wanted`: never more than
-    /// there were before a move began to add some, or a topic that grows could not be written meanwhile.
-    pub fn min_insync(&self, wanted: usize) -> usize {
-        wanted.min(self.replicas.len().saturating_sub(self.adding.len())).max(1)
     }
 }
 
@@ -151,22 +60,26 @@ pub struct TopicImage {
 
 impl TopicImage {
     /// One partition.
+    #[inline]
     pub fn partition(&self, index: i32) -> Option<&PartitionImage> {
         usize::try_from(index).ok().and_then(|index| self.partitions.get(index))
     }
 
     /// Whether the broker itself keeps its state in it.
+    #[inline]
     pub fn is_internal(&self) -> bool {
         is_internal_topic(&self.name)
     }
 }
 
 /// Whether the broker itself keeps its state in the topic of that name.
+#[inline]
 pub fn is_internal_topic(name: &str) -> bool {
     matches!(name, "__consumer_offsets" | "__transaction_state" | METADATA_TOPIC)
 }
 
-/// The metadata at one point of its log. Immutable; a change makes a new one that shares what did not change.
+/// The metadata at one offset of its log. It is immutable: a change creates a new image that shares the unchanged
+/// parts.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct MetadataImage {
     /// One past the last record it has.
@@ -183,11 +96,12 @@ pub struct MetadataImage {
     pub client_quotas: Arc<ClientQuotas>,
     topics: BTreeMap<Arc<str>, Arc<TopicImage>>,
     names: HashMap<Uuid, Arc<str>>,
-    /// Topics that have a `.` or `_`, by what their names are in metrics.
+    /// Topics that have a `.` or `_` in their name, by their name in metrics.
     metric_names: HashMap<String, Arc<str>>,
     partition_count: usize,
     configs: BTreeMap<ConfigResource, Arc<BTreeMap<String, String>>>,
-    /// Topics whose replication factor somebody chose: it does not grow by itself, except back to what it was before a drain.
+    /// Topics with an explicit replication factor. It does not grow automatically, except back to its value before a
+    /// drain.
     chosen_replication: BTreeMap<Uuid, Option<i16>>,
     scram: Arc<BTreeMap<String, BTreeMap<ScramMechanism, ScramCredential>>>,
     acls: Arc<AclSet>,
@@ -195,31 +109,35 @@ pub struct MetadataImage {
 
 impl MetadataImage {
     /// A topic by name.
+    #[inline]
     pub fn topic(&self, name: &str) -> Option<&Arc<TopicImage>> {
         self.topics.get(name)
     }
 
     /// A topic by id.
+    #[inline]
     pub fn topic_by_id(&self, id: Uuid) -> Option<&Arc<TopicImage>> {
         self.names.get(&id).and_then(|name| self.topics.get(name))
     }
 
-    /// A topic that differs from `name` in `.` and `_` only: in metric names they would be one.
+    /// A topic whose name differs from `name` only in `.` and `_`, so that their metric names would collide.
     pub(crate) fn colliding_topic(&self, name: &str) -> Option<&Arc<str>> {
         self.metric_names.get(&metric_name(name)?).filter(|existing| &***existing != name)
     }
 
-    /// Whether the log may have records of several nodes: the finalized feature level says so from the first join on.
+    /// Whether the log may have records of several nodes. The first join raises the feature level to allow that.
+    #[inline]
     pub fn is_cluster(&self) -> bool {
         self.features.get(METADATA_FEATURE).is_some_and(|level| *level >= CLUSTER_LEVEL)
     }
 
     /// Whether the broker may lead partitions and be in sync.
+    #[inline]
     pub fn is_active(&self, broker: i32) -> bool {
         self.brokers.get(&broker).is_some_and(|broker| broker.state == BrokerState::Active)
     }
 
-    /// Whether somebody chose the topic's replication factor. Others grow with the number of nodes.
+    /// Whether the topic's replication factor was set explicitly. Otherwise it grows with the number of nodes.
     pub fn has_chosen_replication(&self, topic: Uuid) -> bool {
         self.chosen_replication.contains_key(&topic)
     }
@@ -229,7 +147,7 @@ impl MetadataImage {
         usize::try_from((*self.chosen_replication.get(&topic)?)?).ok()
     }
 
-    /// How a user may log in by SCRAM.
+    /// A user's SCRAM credential.
     pub fn scram_credential(&self, user: &str, mechanism: ScramMechanism) -> Option<&ScramCredential> {
         self.scram.get(user)?.get(&mechanism)
     }
@@ -239,7 +157,8 @@ impl MetadataImage {
         self.scram.iter().flat_map(|(user, own)| own.values().map(move |credential| (user.as_str(), credential)))
     }
 
-    /// All permissions.
+    /// All ACLs.
+    #[inline]
     pub fn acls(&self) -> &AclSet {
         &self.acls
     }
@@ -260,6 +179,7 @@ impl MetadataImage {
     }
 
     /// Dynamic configuration of a resource, if it has any.
+    #[inline]
     pub fn config(&self, resource: &ConfigResource) -> Option<&Arc<BTreeMap<String, String>>> {
         self.configs.get(resource)
     }
@@ -269,9 +189,9 @@ impl MetadataImage {
         self.brokers.keys().next().copied().unwrap_or(-1)
     }
 
-    /// Lay records over this image; the first of them is at `offset`. What refers to something that is not there is
-    /// skipped: the log was written by a decision on an image that had it, so only a bug could make that happen, and a
-    /// broker that starts without a stale partition is better than one that does not start.
+    /// Applies records to a copy of this image. The first of them is at `offset`. A record that refers to something
+    /// missing is skipped: only a bug can cause that, and starting without a stale partition is better than not
+    /// starting.
     #[must_use]
     pub fn apply(&self, records: &[MetadataRecord]) -> Self {
         let mut next = self.clone();
@@ -279,7 +199,7 @@ impl MetadataImage {
         next
     }
 
-    /// The same in place, for images that nobody else has yet.
+    /// Like [`Self::apply`], but in place, for an image that is not shared yet.
     pub fn apply_all(&mut self, records: &[MetadataRecord]) {
         for record in records {
             self.apply_one(record);
@@ -287,7 +207,7 @@ impl MetadataImage {
         }
     }
 
-    /// Lay one record over this image in place.
+    /// Applies one record in place.
     pub(super) fn apply_one(&mut self, record: &MetadataRecord) {
         match record {
             MetadataRecord::FeatureLevel { name, level } => {
@@ -307,8 +227,8 @@ impl MetadataImage {
                 self.brokers.insert(*broker_id, broker);
                 self.bump_leader_epochs(*broker_id);
             }
-            // The name of the log that has these records. Earlier builds let clients make such a topic, which took the log's directory away.
-            // Its partitions and configs find no topic and are passed over too.
+            // Earlier builds let clients create a topic with the metadata log's name, which took over the log's
+            // directory. Its partition and config records find no topic, and are skipped too.
             MetadataRecord::Topic { name, .. } if name == METADATA_TOPIC => {}
             MetadataRecord::Topic { name, id } => {
                 let name: Arc<str> = name.as_str().into();
@@ -381,7 +301,7 @@ impl MetadataImage {
         }
     }
 
-    /// This image with nobody in the place of one leader.
+    /// This image with no leader for the partitions that `broker` leads.
     #[must_use]
     pub(super) fn without_leader(&self, broker: i32) -> Self {
         let mut image = self.clone();
@@ -434,7 +354,8 @@ impl MetadataImage {
         }
     }
 
-    /// The records that make this image, each with the offset at which it is to be applied: [`BrokerImage::epoch`] is one.
+    /// The records that recreate this image, each with the offset at which to apply it, because [`BrokerImage::epoch`]
+    /// is an offset.
     pub fn records(&self) -> Vec<(i64, MetadataRecord)> {
         let mut records = Vec::new();
         let level = |(name, level): (&String, &i16)| MetadataRecord::FeatureLevel { name: name.clone(), level: *level };

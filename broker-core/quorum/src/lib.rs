@@ -1,13 +1,14 @@
 //! Cluster metadata: topics, partitions with leader epochs, configs, broker registration, producer-id blocks.
 //!
-//! Changes are versioned records in the metadata log, handed over through [`MetadataQuorum::submit`]; everyone reads the
-//! [`MetadataImage`], which is nothing but a replay of that log. One node is a quorum of one ([`SingleNodeQuorum`]); a
-//! replicated quorum takes its place behind the same trait (`docs/adr/0001-metadata-quorum.md`).
+//! Changes are versioned records in the metadata log, submitted through [`MetadataQuorum::submit`]. Readers use the
+//! [`MetadataImage`], which is a replay of that log. A standalone node is a quorum of one ([`SingleNodeQuorum`]), and a
+//! replicated quorum implements the same trait (`docs/adr/0001-metadata-quorum.md`).
 
 mod acl;
 mod client_quota;
 pub mod cluster;
 mod codec;
+mod entities;
 mod handle;
 mod image;
 mod metadata_copy;
@@ -29,16 +30,16 @@ use uuid::Uuid;
 
 use levada_broker_config::{BrokerConfig, ConfigLayers, TopicConfig};
 
-pub use acl::AclBinding;
-pub use acl::AclSet;
+pub use acl::{AclBinding, AclSet};
 pub use client_quota::{ClientQuotas, QuotaChange, QuotaEntity, QuotaName};
+pub use entities::{BrokerState, ConfigResource, PartitionImage};
 pub use handle::QuorumHandle;
-pub use image::{BrokerImage, CLUSTER_LEVEL, METADATA_FEATURE, TopicImage, is_internal_topic};
-pub use image::{BrokerState, ConfigResource, MetadataImage, PartitionImage};
+pub use image::{BrokerImage, CLUSTER_LEVEL, METADATA_FEATURE, MetadataImage, TopicImage, is_internal_topic};
 pub use producer_ids::ProducerIdAllocator;
 pub use record::MetadataRecord;
+pub use replay::QuorumOpenError;
 pub use set_aside::restore_metadata_log;
-pub use single_node::{QuorumOpenError, QuorumOptions, SingleNodeQuorum};
+pub use single_node::{QuorumOptions, SingleNodeQuorum};
 pub use topic_name::{TopicNameError, check_topic_name};
 
 /// The metadata log's topic, as Apache's tools know it.
@@ -47,13 +48,13 @@ pub const METADATA_TOPIC: &str = "__cluster_metadata";
 /// The id Kafka reserves for the metadata topic.
 pub const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
 
-/// A future without a name.
+/// A boxed future.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Why a change did not become part of the metadata.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum QuorumError {
-    /// The image the change was decided on is out of date: decide again.
+    /// The change was based on an outdated image, and must be decided again.
     #[error("metadata has changed in the meantime")]
     Conflict,
     /// The metadata log cannot be written.
@@ -64,45 +65,45 @@ pub enum QuorumError {
     Closed,
 }
 
-/// Where cluster metadata is decided.
+/// Commits changes to the cluster metadata.
 pub trait MetadataQuorum: Send + Sync {
     /// The newest image.
     fn image(&self) -> Arc<MetadataImage>;
 
-    /// Commit `records`, all or none, if the newest image is still the one at `based_on` ([`MetadataImage::offset`]).
-    /// Resolves with the image that has them, once every listener has seen it. A submitted change completes whatever
-    /// happens to its caller.
+    /// Commits `records` atomically if the latest image is still the one at `based_on` ([`MetadataImage::offset`]).
+    /// Resolves with the image that has them, once every listener has seen it. A submitted change completes even if its
+    /// caller is cancelled.
     fn submit(
         &self,
         based_on: i64,
         records: Vec<MetadataRecord>,
     ) -> BoxFuture<'static, Result<Arc<MetadataImage>, QuorumError>>;
 
-    /// Call `listener` with every later image, in order.
+    /// Calls `listener` with every later image, in order.
     fn subscribe(&self, listener: Arc<dyn ImageListener>);
 
-    /// Whether a topic that was found on disk at the start is known to have been deleted. False for one never heard of.
+    /// Whether a topic that was found on disk at startup is known to have been deleted. False for an unknown topic.
     fn was_removed(&self, topic: Uuid) -> bool;
 
-    /// Whether records of the metadata log were found to be lost at this start: topics on disk that it does not know may be wanted, and
-    /// settings of topics may be missing.
+    /// Whether this start found that records of the metadata log were lost. If so, unknown topics on disk may still be
+    /// needed, and topic settings may be missing.
     fn has_lost_records(&self) -> bool {
         false
     }
 
-    /// The node that decides for the cluster; -1 while there is none.
+    /// The controller's node id, or -1 while there is none.
     fn controller_id(&self) -> i32 {
         self.image().controller_id()
     }
 }
 
-/// Told of every new image before the change that made it is answered; must not block.
+/// Notified of every new image before the change that produced it completes. Must not block.
 pub trait ImageListener: Send + Sync {
     /// `new` follows `old`.
     fn on_image(&self, old: &MetadataImage, new: &Arc<MetadataImage>);
 }
 
-/// Decide on the newest image and commit, again and again until nobody else came between.
+/// Decides on the latest image and commits the result. Retries if another change was committed in between.
 pub async fn change<T, E>(
     quorum: &dyn MetadataQuorum,
     mut decide: impl FnMut(&MetadataImage) -> Result<(Vec<MetadataRecord>, T), E>,

@@ -1,6 +1,8 @@
-//! A second copy of the metadata log, in a file of the log directory: without its metadata a cluster has no topics, and it is small.
+//! A backup of the metadata log, in a file in the log directory. The log is small, and without it a cluster has no
+//! topics.
 //!
-//! The copy has the same batches with the same offsets. It is written after a change counts, and read only where the log lacks records.
+//! The backup has the same batches at the same offsets. It is written after a change is committed, and read only where
+//! the log lacks records.
 
 use std::io;
 use std::path::PathBuf;
@@ -16,21 +18,21 @@ const FILE: &str = "cluster-metadata-copy";
 /// A larger metadata log has no copy.
 const LIMIT: u64 = 256 << 20;
 
-/// See the module.
-pub(super) struct MetadataCopy {
+/// The backup file of one metadata log.
+pub(super) struct MetadataBackup {
     env: Env,
     path: PathBuf,
-    /// Bytes that are known to be there; `None` while the copy lacks something, until the next start.
+    /// The known length in bytes. `None` if the backup is incomplete, which it stays until the next start.
     len: Option<u64>,
 }
 
-impl MetadataCopy {
+impl MetadataBackup {
     /// The copy of `log`, which may not exist.
     pub(super) fn of(log: &PartitionLog) -> Self {
         Self { env: log.env().clone(), path: log.log_dir().path().join(FILE), len: None }
     }
 
-    /// What it holds; nothing where it cannot be read.
+    /// Reads the content, which is empty if the file cannot be read.
     pub(super) async fn read(&self) -> Bytes {
         let (disk, path) = (self.env.disk.clone(), self.path.clone());
         let read = run(&*self.env.disk, IoClass::Maintenance, move || disk.read_file(&path, LIMIT)).await;
@@ -52,7 +54,7 @@ impl MetadataCopy {
         content.slice(..size)
     }
 
-    /// Has it hold `content` and nothing else, unless it does.
+    /// Replaces the content with `content`, if it differs.
     pub(super) async fn replace(&mut self, before: &Bytes, content: Vec<u8>) {
         self.len = Some(content.len() as u64);
         if *before == content || content.len() as u64 > LIMIT {

@@ -6,7 +6,7 @@ use super::{MetadataQuorum, MetadataRecord, QuorumError, change};
 
 const BLOCK: i64 = 1000;
 
-/// Gives each idempotent producer an id no other ever had. Ids of a block that a crash leaves unused are skipped.
+/// Gives each idempotent producer a unique id. After a crash, the unused ids of a block are skipped.
 pub struct ProducerIdAllocator {
     quorum: Arc<dyn MetadataQuorum>,
     broker_id: i32,

@@ -1,8 +1,7 @@
 //! The records of the metadata log.
 //!
-//! Each is `type: i16, version: i16, fields`. A type or version this build does not know is refused, never skipped: an
-//! older binary on a newer log would otherwise drop what it does not understand (the feature level says which one is
-//! needed).
+//! Each is `type: i16, version: i16, fields`. An unknown type or version is rejected, never skipped. Otherwise an older
+//! binary would silently drop parts of a newer log. The feature level shows which release is needed.
 
 use levada_client::scram::{ScramCredential, ScramMechanism};
 use std::num::NonZeroU32;
@@ -12,8 +11,8 @@ use uuid::Uuid;
 
 use super::acl::AclBinding;
 use super::client_quota::QuotaChange;
-use super::codec::{Input, put_bytes, put_list, put_optional, put_text};
-use super::image::{BrokerState, ConfigResource, PartitionImage};
+use super::codec::{Input, RecordError, put_bytes, put_list, put_optional, put_string};
+use super::entities::{BrokerState, ConfigResource, PartitionImage};
 use levada_broker_config::listeners::Endpoint;
 
 /// One change of the metadata.
@@ -40,7 +39,7 @@ pub enum MetadataRecord {
         incarnation: Uuid,
         /// Rack, if it has one.
         rack: Option<String>,
-        /// What it tells clients, per listener.
+        /// Its advertised listeners.
         endpoints: Vec<Endpoint>,
     },
     /// A topic without its partitions.
@@ -65,7 +64,7 @@ pub enum MetadataRecord {
         /// Its epoch.
         leader_epoch: i32,
     },
-    /// A topic is gone, its partitions and configs with it.
+    /// A topic is deleted, with its partitions and configs.
     RemoveTopic {
         /// The topic.
         id: Uuid,
@@ -86,99 +85,69 @@ pub enum MetadataRecord {
         /// First id of the next block.
         next: i64,
     },
-    /// All of a partition, after any change of it in a cluster.
+    /// The complete state of a partition, written after any change to it in a cluster.
     PartitionState {
         /// The topic.
         topic_id: Uuid,
         /// Its number.
         index: i32,
-        /// How it is now.
+        /// The new state.
         partition: PartitionImage,
     },
-    /// The controller lets a broker take part, or not. Without effect when the broker has registered anew since.
+    /// A broker's state changes. Has no effect if the broker has registered again since.
     BrokerState {
         /// Its id.
         broker_id: i32,
-        /// The registration that is meant.
+        /// The broker epoch that it applies to.
         epoch: i64,
-        /// What it may do.
+        /// The new state.
         state: BrokerState,
     },
-    /// A broker has left for good.
+    /// A broker is permanently removed.
     RemoveBroker {
         /// Its id.
         broker_id: i32,
     },
-    /// All partitions are to leave a broker, or no longer.
+    /// The draining of a broker starts or stops.
     DrainBroker {
         /// Its id.
         broker_id: i32,
-        /// Whether they are.
+        /// True to start, false to stop.
         drain: bool,
     },
-    /// Somebody chose the topic's replication factor: it does not grow with the number of nodes.
+    /// The topic's replication factor was set explicitly, and does not grow with the number of nodes.
     ChosenReplication {
         /// The topic.
         topic_id: Uuid,
         /// The factor that the topic had before a drain lowered it. It follows the fields that earlier releases read, which ignore it.
         restore_to: Option<i16>,
     },
-    /// How a user may log in. Replaces the credential of the same mechanism.
+    /// A user's SCRAM credential is set. It replaces the one for the same mechanism.
     ScramCredential {
         /// Name.
         user: String,
-        /// Salted: no login can be made of it.
+        /// Salted, so that it cannot be used to authenticate.
         credential: ScramCredential,
     },
-    /// A user may not log in this way any more.
+    /// A user's SCRAM credential is removed.
     RemoveScramCredential {
         /// Name.
         user: String,
-        /// The way.
+        /// The mechanism.
         mechanism: ScramMechanism,
     },
     /// A client quota is set or removed.
     ClientQuota(QuotaChange),
-    /// A permission.
+    /// An ACL is created.
     Acl {
-        /// It.
+        /// The ACL.
         binding: AclBinding,
     },
-    /// A permission is gone.
+    /// An ACL is deleted.
     RemoveAcl {
-        /// It.
+        /// The ACL.
         binding: AclBinding,
     },
-}
-
-/// Why a metadata record cannot be read.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum RecordError {
-    /// It ends too early.
-    #[error("metadata record is truncated")]
-    Truncated,
-    /// A text is not UTF-8.
-    #[error("metadata record has a string that is not valid UTF-8")]
-    NotText,
-    /// It was written by a newer release.
-    #[error(
-        "metadata record of type {kind} version {version} was written by a newer release; run that release or a later one"
-    )]
-    Newer {
-        /// Its type.
-        kind: i16,
-        /// Its version.
-        version: i16,
-    },
-    /// A config belongs to a kind of resource that does not exist.
-    #[error("metadata record has a config of unknown resource type {0}")]
-    Resource(i8),
-    /// A broker is in a state that does not exist.
-    #[error("metadata record has unknown broker state {0}")]
-    State(i8),
-    /// A credential is of an unknown mechanism, or has no iterations.
-    #[error("metadata record has a credential that cannot be used")]
-    Credential,
 }
 
 const VERSION: i16 = 0;
@@ -214,23 +183,23 @@ impl MetadataRecord {
         out.put_i16(VERSION);
         match self {
             Self::FeatureLevel { name, level } => {
-                put_text(&mut out, name);
+                put_string(&mut out, name);
                 out.put_i16(*level);
             }
-            Self::ClusterId { id } => put_text(&mut out, id),
+            Self::ClusterId { id } => put_string(&mut out, id),
             Self::RegisterBroker { broker_id, incarnation, rack, endpoints } => {
                 out.put_i32(*broker_id);
                 out.put_slice(incarnation.as_bytes());
                 put_optional(&mut out, rack.as_deref());
                 out.put_u32(endpoints.len() as u32);
                 for endpoint in endpoints {
-                    put_text(&mut out, &endpoint.name);
-                    put_text(&mut out, &endpoint.host);
+                    put_string(&mut out, &endpoint.name);
+                    put_string(&mut out, &endpoint.host);
                     out.put_u16(endpoint.port);
                 }
             }
             Self::Topic { name, id } => {
-                put_text(&mut out, name);
+                put_string(&mut out, name);
                 out.put_slice(id.as_bytes());
             }
             Self::Partition { topic_id, index, replicas, isr, leader, leader_epoch } => {
@@ -245,8 +214,8 @@ impl MetadataRecord {
             Self::Config { resource, key, value } => {
                 let (kind, name) = resource.wire();
                 out.put_i8(kind);
-                put_text(&mut out, &name);
-                put_text(&mut out, key);
+                put_string(&mut out, &name);
+                put_string(&mut out, key);
                 put_optional(&mut out, value.as_deref());
             }
             Self::ProducerIds { broker_id, next } => {
@@ -280,7 +249,7 @@ impl MetadataRecord {
                 }
             }
             Self::ScramCredential { user, credential } => {
-                put_text(&mut out, user);
+                put_string(&mut out, user);
                 out.put_i8(credential.mechanism.code());
                 out.put_u32(credential.iterations.get());
                 for bytes in [&credential.salt, &credential.stored_key, &credential.server_key] {
@@ -288,7 +257,7 @@ impl MetadataRecord {
                 }
             }
             Self::RemoveScramCredential { user, mechanism } => {
-                put_text(&mut out, user);
+                put_string(&mut out, user);
                 out.put_i8(mechanism.code());
             }
             Self::ClientQuota(change) => change.encode(&mut out),
@@ -296,7 +265,7 @@ impl MetadataRecord {
                 out.put_i8(binding.resource_type);
                 out.put_u8(u8::from(binding.is_prefix));
                 for text in [&binding.resource_name, &binding.principal, &binding.host] {
-                    put_text(&mut out, text);
+                    put_string(&mut out, text);
                 }
                 out.put_i8(binding.operation);
                 out.put_i8(binding.permission);
@@ -309,7 +278,7 @@ impl MetadataRecord {
         out.freeze()
     }
 
-    /// Read what [`Self::encode`] wrote.
+    /// Parses the output of [`Self::encode`].
     pub fn decode(bytes: Bytes) -> Result<Self, RecordError> {
         let mut input = Input(bytes);
         let (kind, version) = (input.i16()?, input.i16()?);
@@ -463,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn every_record_reads_back_and_every_cut_is_refused() {
+    fn every_record_round_trips_and_every_truncation_is_rejected() {
         for record in samples() {
             let bytes = record.encode();
             assert_eq!(MetadataRecord::decode(bytes.clone()), Ok(record));
@@ -481,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_version_or_type_is_refused_with_a_text() {
+    fn rejects_a_newer_version_or_type_with_a_message() {
         let mut bytes = samples()[0].encode().to_vec();
         bytes[3] = 1;
         let error = MetadataRecord::decode(bytes.into()).unwrap_err();

@@ -1,44 +1,79 @@
-//! Making the image from the metadata log. What of the log is damaged or gone comes from its copy.
+//! Builds the image from the metadata log. Corrupt or missing parts of the log are read from its backup.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 use levada_wire::records::{Batch, BatchIter, RecordBatchBuilder};
 
-use super::QuorumOpenError;
-use super::image::MetadataImage;
-use super::metadata_copy::MetadataCopy;
+use super::QuorumError;
+use super::image::{METADATA_FEATURE, MetadataImage};
+use super::metadata_copy::MetadataBackup;
 use super::record::MetadataRecord;
-use levada_broker_log::{PartitionLog, ReadLimits};
+use levada_broker_log::{LogError, PartitionLog, ReadLimits};
+
+/// The level this build writes and the highest it reads.
+pub(super) const METADATA_LEVEL: i16 = 1;
+
+/// Why the metadata log cannot be opened. The message is for the operator.
+#[derive(Debug, thiserror::Error)]
+pub enum QuorumOpenError {
+    /// Reading or writing failed.
+    #[error("metadata log: {0}")]
+    Log(#[from] LogError),
+    /// A record cannot be read.
+    #[error("metadata log, offset {offset}: {reason}")]
+    Record {
+        /// The record's offset.
+        offset: i64,
+        /// The cause.
+        reason: String,
+    },
+    /// The log belongs to another cluster.
+    #[error("metadata log belongs to cluster {found}, the log directory to cluster {expected}")]
+    Cluster {
+        /// In the metadata log.
+        found: String,
+        /// In `meta.properties`.
+        expected: String,
+    },
+    /// The log was written by a newer release.
+    #[error(
+        "metadata log has {METADATA_FEATURE} level {0}, this release knows levels up to {METADATA_LEVEL}; run a newer release"
+    )]
+    Newer(i16),
+    /// The registration was rejected.
+    #[error(transparent)]
+    Quorum(#[from] QuorumError),
+}
 
 /// Bytes read at a time.
 const READ_BYTES: usize = 1 << 20;
-/// Most bytes a batch may unpack to.
-const UNPACKED_BYTES: usize = 64 << 20;
+/// The maximum decompressed size of a batch.
+const MAX_DECOMPRESSED_BYTES: usize = 64 << 20;
 
-/// What the metadata log gave.
+/// The result of replaying the metadata log.
 pub(super) struct Replayed {
     /// All changes.
     pub(super) image: MetadataImage,
     /// Offsets of records that neither the log nor its copy has.
     pub(super) lost: Vec<Range<i64>>,
     /// Up to date with the log.
-    pub(super) copy: MetadataCopy,
+    pub(super) copy: MetadataBackup,
 }
 
-/// The image of all records, each of which `seen` is shown. Every batch is held against its checksum: what the log reads from its files it
-/// verifies, and damaged batches are gaps in what it gives.
+/// Builds the image from all records, and calls `seen` with each. The log verifies the checksum of every batch that it
+/// reads from its files, and returns corrupt batches as gaps.
 pub(super) async fn replay(log: &PartitionLog, seen: impl FnMut(&MetadataRecord)) -> Result<Replayed, QuorumOpenError> {
-    // What survived the last crash may still be in the page cache only; it counts once it is on disk.
+    // Records that survived the last crash may still be only in the page cache. They count once they are on disk.
     let end = log.log_end_offset();
     log.wait_durable(end).await?;
-    let mut copy = MetadataCopy::of(log);
+    let mut copy = MetadataBackup::of(log);
     let copied = copy.read().await;
     let mut replay = Replay {
         seen,
         image: MetadataImage::default(),
         content: Vec::new(),
-        copied: MetadataCopy::whole(&copied),
+        copied: MetadataBackup::whole(&copied),
         lost: Vec::new(),
     };
     let mut at = log.log_start_offset();
@@ -49,7 +84,7 @@ pub(super) async fn replay(log: &PartitionLog, seen: impl FnMut(&MetadataRecord)
         for batch in BatchIter::of_chunks(log.materialise(read.data).await?) {
             let batch = batch.map_err(|error| damaged(before, &error))?;
             at = batch.header.next_offset();
-            // One without records stands in the place of some that are missing.
+            // An empty batch is a placeholder for lost records.
             if batch.header.records_count > 0 {
                 replay.fill(batch.header.base_offset)?;
                 replay.apply(&batch)?;
@@ -81,7 +116,9 @@ struct Replay<F> {
 
 impl<F: FnMut(&MetadataRecord)> Replay<F> {
     fn apply(&mut self, batch: &Batch) -> Result<(), QuorumOpenError> {
-        for record in batch.records(UNPACKED_BYTES).map_err(|error| damaged(batch.header.base_offset, &error))? {
+        for record in
+            batch.records(MAX_DECOMPRESSED_BYTES).map_err(|error| damaged(batch.header.base_offset, &error))?
+        {
             let record = record.map_err(|error| damaged(self.image.offset, &error))?;
             self.image.offset = record.offset;
             let value = record.value.unwrap_or_default();
@@ -94,7 +131,7 @@ impl<F: FnMut(&MetadataRecord)> Replay<F> {
         Ok(())
     }
 
-    /// Takes what the log lacks in front of `to` from the copy.
+    /// Reads the records that the log lacks before `to` from the backup.
     fn fill(&mut self, to: i64) -> Result<(), QuorumOpenError> {
         let from = self.image.offset;
         if from >= to {
@@ -102,7 +139,7 @@ impl<F: FnMut(&MetadataRecord)> Replay<F> {
         }
         let common = self.copied.len().min(self.content.len());
         if self.copied.get(..common) != self.content.get(..common) {
-            // Someone put another metadata log in the place of the one that was copied.
+            // The metadata log was replaced since the backup was written.
             tracing::warn!(from, to, "the metadata log differs from the one that was here before; using it as it is");
             self.image.offset = to;
             return Ok(());
@@ -112,10 +149,10 @@ impl<F: FnMut(&MetadataRecord)> Replay<F> {
             if batch.header.base_offset < self.image.offset || batch.header.next_offset() > to {
                 continue;
             }
-            lost.extend(self.pass_over(batch.header.base_offset));
+            lost.extend(self.skip_to(batch.header.base_offset));
             self.apply(&batch)?;
         }
-        lost.extend(self.pass_over(to));
+        lost.extend(self.skip_to(to));
         if lost.is_empty() {
             tracing::error!(
                 from,
@@ -135,8 +172,8 @@ impl<F: FnMut(&MetadataRecord)> Replay<F> {
         Ok(())
     }
 
-    /// Goes on at `to`. The copy gets a batch without records for the gap, so that the next start knows of it.
-    fn pass_over(&mut self, to: i64) -> Option<Range<i64>> {
+    /// Skips to `to`. The backup gets an empty batch for the gap, so that the next start knows about it.
+    fn skip_to(&mut self, to: i64) -> Option<Range<i64>> {
         let from = self.image.offset;
         if from >= to {
             return None;

@@ -1,6 +1,7 @@
-//! A metadata log that was set aside: earlier builds let clients make a topic of its name, and then took its directory for a stray one.
+//! Restores a metadata log that was set aside. Earlier builds let clients create a topic with its name, and then
+//! treated its directory as stray.
 //!
-//! Without it every topic is unknown, so the start puts it back, or says how where topics were made since.
+//! Without it every topic is unknown. So the start restores it or, if topics were created since, explains how to.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use super::replay::replay;
 use super::{METADATA_TOPIC, METADATA_TOPIC_ID, QuorumOpenError};
 use levada_broker_log::{LogConfig, LogManager, PartitionLog, TopicPartition};
 
-/// What the log is that stands in the place of the metadata log.
+/// What is currently in the metadata log's directory.
 #[derive(Debug, PartialEq, Eq)]
 enum Present {
     /// There is none, or the metadata of a cluster that never had a topic.
@@ -20,13 +21,13 @@ enum Present {
     InUse,
 }
 
-/// Puts a metadata log back that was set aside. To be called before the metadata log is opened.
+/// Restores a metadata log that was set aside. Call it before the metadata log is opened.
 pub async fn restore_metadata_log(logs: &Arc<LogManager>, config: LogConfig) -> Result<(), QuorumOpenError> {
     let mut found = logs.all_set_aside().await;
     found.retain(|aside| aside.topic_id == METADATA_TOPIC_ID && aside.partition == 0);
     let Some(aside) = found.pop() else { return Ok(()) };
     let name = TopicPartition::new(METADATA_TOPIC, 0);
-    let present = look(logs.get(&name)).await;
+    let present = inspect(logs.get(&name)).await;
     if present == Present::InUse || !found.is_empty() {
         let (from, dir) = (aside.path.display(), name.dir_name());
         tracing::error!(
@@ -46,13 +47,13 @@ pub async fn restore_metadata_log(logs: &Arc<LogManager>, config: LogConfig) -> 
     Ok(())
 }
 
-async fn look(log: Option<PartitionLog>) -> Present {
+async fn inspect(log: Option<PartitionLog>) -> Present {
     let Some(log) = log else { return Present::Nothing };
     let mut has_topics = false;
     let replayed = replay(&log, |record| has_topics |= matches!(record, MetadataRecord::Topic { .. })).await;
     match replayed {
         Ok(_) if !has_topics => Present::Nothing,
-        // A damaged metadata log is none of this module's business.
+        // A corrupt metadata log is handled elsewhere.
         Err(_) if log.topic_id() != Some(METADATA_TOPIC_ID) => Present::Foreign,
         _ => Present::InUse,
     }

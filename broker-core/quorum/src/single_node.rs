@@ -1,4 +1,4 @@
-//! A quorum of one: the metadata log on this node's disk, every change synced before it counts.
+//! A quorum of one: the metadata log on this node's disk. Every change is synced before it takes effect.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,23 +12,20 @@ use tokio::sync::{mpsc, oneshot};
 use uuid::Uuid;
 
 use super::image::{CLUSTER_LEVEL, METADATA_FEATURE, MetadataImage};
-use super::metadata_copy::MetadataCopy;
+use super::metadata_copy::MetadataBackup;
 use super::record::MetadataRecord;
-use super::replay::{Replayed, replay};
+use super::replay::{METADATA_LEVEL, QuorumOpenError, Replayed, replay};
 use super::{BoxFuture, ImageListener, MetadataQuorum, QuorumError};
 use levada_broker_config::listeners::Endpoint;
-use levada_broker_log::{AppendOrigin, AppendRequest, LogError, PartitionLog, ValidationRules};
+use levada_broker_log::{AppendOrigin, AppendRequest, PartitionLog, ValidationRules};
 
-/// The level this build writes and the highest it reads.
-const METADATA_LEVEL: i16 = 1;
-
-/// More than one record hands out at once.
+/// An upper bound on the producer ids that one record allocates.
 const PRODUCER_IDS_PER_RECORD: i64 = 1 << 20;
 
-/// A lost stretch of the log had fewer starts than this.
-const MOST_STARTS: usize = 1000;
+/// An upper bound on the number of registrations in a lost range of the log.
+const MAX_LOST_STARTS: usize = 1000;
 
-/// Changes that may wait for their turn.
+/// The capacity of the queue of changes.
 const QUEUE: usize = 1024;
 
 /// What this node registers with.
@@ -40,67 +37,35 @@ pub struct QuorumOptions {
     pub cluster_id: String,
     /// Rack.
     pub rack: Option<String>,
-    /// What clients are told, per listener.
+    /// The advertised listeners.
     pub endpoints: Vec<Endpoint>,
-    /// Ids of the topics whose partitions were found on disk: which of them were deleted is remembered.
+    /// Ids of the topics whose partitions were found on disk. The quorum remembers which of them were deleted.
     pub on_disk: BTreeSet<Uuid>,
-}
-
-/// Why the metadata log cannot be opened. The text is for the operator.
-#[derive(Debug, thiserror::Error)]
-pub enum QuorumOpenError {
-    /// Reading or writing failed.
-    #[error("metadata log: {0}")]
-    Log(#[from] LogError),
-    /// A record cannot be read.
-    #[error("metadata log, offset {offset}: {reason}")]
-    Record {
-        /// Where.
-        offset: i64,
-        /// Why.
-        reason: String,
-    },
-    /// The log belongs to another cluster.
-    #[error("metadata log belongs to cluster {found}, the log directory to cluster {expected}")]
-    Cluster {
-        /// In the metadata log.
-        found: String,
-        /// In `meta.properties`.
-        expected: String,
-    },
-    /// The log was written by a newer release.
-    #[error(
-        "metadata log has {METADATA_FEATURE} level {0}, this release knows levels up to {METADATA_LEVEL}; run a newer release"
-    )]
-    Newer(i16),
-    /// The registration was refused.
-    #[error(transparent)]
-    Quorum(#[from] QuorumError),
 }
 
 struct Submission {
     based_on: i64,
     records: Vec<MetadataRecord>,
-    answer: oneshot::Sender<Result<Arc<MetadataImage>, QuorumError>>,
+    response: oneshot::Sender<Result<Arc<MetadataImage>, QuorumError>>,
 }
 
-/// What the worker does, in the order in which it is asked.
+/// The worker's commands, which it runs in order.
 enum Work {
     Change(Submission),
     Hold(oneshot::Sender<HeldMetadata>),
 }
 
-/// The metadata while nothing may change it, so that it can move to a quorum of several nodes. Dropping it lets changes go on here.
-pub struct HeldMetadata {
-    /// All that was changed until now.
+/// Blocks changes to the metadata while it migrates to a Raft quorum. Dropping it resumes them.
+pub(crate) struct HeldMetadata {
+    /// The image with all changes so far.
     pub image: Arc<MetadataImage>,
     over: oneshot::Sender<()>,
 }
 
 impl HeldMetadata {
-    /// The metadata lives elsewhere from now on: this log takes no more changes, and earlier releases refuse it.
-    pub fn hand_over(self) {
-        // A worker that is gone takes no changes either.
+    /// Completes the migration. This log accepts no more changes, and earlier releases reject it.
+    pub(crate) fn hand_over(self) {
+        // A worker that has ended accepts no changes either.
         let _ = self.over.send(());
     }
 }
@@ -115,7 +80,7 @@ pub struct SingleNodeQuorum {
     shared: Arc<Shared>,
     /// Topics found on disk that the log says were deleted.
     removed: BTreeSet<Uuid>,
-    /// Records that the log should have and nobody has.
+    /// The number of records that are missing from both the log and its backup.
     lost: i64,
     submissions: mpsc::Sender<Work>,
 }
@@ -138,7 +103,8 @@ impl SingleNodeQuorum {
         }
         let leader_epoch = log.latest_epoch().map_or(0, |latest| latest.epoch + 1);
         log.assign_leader_epoch(leader_epoch);
-        // A registration may be among what was lost, and leader epochs must not go back: one for each that there may have been.
+        // The lost records may include registrations, and leader epochs must not decrease. So register once for each
+        // that there may have been.
         let lost: i64 = lost.iter().map(|range| range.end - range.start).sum();
         let shared = Arc::new(Shared { image: ArcSwap::from_pointee(image), listeners: Mutex::default() });
         let (submissions, queue) = mpsc::channel(QUEUE);
@@ -149,10 +115,10 @@ impl SingleNodeQuorum {
         Ok(quorum)
     }
 
-    /// Waits for the changes that were submitted, and holds up later ones.
-    pub async fn hold(&self) -> Result<HeldMetadata, QuorumError> {
-        let (answer, held) = oneshot::channel();
-        self.submissions.send(Work::Hold(answer)).await.map_err(|_| QuorumError::Closed)?;
+    /// Waits for the submitted changes, and blocks later ones.
+    pub(crate) async fn hold(&self) -> Result<HeldMetadata, QuorumError> {
+        let (response, held) = oneshot::channel();
+        self.submissions.send(Work::Hold(response)).await.map_err(|_| QuorumError::Closed)?;
         held.await.map_err(|_| QuorumError::Closed)
     }
 
@@ -164,7 +130,7 @@ impl SingleNodeQuorum {
             records.push(MetadataRecord::ClusterId { id: options.cluster_id });
         }
         if self.lost > 0 {
-            // Blocks of producer ids may be among what was lost.
+            // The lost records may include blocks of producer ids.
             let next = image.next_producer_id.saturating_add(self.lost.saturating_mul(PRODUCER_IDS_PER_RECORD));
             records.push(MetadataRecord::ProducerIds { broker_id: options.node_id, next });
         }
@@ -174,7 +140,7 @@ impl SingleNodeQuorum {
             rack: options.rack,
             endpoints: options.endpoints,
         };
-        let starts = 1 + usize::try_from(self.lost).unwrap_or_default().min(MOST_STARTS);
+        let starts = 1 + usize::try_from(self.lost).unwrap_or_default().min(MAX_LOST_STARTS);
         records.extend(std::iter::repeat_n(registration, starts));
         self.submit(image.offset, records).await.map(|_| ())
     }
@@ -192,8 +158,8 @@ impl MetadataQuorum for SingleNodeQuorum {
     ) -> BoxFuture<'static, Result<Arc<MetadataImage>, QuorumError>> {
         let submissions = self.submissions.clone();
         Box::pin(async move {
-            let (answer, outcome) = oneshot::channel();
-            let submission = Work::Change(Submission { based_on, records, answer });
+            let (response, outcome) = oneshot::channel();
+            let submission = Work::Change(Submission { based_on, records, response });
             submissions.send(submission).await.map_err(|_| QuorumError::Closed)?;
             outcome.await.map_err(|_| QuorumError::Closed)?
         })
@@ -212,13 +178,13 @@ impl MetadataQuorum for SingleNodeQuorum {
     }
 }
 
-/// Carries changes out one after the other; ends when the quorum is dropped.
+/// Applies changes one at a time. Ends when the quorum is dropped.
 struct Worker {
     shared: Arc<Shared>,
     log: PartitionLog,
     leader_epoch: i32,
     env: Env,
-    copy: MetadataCopy,
+    copy: MetadataBackup,
 }
 
 impl Worker {
@@ -226,10 +192,10 @@ impl Worker {
         while let Some(work) = queue.recv().await {
             let submission = match work {
                 Work::Change(submission) => submission,
-                Work::Hold(answer) => {
+                Work::Hold(response) => {
                     let (over, handed_over) = oneshot::channel();
                     let held = HeldMetadata { image: self.shared.image.load_full(), over };
-                    if answer.send(held).is_ok() && handed_over.await.is_ok() {
+                    if response.send(held).is_ok() && handed_over.await.is_ok() {
                         return self.seal().await;
                     }
                     continue;
@@ -239,12 +205,13 @@ impl Worker {
             if let Err(QuorumError::Log(cause)) = &outcome {
                 tracing::error!(cause, "metadata log cannot be written");
             }
-            // The caller may have gone; the change stands all the same.
-            let _ = submission.answer.send(outcome);
+            // The change is committed even if the caller was cancelled.
+            let _ = submission.response.send(outcome);
         }
     }
 
-    /// Writes what makes releases refuse this log that know of one node only: they would go on where the cluster began.
+    /// Writes a record that makes single-node releases reject this log. They would otherwise continue from the state
+    /// before the cluster was founded.
     async fn seal(mut self) {
         let level = MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level: CLUSTER_LEVEL };
         if let Err(error) = self.write(&[level]).await {

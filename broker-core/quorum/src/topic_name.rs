@@ -2,7 +2,7 @@
 
 use super::METADATA_TOPIC;
 
-/// Why a topic name is refused.
+/// Why a topic name is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TopicNameError {
     /// It is empty.
@@ -39,7 +39,7 @@ pub fn check_topic_name(name: &str) -> Result<(), TopicNameError> {
     Ok(())
 }
 
-/// The name in metrics of a topic whose own may collide with another's: there `.` and `_` are one.
+/// The metric name of a topic whose name may collide with another's, because metrics do not distinguish `.` from `_`.
 pub(super) fn metric_name(name: &str) -> Option<String> {
     name.contains(['.', '_']).then(|| name.replace('.', "_"))
 }

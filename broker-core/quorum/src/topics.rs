@@ -1,21 +1,22 @@
-//! Controller decisions about topics: pure functions from an image and a wish to the records that fulfil it.
+//! Controller decisions about topics: pure functions from an image and a request to the records that carry it out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::image::{ConfigResource, MetadataImage, TopicImage};
+use super::entities::ConfigResource;
+use super::image::{MetadataImage, TopicImage};
 use super::record::MetadataRecord;
 use super::topic_name::{TopicNameError, check_topic_name};
 use super::{METADATA_TOPIC, QuorumError};
 use levada_broker_config::key::{ValueError, nearest};
 use levada_broker_config::topic_keys::{IGNORED_TOPIC_KEYS, TOPIC_KEYS, topic_key};
 
-/// Most partitions one topic may be given at once: each costs memory for as long as the topic lives.
+/// The maximum number of partitions that a topic gets at once. Each uses memory for as long as the topic exists.
 pub const MAX_NEW_PARTITIONS: i32 = 10_000;
 
-/// Most partitions of all topics together, for the same reason.
+/// The maximum number of partitions of all topics together, for the same reason.
 const MAX_PARTITIONS: usize = 200_000;
 
 /// Why a topic is not changed.
@@ -27,29 +28,29 @@ pub enum TopicChangeError {
     /// The name differs from an existing one only in `.` and `_`.
     #[error("topic {name:?} collides with existing topic {existing:?}: '.' and '_' are the same in metric names")]
     Collision {
-        /// The wish.
+        /// The requested value.
         name: String,
-        /// What is there.
+        /// The existing topic.
         existing: Arc<str>,
     },
-    /// It is there already.
+    /// The topic already exists.
     #[error("topic {0:?} already exists")]
     Exists(String),
-    /// It is not there.
+    /// The topic does not exist.
     #[error("topic does not exist")]
     Unknown,
-    /// The number of partitions is not possible.
+    /// The number of partitions is invalid.
     #[error("{0}")]
     Partitions(String),
     /// More replicas than brokers, or fewer than one.
     #[error("replication factor {wanted} is not possible with {brokers} broker(s)")]
     ReplicationFactor {
-        /// The wish.
+        /// The requested value.
         wanted: i16,
-        /// What there is.
+        /// The number of available brokers.
         brokers: usize,
     },
-    /// The replica assignment is not possible.
+    /// The replica assignment is invalid.
     #[error("{0}")]
     Assignment(String),
     /// The request contradicts itself.
@@ -58,18 +59,18 @@ pub enum TopicChangeError {
     /// A configuration key or value is wrong.
     #[error(transparent)]
     Config(#[from] ValueError),
-    /// Too much at once.
+    /// The request exceeds a limit.
     #[error("{0}")]
     Policy(String),
-    /// It may still happen.
+    /// The request timed out. The change may still be applied.
     #[error("not completed within the request's timeout")]
     TimedOut,
-    /// The metadata log refused.
+    /// The metadata log rejected the change.
     #[error(transparent)]
     Quorum(#[from] QuorumError),
 }
 
-/// A topic to be made.
+/// A topic to create.
 #[derive(Debug, Clone, Default)]
 pub struct NewTopic {
     /// Its name.
@@ -80,7 +81,7 @@ pub struct NewTopic {
     pub partitions: i32,
     /// How many replicas each.
     pub replication_factor: i16,
-    /// Whether somebody chose that number, or the brokers: otherwise it grows with the number of nodes.
+    /// Whether that number or the assignment was set explicitly. Otherwise the factor grows with the number of nodes.
     pub has_chosen_replication: bool,
     /// Which brokers hold which partition, instead of the two numbers.
     pub assignments: Option<BTreeMap<i32, Vec<i32>>>,
@@ -88,7 +89,7 @@ pub struct NewTopic {
     pub configs: BTreeMap<String, String>,
 }
 
-/// Records that make a topic.
+/// Records that create a topic.
 pub fn create(image: &MetadataImage, new: &NewTopic) -> Result<Vec<MetadataRecord>, TopicChangeError> {
     check_topic_name(&new.name)?;
     if new.name == METADATA_TOPIC {
@@ -158,8 +159,8 @@ pub fn grow(
     Ok(partition_records(image, topic.id, existing, replicas).collect())
 }
 
-/// Records that put an empty topic of the same name and number of partitions in the place of one that `new` describes otherwise: it is
-/// never missing.
+/// Records that atomically replace a topic with an empty one of the same name and partition count. `new` supplies the
+/// other settings.
 pub fn replace(image: &MetadataImage, old: Uuid, new: NewTopic) -> Result<Vec<MetadataRecord>, TopicChangeError> {
     let partitions = image.topic_by_id(old).ok_or(TopicChangeError::Unknown)?.partitions.len() as i32;
     let removal = MetadataRecord::RemoveTopic { id: old };
@@ -190,7 +191,7 @@ pub fn check_topic_config(key: &str, value: &str) -> Result<(), ValueError> {
     }
 }
 
-/// In sync are at first the replicas whose brokers are there: the others get an empty log like them, but may not know of it yet.
+/// The initial ISR has the replicas on active brokers. The others get an empty log too, but may not know about it yet.
 fn partition_records(
     image: &MetadataImage,
     topic_id: Uuid,
@@ -200,7 +201,7 @@ fn partition_records(
     (first..).zip(replicas).map(move |(index, replicas)| {
         let isr: Vec<i32> = replicas.iter().copied().filter(|id| image.is_active(*id)).collect();
         let leader = isr.first().copied().unwrap_or(-1);
-        // Somebody must be in sync, or nobody could ever lead.
+        // The ISR must not be empty, or no replica could ever lead.
         let isr = if isr.is_empty() { replicas.clone() } else { isr };
         MetadataRecord::Partition { topic_id, index, replicas, isr, leader, leader_epoch: 0 }
     })
@@ -224,7 +225,7 @@ fn place(image: &MetadataImage, first: i32, count: i32, factor: i16) -> Result<V
         let from = (leads_least + (index - first) as usize) % ids.len().max(1);
         ids.iter().copied().cycle().skip(from).take(count.min(ids.len())).collect()
     };
-    // Brokers that are away only where the others do not suffice.
+    // Use offline brokers only if there are too few others.
     let from = |index: i32| {
         let mut replicas = round(&there, index, wanted);
         replicas.extend(round(&others, index, wanted - replicas.len()));
@@ -233,7 +234,7 @@ fn place(image: &MetadataImage, first: i32, count: i32, factor: i16) -> Result<V
     Ok((first..first + count).map(from).collect())
 }
 
-/// Where in `brokers` the one is that comes first in the fewest partitions.
+/// The index in `brokers` of the one that is the preferred leader of the fewest partitions.
 fn least_first(image: &MetadataImage, brokers: &[i32]) -> usize {
     let mut firsts = vec![0_usize; brokers.len()];
     for partition in image.topics().flat_map(|topic| &topic.partitions) {
@@ -245,7 +246,7 @@ fn least_first(image: &MetadataImage, brokers: &[i32]) -> usize {
     firsts.iter().zip(0..).min().map_or(0, |(_, at)| at)
 }
 
-/// Whether so many partitions may be added.
+/// Checks that `count` partitions may be added.
 fn check_count(image: &MetadataImage, count: usize) -> Result<(), TopicChangeError> {
     if count > MAX_NEW_PARTITIONS as usize {
         let text = format!("{count} partitions at once; at most {MAX_NEW_PARTITIONS} are allowed");
@@ -267,27 +268,27 @@ fn check_assignments<'a>(
     assignments: impl ExactSizeIterator<Item = (i32, &'a [i32])>,
 ) -> Result<Vec<Vec<i32>>, TopicChangeError> {
     check_count(image, assignments.len())?;
-    let refuse = |text: String| Err(TopicChangeError::Assignment(text));
+    let reject = |text: String| Err(TopicChangeError::Assignment(text));
     let mut all: Vec<Vec<i32>> = Vec::new();
     for (expected, (index, replicas)) in (first..).zip(assignments) {
         if index != expected {
-            return refuse(format!("partitions must be numbered from {first} without gaps; {expected} is missing"));
+            return reject(format!("partitions must be numbered from {first} without gaps; {expected} is missing"));
         }
         if replicas.is_empty() {
-            return refuse(format!("partition {index} has no replicas"));
+            return reject(format!("partition {index} has no replicas"));
         }
         if all.first().is_some_and(|other| other.len() != replicas.len()) {
-            return refuse("all partitions must have the same number of replicas".to_owned());
+            return reject("all partitions must have the same number of replicas".to_owned());
         }
         if replicas.iter().collect::<BTreeSet<_>>().len() != replicas.len() {
-            return refuse(format!("partition {index} lists a broker twice"));
+            return reject(format!("partition {index} lists a broker twice"));
         }
         if let Some(unknown) = replicas.iter().find(|id| !image.brokers.contains_key(id)) {
-            return refuse(format!("partition {index} is assigned to broker {unknown}, which does not exist"));
+            return reject(format!("partition {index} is assigned to broker {unknown}, which does not exist"));
         }
         all.push(replicas.to_vec());
     }
-    if all.is_empty() { refuse("the assignment is empty".to_owned()) } else { Ok(all) }
+    if all.is_empty() { reject("the assignment is empty".to_owned()) } else { Ok(all) }
 }
 
 #[cfg(test)]
@@ -315,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_go_round_the_brokers() {
+    fn assigns_partitions_round_robin() {
         let image = image();
         let image = image.apply(&create(&image, &new("t", 3, 2)).unwrap());
         let topic = image.topic("t").unwrap();
@@ -328,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused_with_its_own_error() {
+    fn rejects_each_invalid_topic_with_its_own_error() {
         let image = image();
         let with = image.apply(&create(&image, &new("a.b", 1, 1)).unwrap());
         assert!(matches!(create(&with, &new("a.b", 1, 1)), Err(TopicChangeError::Exists(_))));

@@ -1,4 +1,4 @@
-//! What the ACL APIs have in common: filters, and bindings as requests have them.
+//! Filters and bindings, shared by the ACL APIs.
 
 use levada_wire::ErrorCode;
 use levada_wire::messages::create_acls::AclCreation;
@@ -8,27 +8,27 @@ use super::services::Services;
 use levada_broker_quorum::AclBinding;
 use levada_broker_security::{Operation, Resource, ResourceType};
 
-/// Stands for all in filters.
+/// Matches any value in a filter.
 const ANY: i8 = 1;
-/// `pattern_type` of filters for everything that concerns a name.
+/// The `pattern_type` of a filter that matches every ACL that applies to a name.
 const MATCH: i8 = 2;
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
 
-/// Highest numbers that Kafka 4 has.
+/// The highest codes in Kafka 4.
 const LAST_RESOURCE_TYPE: i8 = 7;
 const LAST_OPERATION: i8 = 15;
 
-/// An error code with a text for the user.
-pub(super) type Refusal = (ErrorCode, String);
+/// An error code with a message for the user.
+pub(super) type Rejection = (ErrorCode, String);
 
 /// `pattern_type` of a binding.
 pub(super) fn pattern_type(binding: &AclBinding) -> i8 {
     if binding.is_prefix { PREFIXED } else { LITERAL }
 }
 
-/// Whether the caller may see (`Describe`) or change (`Alter`) ACLs, and whether there are any.
-pub(super) fn admit(services: &Services, ctx: &RequestContext, operation: Operation) -> Result<(), Refusal> {
+/// Checks that ACLs are enabled, and that the caller may view (`Describe`) or change (`Alter`) them.
+pub(super) fn admit(services: &Services, ctx: &RequestContext, operation: Operation) -> Result<(), Rejection> {
     if !services.authorizer.allows(&ctx.principal, operation, Resource::CLUSTER) {
         let code = ErrorCode::ClusterAuthorizationFailed;
         return Err((code, code.message().to_owned()));
@@ -40,27 +40,27 @@ pub(super) fn admit(services: &Services, ctx: &RequestContext, operation: Operat
     Ok(())
 }
 
-/// The binding that a client wants.
-pub(super) fn binding(wanted: AclCreation) -> Result<AclBinding, Refusal> {
-    let refuse = |text: String| Err((ErrorCode::InvalidRequest, text));
+/// Validates a requested binding.
+pub(super) fn binding(wanted: AclCreation) -> Result<AclBinding, Rejection> {
+    let reject = |text: String| Err((ErrorCode::InvalidRequest, text));
     if !(2..=LAST_RESOURCE_TYPE).contains(&wanted.resource_type) {
-        return refuse(format!("resource type {} does not exist", wanted.resource_type));
+        return reject(format!("resource type {} does not exist", wanted.resource_type));
     }
     if !matches!(wanted.resource_pattern_type, LITERAL | PREFIXED) {
-        return refuse("the pattern type of an ACL must be LITERAL or PREFIXED".to_owned());
+        return reject("the pattern type of an ACL must be LITERAL or PREFIXED".to_owned());
     }
     if !(2..=LAST_OPERATION).contains(&wanted.operation) || !matches!(wanted.permission_type, 2 | 3) {
-        return refuse("an ACL must allow or deny one operation, or ALL".to_owned());
+        return reject("an ACL must allow or deny one operation, or ALL".to_owned());
     }
     if wanted.resource_name.is_empty() {
-        return refuse("Resource name should not be empty".to_owned());
+        return reject("Resource name should not be empty".to_owned());
     }
     let cluster = Resource::CLUSTER.name;
     if wanted.resource_type == ResourceType::Cluster as i8 && wanted.resource_name != cluster {
-        return refuse(format!("The only valid name for the CLUSTER resource is {cluster}"));
+        return reject(format!("The only valid name for the CLUSTER resource is {cluster}"));
     }
     if !wanted.principal.contains(':') {
-        return refuse(format!("principal {:?} has no type; write User:NAME", wanted.principal));
+        return reject(format!("principal {:?} has no type; write User:NAME", wanted.principal));
     }
     Ok(AclBinding {
         resource_type: wanted.resource_type,
@@ -73,7 +73,7 @@ pub(super) fn binding(wanted: AclCreation) -> Result<AclBinding, Refusal> {
     })
 }
 
-/// Which ACLs a client means.
+/// Selects ACLs.
 #[derive(Debug, Clone)]
 pub(super) struct Filter {
     pub resource_type: i8,
@@ -86,8 +86,8 @@ pub(super) struct Filter {
 }
 
 impl Filter {
-    /// Refuses numbers that mean nothing.
-    pub(super) fn check(&self) -> Result<(), Refusal> {
+    /// Rejects unknown codes.
+    pub(super) fn check(&self) -> Result<(), Rejection> {
         let known = (1..=LAST_RESOURCE_TYPE).contains(&self.resource_type)
             && (ANY..=PREFIXED).contains(&self.pattern_type)
             && (1..=LAST_OPERATION).contains(&self.operation)
@@ -95,7 +95,6 @@ impl Filter {
         if known { Ok(()) } else { Err((ErrorCode::InvalidRequest, "the filter has unknown elements".to_owned())) }
     }
 
-    /// Whether an ACL is meant.
     pub(super) fn matches(&self, acl: &AclBinding) -> bool {
         let is = |wanted: i8, given: i8| wanted == ANY || wanted == given;
         let same = |wanted: &Option<String>, given: &str| wanted.as_deref().is_none_or(|wanted| wanted == given);
@@ -123,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_choose_as_kafkas_do() {
+    fn patterns_match_as_in_kafka() {
         let acl = |name: &str, is_prefix| AclBinding {
             resource_type: 2,
             resource_name: name.to_owned(),

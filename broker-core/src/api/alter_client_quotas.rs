@@ -1,4 +1,4 @@
-//! AlterClientQuotas (key 49), versions 0 to 1. The changes of one entity are made together or not at all.
+//! AlterClientQuotas (key 49), versions 0 to 1. The changes to one entity are atomic.
 
 use levada_wire::ErrorCode;
 use levada_wire::messages::alter_client_quotas::{
@@ -16,7 +16,7 @@ use levada_broker_security::{Operation, QuotaKind, Resource};
 /// The longest name that version 0 of DescribeClientQuotas can show.
 const MAX_NAME: usize = i16::MAX as usize;
 
-type Refusal = (ErrorCode, String);
+type Rejection = (ErrorCode, String);
 
 pub(super) async fn handle(
     services: &Services,
@@ -40,7 +40,7 @@ pub(super) async fn handle(
     let written = change(&*services.quorum, |_| Ok::<_, QuorumError>((records.clone(), ()))).await;
     let written = written.map(|_| ()).map_err(|error| (error.error_code(), error.to_string()));
     let entries =
-        request.entries.into_iter().zip(outcomes).map(|(entry, outcome)| answer(entry, outcome.and(written.clone())));
+        request.entries.into_iter().zip(outcomes).map(|(entry, outcome)| response(entry, outcome.and(written.clone())));
     AlterClientQuotasResponse { throttle_time_ms: 0, entries: entries.collect() }
 }
 
@@ -94,7 +94,7 @@ fn value_of(op: &OpData) -> Result<Option<f64>, String> {
     }
 }
 
-fn answer(entry: Entry, outcome: Result<(), Refusal>) -> AlterClientQuotasResponseEntryData {
+fn response(entry: Entry, outcome: Result<(), Rejection>) -> AlterClientQuotasResponseEntryData {
     let (error_code, error_message) = outcome.err().map_or((0, None), |(code, message)| (code.code(), Some(message)));
     let entity = entry.entity.into_iter().map(|part| AlterClientQuotasResponseEntityData {
         entity_type: part.entity_type,

@@ -1,5 +1,5 @@
-//! AlterConfigs (key 33), versions 0 to 2: what is not named goes back to its default. Deprecated, still used by old
-//! tools.
+//! AlterConfigs (key 33), versions 0 to 2. Keys that are not in the request revert to their defaults. Deprecated, but
+//! still used by old tools.
 
 use levada_wire::messages::alter_configs::{AlterConfigsRequest, AlterConfigsResourceResponse, AlterConfigsResponse};
 

@@ -1,5 +1,5 @@
-//! AlterUserScramCredentials (key 51), version 0. The client salts the password; of what it sends the log keeps only the keys by which a
-//! login is checked.
+//! AlterUserScramCredentials (key 51), version 0. The client salts the password, and the log stores only the keys that
+//! authentication needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
@@ -17,10 +17,10 @@ use super::services::Services;
 use levada_broker_quorum::{MetadataImage, MetadataRecord, QuorumError, change};
 use levada_broker_security::{Operation, Resource, is_reserved};
 
-/// Iterations that Kafka takes.
+/// The iteration counts that Kafka accepts.
 const ITERATIONS: std::ops::RangeInclusive<i32> = 4096..=16384;
 
-type Refusal = (ErrorCode, String);
+type Rejection = (ErrorCode, String);
 
 /// A user's changes, in the order of the request.
 #[derive(Default)]
@@ -34,19 +34,19 @@ pub(super) async fn handle(
     ctx: &RequestContext,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
-    let mut wishes: BTreeMap<String, CredentialChange> = BTreeMap::new();
+    let mut entries: BTreeMap<String, CredentialChange> = BTreeMap::new();
     for deletion in request.deletions {
-        wishes.entry(deletion.name).or_default().deletions.push(deletion.mechanism);
+        entries.entry(deletion.name).or_default().deletions.push(deletion.mechanism);
     }
     for upsertion in request.upsertions {
-        wishes.entry(upsertion.name.clone()).or_default().upsertions.push(upsertion);
+        entries.entry(upsertion.name.clone()).or_default().upsertions.push(upsertion);
     }
     let may_change = services.authorizer.allows(&ctx.principal, Operation::Alter, Resource::CLUSTER);
     let decided = change(&*services.quorum, |image| {
         let (mut records, mut outcomes) = (Vec::new(), Vec::new());
-        for (user, wish) in &wishes {
+        for (user, requested) in &entries {
             let outcome = if may_change {
-                decide(image, user, wish).map(|made| records.extend(made))
+                decide(image, user, requested).map(|made| records.extend(made))
             } else {
                 let code = ErrorCode::ClusterAuthorizationFailed;
                 Err((code, code.message().to_owned()))
@@ -57,9 +57,9 @@ pub(super) async fn handle(
     });
     let outcomes = match decided.await {
         Ok((outcomes, _)) => outcomes,
-        Err(error) => wishes.iter().map(|_| Err((error.error_code(), error.to_string()))).collect(),
+        Err(error) => entries.iter().map(|_| Err((error.error_code(), error.to_string()))).collect(),
     };
-    let result = |(user, outcome): (String, Result<(), Refusal>)| {
+    let result = |(user, outcome): (String, Result<(), Rejection>)| {
         let (error_code, error_message) = match outcome {
             Ok(()) => (0, None),
             Err((code, text)) => (code.code(), Some(text)),
@@ -67,13 +67,13 @@ pub(super) async fn handle(
         AlterUserScramCredentialsResult { user, error_code, error_message }
     };
     AlterUserScramCredentialsResponse {
-        results: wishes.into_keys().zip(outcomes).map(result).collect(),
+        results: entries.into_keys().zip(outcomes).map(result).collect(),
         ..AlterUserScramCredentialsResponse::default()
     }
 }
 
-/// All changes of one user, or why there are none.
-fn decide(image: &MetadataImage, user: &str, wish: &CredentialChange) -> Result<Vec<MetadataRecord>, Refusal> {
+/// The records for all changes of one user, or the reason to reject them.
+fn decide(image: &MetadataImage, user: &str, requested: &CredentialChange) -> Result<Vec<MetadataRecord>, Rejection> {
     let unacceptable = |text: &str| (ErrorCode::UnacceptableCredential, text.to_owned());
     if user.is_empty() {
         return Err(unacceptable("Username must not be empty"));
@@ -81,7 +81,7 @@ fn decide(image: &MetadataImage, user: &str, wish: &CredentialChange) -> Result<
     if is_reserved(user) {
         return Err(unacceptable("this user name is reserved; choose another"));
     }
-    let named = wish.deletions.iter().chain(wish.upsertions.iter().map(|upsertion| &upsertion.mechanism));
+    let named = requested.deletions.iter().chain(requested.upsertions.iter().map(|upsertion| &upsertion.mechanism));
     let mut seen = BTreeSet::new();
     if !named.clone().all(|mechanism| seen.insert(*mechanism)) {
         let text = "A user credential cannot be altered twice in the same request".to_owned();
@@ -92,7 +92,7 @@ fn decide(image: &MetadataImage, user: &str, wish: &CredentialChange) -> Result<
         ScramMechanism::from_code(code).ok_or_else(unknown)
     };
     let mut records = Vec::new();
-    for code in &wish.deletions {
+    for code in &requested.deletions {
         let mechanism = mechanism(*code)?;
         if image.scram_credential(user, mechanism).is_none() {
             let text = "Attempt to delete a user credential that does not exist".to_owned();
@@ -100,7 +100,7 @@ fn decide(image: &MetadataImage, user: &str, wish: &CredentialChange) -> Result<
         }
         records.push(MetadataRecord::RemoveScramCredential { user: user.to_owned(), mechanism });
     }
-    for upsertion in &wish.upsertions {
+    for upsertion in &requested.upsertions {
         let mechanism = mechanism(upsertion.mechanism)?;
         let iterations = u32::try_from(upsertion.iterations).ok().and_then(NonZeroU32::new);
         let iterations = iterations.filter(|_| ITERATIONS.contains(&upsertion.iterations));

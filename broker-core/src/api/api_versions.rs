@@ -1,4 +1,4 @@
-//! ApiVersions (key 18): what this broker speaks. Version 0 to 4; answered before anything else.
+//! ApiVersions (key 18), versions 0 to 4: the APIs that this broker supports. It is served before any other request.
 
 use levada_wire::messages::api_versions::{
     ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
@@ -8,11 +8,11 @@ use levada_wire::{ErrorCode, versions};
 use super::context::RequestContext;
 use super::services::Services;
 
-/// Features that clients and tools look at, each with its lowest level and the one in force.
+/// Features that clients and tools check, each with its minimum and finalized level.
 const FEATURES: [(&str, i16, i16); 3] = [
     // With 1 groups may use the consumer protocol (KIP-848).
     ("group.version", 0, 1),
-    // The level Kafka 4.0 has; tools want one.
+    // Kafka 4.0's level. Tools require this feature.
     ("metadata.version", 7, 25),
     // With 2 each transaction has an epoch of its own, and partitions become part of it with their first record (KIP-890).
     ("transaction.version", 0, 2),

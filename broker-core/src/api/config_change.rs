@@ -1,4 +1,4 @@
-//! What AlterConfigs and IncrementalAlterConfigs have in common: checking new values and committing them.
+//! Validates and commits new values, for both AlterConfigs and IncrementalAlterConfigs.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +18,8 @@ use levada_broker_security::{Operation, Resource};
 /// The type of resource that consumer groups are in Kafka's configuration APIs. Levada has no configuration for single groups.
 pub(super) const GROUP: i8 = 32;
 
-/// Kafka's limits on moving partitions. Levada has a limit of its own, and refuses to set these. They can be deleted, which
-/// `kafka-reassign-partitions --verify` always does.
+/// Kafka's reassignment throttles. Levada has its own limit, and rejects attempts to set these. They can be deleted,
+/// which `kafka-reassign-partitions --verify` always does.
 const MOVE_THROTTLES: [&str; 3] = [
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
@@ -44,7 +44,7 @@ impl Op {
     }
 }
 
-/// How the operations of a request relate to what is there.
+/// How a request is combined with the existing configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
     /// Keys that are not named keep their values.
@@ -65,12 +65,12 @@ pub(super) enum ConfigChangeError {
     #[error("{0}")]
     Request(String),
     #[error("{}", .0.message())]
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
     #[error(transparent)]
     Quorum(#[from] QuorumError),
 }
 
-/// Change the configuration of one resource, all of `ops` or none.
+/// Changes the configuration of one resource. `ops` are applied atomically.
 pub(super) async fn alter<'a>(
     services: &Services,
     ctx: &RequestContext,
@@ -80,7 +80,7 @@ pub(super) async fn alter<'a>(
     validate_only: bool,
 ) -> Result<(), ConfigChangeError> {
     if kind == GROUP && !services.authorizer.allows(&ctx.principal, Operation::AlterConfigs, Resource::group(name)) {
-        return Err(ConfigChangeError::Refused(ErrorCode::GroupAuthorizationFailed));
+        return Err(ConfigChangeError::Rejected(ErrorCode::GroupAuthorizationFailed));
     }
     let resource = ConfigResource::from_wire(kind, name).ok_or_else(|| {
         ConfigChangeError::Request(format!("configuration of resource type {kind} name {name:?} cannot be changed"))
@@ -119,7 +119,7 @@ fn authorize(services: &Services, ctx: &RequestContext, resource: &ConfigResourc
     if services.authorizer.allows(&ctx.principal, Operation::AlterConfigs, what) {
         Ok(())
     } else {
-        Err(ConfigChangeError::Refused(code))
+        Err(ConfigChangeError::Rejected(code))
     }
 }
 
@@ -176,7 +176,7 @@ fn difference(
     gone.chain(set.map(|(key, value)| record(key, Some(value)))).collect()
 }
 
-/// The value in force below a resource's own dynamic ones, for lists that are appended to.
+/// The value that applies without the resource's own dynamic one. Appending to a list starts from it.
 fn effective(services: &Services, image: &MetadataImage, resource: &ConfigResource, key: &str) -> Option<String> {
     let view = ConfigView::new(services, image);
     let find = |mut entries: Box<dyn Iterator<Item = super::config_view::Entry> + '_>| {
@@ -236,11 +236,24 @@ fn check(resource: &ConfigResource, key: &str, value: Option<&str>) -> Result<()
     }
 }
 
-/// Code and text of an outcome, for the answer.
+/// The error code and message for the response.
 pub(super) fn outcome(result: Result<(), ConfigChangeError>) -> (i16, Option<String>) {
     match result {
         Ok(()) => (ErrorCode::None.code(), None),
         Err(error) => (error.error_code().code(), Some(error.to_string())),
+    }
+}
+
+impl ToErrorCode for ConfigChangeError {
+    fn error_code(&self) -> ErrorCode {
+        match self {
+            Self::Value(error) => error.error_code(),
+            Self::NotAList(_) => ErrorCode::InvalidConfig,
+            Self::UnknownTopic => ErrorCode::UnknownTopicOrPartition,
+            Self::Request(_) => ErrorCode::InvalidRequest,
+            Self::Rejected(code) => *code,
+            Self::Quorum(error) => error.error_code(),
+        }
     }
 }
 
@@ -249,12 +262,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kafkas_throttles_can_be_deleted_and_the_refusal_to_set_one_names_levadas_key() {
+    fn kafka_throttles_can_be_deleted_and_setting_one_names_the_levada_key() {
         let broker = ConfigResource::Broker(Some(1));
         for key in MOVE_THROTTLES {
             check(&broker, key, None).unwrap();
-            let refusal = check(&broker, key, Some("1000")).unwrap_err().to_string();
-            assert!(refusal.contains("replica.catch.up.bytes.per.second"), "{refusal}");
+            let rejection = check(&broker, key, Some("1000")).unwrap_err().to_string();
+            assert!(rejection.contains("replica.catch.up.bytes.per.second"), "{rejection}");
         }
     }
 }

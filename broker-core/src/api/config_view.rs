@@ -1,4 +1,4 @@
-//! Configuration as the APIs show it: every key with its value, where the value comes from, and what it would be without.
+//! Configuration as the APIs describe it: every key with its value, its source and its synonyms.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -20,7 +20,7 @@ pub(super) enum Source {
     Default = 5,
 }
 
-/// A value with its origin; the first of an entry's list is in force.
+/// A value with its source. The first in an entry's list is the effective one.
 #[derive(Debug, Clone)]
 pub(super) struct Layer {
     pub name: &'static str,
@@ -69,7 +69,7 @@ impl<'a> ConfigView<'a> {
         }
     }
 
-    /// Layers of one broker key; `factor` brings its unit to that of the topic key it stands for.
+    /// The layers of one broker key. `factor` converts its unit to that of the corresponding topic key.
     fn broker_layers(&self, name: &'static str, factor: i64, out: &mut Vec<Layer>) {
         let mut push = |value: Option<&String>, source| {
             if let Some(value) = value {

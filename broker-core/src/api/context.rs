@@ -1,4 +1,4 @@
-//! What a handler knows about its caller, and how its waits end.
+//! A request's caller, deadline and cancellation.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,44 +7,44 @@ use levada_env::Instant;
 use levada_env::time::sleep_until;
 use tokio::sync::watch;
 
+use super::mute::Mute;
 use super::response_memory::ResponseMemory;
-use super::throttle::Mute;
 use levada_broker_security::Principal;
 
-/// Goes with every request, whether it came from a socket or from inside the process. Cheap to clone.
+/// Accompanies every request, whether it came from a socket or from inside the process. Cheap to clone.
 ///
-/// How waits end: a handler's future is dropped when its caller goes away, and what it waited in (lists of delayed
-/// produce and fetch requests) it leaves with that; so what must not be left half done (an append, a metadata change) is
-/// handed over before the first wait, or spawned. While the caller is there, waits go through [`Self::wait`] or
-/// [`Self::before_deadline`].
+/// A handler's future is dropped when its caller disconnects, which also removes it from the lists of delayed produce
+/// and fetch requests. So work that must not be left half done (an append, a metadata change) is submitted before the
+/// first wait, or spawned. All waits go through [`Self::wait`] or [`Self::before_deadline`].
 #[derive(Debug, Clone)]
 pub(crate) struct RequestContext {
-    /// Who asks.
+    /// The authenticated caller.
     pub principal: Principal,
-    /// Name of the listener the request came in on; answers with addresses tell those of this listener.
+    /// The listener on which the request arrived. Responses contain the addresses for this listener.
     pub listener: Arc<str>,
-    /// Name the client gives itself.
+    /// The `client.id` of the caller.
     pub client_id: Option<Arc<str>>,
-    /// Where the caller is; `None` inside this process.
+    /// The caller's address, or `None` inside this process.
     pub client_address: Option<SocketAddr>,
-    /// Version of the request and of its answer.
+    /// The version of the request and of its response.
     pub api_version: i16,
-    /// Bytes of the buffer that the request's byte fields are slices of; 0 inside this process, where each has its own.
+    /// The size of the buffer that the request's byte fields are slices of. It is 0 inside this process, where each has
+    /// its own.
     pub frame_bytes: usize,
-    /// When the caller stops waiting, where its request says so. Set by `begin`.
+    /// When the caller stops waiting, if the request has a timeout. Set by `begin`.
     pub deadline: Option<Instant>,
     /// Ends long waits when the broker stops.
     pub cancellation: Cancellation,
-    /// What answers take the memory from that they hold until they are written.
-    pub answer_memory: ResponseMemory,
+    /// The budget for memory that responses hold until they are written.
+    pub response_memory: ResponseMemory,
     /// Pauses the caller's connection when the caller is over a quota.
     pub mute: Mute,
 }
 
-/// Why a wait ended without what was waited for.
+/// Why a wait ended early.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WaitEnded {
-    /// The caller's time is over.
+    /// The request's deadline has passed.
     Deadline,
     /// The broker stops.
     Cancelled,
@@ -67,7 +67,7 @@ impl RequestContext {
             frame_bytes: 0,
             deadline: None,
             cancellation,
-            answer_memory: ResponseMemory::unaccounted(),
+            response_memory: ResponseMemory::unaccounted(),
             mute: Mute::default(),
         }
     }
@@ -90,7 +90,7 @@ impl RequestContext {
         }
     }
 
-    /// Wait for news that may never come: until the request's deadline, and not past the broker's stop.
+    /// Waits for an event that may never occur, until the request's deadline or the broker's shutdown.
     pub(crate) async fn wait<T>(&self, wait: impl Future<Output = T>) -> Result<T, WaitEnded> {
         tokio::select! {
             biased;
@@ -100,7 +100,7 @@ impl RequestContext {
         }
     }
 
-    /// Wait for work that ends by itself, a stop of the broker included: until the request's deadline.
+    /// Waits until the request's deadline for work that always completes, even during a shutdown.
     pub(crate) async fn before_deadline<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
@@ -122,14 +122,14 @@ async fn passed(deadline: Option<Instant>) {
 pub(crate) struct Cancellation(watch::Receiver<bool>);
 
 impl Cancellation {
-    /// Cancelled once `stopping` says true or its sender is gone.
+    /// Cancelled once `stopping` is true or its sender is dropped.
     pub(crate) fn new(stopping: watch::Receiver<bool>) -> Self {
         Self(stopping)
     }
 
     /// Resolves when the broker stops.
     pub(crate) async fn cancelled(&self) {
-        // An error means that the sender is gone, which is the same news.
+        // An error means that the sender was dropped, which also counts as a shutdown.
         let _ = self.0.clone().wait_for(|stopping| *stopping).await;
     }
 }
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn waits_end_with_their_news_at_the_deadline_or_when_the_broker_stops() {
+    async fn waits_end_on_completion_deadline_or_shutdown() {
         let (stop, mut ctx) = context();
         assert_eq!(ctx.wait(async { 7 }).await, Ok(7));
         ctx.deadline = Some(Instant::now() + Duration::from_secs(1));
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_sender_that_is_gone_cancels() {
+    async fn a_dropped_sender_cancels() {
         let (stop, ctx) = context();
         drop(stop);
         assert_eq!(ctx.wait(pending::<()>()).await, Err(WaitEnded::Cancelled));

@@ -1,5 +1,5 @@
-//! Topics in which coordinators keep their state, as those see them: partitions through the replica layer, names and leaders through the
-//! metadata image.
+//! Gives coordinators access to their state topics: partitions through the replica layer, and names and leaders through
+//! the metadata image.
 
 use std::sync::Arc;
 
@@ -55,8 +55,8 @@ impl CoordinatorTopic {
             zstd_allowed: true,
             full_validation: false,
         };
-        let pending = partition.append(batch, rules, &mut FrameRoom::default()).await.map_err(refused)?;
-        Ok(pending.acknowledged(-1).await.map_err(refused)?.base_offset)
+        let pending = partition.append(batch, rules, &mut FrameRoom::default()).await.map_err(rejected)?;
+        Ok(pending.acknowledged(-1).await.map_err(rejected)?.base_offset)
     }
 
     async fn read_from(&self, index: i32, offset: i64) -> Result<LogChunk, LogFault> {
@@ -74,13 +74,14 @@ impl CoordinatorTopic {
     }
 }
 
-/// Partitions of a coordinator's topic that have another leader than before or, true, the same one in a later epoch.
+/// The partitions of a coordinator's topic whose leadership changed. The flag is true if the same leader continues in a
+/// later epoch.
 fn other_leaders(topic: &str, old: &MetadataImage, new: &MetadataImage) -> Vec<(i32, bool)> {
     let partitions = |image: &MetadataImage| image.topic(topic).map_or(0, |topic| topic.partitions.len());
     let leader = |image: &MetadataImage, index| {
         image.topic(topic).and_then(|topic| topic.partition(index)).map(|partition| partition.leader)
     };
-    // Of this topic: one that took its place begins with what is in memory.
+    // Compare only epochs of the same topic. A replacement topic starts from the state in memory.
     let epoch = |image: &MetadataImage, index| {
         let topic = image.topic(topic)?;
         Some((topic.id, topic.partition(index)?.leader_epoch))
@@ -100,7 +101,7 @@ fn other_leaders(topic: &str, old: &MetadataImage, new: &MetadataImage) -> Vec<(
     (0..count).filter_map(changed).collect()
 }
 
-/// Tells the coordinator of transactions what the metadata says of its topic.
+/// Notifies the transaction coordinator of metadata changes to its topic.
 pub(crate) struct TransactionsListener(pub WeakTransactionCoordinator);
 
 impl ImageListener for TransactionsListener {
@@ -116,7 +117,7 @@ impl ImageListener for TransactionsListener {
     }
 }
 
-/// Tells the group coordinator what the metadata says of its topic, and of topics that are gone.
+/// Notifies the group coordinator of metadata changes to its topic, and of deleted topics.
 pub(crate) struct OffsetsListener(pub WeakGroupCoordinator);
 
 impl ImageListener for OffsetsListener {
@@ -129,7 +130,7 @@ impl ImageListener for OffsetsListener {
                 groups.leadership_changed(index);
             }
         }
-        // The broker that was asked to delete them forgets its own offsets before it answers.
+        // The broker that received the deletion removes its own offsets before it responds.
         let removed: Vec<String> = old.removed_topics(new).map(|topic| topic.name.to_string()).collect();
         if new.brokers.len() > 1 && !removed.is_empty() {
             tokio::spawn(async move {
@@ -148,7 +149,7 @@ fn unavailable(error: ReplicaError) -> LogFault {
     }
 }
 
-fn refused(error: ReplicaError) -> LogFault {
+fn rejected(error: ReplicaError) -> LogFault {
     match error {
         ReplicaError::Invalid(ValidationError::MessageTooLarge { .. } | ValidationError::RecordListTooLarge { .. }) => {
             LogFault::TooLarge

@@ -1,8 +1,9 @@
-//! CreateAcls (key 30), versions 1 to 3. Each ACL is made or refused alone; one that exists is made again without effect.
+//! CreateAcls (key 30), versions 1 to 3. Each ACL is created or rejected independently. Creating an existing one has no
+//! effect.
 
 use levada_wire::messages::create_acls::{AclCreationResult, CreateAclsRequest, CreateAclsResponse};
 
-use super::acls::{Refusal, admit, binding};
+use super::acls::{Rejection, admit, binding};
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
@@ -15,7 +16,7 @@ pub(super) async fn handle(
     request: CreateAclsRequest,
 ) -> CreateAclsResponse {
     let admitted = admit(services, ctx, Operation::Alter);
-    let wanted: Vec<Result<AclBinding, Refusal>> =
+    let wanted: Vec<Result<AclBinding, Rejection>> =
         request.creations.into_iter().map(|wanted| admitted.clone().and_then(|()| binding(wanted))).collect();
     let made = change(&*services.quorum, |image| {
         let new = wanted.iter().flatten().filter(|binding| !image.acls().contains(binding));
@@ -23,7 +24,7 @@ pub(super) async fn handle(
         Ok::<_, QuorumError>((records, ()))
     });
     let failed = made.await.err().map(|error| (error.error_code(), error.to_string()));
-    let result = |outcome: Result<AclBinding, Refusal>| match (outcome.err(), &failed) {
+    let result = |outcome: Result<AclBinding, Rejection>| match (outcome.err(), &failed) {
         (Some((code, text)), _) => AclCreationResult { error_code: code.code(), error_message: Some(text) },
         (None, Some((code, text))) => AclCreationResult { error_code: code.code(), error_message: Some(text.clone()) },
         (None, None) => AclCreationResult { error_code: 0, error_message: None },

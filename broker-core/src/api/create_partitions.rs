@@ -18,7 +18,7 @@ pub(super) async fn handle(
     ctx: &RequestContext,
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
-    let is_over_quota = !request.validate_only && throttle::refuses_mutations(services, ctx, 3);
+    let is_over_quota = !request.validate_only && throttle::rejects_mutations(services, ctx, 3);
     let mut results = Vec::with_capacity(request.topics.len());
     let mut added = 0;
     for topic in request.topics {

@@ -1,5 +1,5 @@
-//! CreateTopics (key 19), versions 2 to 7. -1 for partitions or replication factor means the broker's default; answers
-//! carry the effective configs from version 5 on and the topic id from version 7 on.
+//! CreateTopics (key 19), versions 2 to 7. A partition count or replication factor of -1 means the broker's default.
+//! Responses have the effective configs from version 5, and the topic id from version 7.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use levada_broker_quorum::topics::{self, NewTopic, TopicChangeError};
 use levada_broker_quorum::{ConfigResource, MetadataImage, MetadataRecord, change, is_internal_topic};
 use levada_broker_security::{Operation, QuotaKind, Resource};
 
-/// Why topics are refused that would bring more than [`topics::MAX_NEW_PARTITIONS`] by one request.
+/// The message for topics that would take one request past [`topics::MAX_NEW_PARTITIONS`].
 const TOO_MANY: &str = "the request creates too many partitions; create the rest in another request";
 
 type Outcome = Result<Uuid, TopicChangeError>;
@@ -29,42 +29,42 @@ pub(super) async fn handle(
     ctx: &RequestContext,
     request: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
-    let doubled = doubled_names(&request.topics);
+    let doubled = duplicate_names(&request.topics);
     let allowed = |name: &str| {
         services.authorizer.would_allow(&ctx.principal, Operation::Create, Resource::CLUSTER)
             || services.authorizer.allows(&ctx.principal, Operation::Create, Resource::topic(name))
     };
-    let is_over_quota = !request.validate_only && throttle::refuses_mutations(services, ctx, 6);
-    let mut refused = Vec::new();
-    let mut wishes = Vec::new();
+    let is_over_quota = !request.validate_only && throttle::rejects_mutations(services, ctx, 6);
+    let mut rejected = Vec::new();
+    let mut entries = Vec::new();
     for topic in request.topics {
         if doubled.contains(&topic.name) {
             let text = "the topic is named twice in the request".to_owned();
-            refused.push(failure(topic.name, ErrorCode::InvalidRequest, text));
+            rejected.push(failure(topic.name, ErrorCode::InvalidRequest, text));
         } else if !allowed(&topic.name) {
             let code = ErrorCode::TopicAuthorizationFailed;
-            refused.push(failure(topic.name, code, code.message().to_owned()));
+            rejected.push(failure(topic.name, code, code.message().to_owned()));
         } else if is_over_quota {
             let text = "the controller_mutation_rate quota is exceeded; retry later".to_owned();
-            refused.push(failure(topic.name, ErrorCode::ThrottlingQuotaExceeded, text));
+            rejected.push(failure(topic.name, ErrorCode::ThrottlingQuotaExceeded, text));
         } else {
-            wishes.push(to_domain(services, topic));
+            entries.push(to_domain(services, topic));
         }
     }
-    let decided = ctx.before_deadline(decide_all(services, &wishes, request.validate_only)).await;
-    // What was handed over by then is made all the same.
+    let decided = ctx.before_deadline(decide_all(services, &entries, request.validate_only)).await;
+    // Topics that were submitted before the timeout are still created.
     let (outcomes, image) = decided.unwrap_or_else(|| {
-        let timed_out = wishes.iter().map(|_| Err(TopicChangeError::TimedOut));
+        let timed_out = entries.iter().map(|_| Err(TopicChangeError::TimedOut));
         (timed_out.collect(), services.quorum.image())
     });
     let created = outcomes.iter().flatten().filter_map(|id| image.topic_by_id(*id));
     let partitions: usize = if request.validate_only { 0 } else { created.map(|topic| topic.partitions.len()).sum() };
     let throttle = throttle::record(services, ctx, QuotaKind::ControllerMutation, partitions as u64);
-    let mut topics: Vec<CreatableTopicResult> = wishes
+    let mut topics: Vec<CreatableTopicResult> = entries
         .into_iter()
         .zip(outcomes)
-        .map(|(wish, outcome)| {
-            let name = match &wish {
+        .map(|(requested, outcome)| {
+            let name = match &requested {
                 Ok(new) => new.name.clone(),
                 Err((name, _)) => name.clone(),
             };
@@ -83,11 +83,11 @@ pub(super) async fn handle(
             }
         })
         .collect();
-    topics.extend(refused);
+    topics.extend(rejected);
     CreateTopicsResponse { throttle_time_ms: throttle.as_millis() as i32, topics }
 }
 
-fn doubled_names(topics: &[CreatableTopic]) -> BTreeSet<String> {
+fn duplicate_names(topics: &[CreatableTopic]) -> BTreeSet<String> {
     let mut seen = BTreeSet::new();
     topics.iter().filter(|topic| !seen.insert(topic.name.as_str())).map(|topic| topic.name.clone()).collect()
 }
@@ -150,10 +150,10 @@ fn to_domain(services: &Services, topic: CreatableTopic) -> Result<NewTopic, (St
     Ok(new)
 }
 
-/// Decide on all topics against one image, so that they take one append; each fails alone.
+/// Decides on all topics against one image, so that they need one append. Each fails independently.
 async fn decide_all(
     services: &Services,
-    wishes: &[Result<NewTopic, (String, TopicChangeError)>],
+    entries: &[Result<NewTopic, (String, TopicChangeError)>],
     validate_only: bool,
 ) -> (Vec<Outcome>, std::sync::Arc<MetadataImage>) {
     let decided = change(&*services.quorum, |image| {
@@ -161,8 +161,8 @@ async fn decide_all(
         let limit = image.partition_count() + topics::MAX_NEW_PARTITIONS as usize;
         let mut records: Vec<MetadataRecord> = Vec::new();
         let mut outcomes: Vec<Outcome> = Vec::new();
-        for wish in wishes {
-            let outcome = match wish {
+        for requested in entries {
+            let outcome = match requested {
                 Ok(_) if working.partition_count() >= limit => Err(TopicChangeError::Policy(TOO_MANY.to_owned())),
                 Ok(new) => topics::create(&working, new).map(|made| {
                     working.apply_all(&made);
@@ -181,7 +181,7 @@ async fn decide_all(
     .await;
     match decided {
         Ok(((outcomes, working), image)) => (outcomes, if validate_only { working.into() } else { image }),
-        Err(error) => (wishes.iter().map(|_| Err(error.clone())).collect(), services.quorum.image()),
+        Err(error) => (entries.iter().map(|_| Err(error.clone())).collect(), services.quorum.image()),
     }
 }
 

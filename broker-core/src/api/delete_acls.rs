@@ -1,10 +1,10 @@
-//! DeleteAcls (key 31), versions 1 to 3: all that a filter matches, told in the answer.
+//! DeleteAcls (key 31), versions 1 to 3: deletes and returns all ACLs that a filter matches.
 
 use levada_wire::messages::delete_acls::{
     DeleteAclsFilter, DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsRequest, DeleteAclsResponse,
 };
 
-use super::acls::{Filter, Refusal, admit, pattern_type};
+use super::acls::{Filter, Rejection, admit, pattern_type};
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
@@ -17,7 +17,7 @@ pub(super) async fn handle(
     request: DeleteAclsRequest,
 ) -> DeleteAclsResponse {
     let admitted = admit(services, ctx, Operation::Alter);
-    let filters: Vec<Result<Filter, Refusal>> = request
+    let filters: Vec<Result<Filter, Rejection>> = request
         .filters
         .into_iter()
         .map(|wanted| {
@@ -27,7 +27,7 @@ pub(super) async fn handle(
         })
         .collect();
     let removed = change(&*services.quorum, |image| {
-        let matching = |filter: &Result<Filter, Refusal>| match filter {
+        let matching = |filter: &Result<Filter, Rejection>| match filter {
             Ok(filter) => image.acls().iter().filter(|acl| filter.matches(acl)).cloned().collect(),
             Err(_) => Vec::new(),
         };
@@ -57,8 +57,8 @@ fn filter(wanted: DeleteAclsFilter) -> Filter {
     }
 }
 
-fn result(refusal: Option<Refusal>, removed: Vec<AclBinding>) -> DeleteAclsFilterResult {
-    let (error_code, error_message) = match refusal {
+fn result(rejection: Option<Rejection>, removed: Vec<AclBinding>) -> DeleteAclsFilterResult {
+    let (error_code, error_message) = match rejection {
         Some((code, text)) => (code.code(), Some(text)),
         None => (0, None),
     };

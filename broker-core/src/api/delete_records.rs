@@ -13,7 +13,7 @@ use super::services::Services;
 use levada_broker_replica::{PendingDeletion, ReplicaError, TopicRef};
 use levada_broker_security::{Operation, Resource};
 
-/// The deletion on this node, under way.
+/// A deletion in progress on this node.
 type Deletion = tokio::task::JoinHandle<Result<PendingDeletion, ReplicaError>>;
 
 pub(super) async fn handle(
@@ -24,10 +24,10 @@ pub(super) async fn handle(
     // All deletions start before the first is awaited: they share the write of a checkpoint, and followers learn of them with one fetch.
     let mut started = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
-        let refused = refusal(services, ctx, &topic.name);
+        let rejected = rejection(services, ctx, &topic.name);
         let mut deletions = Vec::with_capacity(topic.partitions.len());
         for wanted in topic.partitions {
-            let deletion = match refused {
+            let deletion = match rejected {
                 Some(code) => Err(code),
                 None => match ctx.before_deadline(start_deletion(services, &topic.name, &wanted)).await {
                     Some(started) => started.map_err(|error| error.error_code()),
@@ -57,7 +57,7 @@ pub(super) async fn handle(
     DeleteRecordsResponse { topics, ..DeleteRecordsResponse::default() }
 }
 
-fn refusal(services: &Services, ctx: &RequestContext, topic: &str) -> Option<ErrorCode> {
+fn rejection(services: &Services, ctx: &RequestContext, topic: &str) -> Option<ErrorCode> {
     if !services.authorizer.allows(&ctx.principal, Operation::Delete, Resource::topic(topic)) {
         return Some(ErrorCode::TopicAuthorizationFailed);
     }

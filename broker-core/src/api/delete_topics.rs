@@ -1,8 +1,8 @@
 //! DeleteTopics (key 20), versions 1 to 6: by name, from version 6 on by id too.
 //!
-//! `__consumer_offsets` is emptied rather than deleted: a new topic takes its place in the same change, and the groups and offsets in
-//! memory are written into it, so that consumers go on. The topics of this node's Connect worker stay: without them it would stand still, and
-//! begin without connectors at its next start.
+//! `__consumer_offsets` is emptied rather than deleted: a new topic replaces it in the same change, and the groups and
+//! offsets in memory are written to it, so that consumers continue. The topics of this node's Connect worker cannot be
+//! deleted. Without them it would stall, and have no connectors at its next start.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use levada_broker_quorum::topics::{TopicChangeError, find, replace};
 use levada_broker_quorum::{MetadataImage, MetadataRecord, QuorumError, TopicImage, change};
 use levada_broker_security::{Operation, QuotaKind, Resource};
 
-/// How long a deletion waits for the committed offsets to go.
+/// How long a deletion waits for the committed offsets to be removed.
 const FORGET_OFFSETS: Duration = Duration::from_secs(1);
 
 pub(super) async fn handle(
@@ -32,39 +32,40 @@ pub(super) async fn handle(
     ctx: &RequestContext,
     request: DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
-    let wishes: Vec<DeleteTopicState> = if ctx.api_version >= 6 {
+    let entries: Vec<DeleteTopicState> = if ctx.api_version >= 6 {
         request.topics
     } else {
         let by_name = |name| DeleteTopicState { name: Some(name), ..DeleteTopicState::default() };
         request.topic_names.into_iter().map(by_name).collect()
     };
-    let is_over_quota = throttle::refuses_mutations(services, ctx, 5);
+    let is_over_quota = throttle::rejects_mutations(services, ctx, 5);
     let within_quota = |topic| if is_over_quota { Err((ErrorCode::ThrottlingQuotaExceeded, None)) } else { Ok(topic) };
     let image = services.quorum.image();
-    let found: Vec<_> = wishes.iter().map(|wish| check(services, ctx, &image, wish).and_then(within_quota)).collect();
+    let found: Vec<_> =
+        entries.iter().map(|requested| check(services, ctx, &image, requested).and_then(within_quota)).collect();
     let partitions: usize = found.iter().flatten().map(|topic| topic.partitions.len()).sum();
     let throttle = throttle::record(services, ctx, QuotaKind::ControllerMutation, partitions as u64);
-    // All in one change: each costs a sync, and a look at every topic that there is.
+    // Use one change for all topics, because each change costs a sync and a scan of all topics.
     let plain = found.iter().flatten().filter(|topic| *topic.name != *OFFSETS_TOPIC).map(|topic| topic.id);
     let mut removed = remove(services, ctx, plain.collect()).await;
-    let mut responses = Vec::with_capacity(wishes.len());
-    for (wish, topic) in wishes.into_iter().zip(found) {
+    let mut responses = Vec::with_capacity(entries.len());
+    for (requested, topic) in entries.into_iter().zip(found) {
         let outcome = match topic {
-            Err(refusal) => Err(refusal),
+            Err(rejection) => Err(rejection),
             Ok(topic) => {
                 let done = match &mut removed {
                     _ if *topic.name == *OFFSETS_TOPIC => {
                         let emptied = ctx.before_deadline(empty_offsets(services, topic.id)).await;
                         emptied.unwrap_or(Err(TopicChangeError::TimedOut))
                     }
-                    // Each once: a second wish for it finds it gone.
+                    // A topic that is listed twice is unknown the second time.
                     Ok(ids) => ids.remove(&topic.id).then_some(()).ok_or(TopicChangeError::Unknown),
                     Err(error) => Err(error.clone()),
                 };
-                done.map(|()| topic).map_err(|error| refusal(&wish, &error))
+                done.map(|()| topic).map_err(|error| rejection(&requested, &error))
             }
         };
-        responses.push(answer(wish, outcome));
+        responses.push(response(requested, outcome));
     }
     let deleted = responses.iter().filter(|result| result.error_code == 0).filter_map(|result| result.name.clone());
     forget_offsets(services, deleted.collect()).await;
@@ -72,24 +73,27 @@ pub(super) async fn handle(
 }
 
 /// Why a topic is not deleted.
-type Refusal = (ErrorCode, Option<String>);
+type Rejection = (ErrorCode, Option<String>);
 
-fn answer(wish: DeleteTopicState, outcome: Result<Arc<TopicImage>, Refusal>) -> DeletableTopicResult {
+fn response(requested: DeleteTopicState, outcome: Result<Arc<TopicImage>, Rejection>) -> DeletableTopicResult {
     match outcome {
         Ok(topic) => DeletableTopicResult {
             name: Some(topic.name.to_string()),
             topic_id: topic.id,
             ..DeletableTopicResult::default()
         },
-        Err((code, error_message)) => {
-            DeletableTopicResult { name: wish.name, topic_id: wish.topic_id, error_code: code.code(), error_message }
-        }
+        Err((code, error_message)) => DeletableTopicResult {
+            name: requested.name,
+            topic_id: requested.topic_id,
+            error_code: code.code(),
+            error_message,
+        },
     }
 }
 
-fn refusal(wish: &DeleteTopicState, error: &TopicChangeError) -> Refusal {
+fn rejection(requested: &DeleteTopicState, error: &TopicChangeError) -> Rejection {
     match error {
-        TopicChangeError::Unknown if wish.name.is_some() => (ErrorCode::UnknownTopicOrPartition, None),
+        TopicChangeError::Unknown if requested.name.is_some() => (ErrorCode::UnknownTopicOrPartition, None),
         TopicChangeError::Unknown => (ErrorCode::UnknownTopicId, None),
         error => (error.error_code(), Some(error.to_string())),
     }
@@ -100,22 +104,22 @@ fn check(
     services: &Services,
     ctx: &RequestContext,
     image: &MetadataImage,
-    wish: &DeleteTopicState,
-) -> Result<Arc<TopicImage>, Refusal> {
-    if wish.name.is_some() != wish.topic_id.is_nil() {
+    requested: &DeleteTopicState,
+) -> Result<Arc<TopicImage>, Rejection> {
+    if requested.name.is_some() != requested.topic_id.is_nil() {
         return Err((ErrorCode::InvalidRequest, Some("specify a topic name or a topic id, not both".to_owned())));
     }
     if !services.config.delete_topics {
         return Err((ErrorCode::TopicDeletionDisabled, Some("delete.topic.enable is false".to_owned())));
     }
     let allows = |operation, resource| services.authorizer.allows(&ctx.principal, operation, resource);
-    // Whether a topic exists is for those who may see it, or delete all.
+    // Only callers that may describe the topic, or delete any topic, learn whether it exists.
     let all = services.authorizer.would_allow(&ctx.principal, Operation::Delete, Resource::CLUSTER);
-    if wish.name.as_deref().is_some_and(|name| !all && !allows(Operation::Describe, Resource::topic(name))) {
+    if requested.name.as_deref().is_some_and(|name| !all && !allows(Operation::Describe, Resource::topic(name))) {
         return Err((ErrorCode::TopicAuthorizationFailed, None));
     }
-    let Some(topic) = find(image, wish.name.as_deref(), wish.topic_id) else {
-        return Err(refusal(wish, &TopicChangeError::Unknown));
+    let Some(topic) = find(image, requested.name.as_deref(), requested.topic_id) else {
+        return Err(rejection(requested, &TopicChangeError::Unknown));
     };
     if !all && !allows(Operation::Delete, Resource::topic(&topic.name)) {
         return Err((ErrorCode::TopicAuthorizationFailed, None));
@@ -136,7 +140,7 @@ fn check(
     Ok(topic.clone())
 }
 
-/// Removes topics; those that were still there are the answer.
+/// Deletes topics, and returns those that still existed.
 async fn remove(
     services: &Services,
     ctx: &RequestContext,
@@ -150,13 +154,13 @@ async fn remove(
     removed.map(|(there, _)| there)
 }
 
-/// Puts a new, empty `__consumer_offsets` in the place of the old one, and what groups have in memory into it. On a task of its own: when
-/// the caller goes, the second half must not be left out.
+/// Replaces `__consumer_offsets` with an empty topic, and writes the groups' in-memory state to it. Spawned, so that
+/// the second step happens even if the caller disconnects.
 async fn empty_offsets(services: &Services, id: Uuid) -> Result<(), TopicChangeError> {
     let (quorum, groups) = (services.quorum.clone(), services.groups.clone());
     let new = services.topics.new_topic(OFFSETS_TOPIC);
     let emptied = tokio::spawn(async move {
-        // What is on disk alone would be gone with it.
+        // State that is only on disk would be lost with the topic.
         let unreadable = groups.all_loaded().await;
         if unreadable > 0 {
             tracing::error!(
@@ -171,8 +175,8 @@ async fn empty_offsets(services: &Services, id: Uuid) -> Result<(), TopicChangeE
     emptied.await.unwrap_or(Err(QuorumError::Closed.into()))
 }
 
-/// New topics of the same names start without the offsets that groups committed in these. That is tidying up: the
-/// deletion stands without it and does not wait for it long.
+/// Removes the committed offsets of deleted topics, so that new topics of the same names start without them. This is
+/// only cleanup: the deletion succeeds without it, and waits for it only briefly.
 async fn forget_offsets(services: &Services, topics: Vec<String>) {
     if topics.is_empty() {
         return;

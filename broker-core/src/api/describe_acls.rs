@@ -1,4 +1,4 @@
-//! DescribeAcls (key 29), versions 1 to 3: what a filter matches, by resource.
+//! DescribeAcls (key 29), versions 1 to 3: the ACLs that a filter matches, by resource.
 
 use std::collections::BTreeMap;
 

@@ -21,7 +21,7 @@ const MATCH_EXACT: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;
 const MATCH_ANY: i8 = 2;
 
-type Refusal = (ErrorCode, &'static str);
+type Rejection = (ErrorCode, &'static str);
 
 /// The name that each entity type must have; `None` for any name.
 type Filter<'a> = BTreeMap<&'a str, Option<QuotaName>>;
@@ -44,7 +44,7 @@ pub(super) fn handle(
     DescribeClientQuotasResponse { throttle_time_ms: 0, error_code, error_message, entries }
 }
 
-fn filter_of(request: &DescribeClientQuotasRequest) -> Result<Filter<'_>, Refusal> {
+fn filter_of(request: &DescribeClientQuotasRequest) -> Result<Filter<'_>, Rejection> {
     let mut filter = Filter::new();
     for component in &request.components {
         let kind = component.entity_type.as_str();

@@ -16,11 +16,11 @@ use levada_broker_config::key::{KeyType, Update};
 use levada_broker_quorum::ConfigResource;
 use levada_broker_security::{Operation, Resource};
 
-/// Values after which an answer describes no further resource: those of more than 10,000 topics. An answer is much larger than what asks for
-/// it (invariant 9).
+/// A response describes no further resource after this many values, which is enough for more than 10,000 topics. A
+/// response is much larger than its request (invariant 9).
 const MAX_VALUES: usize = 400_000;
 
-/// What to tell about each key.
+/// What to include for each key.
 #[derive(Clone, Copy)]
 struct Detail {
     synonyms: bool,
@@ -49,13 +49,15 @@ pub(super) fn handle(
             configs,
         }
     };
-    // Each once.
+    // Skip duplicates.
     let mut seen = HashSet::new();
-    let first =
-        |wish: &DescribeConfigsResource| match ConfigResource::from_wire(wish.resource_type, &wish.resource_name) {
-            Some(resource) => seen.insert(resource),
-            None => true,
-        };
+    let first = |requested: &DescribeConfigsResource| match ConfigResource::from_wire(
+        requested.resource_type,
+        &requested.resource_name,
+    ) {
+        Some(resource) => seen.insert(resource),
+        None => true,
+    };
     DescribeConfigsResponse {
         results: request.resources.into_iter().filter(first).map(describe).collect(),
         ..DescribeConfigsResponse::default()
@@ -71,25 +73,25 @@ fn too_much() -> (ErrorCode, String) {
 fn entries(
     services: &Services,
     ctx: &RequestContext,
-    wish: &DescribeConfigsResource,
+    requested: &DescribeConfigsResource,
 ) -> Result<Vec<Entry>, (ErrorCode, String)> {
     let image = services.quorum.image();
     let view = ConfigView::new(services, &image);
-    let resource = ConfigResource::from_wire(wish.resource_type, &wish.resource_name);
+    let resource = ConfigResource::from_wire(requested.resource_type, &requested.resource_name);
     let allowed = |what| services.authorizer.allows(&ctx.principal, Operation::DescribeConfigs, what);
     match resource {
         Some(ConfigResource::Topic(name)) => {
             if !allowed(Resource::topic(&name)) {
-                return Err(refusal(ErrorCode::TopicAuthorizationFailed));
+                return Err(rejection(ErrorCode::TopicAuthorizationFailed));
             }
             if image.topic(&name).is_none() {
-                return Err(refusal(ErrorCode::UnknownTopicOrPartition));
+                return Err(rejection(ErrorCode::UnknownTopicOrPartition));
             }
             let overrides = image.config(&ConfigResource::Topic(name)).cloned().unwrap_or_default();
             Ok(topic_entries(view, &overrides).collect())
         }
         Some(ConfigResource::Broker(_)) if !allowed(Resource::CLUSTER) => {
-            Err(refusal(ErrorCode::ClusterAuthorizationFailed))
+            Err(rejection(ErrorCode::ClusterAuthorizationFailed))
         }
         Some(ConfigResource::Broker(None)) => Ok(all_broker_entries(view).collect()),
         Some(ConfigResource::Broker(Some(id))) if id == services.config.node_id => Ok(broker_entries(view).collect()),
@@ -97,29 +99,36 @@ fn entries(
             let text = format!("this is broker {}, not {id}", services.config.node_id);
             Err((ErrorCode::InvalidRequest, text))
         }
-        None if wish.resource_type == GROUP && !allowed(Resource::group(&wish.resource_name)) => {
-            Err(refusal(ErrorCode::GroupAuthorizationFailed))
+        None if requested.resource_type == GROUP && !allowed(Resource::group(&requested.resource_name)) => {
+            Err(rejection(ErrorCode::GroupAuthorizationFailed))
         }
         None => {
-            let text =
-                format!("no configuration of resource type {} name {:?}", wish.resource_type, wish.resource_name);
+            let text = format!(
+                "no configuration of resource type {} name {:?}",
+                requested.resource_type, requested.resource_name
+            );
             Err((ErrorCode::InvalidRequest, text))
         }
     }
 }
 
-fn refusal(code: ErrorCode) -> (ErrorCode, String) {
+fn rejection(code: ErrorCode) -> (ErrorCode, String) {
     (code, code.message().to_owned())
 }
 
-fn pick(wish: &DescribeConfigsResource, entries: Vec<Entry>, detail: Detail) -> Vec<DescribeConfigsResourceResult> {
-    let keys = wish.configuration_keys.as_ref().map(|keys| keys.iter().map(String::as_str).collect::<HashSet<_>>());
+fn pick(
+    requested: &DescribeConfigsResource,
+    entries: Vec<Entry>,
+    detail: Detail,
+) -> Vec<DescribeConfigsResourceResult> {
+    let keys =
+        requested.configuration_keys.as_ref().map(|keys| keys.iter().map(String::as_str).collect::<HashSet<_>>());
     let wanted = |entry: &Entry| match &keys {
         // Clients before KIP-277 send an empty list for all keys.
         Some(keys) if !keys.is_empty() => keys.contains(&entry.def.name),
         _ => true,
     };
-    let is_topic = wish.resource_type == 2;
+    let is_topic = requested.resource_type == 2;
     entries.into_iter().filter(wanted).map(|entry| render(entry, is_topic, detail)).collect()
 }
 

@@ -1,5 +1,5 @@
-//! DescribeQuorum (key 55), versions 0 to 2: who votes on the cluster's metadata, and how far each has them. Offsets are those of the consensus'
-//! own log; what this node does not know is -1.
+//! DescribeQuorum (key 55), versions 0 to 2: the members of the metadata quorum and their progress. Offsets are those
+//! of the Raft log, and -1 if this node does not know them.
 
 use levada_wire::ErrorCode;
 use levada_wire::messages::describe_quorum::{
@@ -62,7 +62,7 @@ fn describe(view: &QuorumView, now_ms: i64) -> DescribeQuorumResponsePartitionDa
     }
 }
 
-/// From version 2 on; earlier ones have no place for them.
+/// The nodes, which only version 2 and later include.
 fn nodes(services: &Services, ctx: &RequestContext) -> Vec<Node> {
     if ctx.api_version < 2 {
         return Vec::new();

@@ -25,7 +25,7 @@ pub(super) fn handle(
     let limit = request.response_partition_limit.clamp(1, services.config.describe_partition_limit.max(1));
     let mut left = limit as usize;
     let mut names: Vec<String> = match request.topics.as_slice() {
-        // Those the caller may not see take no room on a page, so all that follow may be needed.
+        // Topics that the caller may not see do not count toward the page size, so all later topics may be needed.
         [] => image.topics_from(first).map(|topic| topic.name.to_string()).collect(),
         topics => topics.iter().map(|topic| topic.name.clone()).collect(),
     };

@@ -1,4 +1,5 @@
-//! DescribeUserScramCredentials (key 50), version 0: who can log in by SCRAM, and how. Never a salt or a key.
+//! DescribeUserScramCredentials (key 50), version 0: the SCRAM users and their mechanisms. Salts and keys are never
+//! returned.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,11 +41,11 @@ pub(super) fn handle(
         let one = |user: &&str| match known.remove(*user) {
             _ if twice.contains(user) => {
                 let text = "Cannot describe SCRAM credentials for the same user twice in a single request";
-                refused(user, ErrorCode::DuplicateResource, text)
+                rejected(user, ErrorCode::DuplicateResource, text)
             }
             Some(infos) => described((*user).to_owned(), infos),
             None => {
-                refused(user, ErrorCode::ResourceNotFound, "Attempt to describe a user credential that does not exist")
+                rejected(user, ErrorCode::ResourceNotFound, "Attempt to describe a user credential that does not exist")
             }
         };
         seen.iter().map(one).collect()
@@ -60,7 +61,7 @@ fn described(user: String, credential_infos: Vec<CredentialInfo>) -> DescribeUse
     DescribeUserScramCredentialsResult { user, error_code: 0, error_message: None, credential_infos }
 }
 
-fn refused(user: &str, code: ErrorCode, text: &str) -> DescribeUserScramCredentialsResult {
+fn rejected(user: &str, code: ErrorCode, text: &str) -> DescribeUserScramCredentialsResult {
     DescribeUserScramCredentialsResult {
         user: user.to_owned(),
         error_code: code.code(),

@@ -1,4 +1,4 @@
-//! From a request to the handler of its key.
+//! Routes each request to the handler of its API key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use levada_wire::{ErrorCode, RequestKind, ResponseKind};
 
 use super::context::RequestContext;
 use super::metrics::RequestTimer;
-use super::response_memory::HeldMemory;
+use super::outcome::{Begun, RequestOutcome};
 use super::services::Services;
 use super::{
     alter_client_quotas, alter_configs, alter_user_scram_credentials, api_versions, create_acls, create_partitions,
@@ -18,52 +18,26 @@ use super::{
     list_config_resources, list_offsets, metadata, offset_for_leader_epoch, produce, reassignments, throttle,
     transactions,
 };
-use levada_broker_quorum::BoxFuture;
 use levada_broker_security::QuotaKind;
 
-/// How long a client's request waits for a node that starts. Then the connection is closed, so that the client tries another node.
-const START_PATIENCE: Duration = Duration::from_secs(5);
+/// How long a client's request waits for a starting node. Then the connection is closed, so that the client tries
+/// another node.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What becomes of a request.
-#[derive(Debug)]
-pub(crate) enum Answer {
-    /// An answer to be sent, and memory to be held until it is.
-    Response(ResponseKind, HeldMemory),
-    /// Nothing is sent: a produce request without acknowledgement.
-    Nothing,
-    /// The connection is to be closed.
-    Disconnect,
-}
-
-impl Answer {
-    /// An answer whose memory nobody counts.
-    pub(super) fn of(response: impl Into<ResponseKind>) -> Self {
-        Self::Response(response.into(), HeldMemory::default())
-    }
-}
-
-/// A request whose part that must happen in order has happened.
-pub(crate) enum Begun {
-    /// It is done.
-    Ready(Answer),
-    /// The rest; other requests may be begun meanwhile. Dropping it gives up the answer, not the work.
-    Pending(BoxFuture<'static, Answer>),
-}
-
-/// Whether a request may be begun while earlier ones of its connection still wait. Appends are queued in order as they
-/// are begun, a fetch only reads, and what nodes say to each other has an order of its own; everything else sees the effects of all that came before it, as on Kafka, where a
-/// connection has one request at a time.
+/// Whether a request may start while earlier ones on its connection are pending. Appends are queued in the order in
+/// which they start, a fetch only reads, and requests between nodes have their own ordering. Every other request sees
+/// the effects of all earlier ones, as in Kafka, which handles one request per connection at a time.
 pub(crate) fn may_overlap(request: &RequestKind) -> bool {
     matches!(request, RequestKind::Produce(_) | RequestKind::Fetch(_) | RequestKind::Envelope(_))
 }
 
-/// Whether a request may wait for what never comes: records, or other members.
+/// Whether a request may wait for something that never arrives: records, or other group members.
 pub(crate) fn may_wait(request: &RequestKind) -> bool {
     matches!(request, RequestKind::Fetch(_) | RequestKind::JoinGroup(_) | RequestKind::SyncGroup(_))
 }
 
-/// Do what must happen before the next request of the same connection is looked at. Requests of one connection are
-/// begun one after the other.
+/// Does the work that must precede the next request on the same connection. The requests of one connection start one at
+/// a time.
 pub(crate) async fn begin(services: &Arc<Services>, ctx: &RequestContext, request: RequestKind) -> Begun {
     if throttle::quota(services, ctx, QuotaKind::Request).is_none() {
         return begin_unmetered(services, ctx, request).await;
@@ -79,17 +53,17 @@ pub(crate) async fn begin(services: &Arc<Services>, ctx: &RequestContext, reques
 
 async fn begin_unmetered(services: &Arc<Services>, ctx: &RequestContext, request: RequestKind) -> Begun {
     let timer = services.metrics.start_request(request.api_key());
-    if limits::names_too_much(&request) {
+    if limits::exceeds_resource_limit(&request) {
         tracing::debug!(api = %request.api_key(), "request lists too many resources");
-        return Begun::Ready(Answer::Disconnect);
+        return Begun::Ready(RequestOutcome::Disconnect);
     }
     if !services.cluster.has_caught_up() && !may_come_early(ctx, &request) {
-        let ctx = RequestContext { deadline: Some(services.env.clock.now() + START_PATIENCE), ..ctx.clone() };
+        let ctx = RequestContext { deadline: Some(services.env.clock.now() + STARTUP_TIMEOUT), ..ctx.clone() };
         if ctx.wait(services.cluster.caught_up()).await.is_err() {
-            return Begun::Ready(Answer::Disconnect);
+            return Begun::Ready(RequestOutcome::Disconnect);
         }
     }
-    let deadline = patience(&request).map(|patience| services.env.clock.now() + patience);
+    let deadline = request_timeout(&request).map(|request_timeout| services.env.clock.now() + request_timeout);
     let ctx = RequestContext { deadline, ..ctx.clone() };
     match request {
         RequestKind::Produce(request) => produce::begin(services, &ctx, request, timer).await,
@@ -98,20 +72,21 @@ async fn begin_unmetered(services: &Arc<Services>, ctx: &RequestContext, request
     }
 }
 
-/// Whether a request is served before the node has its cluster's metadata. Nodes need each other to get those. A client would hear that its
-/// topics, its permissions and all brokers are gone, and librdkafka does not recover from an empty list of brokers.
+/// Whether a request is served before the node has its cluster's metadata. Nodes need each other to obtain it. A client
+/// would conclude that its topics, its permissions and all brokers are gone, and librdkafka does not recover from an
+/// empty list of brokers.
 fn may_come_early(ctx: &RequestContext, request: &RequestKind) -> bool {
     ctx.is_node() || matches!(request, RequestKind::ApiVersions(_) | RequestKind::Envelope(_))
 }
 
-/// How long the caller waits for the answer, as far as the request says so.
-fn patience(request: &RequestKind) -> Option<Duration> {
+/// How long the caller waits for the response, if the request specifies that.
+fn request_timeout(request: &RequestKind) -> Option<Duration> {
     let millis = |millis: i32| Duration::from_millis(u64::try_from(millis).unwrap_or(0));
-    // Tools that set no timeout for a change do not mean that it need not be made.
+    // A tool that sets no timeout still expects its change to be made.
     let positive = |timeout: i32| (timeout > 0).then(|| millis(timeout));
     match request {
-        // As on Kafka the time is for the other replicas. With acks=1 the record is written when the wait for the disk begins: an error would
-        // have the producer send it again.
+        // As in Kafka, the timeout covers replication only. With acks=1 the record is already written when the wait for
+        // the disk starts, so an error would make the producer resend it.
         RequestKind::Produce(request) => (request.acks == -1).then(|| millis(request.timeout_ms)),
         RequestKind::Fetch(request) => Some(millis(request.max_wait_ms)),
         RequestKind::ListOffsets(request) => positive(request.timeout_ms),
@@ -121,12 +96,17 @@ fn patience(request: &RequestKind) -> Option<Duration> {
         RequestKind::DeleteRecords(request) => positive(request.timeout_ms),
         RequestKind::ElectLeaders(request) => positive(request.timeout_ms),
         RequestKind::AlterPartitionReassignments(request) => positive(request.timeout_ms),
-        // Members of groups wait as long as their group says.
+        // Group members use the timeouts of their group.
         _ => None,
     }
 }
 
-async fn handle(services: Arc<Services>, ctx: RequestContext, request: RequestKind, timer: RequestTimer) -> Answer {
+async fn handle(
+    services: Arc<Services>,
+    ctx: RequestContext,
+    request: RequestKind,
+    timer: RequestTimer,
+) -> RequestOutcome {
     let (services, ctx) = (&*services, &ctx);
     let response: ResponseKind = match request {
         RequestKind::ApiVersions(r) => api_versions::handle(services, ctx, r).into(),
@@ -170,7 +150,7 @@ async fn handle(services: Arc<Services>, ctx: RequestContext, request: RequestKi
         }
         RequestKind::DescribeClientQuotas(r) => describe_client_quotas::handle(services, ctx, &r).into(),
         RequestKind::AlterClientQuotas(r) => alter_client_quotas::handle(services, ctx, r).await.into(),
-        // Connections answer these themselves; a caller inside the process has no login to change.
+        // Connections handle these themselves. An in-process caller cannot authenticate.
         RequestKind::SaslHandshake(_) => {
             let error_code = ErrorCode::IllegalSaslState.code();
             SaslHandshakeResponse { error_code, ..Default::default() }.into()
@@ -183,9 +163,9 @@ async fn handle(services: Arc<Services>, ctx: RequestContext, request: RequestKi
             Ok(response) => response,
             Err(other) => {
                 tracing::warn!(api = %other.api_key(), "request for an unsupported API");
-                return Answer::Disconnect;
+                return RequestOutcome::Disconnect;
             }
         },
     };
-    services.metrics.finish_request(timer, Answer::of(response))
+    services.metrics.finish_request(timer, RequestOutcome::of(response))
 }

@@ -28,14 +28,14 @@ pub(super) async fn handle(
     ctx: &RequestContext,
     request: ElectLeadersRequest,
 ) -> ElectLeadersResponse {
-    let refuse = |code: ErrorCode| ElectLeadersResponse { error_code: code.code(), ..ElectLeadersResponse::default() };
+    let reject = |code: ErrorCode| ElectLeadersResponse { error_code: code.code(), ..ElectLeadersResponse::default() };
     if !services.authorizer.allows(&ctx.principal, Operation::Alter, Resource::CLUSTER) {
-        return refused(request);
+        return rejected(request);
     }
     let unclean = match request.election_type {
         PREFERRED => false,
         UNCLEAN => true,
-        _ => return refuse(ErrorCode::InvalidRequest),
+        _ => return reject(ErrorCode::InvalidRequest),
     };
     let named = request.topic_partitions.map(|topics| {
         let all = topics.into_iter().flat_map(|topic| {
@@ -71,11 +71,11 @@ pub(super) async fn handle(
     });
     let outcomes = match ctx.before_deadline(elected).await {
         Some(Ok((outcomes, _))) => outcomes,
-        Some(Err(error)) => return refuse(error.error_code()),
-        None => return refuse(ErrorCode::RequestTimedOut),
+        Some(Err(error)) => return reject(error.error_code()),
+        None => return reject(ErrorCode::RequestTimedOut),
     };
     let mut topics: BTreeMap<String, Vec<PartitionResult>> = BTreeMap::new();
-    // Who asks for all partitions means those that need it.
+    // A request for all partitions covers only those that need an election.
     let wanted = |outcome: &Outcome| named.is_some() || outcome.2 != Err(ElectionError::NotNeeded);
     for (topic, partition_id, outcome) in outcomes.into_iter().filter(wanted) {
         let (code, error_message) = match outcome {
@@ -89,8 +89,8 @@ pub(super) async fn handle(
     ElectLeadersResponse { replica_election_results: results.collect(), ..ElectLeadersResponse::default() }
 }
 
-/// Each partition says so too, as Kafka's: clients look there.
-fn refused(request: ElectLeadersRequest) -> ElectLeadersResponse {
+/// As in Kafka, each partition repeats the error, because clients check it there.
+fn rejected(request: ElectLeadersRequest) -> ElectLeadersResponse {
     let error_code = ErrorCode::ClusterAuthorizationFailed.code();
     let result = |partition_id| PartitionResult { partition_id, error_code, ..PartitionResult::default() };
     let topics = request.topic_partitions.unwrap_or_default().into_iter().map(|topic| ReplicaElectionResult {

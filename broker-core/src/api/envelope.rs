@@ -1,4 +1,4 @@
-//! Envelope (key 58), version 0: how Levada's nodes talk to each other. Everybody else is refused.
+//! Envelope (key 58), version 0: carries requests between Levada's nodes. All other callers are rejected.
 
 use levada_wire::ErrorCode;
 use levada_wire::messages::envelope::{EnvelopeRequest, EnvelopeResponse};
@@ -9,7 +9,7 @@ use levada_broker_security::{Operation, Resource};
 
 pub(super) async fn handle(services: &Services, ctx: &RequestContext, request: EnvelopeRequest) -> EnvelopeResponse {
     let is_allowed = || services.authorizer.allows(&ctx.principal, Operation::ClusterAction, Resource::CLUSTER);
-    // A node that wants to join a cluster on its own machine has no secret yet. Where ACLs decide, they decide here too.
+    // A node that joins a cluster on its own machine has no secret yet. If ACLs are enabled, they apply here too.
     let is_local = || {
         ctx.principal.is_anonymous()
             && ctx.client_address.is_some_and(|address| address.ip().to_canonical().is_loopback())
@@ -17,13 +17,13 @@ pub(super) async fn handle(services: &Services, ctx: &RequestContext, request: E
             && is_allowed()
     };
     if !ctx.is_node() && !is_local() {
-        // A claim by another cluster stops this node, so the caller needs the right too.
+        // A claim by another cluster stops this node, so the caller needs the permission for that too.
         if is_allowed() {
-            services.cluster.hear_stranger(&request.request_data);
+            services.cluster.inspect_rejected_request(&request.request_data);
         }
         let error_code = ErrorCode::ClusterAuthorizationFailed.code();
         return EnvelopeResponse { error_code, ..EnvelopeResponse::default() };
     }
-    let answer = services.cluster.answer(&request.request_data, ctx.is_node()).await;
-    EnvelopeResponse { response_data: Some(answer), error_code: 0 }
+    let response = services.cluster.respond(&request.request_data, ctx.is_node()).await;
+    EnvelopeResponse { response_data: Some(response), error_code: 0 }
 }

@@ -1,9 +1,8 @@
-//! The one place where domain errors become Kafka error codes.
+//! Maps the errors of the layers below the handlers to Kafka error codes.
 
 use levada_wire::ErrorCode;
 
-use super::config_change::ConfigChangeError;
-use super::fetch::SessionError;
+use super::fetch_sessions::SessionError;
 use levada_broker_config::key::ValueError;
 use levada_broker_coordinator::transaction::TransactionError;
 use levada_broker_log::{LogError, ValidationError};
@@ -12,7 +11,7 @@ use levada_broker_quorum::topics::TopicChangeError;
 use levada_broker_quorum::{QuorumError, TopicNameError};
 use levada_broker_replica::ReplicaError;
 
-/// An error that can be answered to a client.
+/// An error that can be returned to a client.
 pub(crate) trait ToErrorCode {
     /// Kafka's code for it.
     fn error_code(&self) -> ErrorCode;
@@ -73,19 +72,6 @@ impl ToErrorCode for TopicChangeError {
             Self::Config(error) => error.error_code(),
             Self::Policy(_) => ErrorCode::PolicyViolation,
             Self::TimedOut => ErrorCode::RequestTimedOut,
-            Self::Quorum(error) => error.error_code(),
-        }
-    }
-}
-
-impl ToErrorCode for ConfigChangeError {
-    fn error_code(&self) -> ErrorCode {
-        match self {
-            Self::Value(error) => error.error_code(),
-            Self::NotAList(_) => ErrorCode::InvalidConfig,
-            Self::UnknownTopic => ErrorCode::UnknownTopicOrPartition,
-            Self::Request(_) => ErrorCode::InvalidRequest,
-            Self::Refused(code) => *code,
             Self::Quorum(error) => error.error_code(),
         }
     }

@@ -38,7 +38,7 @@ pub(super) async fn handle(
 }
 
 async fn find(services: &Services, ctx: &RequestContext, key_type: i8, key: String) -> Coordinator {
-    let refuse = |key: String, code: ErrorCode, text: &str| Coordinator {
+    let reject = |key: String, code: ErrorCode, text: &str| Coordinator {
         key,
         node_id: -1,
         port: -1,
@@ -46,22 +46,22 @@ async fn find(services: &Services, ctx: &RequestContext, key_type: i8, key: Stri
         error_message: Some(text.to_owned()),
         ..Coordinator::default()
     };
-    let (topic, resource, refused) = match key_type {
+    let (topic, resource, rejected) = match key_type {
         GROUP => (OFFSETS_TOPIC, Resource::group(&key), ErrorCode::GroupAuthorizationFailed),
         TRANSACTION => {
             (TRANSACTIONS_TOPIC, Resource::transactional_id(&key), ErrorCode::TransactionalIdAuthorizationFailed)
         }
-        other => return refuse(key, ErrorCode::InvalidRequest, &format!("no coordinator for key type {other}")),
+        other => return reject(key, ErrorCode::InvalidRequest, &format!("no coordinator for key type {other}")),
     };
     if !services.authorizer.allows(&ctx.principal, Operation::Describe, resource) {
-        return refuse(key, refused, refused.message());
+        return reject(key, rejected, rejected.message());
     }
     let image = services.quorum.image();
     if image.topic(topic).is_none() && image.brokers.len() > 1 {
-        // Who coordinates is known only when the partitions have leaders.
+        // The coordinator is known only once the partitions have leaders.
         if let Err(error) = services.topics.ensure(topic).await {
             tracing::warn!(topic, %error, "could not create the topic, so no coordinator is available");
-            return refuse(key, ErrorCode::CoordinatorNotAvailable, &error.to_string());
+            return reject(key, ErrorCode::CoordinatorNotAvailable, &error.to_string());
         }
     }
     let image = services.quorum.image();
@@ -76,13 +76,13 @@ async fn find(services: &Services, ctx: &RequestContext, key_type: i8, key: Stri
         },
         None => {
             let code = ErrorCode::CoordinatorNotAvailable;
-            refuse(key, code, code.message())
+            reject(key, code, code.message())
         }
     }
 }
 
-/// The broker that coordinates the group or transactional id `key`, kept in `topic`. A single node makes the topic with the first record; until
-/// then it is the one that would lead it.
+/// The broker that coordinates the group or transactional id `key`, which is stored in `topic`. A single node creates
+/// the topic with the first record, and is the coordinator until then too.
 pub(super) fn leader_for(services: &Services, topic: &str, key: &str) -> Option<i32> {
     let image = services.quorum.image();
     let Some(topic) = image.topic(topic) else { return Some(services.config.node_id) };

@@ -25,9 +25,9 @@ use super::services::Services;
 use levada_broker_coordinator::group::Caller;
 use levada_broker_security::{Operation, Resource};
 
-const REFUSED: i16 = ErrorCode::GroupAuthorizationFailed.code();
+const REJECTED: i16 = ErrorCode::GroupAuthorizationFailed.code();
 
-/// What members that wait for others are told when the broker stops: they stay members and come again.
+/// The error for members that are waiting when the broker stops. They stay members, and retry.
 const STOPPING: i16 = ErrorCode::CoordinatorNotAvailable.code();
 
 /// What the handlers of this file share.
@@ -37,7 +37,7 @@ struct Scope<'a> {
     client_host: String,
 }
 
-/// Answer a group request; gives other requests back.
+/// Handles a group request. Other requests are returned as the error.
 pub(super) async fn handle(
     services: &Services,
     ctx: &RequestContext,
@@ -78,25 +78,25 @@ impl Scope<'_> {
         let image = self.services.quorum.image();
         let by_id = || image.topic_by_id(topic.topic_id).map(|topic| topic.name.clone());
         let name = if topic.name.is_empty() { by_id() } else { Some(topic.name.as_str().into()) };
-        // What has no name is unknown, which the coordinator says.
+        // A topic without a name is unknown, which the coordinator reports.
         name.is_none_or(|name| self.allows_topic(Operation::Read, &name))
     }
 
     async fn consumer_group_heartbeat(&self, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
-        let refused = |error_code| ConsumerGroupHeartbeatResponse { error_code, ..Default::default() };
+        let rejected = |error_code| ConsumerGroupHeartbeatResponse { error_code, ..Default::default() };
         if !self.allows(Operation::Read, &request.group_id) {
-            return refused(REFUSED);
+            return rejected(REJECTED);
         }
         let may_describe = |topic: &str| self.allows_topic(Operation::Describe, topic);
         if !request.subscribed_topic_names.iter().flatten().all(|topic| may_describe(topic)) {
-            return refused(ErrorCode::TopicAuthorizationFailed.code());
+            return rejected(ErrorCode::TopicAuthorizationFailed.code());
         }
         self.services.groups.consumer_group_heartbeat(&self.caller(), request, &may_describe).await
     }
 
     async fn consumer_group_describe(&self, request: &ConsumerGroupDescribeRequest) -> ConsumerGroupDescribeResponse {
         let mut groups = Vec::new();
-        // Each group once: an answer is much larger than the name that asks for it.
+        // Skip duplicates, because a group's description is much larger than its name.
         let mut seen = HashSet::new();
         for id in &request.group_ids {
             if seen.insert(id) {
@@ -111,13 +111,13 @@ impl Scope<'_> {
         id: &str,
         with_operations: bool,
     ) -> consumer_group_describe::DescribedGroup {
-        let refused = |error_code| consumer_group_describe::DescribedGroup {
+        let rejected = |error_code| consumer_group_describe::DescribedGroup {
             group_id: id.to_owned(),
             error_code,
             ..Default::default()
         };
         if !self.allows(Operation::Describe, id) {
-            return refused(REFUSED);
+            return rejected(REJECTED);
         }
         let mut group = self.services.groups.consumer_group_describe(id).await;
         let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
@@ -125,7 +125,7 @@ impl Scope<'_> {
             .flat_map(|each| &each.topic_partitions)
             .all(|topic| self.allows_topic(Operation::Describe, &topic.topic_name))
         {
-            return refused(ErrorCode::TopicAuthorizationFailed.code());
+            return rejected(ErrorCode::TopicAuthorizationFailed.code());
         }
         if with_operations && group.error_code == 0 {
             group.authorized_operations =
@@ -136,7 +136,7 @@ impl Scope<'_> {
 
     async fn join_group(&self, request: JoinGroupRequest) -> JoinGroupResponse {
         if !self.allows(Operation::Read, &request.group_id) {
-            return JoinGroupResponse { error_code: REFUSED, generation_id: -1, ..JoinGroupResponse::default() };
+            return JoinGroupResponse { error_code: REJECTED, generation_id: -1, ..JoinGroupResponse::default() };
         }
         let stopping = JoinGroupResponse {
             error_code: STOPPING,
@@ -149,7 +149,7 @@ impl Scope<'_> {
 
     async fn sync_group(&self, request: SyncGroupRequest) -> SyncGroupResponse {
         if !self.allows(Operation::Read, &request.group_id) {
-            return SyncGroupResponse { error_code: REFUSED, ..SyncGroupResponse::default() };
+            return SyncGroupResponse { error_code: REJECTED, ..SyncGroupResponse::default() };
         }
         let caller = self.caller();
         let synced = self.services.groups.sync_group(&caller, request);
@@ -159,70 +159,70 @@ impl Scope<'_> {
 
     fn heartbeat(&self, request: &HeartbeatRequest) -> HeartbeatResponse {
         if !self.allows(Operation::Read, &request.group_id) {
-            return HeartbeatResponse { error_code: REFUSED, ..HeartbeatResponse::default() };
+            return HeartbeatResponse { error_code: REJECTED, ..HeartbeatResponse::default() };
         }
         self.services.groups.heartbeat(&self.caller(), request)
     }
 
     async fn leave_group(&self, request: LeaveGroupRequest) -> LeaveGroupResponse {
         if !self.allows(Operation::Read, &request.group_id) {
-            return LeaveGroupResponse { error_code: REFUSED, ..LeaveGroupResponse::default() };
+            return LeaveGroupResponse { error_code: REJECTED, ..LeaveGroupResponse::default() };
         }
         self.services.groups.leave_group(&self.caller(), request).await
     }
 
     async fn offset_commit(&self, mut request: OffsetCommitRequest) -> OffsetCommitResponse {
         if !self.allows(Operation::Read, &request.group_id) {
-            let topics = request.topics.iter().map(|topic| refused_topic(topic, REFUSED)).collect();
+            let topics = request.topics.iter().map(|topic| rejected_topic(topic, REJECTED)).collect();
             return OffsetCommitResponse { topics, ..OffsetCommitResponse::default() };
         }
         let code = ErrorCode::TopicAuthorizationFailed.code();
-        let mut refused = Vec::new();
+        let mut rejected = Vec::new();
         request.topics.retain(|topic| {
             let allowed = self.allows_commit(topic);
             if !allowed {
-                refused.push(refused_topic(topic, code));
+                rejected.push(rejected_topic(topic, code));
             }
             allowed
         });
         let mut response = self.services.groups.offset_commit(&self.caller(), request).await;
-        response.topics.extend(refused);
+        response.topics.extend(rejected);
         response
     }
 
     async fn offset_fetch(&self, mut request: OffsetFetchRequest) -> OffsetFetchResponse {
         if self.ctx.api_version < 8 && !self.allows(Operation::Describe, &request.group_id) {
-            return OffsetFetchResponse { error_code: REFUSED, ..OffsetFetchResponse::default() };
+            return OffsetFetchResponse { error_code: REJECTED, ..OffsetFetchResponse::default() };
         }
-        let mut refused = Vec::new();
+        let mut rejected = Vec::new();
         request.groups.retain(|group| {
             let allowed = self.allows(Operation::Describe, &group.group_id);
             if !allowed {
                 let group_id = group.group_id.clone();
-                refused.push(OffsetFetchResponseGroup { group_id, error_code: REFUSED, ..Default::default() });
+                rejected.push(OffsetFetchResponseGroup { group_id, error_code: REJECTED, ..Default::default() });
             }
             allowed
         });
         let may_see = |topic: &str| self.allows_topic(Operation::Describe, topic);
         let mut response = self.services.groups.offset_fetch(&self.caller(), request, &may_see).await;
-        response.groups.extend(refused);
+        response.groups.extend(rejected);
         response
     }
 
     async fn describe_groups(&self, mut request: DescribeGroupsRequest) -> DescribeGroupsResponse {
-        let mut refused = Vec::new();
+        let mut rejected = Vec::new();
         request.groups.retain(|group| {
             let allowed = self.allows(Operation::Describe, group);
             if !allowed {
                 let group_id = group.clone();
-                refused.push(DescribedGroup { group_id, error_code: REFUSED, ..DescribedGroup::default() });
+                rejected.push(DescribedGroup { group_id, error_code: REJECTED, ..DescribedGroup::default() });
             }
             allowed
         });
         let operations =
             |group: &str| self.services.authorizer.authorized_operations(&self.ctx.principal, Resource::group(group));
         let mut response = self.services.groups.describe_groups(&self.caller(), &request, operations).await;
-        response.groups.extend(refused);
+        response.groups.extend(rejected);
         response
     }
 
@@ -237,38 +237,38 @@ impl Scope<'_> {
     }
 
     async fn delete_groups(&self, mut request: DeleteGroupsRequest) -> DeleteGroupsResponse {
-        let mut refused = Vec::new();
+        let mut rejected = Vec::new();
         request.groups_names.retain(|group| {
             let allowed = self.allows(Operation::Delete, group);
             if !allowed {
-                refused.push(DeletableGroupResult { group_id: group.clone(), error_code: REFUSED });
+                rejected.push(DeletableGroupResult { group_id: group.clone(), error_code: REJECTED });
             }
             allowed
         });
         let mut response = self.services.groups.delete_groups(&self.caller(), &request).await;
-        response.results.extend(refused);
+        response.results.extend(rejected);
         response
     }
 
     async fn offset_delete(&self, mut request: OffsetDeleteRequest) -> OffsetDeleteResponse {
         if !self.allows(Operation::Delete, &request.group_id) {
-            return OffsetDeleteResponse { error_code: REFUSED, ..OffsetDeleteResponse::default() };
+            return OffsetDeleteResponse { error_code: REJECTED, ..OffsetDeleteResponse::default() };
         }
-        let mut refused = Vec::new();
+        let mut rejected = Vec::new();
         request.topics.retain(|topic| {
             let allowed = self.allows_topic(Operation::Read, &topic.name);
             if !allowed {
-                refused.push(refused_deletion(topic));
+                rejected.push(rejected_deletion(topic));
             }
             allowed
         });
         let mut response = self.services.groups.offset_delete(&self.caller(), &request).await;
-        response.topics.extend(refused);
+        response.topics.extend(rejected);
         response
     }
 }
 
-fn refused_deletion(topic: &OffsetDeleteRequestTopic) -> OffsetDeleteResponseTopic {
+fn rejected_deletion(topic: &OffsetDeleteRequestTopic) -> OffsetDeleteResponseTopic {
     let error_code = ErrorCode::TopicAuthorizationFailed.code();
     let partition = |partition: &OffsetDeleteRequestPartition| OffsetDeleteResponsePartition {
         partition_index: partition.partition_index,
@@ -277,7 +277,7 @@ fn refused_deletion(topic: &OffsetDeleteRequestTopic) -> OffsetDeleteResponseTop
     OffsetDeleteResponseTopic { name: topic.name.clone(), partitions: topic.partitions.iter().map(partition).collect() }
 }
 
-fn refused_topic(topic: &OffsetCommitRequestTopic, error_code: i16) -> OffsetCommitResponseTopic {
+fn rejected_topic(topic: &OffsetCommitRequestTopic, error_code: i16) -> OffsetCommitResponseTopic {
     let partitions = topic
         .partitions
         .iter()

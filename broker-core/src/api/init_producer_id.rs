@@ -1,5 +1,5 @@
-//! InitProducerId (key 22), versions 0 to 5: ids for idempotent producers; for transactional ones the coordinator decides. 3 the producer that
-//! asks (KIP-360), 4 PRODUCER_FENCED.
+//! InitProducerId (key 22), versions 0 to 5: allocates ids for idempotent producers, and passes transactional ones to
+//! the coordinator. Version 3 adds the current producer id (KIP-360), and 4 adds PRODUCER_FENCED.
 
 use levada_wire::ErrorCode;
 use levada_wire::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
@@ -18,7 +18,7 @@ pub(super) async fn handle(
     ctx: &RequestContext,
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
-    let refuse = |code: ErrorCode| InitProducerIdResponse {
+    let reject = |code: ErrorCode| InitProducerIdResponse {
         error_code: code.code(),
         producer_id: -1,
         producer_epoch: -1,
@@ -26,7 +26,7 @@ pub(super) async fn handle(
     };
     if let Some(id) = &request.transactional_id {
         if !services.authorizer.allows(&ctx.principal, Operation::Write, Resource::transactional_id(id)) {
-            return refuse(ErrorCode::TransactionalIdAuthorizationFailed);
+            return reject(ErrorCode::TransactionalIdAuthorizationFailed);
         }
         let expected =
             (request.producer_id >= 0).then_some(Producer { id: request.producer_id, epoch: request.producer_epoch });
@@ -36,20 +36,20 @@ pub(super) async fn handle(
                 producer_epoch: producer.epoch,
                 ..InitProducerIdResponse::default()
             },
-            Err(TransactionError::Fenced) if ctx.api_version < FENCED => refuse(ErrorCode::InvalidProducerEpoch),
-            Err(error) => refuse(error.error_code()),
+            Err(TransactionError::Fenced) if ctx.api_version < FENCED => reject(ErrorCode::InvalidProducerEpoch),
+            Err(error) => reject(error.error_code()),
         };
     }
     let allowed = services.authorizer.would_allow(&ctx.principal, Operation::IdempotentWrite, Resource::CLUSTER)
         || services.authorizer.allows_any(&ctx.principal, Operation::Write, ResourceType::Topic);
     if !allowed {
-        return refuse(ErrorCode::ClusterAuthorizationFailed);
+        return reject(ErrorCode::ClusterAuthorizationFailed);
     }
     match services.producer_ids.next_id().await {
         // KIP-360: a producer that had an id and lost its sequence starts over with a fresh one.
         Ok(producer_id) => {
             InitProducerIdResponse { producer_id, producer_epoch: 0, ..InitProducerIdResponse::default() }
         }
-        Err(error) => refuse(error.error_code()),
+        Err(error) => reject(error.error_code()),
     }
 }

@@ -1,14 +1,14 @@
-//! How many things one request may name.
+//! Limits the number of resources in one request.
 
 use levada_wire::RequestKind;
 
-/// Most topics, partitions, groups or other resources in one request: more than any client has. Each takes memory, in the
-/// request and several times that in its answer, for as little as one byte on the wire (invariant 9).
+/// The maximum number of topics, partitions, groups or other resources in one request, which is more than any client
+/// has. One byte on the wire can cost memory in the request, and several times that in the response (invariant 9).
 const MAX_NAMED: usize = 100_000;
 
-/// Whether a request lists too many resources. Most versions of most answers have no place for such an error, so the connection is
+/// Whether a request lists too many resources. Most responses have no field for such an error, so the connection is
 /// closed.
-pub(super) fn names_too_much(request: &RequestKind) -> bool {
+pub(super) fn exceeds_resource_limit(request: &RequestKind) -> bool {
     named(request) > MAX_NAMED
 }
 

@@ -1,5 +1,5 @@
-//! ListOffsets (key 2), versions 1 to 11: offsets by time and the special ones. Nothing above the high watermark is told
-//! to clients (invariant 2).
+//! ListOffsets (key 2), versions 1 to 11: offsets by timestamp, and the special offsets. Clients get no offset above
+//! the high watermark (invariant 2).
 
 use std::collections::HashSet;
 
@@ -23,10 +23,10 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
-/// `isolation_level` of those that read committed transactions only.
+/// The `isolation_level` of `read_committed` consumers.
 const COMMITTED: i8 = 1;
 
-/// Timestamp and offset of an answer; -1 for none.
+/// The timestamp and offset that were found, or -1.
 struct Found {
     timestamp: i64,
     offset: i64,
@@ -39,7 +39,7 @@ pub(super) async fn handle(
     ctx: &RequestContext,
     request: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
-    let doubled = doubled(&request);
+    let duplicates = duplicates(&request);
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let allowed = services.authorizer.allows(&ctx.principal, Operation::Describe, Resource::topic(&topic.name));
@@ -47,7 +47,7 @@ pub(super) async fn handle(
         for wanted in topic.partitions {
             partitions.push(if !allowed {
                 failure(&wanted, ErrorCode::TopicAuthorizationFailed)
-            } else if doubled.contains(&(topic.name.clone(), wanted.partition_index)) {
+            } else if duplicates.contains(&(topic.name.clone(), wanted.partition_index)) {
                 failure(&wanted, ErrorCode::InvalidRequest)
             } else {
                 let found = ctx
@@ -61,8 +61,8 @@ pub(super) async fn handle(
     ListOffsetsResponse { topics, ..ListOffsetsResponse::default() }
 }
 
-/// Partitions named more than once, which is refused as Kafka does.
-fn doubled(request: &ListOffsetsRequest) -> HashSet<(String, i32)> {
+/// Partitions that are listed more than once. They are rejected, as in Kafka.
+fn duplicates(request: &ListOffsetsRequest) -> HashSet<(String, i32)> {
     let mut seen = HashSet::new();
     let all = request
         .topics
@@ -125,7 +125,7 @@ fn timestamp_is_known(timestamp: i64, version: i16) -> bool {
     }
 }
 
-/// What the caller may read: with `committed` up to the last stable offset.
+/// Searches the records that the caller may read. With `committed` they end at the last stable offset.
 async fn find(partition: &Partition, timestamp: i64, committed: bool) -> Result<Found, ReplicaError> {
     if matches!(timestamp, LATEST | MAX_TIMESTAMP | 0..) {
         partition.check_end_is_current().await?;

@@ -1,5 +1,6 @@
-//! Metadata (key 3), versions 0 to 13: brokers as the caller's listener sees them, topics with leaders and ids. Creates
-//! topics where both sides allow it; what is created is in the answer, with its leader.
+//! Metadata (key 3), versions 0 to 13: the brokers' addresses for the caller's listener, and topics with their leaders
+//! and ids. Creates missing topics if the client and the broker both allow it, and includes them in the response with
+//! their leaders.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -17,14 +18,15 @@ use super::services::Services;
 use levada_broker_quorum::{BrokerState, MetadataImage, PartitionImage, TopicImage, is_internal_topic};
 use levada_broker_security::{Operation, Resource};
 
-/// Most topics that one request creates. Clients ask again for what is missing, and each costs a change of its own.
+/// The maximum number of topics that one request creates. Each costs a metadata change, and clients request the missing
+/// ones again.
 const MAX_CREATED: usize = 100;
 
 /// Means that authorized operations were not asked for.
-const NOT_ASKED: i32 = i32::MIN;
+const NOT_REQUESTED: i32 = i32::MIN;
 
 pub(super) async fn handle(services: &Services, ctx: &RequestContext, request: MetadataRequest) -> MetadataResponse {
-    // A client that is sent back to a dead leader waits much longer before it asks again than the takeover takes.
+    // A client that is sent back to a dead leader backs off for much longer than the failover takes.
     services.cluster.wait_for_takeover().await;
     let with_operations = request.include_topic_authorized_operations;
     let topics = match request.topics {
@@ -32,15 +34,16 @@ pub(super) async fn handle(services: &Services, ctx: &RequestContext, request: M
         Some(topics) if ctx.api_version > 0 || !topics.is_empty() => {
             let create = request.allow_auto_topic_creation && services.config.auto_create_topics;
             let mut may_create = if create { MAX_CREATED } else { 0 };
-            // Each once, as Kafka: repeating a large topic must not make the answer larger than the cluster.
+            // Skip duplicates, as Kafka does. Repeating a large topic must not make the response larger than the
+            // cluster's metadata.
             let mut seen = HashSet::new();
-            let mut answers = Vec::new();
+            let mut responses = Vec::new();
             for topic in topics {
                 if seen.insert((topic.name.clone(), topic.topic_id)) {
-                    answers.push(one_topic(services, ctx, topic, &mut may_create, with_operations).await);
+                    responses.push(one_topic(services, ctx, topic, &mut may_create, with_operations).await);
                 }
             }
-            answers
+            responses
         }
         _ => all_topics(services, ctx, with_operations),
     };
@@ -53,14 +56,14 @@ pub(super) async fn handle(services: &Services, ctx: &RequestContext, request: M
         cluster_authorized_operations: if request.include_cluster_authorized_operations {
             services.authorizer.authorized_operations(&ctx.principal, Resource::CLUSTER)
         } else {
-            NOT_ASKED
+            NOT_REQUESTED
         },
         ..MetadataResponse::default()
     }
 }
 
-/// Where clients are to send admin requests: any node serves them. librdkafka does not ask again while it waits for a controller that is
-/// unknown or has just stopped, so this node stands in during an election.
+/// The node to which clients should send admin requests. Any node serves them. librdkafka does not refresh its metadata
+/// while it waits for a controller that is unknown or has just stopped, so this node names itself during an election.
 fn admin_node(services: &Services, image: &MetadataImage) -> i32 {
     Some(services.quorum.controller_id()).filter(|id| image.is_active(*id)).unwrap_or(services.config.node_id)
 }
@@ -70,14 +73,14 @@ fn is_there(image: &MetadataImage, broker: i32) -> bool {
     image.brokers.get(&broker).is_some_and(|broker| broker.state != BrokerState::Fenced)
 }
 
-/// Replicas on brokers that are not there.
+/// The replicas on offline brokers.
 pub(super) fn offline_replicas(image: &MetadataImage, partition: &PartitionImage) -> Vec<i32> {
     partition.replicas.iter().copied().filter(|broker| !is_there(image, *broker)).collect()
 }
 
 fn brokers(services: &Services, ctx: &RequestContext, image: &MetadataImage) -> Vec<MetadataResponseBroker> {
-    // librdkafka loses a second if a former leader leaves the list in the answer that names its successor.
-    let lingers = |broker: i32| ctx.client_address.is_some() && services.cluster.was_just_there(broker);
+    // librdkafka loses a second if the response that names a new leader no longer lists the former one.
+    let lingers = |broker: i32| ctx.client_address.is_some() && services.cluster.responded_recently(broker);
     let listed = image.brokers.values().filter(|broker| is_there(image, broker.id) || lingers(broker.id));
     let brokers = listed.filter_map(|broker| {
         let endpoint = broker.endpoint(&ctx.listener)?;
@@ -102,29 +105,29 @@ fn all_topics(services: &Services, ctx: &RequestContext, with_operations: bool) 
 async fn one_topic(
     services: &Services,
     ctx: &RequestContext,
-    wish: MetadataRequestTopic,
+    requested: MetadataRequestTopic,
     may_create: &mut usize,
     with_operations: bool,
 ) -> MetadataResponseTopic {
-    let refuse = |name: Option<String>, id: Uuid, code: ErrorCode| MetadataResponseTopic {
+    let reject = |name: Option<String>, id: Uuid, code: ErrorCode| MetadataResponseTopic {
         error_code: code.code(),
         // Before version 12 the name may not be null.
         name: if ctx.api_version >= 12 { name } else { Some(name.unwrap_or_default()) },
         topic_id: id,
-        topic_authorized_operations: NOT_ASKED,
+        topic_authorized_operations: NOT_REQUESTED,
         ..MetadataResponseTopic::default()
     };
     let image = services.quorum.image();
     // Java's admin client sends an empty name beside the id.
-    let Some(name) = wish.name.filter(|_| wish.topic_id.is_nil()) else {
-        return match image.topic_by_id(wish.topic_id) {
+    let Some(name) = requested.name.filter(|_| requested.topic_id.is_nil()) else {
+        return match image.topic_by_id(requested.topic_id) {
             Some(topic) if can_see(services, ctx, &topic.name) => describe(services, ctx, topic, with_operations),
-            Some(_) => refuse(None, wish.topic_id, ErrorCode::TopicAuthorizationFailed),
-            None => refuse(None, wish.topic_id, ErrorCode::UnknownTopicId),
+            Some(_) => reject(None, requested.topic_id, ErrorCode::TopicAuthorizationFailed),
+            None => reject(None, requested.topic_id, ErrorCode::UnknownTopicId),
         };
     };
     if !can_see(services, ctx, &name) {
-        return refuse(Some(name), Uuid::nil(), ErrorCode::TopicAuthorizationFailed);
+        return reject(Some(name), Uuid::nil(), ErrorCode::TopicAuthorizationFailed);
     }
     if let Some(topic) = image.topic(&name) {
         return describe(services, ctx, topic, with_operations);
@@ -134,19 +137,19 @@ async fn one_topic(
             Ok(()) => ErrorCode::UnknownTopicOrPartition,
             Err(error) => error.error_code(),
         };
-        // What the caller may do with it counts from the moment at which somebody creates it.
+        // The permissions apply as soon as the topic is created.
         let topic_authorized_operations = operations(services, ctx, &name, with_operations);
-        return MetadataResponseTopic { topic_authorized_operations, ..refuse(Some(name), Uuid::nil(), code) };
+        return MetadataResponseTopic { topic_authorized_operations, ..reject(Some(name), Uuid::nil(), code) };
     }
     let allowed = services.authorizer.would_allow(&ctx.principal, Operation::Create, Resource::CLUSTER)
         || services.authorizer.allows(&ctx.principal, Operation::Create, Resource::topic(&name));
     if !allowed {
-        return refuse(Some(name), Uuid::nil(), ErrorCode::TopicAuthorizationFailed);
+        return reject(Some(name), Uuid::nil(), ErrorCode::TopicAuthorizationFailed);
     }
     *may_create -= 1;
     match services.topics.ensure(&name).await {
         Ok(topic) => describe(services, ctx, &topic, with_operations),
-        Err(error) => refuse(Some(name), Uuid::nil(), error.error_code()),
+        Err(error) => reject(Some(name), Uuid::nil(), error.error_code()),
     }
 }
 
@@ -154,11 +157,11 @@ fn can_see(services: &Services, ctx: &RequestContext, name: &str) -> bool {
     services.authorizer.allows(&ctx.principal, Operation::Describe, Resource::topic(name))
 }
 
-fn operations(services: &Services, ctx: &RequestContext, topic: &str, are_asked: bool) -> i32 {
-    if are_asked {
+fn operations(services: &Services, ctx: &RequestContext, topic: &str, are_requested: bool) -> i32 {
+    if are_requested {
         services.authorizer.authorized_operations(&ctx.principal, Resource::topic(topic))
     } else {
-        NOT_ASKED
+        NOT_REQUESTED
     }
 }
 

@@ -6,10 +6,24 @@ use levada_env::Instant;
 use levada_env::time::Duration;
 use levada_wire::{ApiKey, ErrorCode};
 
-use super::dispatch::Answer;
+use super::outcome::RequestOutcome;
 use super::response_errors::for_each_error_code;
-use crate::metrics::RequestMetrics;
 use levada_broker_replica::{Counter, Traffic};
+
+/// The requests of one API.
+#[derive(Debug, Clone, PartialEq)]
+pub struct RequestMetrics {
+    /// The API.
+    pub api: ApiKey,
+    /// Requests received.
+    pub count: u64,
+    /// Sum of the durations of the finished ones.
+    pub total_seconds: f64,
+    /// Upper bound in seconds and finished requests of each bucket, not cumulative.
+    pub buckets: Vec<(f64, u64)>,
+    /// How often each error was returned.
+    pub errors: Vec<(ErrorCode, u64)>,
+}
 
 /// API keys below this are counted.
 const KEYS: usize = 128;
@@ -37,7 +51,7 @@ const BUCKETS_MICROS: [u64; 14] = [
 
 /// Counters of one broker.
 #[derive(Debug, Default)]
-pub struct Metrics {
+pub(crate) struct Metrics {
     apis: Apis,
     /// Bytes of requests read from sockets.
     pub bytes_received: Counter,
@@ -108,17 +122,17 @@ impl Metrics {
     }
 
     /// Counts the duration of a request and the errors in its response, and passes the response on.
-    pub(super) fn finish_request(&self, timer: RequestTimer, answer: Answer) -> Answer {
-        let Some(counters) = self.api(timer.api) else { return answer };
+    pub(super) fn finish_request(&self, timer: RequestTimer, reply: RequestOutcome) -> RequestOutcome {
+        let Some(counters) = self.api(timer.api) else { return reply };
         counters.observe(timer.started.elapsed());
-        if let Answer::Response(response, _) = &answer {
+        if let RequestOutcome::Response(response, _) = &reply {
             for_each_error_code(response, |code| counters.count_error(code));
         }
-        answer
+        reply
     }
 
     /// The counters of each API that has had a request.
-    pub fn requests(&self) -> Vec<RequestMetrics> {
+    pub(crate) fn requests(&self) -> Vec<RequestMetrics> {
         let read = |(code, counters): (i16, &OnceLock<Box<ApiCounters>>)| {
             Some(counters.get()?.snapshot(ApiKey::from_code(code)?))
         };

@@ -1,4 +1,4 @@
-//! The Kafka APIs: one file per key, each a function from request to answer. The server and in-process callers come in
+//! The Kafka APIs: one file per key, each a function from request to response. The server and in-process callers enter
 //! through [`begin`].
 
 mod acls;
@@ -29,6 +29,7 @@ mod elect_leaders;
 mod envelope;
 mod error_map;
 mod fetch;
+mod fetch_sessions;
 mod find_coordinator;
 mod groups;
 mod incremental_alter_configs;
@@ -36,13 +37,14 @@ mod init_producer_id;
 mod limits;
 mod list_config_resources;
 mod list_offsets;
+mod marker_writer;
 mod metadata;
 mod metrics;
+mod mute;
 mod new_leader;
 mod offset_for_leader_epoch;
+mod outcome;
 mod peers;
-#[cfg(test)]
-mod permission_tests;
 mod produce;
 mod reassignments;
 mod response_errors;
@@ -52,20 +54,19 @@ mod services;
 mod tests;
 mod throttle;
 mod topic_creation;
-#[cfg(test)]
-mod transaction_tests;
 mod transactions;
 
 pub(crate) use context::{Cancellation, RequestContext};
 pub(crate) use coordinator_topic::{CoordinatorTopic, OffsetsListener, TopicNames, TransactionsListener};
-pub(crate) use dispatch::begin;
-pub(crate) use dispatch::{Answer, Begun, may_overlap, may_wait};
-pub(crate) use fetch::{FetchSessionCache, FileRecords};
+pub(crate) use dispatch::{begin, may_overlap, may_wait};
+pub(crate) use fetch::FileRecords;
+pub(crate) use fetch_sessions::FetchSessionCache;
+pub(crate) use marker_writer::{Leaders, PartitionMarkers};
 pub(crate) use metrics::Metrics;
+pub use metrics::RequestMetrics;
+pub(crate) use mute::Mute;
+pub(crate) use outcome::{Begun, RequestOutcome};
 pub(crate) use peers::Peers;
 pub(crate) use response_memory::{HeldMemory, ResponseMemory};
 pub(crate) use services::Services;
-pub(crate) use throttle::Mute;
 pub(crate) use topic_creation::TopicCreator;
-pub(crate) use transactions::markers::Leaders;
-pub(crate) use transactions::markers::PartitionMarkers;

@@ -1,4 +1,4 @@
-//! Who leads instead, for clients that ask the wrong broker: named in the answer, they go there at once (KIP-951).
+//! Leader hints for clients that send a request to the wrong broker, so that they can switch immediately (KIP-951).
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use super::context::RequestContext;
 use super::services::Services;
 use levada_broker_replica::TopicRef;
 
-/// Leader and leader epoch of the partition where `code` means that the client knows another.
+/// The partition's leader and leader epoch, if `code` means that the client's are stale.
 pub(super) fn named(services: &Services, topic: TopicRef<'_>, index: i32, code: ErrorCode) -> Option<(i32, i32)> {
     if !matches!(code, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch) {
         return None;
@@ -22,7 +22,8 @@ pub(super) fn named(services: &Services, topic: TopicRef<'_>, index: i32, code: 
     (partition.leader >= 0).then_some((partition.leader, partition.leader_epoch))
 }
 
-/// Where the caller reaches these brokers: id, host, port and rack of each, once. Those below 0 are none.
+/// The id, host, port and rack of each of these brokers for the caller's listener. Duplicates and negative ids are
+/// skipped.
 pub(super) fn endpoints(
     services: &Services,
     ctx: &RequestContext,

@@ -1,5 +1,5 @@
-//! Produce (key 0), versions 3 to 13. Batches are checked and queued in the order of the requests of a connection; the
-//! answer waits for what `acks` asks for (invariant 1).
+//! Produce (key 0), versions 3 to 13. Batches are validated and queued in the order of a connection's requests. The
+//! response waits for what `acks` requires (invariant 1).
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
@@ -18,22 +18,22 @@ use super::metrics::RequestTimer;
 use super::services::Services;
 use super::throttle;
 use super::transactions::admission::{self, Admitted};
-use super::{Answer, Begun, new_leader};
+use super::{Begun, RequestOutcome, new_leader};
 use levada_broker_log::{AppendInfo, AppendOrigin, FrameRoom, TransactionGuard, ValidationError};
 use levada_broker_replica::{AppendRules, PendingAppend, ReplicaError, TopicRef};
 use levada_broker_security::{Operation, QuotaKind, Resource};
 
-/// A partition's append on its way, or why there is none.
-type Slot = (i32, Result<PendingAppend, Refusal>);
+/// A partition's pending append, or the reason that it was rejected.
+type Slot = (i32, Result<PendingAppend, Rejection>);
 
 /// Why batches are not (known to be) in the log.
-struct Refusal {
+struct Rejection {
     code: ErrorCode,
     text: Option<String>,
     record: Option<i32>,
 }
 
-impl Refusal {
+impl Rejection {
     fn plain(code: ErrorCode) -> Self {
         Self { code, text: None, record: None }
     }
@@ -43,7 +43,7 @@ impl Refusal {
     }
 }
 
-impl From<ReplicaError> for Refusal {
+impl From<ReplicaError> for Rejection {
     fn from(error: ReplicaError) -> Self {
         let record = match &error {
             ReplicaError::Invalid(ValidationError::InvalidRecord { batch_index, .. }) => *batch_index,
@@ -87,7 +87,7 @@ impl Sequenced {
 }
 
 struct Topic {
-    answer: TopicProduceResponse,
+    reply: TopicProduceResponse,
     slots: Vec<Slot>,
 }
 
@@ -101,8 +101,9 @@ pub(super) async fn begin(
     let mut bytes = 0;
     let mut topics = Vec::with_capacity(request.topic_data.len());
     let mut frame = FrameRoom::new(ctx.frame_bytes);
-    let blocked = refuse_all(services, ctx, &request);
-    // Waits for the coordinator of transactions where one begins: what comes after it on the connection waits too, which keeps its order.
+    let blocked = reject_all(services, ctx, &request);
+    // The start of a transaction waits for its coordinator. Later requests on the connection wait too, which keeps
+    // their order.
     let mut admitted = match blocked {
         Some(_) => Admitted::default(),
         None => admission::admit(services, ctx, &request).await,
@@ -121,11 +122,11 @@ pub(super) async fn begin(
             let admission = blocked.map_or_else(|| admitted.take(at, index), Err);
             let checked = sequenced.as_ref().map_or(Ok(()), |batch| batch.check(services));
             let outcome = match admission.and_then(|guard| checked.map(|()| guard)) {
-                Err(code) => Err(Refusal::plain(code)),
+                Err(code) => Err(Rejection::plain(code)),
                 Ok(guard) => append(services, ctx, reference, data, guard, acks, &mut frame).await,
             };
-            if let (Some(batch), Err(refusal)) = (&sequenced, &outcome) {
-                batch.record_rejection(services, refusal.code);
+            if let (Some(batch), Err(rejection)) = (&sequenced, &outcome) {
+                batch.record_rejection(services, rejection.code);
             }
             if outcome.is_ok() {
                 accepted_bytes += size;
@@ -138,15 +139,15 @@ pub(super) async fn begin(
             traffic.bytes_in.add(accepted_bytes);
             traffic.records_in.add(accepted_records);
         });
-        let answer = TopicProduceResponse { name: topic.name, topic_id: topic.topic_id, ..Default::default() };
-        topics.push(Topic { answer, slots });
+        let reply = TopicProduceResponse { name: topic.name, topic_id: topic.topic_id, ..Default::default() };
+        topics.push(Topic { reply, slots });
     }
     let throttle = throttle::record_bytes(services, ctx, QuotaKind::Produce, bytes);
     Begun::Pending(Box::pin(finish(services.clone(), ctx.clone(), topics, acks, throttle, timer)))
 }
 
-/// A refusal of the whole request.
-fn refuse_all(services: &Services, ctx: &RequestContext, request: &ProduceRequest) -> Option<ErrorCode> {
+/// The reason to reject the whole request, if there is one.
+fn reject_all(services: &Services, ctx: &RequestContext, request: &ProduceRequest) -> Option<ErrorCode> {
     if !matches!(request.acks, -1..=1) {
         return Some(ErrorCode::InvalidRequiredAcks);
     }
@@ -184,18 +185,18 @@ async fn append(
     guard: Option<TransactionGuard>,
     acks: i16,
     frame: &mut FrameRoom,
-) -> Result<PendingAppend, Refusal> {
-    services.authorize_topic(&ctx.principal, Operation::Write, topic).map_err(Refusal::plain)?;
+) -> Result<PendingAppend, Rejection> {
+    services.authorize_topic(&ctx.principal, Operation::Write, topic).map_err(Rejection::plain)?;
     if ctx.client_address.is_some() && !services.cluster.takes_writes().await {
         return Err(ReplicaError::NotLeader.into());
     }
     let partition = services.replicas.partition(topic, data.index).await?;
     if levada_broker_quorum::is_internal_topic(partition.topic()) {
         let text = "only the broker writes to this internal topic";
-        return Err(Refusal::told(ErrorCode::InvalidTopicException, text));
+        return Err(Rejection::told(ErrorCode::InvalidTopicException, text));
     }
     let Some(records) = data.records.filter(|records| !records.is_empty()) else {
-        return Err(Refusal::told(ErrorCode::InvalidRecord, "the request has no record batch for this partition"));
+        return Err(Rejection::told(ErrorCode::InvalidRecord, "the request has no record batch for this partition"));
     };
     let min_insync_replicas =
         services.replicas.topic_config(topic).map_or(1, |config| config.min_insync_replicas.max(1) as usize);
@@ -220,20 +221,19 @@ async fn finish(
     acks: i16,
     throttle: Duration,
     timer: RequestTimer,
-) -> Answer {
+) -> RequestOutcome {
     let mut responses = Vec::with_capacity(topics.len());
     let (mut failed, mut leaders) = (0, Vec::new());
-    for Topic { mut answer, slots } in topics {
+    for Topic { mut reply, slots } in topics {
         for (index, slot) in slots {
             let outcome = match slot {
                 Ok(pending) => match ctx.before_deadline(pending.acknowledged(acks)).await {
-                    Some(outcome) => outcome.map_err(Refusal::from),
-                    None => Err(Refusal::plain(ErrorCode::RequestTimedOut)),
+                    Some(outcome) => outcome.map_err(Rejection::from),
+                    None => Err(Rejection::plain(ErrorCode::RequestTimedOut)),
                 },
-                Err(refusal) => Err(refusal),
+                Err(rejection) => Err(rejection),
             };
-            let topic =
-                if ctx.api_version >= 13 { TopicRef::Id(answer.topic_id) } else { TopicRef::Name(&answer.name) };
+            let topic = if ctx.api_version >= 13 { TopicRef::Id(reply.topic_id) } else { TopicRef::Name(&reply.name) };
             if outcome.is_err() {
                 failed += 1;
                 services.count_traffic(topic, |traffic| traffic.failed_produces.add(1));
@@ -246,26 +246,26 @@ async fn finish(
                     leaders.push(leader_id);
                 }
             }
-            answer.partition_responses.push(response);
+            reply.partition_responses.push(response);
         }
-        responses.push(answer);
+        responses.push(reply);
     }
-    let answer = match acks {
-        // Nobody reads an answer; a closed connection is how the producer learns that something is wrong.
-        0 if failed > 0 => Answer::Disconnect,
-        0 => Answer::Nothing,
+    let reply = match acks {
+        // The producer reads no response, so closing the connection is the only way to report an error.
+        0 if failed > 0 => RequestOutcome::Disconnect,
+        0 => RequestOutcome::Nothing,
         _ => {
             let throttle_time_ms = throttle.as_millis() as i32;
             let leaders = new_leader::endpoints(&services, &ctx, leaders.into_iter());
             let node_endpoints =
                 leaders.map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack }).collect();
-            Answer::of(ProduceResponse { responses, throttle_time_ms, node_endpoints })
+            RequestOutcome::of(ProduceResponse { responses, throttle_time_ms, node_endpoints })
         }
     };
-    services.metrics.finish_request(timer, answer)
+    services.metrics.finish_request(timer, reply)
 }
 
-fn partition_response(index: i32, outcome: Result<AppendInfo, Refusal>) -> PartitionProduceResponse {
+fn partition_response(index: i32, outcome: Result<AppendInfo, Rejection>) -> PartitionProduceResponse {
     match outcome {
         Ok(info) => PartitionProduceResponse {
             index,
@@ -274,7 +274,7 @@ fn partition_response(index: i32, outcome: Result<AppendInfo, Refusal>) -> Parti
             log_start_offset: info.log_start_offset,
             ..Default::default()
         },
-        Err(Refusal { code, text, record }) => PartitionProduceResponse {
+        Err(Rejection { code, text, record }) => PartitionProduceResponse {
             index,
             error_code: code.code(),
             base_offset: -1,

@@ -1,5 +1,5 @@
-//! AlterPartitionReassignments (key 45), versions 0 and 1, and ListPartitionReassignments (key 46), version 0: partitions move to other
-//! brokers. An answer without error says that a move has begun, not that it is done.
+//! AlterPartitionReassignments (key 45), versions 0 and 1, and ListPartitionReassignments (key 46), version 0. A
+//! successful response means that a reassignment has started, not that it is complete.
 
 use levada_wire::ErrorCode;
 use levada_wire::messages::alter_partition_reassignments::{
@@ -20,20 +20,20 @@ use levada_broker_quorum::{MetadataImage, MetadataRecord, QuorumError, TopicImag
 use levada_broker_security::{Operation, Resource};
 
 /// Why a partition does not move.
-type Refusal = (ErrorCode, String);
+type Rejection = (ErrorCode, String);
 
 pub(super) async fn alter(
     services: &Services,
     ctx: &RequestContext,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
-    let refuse = |code: ErrorCode| AlterPartitionReassignmentsResponse {
+    let reject = |code: ErrorCode| AlterPartitionReassignmentsResponse {
         error_code: code.code(),
         error_message: Some(code.message().to_owned()),
         ..AlterPartitionReassignmentsResponse::default()
     };
     if !services.authorizer.allows(&ctx.principal, Operation::Alter, Resource::CLUSTER) {
-        return refuse(ErrorCode::ClusterAuthorizationFailed);
+        return reject(ErrorCode::ClusterAuthorizationFailed);
     }
     let rules = ConfiguredRules(services.config.clone());
     let moved = change(&*services.quorum, |image| {
@@ -68,8 +68,8 @@ pub(super) async fn alter(
             responses,
             ..AlterPartitionReassignmentsResponse::default()
         },
-        Some(Err(error)) => refuse(error.error_code()),
-        None => refuse(ErrorCode::RequestTimedOut),
+        Some(Err(error)) => reject(error.error_code()),
+        None => reject(ErrorCode::RequestTimedOut),
     }
 }
 
@@ -79,7 +79,7 @@ fn one(
     topic: &str,
     wanted: &ReassignablePartition,
     may_change_factor: bool,
-) -> Result<Vec<MetadataRecord>, Refusal> {
+) -> Result<Vec<MetadataRecord>, Rejection> {
     let (index, target) = (wanted.partition_index, wanted.replicas.as_deref());
     let record = reassign(image, rules, topic, index, target)
         .map_err(|error: ReassignmentError| (error.error_code(), error.to_string()))?;
@@ -95,7 +95,7 @@ fn one(
             format!("the partition has {factor} replica(s), and {new_factor} would change the replication factor");
         return Err((ErrorCode::InvalidReplicationFactor, text));
     }
-    // Somebody has chosen the number: the cluster does not change it by itself any more.
+    // The replication factor is now explicit, so the cluster no longer changes it automatically.
     Ok(vec![record, MetadataRecord::ChosenReplication { topic_id, restore_to: None }])
 }
 

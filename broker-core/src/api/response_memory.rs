@@ -1,14 +1,15 @@
-//! Memory that responses hold until they are written to their connection: a share of the broker's memory of its own
-//! (invariant 9), so that consumers that do not read their sockets cannot pin what the tail cache has given up.
+//! The memory that responses hold until they are written to their connection. It has its own budget (invariant 9), so
+//! that consumers that do not read their sockets cannot pin what the tail cache has evicted.
 //!
-//! Nobody waits for it: what finds the share used up is answered out of the segment files, which takes no memory.
+//! Nothing waits for it. When the budget is exhausted, fetches are served from the segment files, which takes no
+//! memory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The share. Cheap to clone.
+/// The budget. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub struct ResponseMemory(Option<Arc<Share>>);
+pub(crate) struct ResponseMemory(Option<Arc<Share>>);
 
 #[derive(Debug)]
 struct Share {
@@ -17,41 +18,41 @@ struct Share {
 }
 
 impl ResponseMemory {
-    /// A share of `limit` bytes.
-    pub fn new(limit: usize) -> Self {
+    /// A budget of `limit` bytes.
+    pub(crate) fn new(limit: usize) -> Self {
         Self(Some(Arc::new(Share { limit, used: AtomicUsize::new(0) })))
     }
 
-    /// For callers inside this process, who take their answers at once and bound what they ask for.
+    /// For in-process callers, which consume their responses immediately and limit their own requests.
     pub(crate) fn unaccounted() -> Self {
         Self(None)
     }
 
-    /// Nothing yet, to be added to.
-    pub fn hold(&self) -> HeldMemory {
+    /// An empty reservation.
+    pub(crate) fn hold(&self) -> HeldMemory {
         HeldMemory { share: self.0.clone(), bytes: 0 }
     }
 
     /// Bytes held.
-    pub fn used(&self) -> usize {
+    pub(crate) fn used(&self) -> usize {
         self.0.as_ref().map_or(0, |share| share.used.load(Ordering::Relaxed))
     }
 
-    /// Whether more than half is used: then who holds some and does nothing with it must go.
+    /// Whether more than half is used. Connections that hold memory without making progress are then closed.
     pub(crate) fn is_short(&self) -> bool {
         self.0.as_ref().is_some_and(|share| self.used() > share.limit / 2)
     }
 }
 
-/// What one answer holds; given back when dropped.
+/// The memory that one response holds. Released when dropped.
 #[derive(Debug, Default)]
-pub struct HeldMemory {
+pub(crate) struct HeldMemory {
     share: Option<Arc<Share>>,
     bytes: usize,
 }
 
 impl HeldMemory {
-    /// Hold `bytes` more, if the share has them.
+    /// Reserves `bytes` more, if the budget allows it.
     pub(crate) fn try_add(&mut self, bytes: usize) -> bool {
         let Some(share) = &self.share else { return true };
         let fits = |used: usize| used.checked_add(bytes).filter(|used| *used <= share.limit);
@@ -62,8 +63,8 @@ impl HeldMemory {
         taken
     }
 
-    /// Hold `bytes` more, past the limit if need be: for answers that are there already.
-    pub fn add(&mut self, bytes: usize) {
+    /// Reserves `bytes` more, even past the limit. For responses that already exist.
+    pub(crate) fn add(&mut self, bytes: usize) {
         if let Some(share) = &self.share {
             share.used.fetch_add(bytes, Ordering::Relaxed);
             self.bytes += bytes;
@@ -71,7 +72,7 @@ impl HeldMemory {
     }
 
     /// Bytes held.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 }
@@ -89,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_limit_holds_and_what_is_dropped_comes_back() {
+    fn enforces_the_limit_and_releases_memory_on_drop() {
         let memory = ResponseMemory::new(100);
         let (mut a, mut b) = (memory.hold(), memory.hold());
         assert!(a.try_add(40) && !memory.is_short());

@@ -1,4 +1,4 @@
-//! What handlers work with. One per broker; handed by reference to every handler.
+//! The services that handlers use. There is one set per broker, which every handler borrows.
 
 use std::sync::Arc;
 
@@ -7,12 +7,12 @@ use levada_tls::ClientTls;
 use levada_wire::ErrorCode;
 use parking_lot::Mutex;
 
-use super::fetch::FetchSessionCache;
+use super::fetch_sessions::FetchSessionCache;
+use super::marker_writer::PartitionMarkers;
 use super::metrics::Metrics;
 use super::peers::Peers;
 use super::response_memory::ResponseMemory;
 use super::topic_creation::TopicCreator;
-use super::transactions::markers::PartitionMarkers;
 use levada_broker_cluster::Cluster;
 use levada_broker_config::BrokerConfig;
 use levada_broker_coordinator::group::GroupCoordinator;
@@ -23,43 +23,43 @@ use levada_broker_replica::{Counter, ReplicaManager, TopicRef, Traffic};
 use levada_broker_security::{Authorizer, Logins, Operation, Principal, QuotaManager, Resource};
 
 /// Everything below the APIs.
-pub struct Services {
+pub(crate) struct Services {
     /// Clock and randomness.
     pub env: Env,
-    /// What the broker was started with.
+    /// The broker's static configuration.
     pub config: Arc<BrokerConfig>,
     /// Cluster metadata.
     pub quorum: Arc<dyn MetadataQuorum>,
-    /// Other nodes.
+    /// Cluster membership.
     pub cluster: Arc<Cluster>,
-    /// How connections to them are encrypted.
+    /// TLS for connections to other nodes.
     pub node_tls: Option<Arc<ClientTls>>,
-    /// Makes topics with the broker's defaults.
+    /// Creates topics with the broker's defaults.
     pub topics: TopicCreator,
     /// Partitions.
     pub replicas: Arc<ReplicaManager>,
-    /// Logs, for what concerns them all.
+    /// The log manager.
     pub logs: Arc<LogManager>,
     /// Groups and their offsets.
     pub groups: GroupCoordinator,
     /// Transactional producers.
     pub transactions: TransactionCoordinator,
-    /// Ends their transactions in partitions.
+    /// Writes transaction markers to partitions.
     pub markers: PartitionMarkers,
-    /// Other nodes, for what concerns transactions.
+    /// Connections to other nodes, for transactions.
     pub peers: Arc<Peers>,
     /// Other nodes, for the lag metrics. These connections are separate, so that a scrape never delays a transaction.
     pub lag_peers: Arc<Peers>,
-    /// Checks who connects.
-    pub logins: Logins,
-    /// Asked per resource.
+    /// Authenticates connections.
+    pub authenticator: Logins,
+    /// Authorizes access to each resource.
     pub authorizer: Arc<dyn Authorizer>,
-    /// Counts what clients use.
+    /// Tracks the clients' usage against their quotas.
     pub quotas: QuotaManager,
     /// Incremental fetch sessions.
     pub sessions: FetchSessionCache,
-    /// Memory that answers hold on their way out.
-    pub answer_memory: ResponseMemory,
+    /// Memory that responses hold until they are written.
+    pub response_memory: ResponseMemory,
     /// Ids for idempotent producers.
     pub producer_ids: Arc<ProducerIdAllocator>,
     /// Batches that were rejected before they reached a log, by a hash of their topic and partition.
@@ -75,7 +75,8 @@ impl Services {
         self.replicas.with_traffic(topic, count);
     }
 
-    /// Checks the permission for a topic. Call it before looking for a partition, whose errors would tell what exists and who leads it.
+    /// Checks the permission for a topic. Call it before looking up a partition, whose errors would reveal what exists
+    /// and who leads it.
     pub(super) fn authorize_topic(
         &self,
         principal: &Principal,

@@ -1,12 +1,10 @@
-//! Slows down clients that are over a quota (KIP-219). The answer goes out at once and names a pause. The connection reads no request
-//! during the pause, so a client that ignores the answer is slowed down too.
+//! Throttles clients that exceed a quota (KIP-219). The response is sent immediately with a throttle time. The
+//! connection reads no request during that time, so a client that ignores it is throttled too.
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::Arc;
 
-use levada_env::time::{Duration, Instant};
-use parking_lot::Mutex;
+use levada_env::time::Duration;
 
 use super::context::RequestContext;
 use super::services::Services;
@@ -15,28 +13,13 @@ use levada_broker_security::{Quota, QuotaKind};
 /// The longest pause for `request_percentage`, as in Kafka. It also delays heartbeats, which must not miss their sessions.
 const MAX_REQUEST_PAUSE: Duration = Duration::from_secs(1);
 
-/// Until when a connection reads no request. Shared by the connection and its requests.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Mute(Arc<Mutex<Option<Instant>>>);
-
-impl Mute {
-    /// The end of the pause, if there is a pause at the time that `now` returns.
-    pub(crate) fn until(&self, now: impl FnOnce() -> Instant) -> Option<Instant> {
-        self.0.lock().filter(|until| *until > now())
-    }
-
-    fn extend_to(&self, end: Instant) {
-        let mut until = self.0.lock();
-        *until = (*until).max(Some(end));
-    }
-}
-
 /// The caller's quota.
 pub(super) fn quota(services: &Services, ctx: &RequestContext, kind: QuotaKind) -> Option<Quota> {
     services.quotas.quota(kind, &ctx.principal, ctx.client_id.as_ref())
 }
 
-/// Counts `amount` against the caller's quota, and mutes its connection if need be. Returns the pause for the answer's `throttle_time_ms`.
+/// Counts `amount` against the caller's quota, and mutes its connection if needed. Returns the response's
+/// `throttle_time_ms`.
 pub(super) fn record(services: &Services, ctx: &RequestContext, kind: QuotaKind, amount: u64) -> Duration {
     let Some(quota) = quota(services, ctx, kind) else { return Duration::ZERO };
     let now = services.env.clock.now();
@@ -46,13 +29,13 @@ pub(super) fn record(services: &Services, ctx: &RequestContext, kind: QuotaKind,
     pause
 }
 
-/// As [`record`], for Produce and Fetch: their answers also name a pause that `request_percentage` causes.
+/// Like [`record`], for Produce and Fetch, whose responses also report a pause that `request_percentage` causes.
 pub(super) fn record_bytes(services: &Services, ctx: &RequestContext, kind: QuotaKind, bytes: u64) -> Duration {
     record(services, ctx, kind, bytes).max(record(services, ctx, QuotaKind::Request, 0))
 }
 
-/// Whether to refuse changes of topics with THROTTLING_QUOTA_EXCEEDED, which the API has from `first_version` on (KIP-599).
-pub(super) fn refuses_mutations(services: &Services, ctx: &RequestContext, first_version: i16) -> bool {
+/// Whether to reject topic changes with THROTTLING_QUOTA_EXCEEDED, which the API has from `first_version` on (KIP-599).
+pub(super) fn rejects_mutations(services: &Services, ctx: &RequestContext, first_version: i16) -> bool {
     ctx.api_version >= first_version && !record(services, ctx, QuotaKind::ControllerMutation, 0).is_zero()
 }
 

@@ -1,4 +1,4 @@
-//! Topics that come into being because someone uses them: by Metadata, and those the broker keeps its own state in.
+//! Automatic topic creation, for Metadata requests and for the broker's internal topics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use levada_broker_quorum::cluster::{Replication, SAFE_FACTOR};
 use levada_broker_quorum::topics::{self, NewTopic, TopicChangeError};
 use levada_broker_quorum::{ConfigResource, MetadataQuorum, TopicImage, change};
 
-/// Makes topics with the broker's defaults.
+/// Creates topics with the broker's defaults.
 #[derive(Clone)]
-pub struct TopicCreator {
+pub(crate) struct TopicCreator {
     env: Env,
     config: Arc<BrokerConfig>,
     quorum: Arc<dyn MetadataQuorum>,
@@ -23,7 +23,7 @@ pub struct TopicCreator {
 
 impl TopicCreator {
     /// A creator over `quorum`.
-    pub fn new(env: Env, config: Arc<BrokerConfig>, quorum: Arc<dyn MetadataQuorum>) -> Self {
+    pub(crate) fn new(env: Env, config: Arc<BrokerConfig>, quorum: Arc<dyn MetadataQuorum>) -> Self {
         Self { env, config, quorum }
     }
 
@@ -52,7 +52,7 @@ impl TopicCreator {
         self.config.given("default.replication.factor").is_some()
     }
 
-    /// Replicas of a topic for which nobody chose a number: three, as far as there are nodes.
+    /// The replication factor of a topic without an explicit one: three, if there are enough nodes.
     pub(crate) fn default_replication(&self) -> i16 {
         let image = self.quorum.image();
         if self.has_chosen_replication() || !image.is_cluster() {
@@ -63,7 +63,7 @@ impl TopicCreator {
     }
 
     /// Gives a topic with three or more replicas `min.insync.replicas=2`, unless the key is set for the topic or the broker.
-    pub fn complete(&self, new: &mut NewTopic) {
+    pub(crate) fn complete(&self, new: &mut NewTopic) {
         let key = "min.insync.replicas";
         let image = self.quorum.image();
         let all = image.config(&ConfigResource::Broker(None)).is_some_and(|all| all.contains_key(key));
@@ -75,15 +75,16 @@ impl TopicCreator {
         }
     }
 
-    /// The topic called `name`, made with defaults if it does not exist; internal topics with what they need.
-    pub async fn ensure(&self, name: &str) -> Result<Arc<TopicImage>, TopicChangeError> {
+    /// Returns the topic called `name`, after creating it if needed. Internal topics get their own settings, and others
+    /// the defaults.
+    pub(crate) async fn ensure(&self, name: &str) -> Result<Arc<TopicImage>, TopicChangeError> {
         if let Some(topic) = self.quorum.image().topic(name) {
             return Ok(topic.clone());
         }
         let new = self.new_topic(name);
         let ((), image) = change(&*self.quorum, |image| match topics::create(image, &new) {
             Ok(records) => Ok((records, ())),
-            // Somebody else was faster.
+            // Another request created it first.
             Err(TopicChangeError::Exists(_)) => Ok((Vec::new(), ())),
             Err(error) => Err(error),
         })
@@ -91,7 +92,7 @@ impl TopicCreator {
         image.topic(name).cloned().ok_or(TopicChangeError::Unknown)
     }
 
-    /// What a topic of this name is made of when the broker makes it.
+    /// The settings with which the broker creates a topic of this name.
     pub(crate) fn new_topic(&self, name: &str) -> NewTopic {
         let config = &self.config;
         let mut new = NewTopic {

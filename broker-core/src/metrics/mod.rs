@@ -3,6 +3,7 @@
 mod group_lag;
 mod snapshot;
 
+pub use crate::api::RequestMetrics;
 pub use group_lag::{GroupLag, GroupLags, PartitionLag};
 pub use levada_broker_replica::Traffic;
-pub use snapshot::{BrokerMetrics, LogDirMetrics, LogHealth, PartitionMetrics, RequestMetrics, TopicMetrics};
+pub use snapshot::{BrokerMetrics, LogDirMetrics, LogHealth, PartitionMetrics, TopicMetrics};

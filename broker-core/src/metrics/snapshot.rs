@@ -2,29 +2,12 @@
 
 use std::sync::Arc;
 
-use levada_wire::{ApiKey, ErrorCode};
-
-use crate::api::Services;
+use crate::api::{RequestMetrics, Services};
 use levada_broker_cluster::ClusterMetrics;
 use levada_broker_config::AckDurability;
 use levada_broker_log::{LogDir, Loss};
 use levada_broker_quorum::TopicImage;
 use levada_broker_replica::{TopicRef, Traffic};
-
-/// The requests of one API.
-#[derive(Debug, Clone, PartialEq)]
-pub struct RequestMetrics {
-    /// The API.
-    pub api: ApiKey,
-    /// Requests received.
-    pub count: u64,
-    /// Sum of the durations of the finished ones.
-    pub total_seconds: f64,
-    /// Upper bound in seconds and finished requests of each bucket, not cumulative.
-    pub buckets: Vec<(f64, u64)>,
-    /// How often each error was returned.
-    pub errors: Vec<(ErrorCode, u64)>,
-}
 
 /// A topic's metadata, and its traffic on this broker.
 #[derive(Debug, Clone)]
@@ -56,20 +39,20 @@ impl TopicMetrics {
     }
 }
 
-/// A partition's numbers.
+/// A partition's metrics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionMetrics {
     /// Its topic.
     pub topic: Arc<str>,
     /// Its number.
     pub partition: i32,
-    /// First offset there is.
+    /// The first available offset.
     pub log_start_offset: i64,
     /// Exclusive.
     pub log_end_offset: i64,
-    /// Exclusive; what is below is on disk (for fsync topics).
+    /// Exclusive. Records below it are on disk (for fsync topics).
     pub durable_end_offset: i64,
-    /// Exclusive; what is below consumers can see.
+    /// Exclusive. Consumers can read the records below it.
     pub high_watermark: i64,
     /// Whether this broker is its leader.
     pub is_leader: bool,
@@ -81,7 +64,7 @@ pub struct PartitionMetrics {
     pub ack_durability: AckDurability,
 }
 
-/// A log directory's numbers.
+/// A log directory's metrics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogDirMetrics {
     /// Where it is.
@@ -96,7 +79,7 @@ pub struct LogDirMetrics {
     pub refusing: bool,
 }
 
-/// What is wrong with the log as a whole; a text for the operator each.
+/// Problems of the log as a whole, each as a message for the operator.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogHealth {
     /// It takes no writes until a restart.
@@ -117,7 +100,7 @@ impl LogHealth {
     }
 }
 
-/// The broker's numbers at one moment.
+/// A snapshot of the broker's metrics.
 #[derive(Debug, Clone, Default)]
 pub struct BrokerMetrics {
     /// Requests served, for each API that had one.
@@ -132,13 +115,13 @@ pub struct BrokerMetrics {
     pub produced_batches: u64,
     /// Bytes of record batches returned to followers.
     pub replicated_bytes: u64,
-    /// Partitions read for fetches, those that gave nothing included.
+    /// Partitions read for fetches, including those without new records.
     pub fetch_reads: u64,
     /// Connections accepted so far.
     pub connections_opened: u64,
     /// Connections open now.
     pub connections: u64,
-    /// Connections closed because of what was sent on them.
+    /// Connections closed because of a malformed request.
     pub malformed_requests: u64,
     /// Bytes that requests being received and served may still take; 0 without listeners.
     pub request_memory_free: usize,
@@ -194,7 +177,7 @@ impl BrokerMetrics {
             malformed_requests: metrics.malformed_requests.get(),
             request_memory_free: 0,
             fetch_sessions: services.sessions.len(),
-            answer_memory: services.answer_memory.used(),
+            answer_memory: services.response_memory.used(),
             topics: services.quorum.image().topics().count(),
             open_log_files: services.logs.open_files(),
             new_cluster: services.logs.is_new_cluster(),

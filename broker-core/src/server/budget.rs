@@ -1,4 +1,5 @@
-//! Memory for requests, shared by all connections: taken as bytes arrive, given back when the request is answered.
+//! The memory for requests, shared by all connections. It is reserved as bytes arrive, and released when the response
+//! is ready.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,21 +9,21 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// Bytes per permit, so that a semaphore's `u32` count suffices.
 const UNIT: usize = 1024;
 
-/// A byte budget with an overdraft for one: when it is used up by frames that are all half received, one connection at a
-/// time may go on without, so that some frame is finished and memory comes back.
+/// A byte budget with an overdraft. When partially received frames exhaust it, one connection at a time may exceed it,
+/// so that some frame completes and releases memory.
 #[derive(Debug, Clone)]
 pub(crate) struct MemoryBudget {
     units: Arc<Semaphore>,
     overdraft: Arc<Semaphore>,
     waiting: Arc<AtomicUsize>,
-    /// For small requests when all else is used up.
+    /// A reserve for small requests, used when the main budget is exhausted.
     small: Arc<Semaphore>,
 }
 
-/// What small requests have beside: those of thousands of clients.
+/// The size of the reserve for small requests, which is enough for thousands of clients.
 const SMALL_BYTES: usize = 4 << 20;
 
-/// Counts itself among those who wait.
+/// Counts as a waiter until it is dropped.
 struct Waiting<'a>(&'a AtomicUsize);
 
 impl Drop for Waiting<'_> {
@@ -31,7 +32,7 @@ impl Drop for Waiting<'_> {
     }
 }
 
-/// Memory that belongs to one request; given back when dropped.
+/// The memory of one request. Released when dropped.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryPermit {
     units: Option<OwnedSemaphorePermit>,
@@ -51,7 +52,8 @@ impl MemoryBudget {
         }
     }
 
-    /// As [`MemoryBudget::cover`] for a small request that has nothing yet: who sends large ones slowly does not hold it up.
+    /// Like [`MemoryBudget::cover`], for a small request with an empty permit. Slow senders of large requests cannot
+    /// block it.
     pub(crate) async fn cover_small(&self, permit: &mut MemoryPermit, bytes: usize) {
         let wanted = bytes.div_ceil(UNIT);
         let count = u32::try_from(wanted).unwrap_or(u32::MAX);
@@ -65,7 +67,7 @@ impl MemoryBudget {
         };
     }
 
-    /// Make `permit` cover `bytes`; waits while the budget is used up. Cancelling leaves the permit as it was.
+    /// Grows `permit` to `bytes`, and waits while the budget is exhausted. Cancelling leaves the permit unchanged.
     pub(crate) async fn cover(&self, permit: &mut MemoryPermit, bytes: usize) {
         if bytes <= permit.covered || permit.overdraft.is_some() {
             return;
@@ -90,7 +92,7 @@ impl MemoryBudget {
         }
     }
 
-    /// Whether somebody waits for memory: then who holds some and does nothing with it must go.
+    /// Whether any request waits for memory. Connections that hold memory without making progress are then closed.
     pub(crate) fn is_contended(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0
     }
@@ -106,7 +108,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn memory_comes_back_and_one_may_overdraw() {
+    async fn releases_memory_and_lets_one_request_overdraw() {
         let budget = MemoryBudget::new(4096);
         let (mut a, mut b, mut c) = (MemoryPermit::default(), MemoryPermit::default(), MemoryPermit::default());
         budget.cover(&mut a, 3000).await;
@@ -123,7 +125,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn small_requests_go_on_while_large_ones_have_all() {
+    async fn small_requests_proceed_while_large_ones_exhaust_the_budget() {
         let budget = MemoryBudget::new(4096);
         let (mut large, mut overdraft, mut small) = Default::default();
         budget.cover(&mut large, 4096).await;

@@ -1,8 +1,8 @@
-//! One client connection: frames in, answers out in the same order.
+//! One client connection: reads request frames, and writes the responses in the same order.
 //!
-//! One task reads, begins requests, waits for the oldest answer and writes. While it writes it does not read, so a client
-//! that does not take its answers is not served further, and is closed when it takes none for long. Requests in flight
-//! end with their connection: their futures are dropped. A frame that cannot be understood ends this connection only.
+//! One task reads, starts requests, waits for the oldest response and writes. It does not read while it writes, so a
+//! client that does not read its responses is not served further, and is eventually disconnected. Requests in flight
+//! end with their connection, which drops their futures. A malformed frame closes only this connection.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,32 +17,32 @@ use tokio::sync::watch;
 
 use super::budget::{MemoryBudget, MemoryPermit};
 use super::frame_reader::{Frame, FrameReader, ReadError};
-use super::listener::stopped;
 use super::output::{Output, Progress};
 use super::pending::{Outcome, Pending, PendingQueue};
-use super::session::{Admission, LoginFailure, Reply, Session};
+use super::session::{Admission, AuthenticationFailure, Reply, Session};
 use super::stream::Stream;
+use super::tls::HandshakeError;
 use crate::api::{HeldMemory, RequestContext, Services, begin, may_overlap, may_wait};
 use levada_broker_security::Principal;
 
-/// Answers collected before they are written, where several are ready.
+/// How many bytes of ready responses are collected into one write.
 const COLLECT: usize = 256 << 10;
 
-/// How long answers to requests in flight may take once the broker stops.
-const LAST_ANSWERS: Duration = Duration::from_secs(3);
+/// How long requests in flight may take once the broker stops.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How often it is looked whether an answer being written gets on. While memory for answers is short, one that holds some
-/// must get on by [`WINDOW_BYTES`] in each such time.
+/// How often the progress of a write is checked. While response memory is short, a write that holds some must advance
+/// by [`WINDOW_BYTES`] in each window.
 const WINDOW: Duration = Duration::from_secs(10);
 
 /// See [`WINDOW`].
 const WINDOW_BYTES: u64 = 64 << 10;
 
-/// How often it is looked whether the client is still there while nothing is read from it.
+/// How often a connection that is not being read is checked for a disconnect.
 const GONE_CHECK: Duration = Duration::from_secs(1);
 
-/// An answer of at least this size is accounted for until it is written, of whatever API it is.
-const LARGE_ANSWER: usize = 64 << 10;
+/// A response of at least this size is accounted for until it is written, whatever its API.
+const LARGE_RESPONSE: usize = 64 << 10;
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
@@ -58,11 +58,11 @@ pub(super) enum Ended {
     #[error("the client did not read its responses in time")]
     Stalled,
     #[error("a request was rejected by closing the connection")]
-    Refused,
+    Rejected,
     #[error(transparent)]
-    Login(#[from] LoginFailure),
+    Login(#[from] AuthenticationFailure),
     #[error("{0}")]
-    Tls(String),
+    Tls(HandshakeError),
     #[error("the client sent a request before it authenticated")]
     NotLoggedIn,
     #[error("the broker is shutting down")]
@@ -109,7 +109,7 @@ impl Connection {
         }
     }
 
-    /// Serve until the client goes, breaks the protocol, or the broker stops.
+    /// Serves requests until the client disconnects or violates the protocol, or the broker stops.
     pub(super) async fn run(mut self, mut stop: watch::Receiver<bool>) -> Ended {
         loop {
             let muted_until = self.ctx.mute.until(|| self.services.env.clock.now());
@@ -117,9 +117,9 @@ impl Connection {
             let wake_at = muted_until.unwrap_or(self.last_activity + self.services.config.max_idle);
             let step = tokio::select! {
                 biased;
-                outcome = self.pending.next() => self.answer(outcome).await,
+                outcome = self.pending.next() => self.respond(outcome).await,
                 () = stopped(&mut stop) => {
-                    let _ = timeout(LAST_ANSWERS, self.finish()).await;
+                    let _ = timeout(DRAIN_TIMEOUT, self.finish()).await;
                     return Ended::Stopping;
                 }
                 frame = self.reader.next(&self.stream), if may_read => match frame {
@@ -127,7 +127,7 @@ impl Connection {
                     Err(error) => Err(error.into()),
                 },
                 () = gone(self.stream.socket()), if !may_read && self.pending.head_waits() => {
-                    // What came before the end is still to be done.
+                    // Requests that arrived before the disconnect must still be executed.
                     self.pending.give_up_head();
                     self.begin_held().await
                 }
@@ -139,11 +139,11 @@ impl Connection {
         }
     }
 
-    /// Answer what has been begun; nothing more is read.
+    /// Completes the requests in flight without reading more.
     async fn finish(&mut self) -> Result<(), Ended> {
         while !self.pending.is_empty() {
             let outcome = self.pending.next().await;
-            self.answer(outcome).await?;
+            self.respond(outcome).await?;
         }
         Ok(())
     }
@@ -172,16 +172,16 @@ impl Connection {
         let frame = match RequestFrame::decode(bytes) {
             Ok(frame) => frame,
             Err(FrameError::UnsupportedApiVersions { correlation_id, .. }) => {
-                let answer = unsupported_api_versions(correlation_id).map_err(|e| Ended::Malformed(e.to_string()))?;
-                return self.finish_then_send(answer).await;
+                let reply = unsupported_api_versions(correlation_id).map_err(|e| Ended::Malformed(e.to_string()))?;
+                return self.finish_then_send(reply).await;
             }
             Err(error) => return Err(self.malformed(&error)),
         };
         let request = frame.request().map_err(|error| self.malformed(&error))?;
         match self.session.admit(frame.api_key, self.last_activity) {
             Admission::Serve => {}
-            Admission::LogIn => return self.log_in(&frame, request).await,
-            Admission::Refuse => return Err(Ended::NotLoggedIn),
+            Admission::Authenticate => return self.authenticate(&frame, request).await,
+            Admission::Reject => return Err(Ended::NotLoggedIn),
         }
         let held = Held { frame, frame_bytes, request, permit };
         if self.pending.admits(may_overlap(&held.request)) {
@@ -192,37 +192,38 @@ impl Connection {
         Ok(())
     }
 
-    /// Answer a part of a login, after all that came before.
-    async fn log_in(&mut self, frame: &RequestFrame, request: RequestKind) -> Result<(), Ended> {
+    /// Responds to a step of the authentication, after all earlier requests.
+    async fn authenticate(&mut self, frame: &RequestFrame, request: RequestKind) -> Result<(), Ended> {
         self.finish().await?;
         let knows_users = self.services.cluster.has_caught_up();
-        let Reply { response, principal, mut failure } = self.session.answer(request, frame.api_version).await;
+        let Reply { response, principal, mut failure } = self.session.respond(request, frame.api_version).await;
         if failure.is_some() {
             sleep(self.services.config.security.failed_login_delay).await;
         }
-        // Users are in the metadata. A client gives up after a refusal, but tries again after a closed connection.
+        // Users are stored in the metadata. A client gives up after a rejection, but retries after a closed connection.
         if let Some(failure) = failure.take_if(|failure| !knows_users && !failure.is_of_node()) {
             return Err(failure.into());
         }
-        let answer = encode_response(&response, frame.api_version, frame.correlation_id);
-        self.output.push(answer.map_err(|error| Ended::Malformed(error.to_string()))?, HeldMemory::default());
+        let reply = encode_response(&response, frame.api_version, frame.correlation_id);
+        self.output.push(reply.map_err(|error| Ended::Malformed(error.to_string()))?, HeldMemory::default());
         self.flush().await?;
         self.enter(principal, failure)
     }
 
-    /// The same for a client of before SaslAuthenticate: bytes behind their size, both ways, and no answer but the end to a failure.
+    /// The same for a client that predates SaslAuthenticate. Tokens are size-prefixed in both directions, and a failure
+    /// closes the connection without a response.
     async fn bare_token(&mut self, token: &[u8]) -> Result<(), Ended> {
         let Reply { response, principal, failure } = self.session.token(token).await;
         if failure.is_some() {
             sleep(self.services.config.security.failed_login_delay).await;
-        } else if let ResponseKind::SaslAuthenticate(answer) = response {
-            self.output.push_sized(answer.auth_bytes);
+        } else if let ResponseKind::SaslAuthenticate(reply) = response {
+            self.output.push_sized(reply.auth_bytes);
             self.flush().await?;
         }
         self.enter(principal, failure)
     }
 
-    fn enter(&mut self, principal: Option<Principal>, failure: Option<LoginFailure>) -> Result<(), Ended> {
+    fn enter(&mut self, principal: Option<Principal>, failure: Option<AuthenticationFailure>) -> Result<(), Ended> {
         if let Some(principal) = principal {
             self.ctx.principal = match self.ctx.client_address {
                 Some(address) => principal.at_host(address.ip()),
@@ -233,9 +234,9 @@ impl Connection {
         failure.map_or(Ok(()), |failure| Err(failure.into()))
     }
 
-    async fn finish_then_send(&mut self, answer: levada_wire::Encoded) -> Result<(), Ended> {
+    async fn finish_then_send(&mut self, reply: levada_wire::Encoded) -> Result<(), Ended> {
         self.finish().await?;
-        self.output.push(answer, HeldMemory::default());
+        self.output.push(reply, HeldMemory::default());
         self.flush().await
     }
 
@@ -244,7 +245,7 @@ impl Connection {
         Ended::Malformed(error.to_string())
     }
 
-    /// Begin a request. While it waits for its turn at the disk, the answers to those before it go out.
+    /// Starts a request. While it waits for the disk, the responses to earlier requests are sent.
     async fn begin(&mut self, held: Held) -> Result<(), Ended> {
         let Held { frame, frame_bytes, request, permit } = held;
         if self.ctx.client_id.as_deref() != frame.client_id.as_deref() {
@@ -267,8 +268,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Send an answer and those that are ready behind it; begin the request that waited for them.
-    async fn answer(&mut self, first: Outcome) -> Result<(), Ended> {
+    /// Sends a response and those that are ready after it, then starts the request that waited for them.
+    async fn respond(&mut self, first: Outcome) -> Result<(), Ended> {
         self.send(first).await?;
         self.begin_held().await
     }
@@ -284,17 +285,17 @@ impl Connection {
         let mut next = Some(first);
         while let Some(outcome) = next {
             match outcome {
-                Outcome::Send(answer, mut memory) => {
-                    if answer.len() >= LARGE_ANSWER && memory.bytes() == 0 {
-                        memory = self.ctx.answer_memory.hold();
-                        memory.add(in_memory(&answer));
+                Outcome::Send(reply, mut memory) => {
+                    if reply.len() >= LARGE_RESPONSE && memory.bytes() == 0 {
+                        memory = self.ctx.response_memory.hold();
+                        memory.add(in_memory(&reply));
                     }
-                    self.output.push(answer, memory);
+                    self.output.push(reply, memory);
                 }
                 Outcome::Nothing => {}
                 Outcome::Disconnect => {
                     self.flush().await?;
-                    return Err(Ended::Refused);
+                    return Err(Ended::Rejected);
                 }
             }
             next = if self.output.len() < COLLECT { self.pending.next_ready() } else { None };
@@ -302,8 +303,8 @@ impl Connection {
         self.flush().await
     }
 
-    /// Write what is collected. Given up when the client takes nothing for as long as a connection may be idle, or little in
-    /// one window while memory is short.
+    /// Writes the collected responses. Fails if the client reads nothing for the idle timeout, or too little in one
+    /// window while memory is short.
     async fn flush(&mut self) -> Result<(), Ended> {
         if self.output.is_empty() {
             return Ok(());
@@ -321,7 +322,7 @@ impl Connection {
             let written = progress.load(Ordering::Relaxed) - seen;
             seen += written;
             idle = if written > 0 { Duration::ZERO } else { idle + window };
-            let too_slow = holds_memory && written < WINDOW_BYTES && self.ctx.answer_memory.is_short();
+            let too_slow = holds_memory && written < WINDOW_BYTES && self.ctx.response_memory.is_short();
             if idle >= max_idle || too_slow {
                 return Err(Ended::Stalled);
             }
@@ -332,10 +333,10 @@ impl Connection {
     }
 }
 
-/// Bytes of an answer that are in memory.
-fn in_memory(answer: &levada_wire::Encoded) -> usize {
+/// The bytes of a response that are in memory.
+fn in_memory(reply: &levada_wire::Encoded) -> usize {
     let bytes = |segment: &Segment| if let Segment::Bytes(bytes) = segment { bytes.len() } else { 0 };
-    answer.segments().iter().map(bytes).sum()
+    reply.segments().iter().map(bytes).sum()
 }
 
 /// Resolves when the client has closed its side, whether or not there is something to read before that.
@@ -343,4 +344,10 @@ async fn gone(stream: &levada_env::net::TcpStream) {
     while !is_read_closed(stream).await {
         sleep(GONE_CHECK).await;
     }
+}
+
+/// Resolves when the broker stops.
+pub(super) async fn stopped(stop: &mut watch::Receiver<bool>) {
+    // A dropped sender also counts as a shutdown.
+    let _ = stop.wait_for(|stop| *stop).await;
 }

@@ -1,5 +1,5 @@
-//! Cuts a connection's bytes into frames. Small frames are copied out of a small buffer; large ones are received straight
-//! into a recycled buffer that the log later writes from, so that record data is not copied on its way in.
+//! Splits a connection's bytes into frames. Small frames are copied out of a small buffer. Large ones are received
+//! directly into a recycled buffer that the log later writes from, so that record data is not copied.
 
 use std::io;
 use std::sync::Arc;
@@ -12,23 +12,23 @@ use super::budget::{MemoryBudget, MemoryPermit};
 use super::stream::Stream;
 use levada_broker_log::{BufPool, PooledBuf};
 
-/// What is read while the size of the next frame is not known.
+/// How many bytes are read while the size of the next frame is unknown.
 const LOOKAHEAD: usize = 4096;
 
-/// A frame up to this size gets its buffer at once: memory that is not written to costs nothing. Larger ones grow as
-/// their bytes arrive, so that a claim alone takes no memory.
+/// A frame up to this size gets its whole buffer immediately, since untouched memory costs nothing. Larger ones grow as
+/// their bytes arrive, so that a declared size alone takes no memory.
 const AT_ONCE: usize = 2 << 20;
 
 /// Largest request of an API that carries no records: several times what the largest legitimate ones have.
 const MAX_PLAIN: usize = 8 << 20;
 
-/// What a large request without records takes in memory per byte when it is decoded; records stay as they are received.
+/// The memory per wire byte that a large request without records takes when decoded. Records are not decoded.
 const PLAIN_FACTOR: usize = 8;
 
-/// Bytes received between two looks at the memory budget.
+/// Bytes received between two checks of the memory budget.
 const STEP: usize = 256 << 10;
 
-/// While others wait for memory, a frame being received must get on by [`WINDOW_BYTES`] in each such time.
+/// While others wait for memory, a frame being received must advance by [`WINDOW_BYTES`] in each window.
 const WINDOW: Duration = Duration::from_secs(5);
 
 /// See [`WINDOW`].
@@ -63,7 +63,7 @@ struct Partial {
     factor: usize,
     buffer: PooledBuf,
     permit: MemoryPermit,
-    /// When progress was last looked at, and how much there was then.
+    /// The time of the last progress check, and the bytes received by then.
     looked: (Instant, usize),
 }
 
@@ -86,7 +86,7 @@ impl FrameReader {
         Self { pool, budget, max_size, lookahead: Vec::new(), start: 0, partial: None, small: None }
     }
 
-    /// The next frame. May be cancelled and called again: what has arrived stays here.
+    /// Reads the next frame. Cancel-safe: bytes that have arrived are kept.
     pub(super) async fn next(&mut self, stream: &Stream) -> Result<Frame, ReadError> {
         loop {
             if let Some(frame) = self.grant().await {
@@ -108,7 +108,7 @@ impl FrameReader {
         }
     }
 
-    /// Take frames up to this size from now on.
+    /// Sets the maximum size of later frames.
     pub(crate) fn set_max_size(&mut self, max_size: usize) {
         self.max_size = max_size;
     }
@@ -118,7 +118,8 @@ impl FrameReader {
         self.partial.is_some() || self.small.is_some() || self.start < self.lookahead.len()
     }
 
-    /// A whole frame out of what has been looked ahead; or a partial one is begun; or there is too little.
+    /// Takes a complete frame from the lookahead buffer. Otherwise starts a partial frame, if enough of its header has
+    /// arrived.
     fn take_small(&mut self) -> Result<Option<Bytes>, ReadError> {
         let waiting = self.lookahead.get(self.start..).unwrap_or_default();
         let Some(prefix) = waiting.first_chunk::<4>() else { return Ok(None) };
@@ -132,11 +133,11 @@ impl FrameReader {
             self.start += 4 + size;
             return Ok(Some(frame));
         }
-        // A frame that fits may as well be waited for here.
+        // A frame that fits in the lookahead buffer is completed there.
         if 4 + size <= LOOKAHEAD {
             return Ok(None);
         }
-        // So must the API be.
+        // The API key is needed too.
         let Some(api) = body.first_chunk::<2>() else { return Ok(None) };
         let has_records =
             [ApiKey::Produce, ApiKey::Envelope].iter().any(|known| i16::from_be_bytes(*api) == known.code());
@@ -180,7 +181,7 @@ impl FrameReader {
         }
     }
 
-    /// Receive more of a large frame; the whole of it when it is complete.
+    /// Receives more of a large frame, and returns it once it is complete.
     async fn fill_partial(&mut self, stream: &Stream) -> Result<Option<Frame>, ReadError> {
         let Some(partial) = &mut self.partial else { return Ok(None) };
         let missing = partial.size - partial.buffer.len();
@@ -189,7 +190,7 @@ impl FrameReader {
             let bytes = (partial.buffer.len() + step).saturating_mul(partial.factor);
             self.budget.cover(&mut partial.permit, bytes).await;
             let buffer = &mut *partial.buffer;
-            // Doubles like any vector where the frame was too large for a buffer at once.
+            // If the frame was too large to allocate at once, the buffer doubles like any vector.
             let more = stream.read(|| {
                 buffer.reserve(step);
                 stream.try_read_buf(&mut (&mut *buffer).limit(step))
@@ -258,7 +259,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_claim_takes_no_memory_and_too_large_or_negative_ones_are_refused() {
+    async fn declared_size_takes_no_memory_and_invalid_sizes_are_rejected() {
         let (mut client, server) = pair().await;
         client.write_all(&(90i32 << 20).to_be_bytes()).await.unwrap();
         client.write_all(&[0; 5000]).await.unwrap();
@@ -276,12 +277,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_large_request_without_records_is_refused_and_a_smaller_one_accounted_for_as_decoded() {
+    async fn rejects_a_large_request_without_records_and_charges_a_smaller_one_as_decoded() {
         let header = |size: usize, api: ApiKey| [&(size as i32).to_be_bytes()[..], &api.code().to_be_bytes()].concat();
         let (mut client, server) = pair().await;
         client.write_all(&header(MAX_PLAIN + 1, ApiKey::Metadata)).await.unwrap();
-        let mut refused = reader(100 << 20);
-        assert!(matches!(refused.next(&server).await, Err(ReadError::TooLarge { limit: MAX_PLAIN, .. })));
+        let mut rejected = reader(100 << 20);
+        assert!(matches!(rejected.next(&server).await, Err(ReadError::TooLarge { limit: MAX_PLAIN, .. })));
         for (api, factor) in [(ApiKey::Metadata, PLAIN_FACTOR), (ApiKey::Produce, 1)] {
             let (mut client, server) = pair().await;
             let mut reader = reader(100 << 20);
@@ -317,7 +318,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_torn_frame_is_told_from_a_closed_connection() {
+    async fn distinguishes_a_torn_frame_from_a_closed_connection() {
         let (mut client, server) = pair().await;
         client.write_all(&[0, 0, 1, 0, 5]).await.unwrap();
         drop(client);

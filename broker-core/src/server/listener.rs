@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::budget::MemoryBudget;
-use super::connection::{Connection, Ended};
+use super::connection::{Connection, Ended, stopped};
 use super::frame_reader::ReadError;
 use super::stream::Stream;
 use super::tls::TlsListener;
@@ -29,32 +29,32 @@ use levada_broker_security::{LOOK_EVERY, Principal};
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// How long connections may take to finish when the broker stops.
-const STOP_PATIENCE: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A listener could not be bound. The text is for the operator.
+/// A listener could not be bound. The message is for the operator.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on {endpoint}: {error}")]
 pub struct BindError {
-    /// Which one.
+    /// The listener.
     pub endpoint: Endpoint,
-    /// Why.
+    /// The cause.
     pub error: io::Error,
 }
 
-/// A socket that is listening, and what clients are told about it.
-pub struct BoundListener {
+/// A listening socket and its advertised address.
+pub(crate) struct BoundListener {
     /// Name of the listener.
     pub name: Arc<str>,
     /// Where it listens.
     pub address: SocketAddr,
-    /// What clients are told.
+    /// The advertised address.
     pub advertised: Endpoint,
     pub(super) socket: TcpListener,
     pub(super) tls: Option<Arc<TlsListener>>,
 }
 
-/// Bind all listeners of a configuration. Nothing is accepted yet; clients that connect wait.
-pub async fn bind(config: &BrokerConfig) -> Result<Vec<BoundListener>, BindError> {
+/// Binds all configured listeners. Nothing is accepted yet, so clients that connect wait.
+pub(crate) async fn bind(config: &BrokerConfig) -> Result<Vec<BoundListener>, BindError> {
     let mut bound = Vec::with_capacity(config.listeners.len());
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
     for endpoint in &config.listeners {
@@ -85,31 +85,35 @@ fn advertise(config: &BrokerConfig, endpoint: &Endpoint, address: SocketAddr) ->
 
 /// Counts connections against the limits.
 #[derive(Default)]
-struct Census {
+struct ConnectionCounts {
     total: usize,
     by_ip: HashMap<IpAddr, usize>,
 }
 
 /// Accepts and serves connections until the broker stops.
-pub struct Server {
+pub(crate) struct Server {
     acceptors: JoinSet<()>,
     budget: MemoryBudget,
 }
 
 impl Server {
-    /// Serve `listeners` until `stopping` says true.
-    pub fn start(services: &Arc<Services>, listeners: Vec<BoundListener>, stopping: &watch::Receiver<bool>) -> Self {
+    /// Serves `listeners` until `stopping` is true.
+    pub(crate) fn start(
+        services: &Arc<Services>,
+        listeners: Vec<BoundListener>,
+        stopping: &watch::Receiver<bool>,
+    ) -> Self {
         let budget = MemoryBudget::new(services.config.request_memory_bytes);
-        let refusals = Arc::new(LogLimit::default());
-        let census = Arc::new(Mutex::new(Census::default()));
+        let rejections = Arc::new(LogLimit::default());
+        let counts = Arc::new(Mutex::new(ConnectionCounts::default()));
         let mut acceptors = JoinSet::new();
         let descriptors = DescriptorShares::of_process().clients;
         for listener in listeners {
             let acceptor = Acceptor {
                 services: services.clone(),
                 budget: budget.clone(),
-                census: census.clone(),
-                refusals: refusals.clone(),
+                counts: counts.clone(),
+                rejections: rejections.clone(),
                 stop: stopping.clone(),
                 name: listener.name,
                 tls: listener.tls,
@@ -125,10 +129,10 @@ impl Server {
         self.budget.available()
     }
 
-    /// Wait until no more is accepted, requests in flight are answered, and connections are closed.
-    pub async fn stopped(mut self) {
+    /// Waits until accepting has stopped, requests in flight are complete, and connections are closed.
+    pub(crate) async fn stopped(mut self) {
         let all = async { while self.acceptors.join_next().await.is_some() {} };
-        if timeout(STOP_PATIENCE, all).await.is_err() {
+        if timeout(SHUTDOWN_TIMEOUT, all).await.is_err() {
             tracing::warn!("connections did not finish in time and are closed");
         }
     }
@@ -137,12 +141,12 @@ impl Server {
 struct Acceptor {
     services: Arc<Services>,
     budget: MemoryBudget,
-    census: Arc<Mutex<Census>>,
-    refusals: Arc<LogLimit>,
+    counts: Arc<Mutex<ConnectionCounts>>,
+    rejections: Arc<LogLimit>,
     stop: watch::Receiver<bool>,
     name: Arc<str>,
     tls: Option<Arc<TlsListener>>,
-    /// Connections that this process has descriptors for; the rest is the log's.
+    /// The number of file descriptors for connections. The log uses the rest.
     descriptors: usize,
 }
 
@@ -164,7 +168,7 @@ impl Acceptor {
                         }
                     }
                     Err(error) => {
-                        // Out of descriptors, or the client went before it was accepted.
+                        // The process is out of descriptors, or the client disconnected before it was accepted.
                         if levada_env::process::is_out_of_descriptors(&error) {
                             self.services.logs.release_files();
                         }
@@ -178,13 +182,13 @@ impl Acceptor {
         while connections.join_next().await.is_some() {}
     }
 
-    fn admit(&self, peer: SocketAddr) -> Option<Place> {
+    fn admit(&self, peer: SocketAddr) -> Option<ConnectionSlot> {
         let config = &self.services.config;
-        let mut census = self.census.lock();
-        let here = census.by_ip.get(&peer.ip()).copied().unwrap_or(0);
-        if census.total >= config.max_connections.min(self.descriptors) || here >= config.max_connections_per_ip {
-            if let Some(left_out) = self.refusals.admit("too many".to_owned(), self.services.env.clock.now()) {
-                let (total, by_files) = (census.total, self.descriptors);
+        let mut counts = self.counts.lock();
+        let here = counts.by_ip.get(&peer.ip()).copied().unwrap_or(0);
+        if counts.total >= config.max_connections.min(self.descriptors) || here >= config.max_connections_per_ip {
+            if let Some(left_out) = self.rejections.admit("too many".to_owned(), self.services.env.clock.now()) {
+                let (total, by_files) = (counts.total, self.descriptors);
                 tracing::warn!(
                     %peer, total, here, by_files, left_out,
                     "connection rejected: max.connections, max.connections.per.ip or the open file limit is reached"
@@ -192,15 +196,15 @@ impl Acceptor {
             }
             return None;
         }
-        census.total += 1;
-        *census.by_ip.entry(peer.ip()).or_default() += 1;
-        Some(Place { census: self.census.clone(), ip: peer.ip() })
+        counts.total += 1;
+        *counts.by_ip.entry(peer.ip()).or_default() += 1;
+        Some(ConnectionSlot { counts: self.counts.clone(), ip: peer.ip() })
     }
 
-    fn serve(&self, stream: TcpStream, peer: SocketAddr, place: Place) -> impl Future<Output = ()> + use<> {
-        // Answers are written whole; waiting to fill packets only delays them.
+    fn serve(&self, stream: TcpStream, peer: SocketAddr, place: ConnectionSlot) -> impl Future<Output = ()> + use<> {
+        // Responses are written whole, so waiting to fill packets only delays them.
         let _ = stream.set_nodelay(true);
-        let (services, stop, refusals) = (self.services.clone(), self.stop.clone(), self.refusals.clone());
+        let (services, stop, rejections) = (self.services.clone(), self.stop.clone(), self.rejections.clone());
         let ctx = RequestContext {
             principal: Principal::anonymous().at_host(peer.ip()),
             listener: self.name.clone(),
@@ -210,7 +214,7 @@ impl Acceptor {
             frame_bytes: 0,
             deadline: None,
             cancellation: Cancellation::new(stop.clone()),
-            answer_memory: services.answer_memory.clone(),
+            response_memory: services.response_memory.clone(),
             mute: Mute::default(),
         };
         let (budget, tls) = (self.budget.clone(), self.tls.clone());
@@ -227,7 +231,7 @@ impl Acceptor {
                     | Ended::NotLoggedIn
                     | Ended::Tls(_)
             );
-            let line = || refusals.admit(format!("{} {ended}", peer.ip()), services.env.clock.now());
+            let line = || rejections.admit(format!("{} {ended}", peer.ip()), services.env.clock.now());
             match loud.then(line).flatten() {
                 Some(left_out) => tracing::warn!(%peer, reason = %ended, left_out, "connection closed"),
                 None => tracing::debug!(%peer, reason = %ended, "connection closed"),
@@ -265,7 +269,7 @@ async fn serve(
     Connection::new(services, budget, stream, ctx).run(stop).await
 }
 
-/// Looks after the certificates, if there are any. Never resolves.
+/// Reloads the certificates when they change. Never resolves.
 async fn renew(tls: Option<&TlsListener>, listener: &str) {
     let Some(tls) = tls else { return std::future::pending().await };
     loop {
@@ -274,26 +278,20 @@ async fn renew(tls: Option<&TlsListener>, listener: &str) {
     }
 }
 
-/// Resolves when the broker stops.
-pub(super) async fn stopped(stop: &mut watch::Receiver<bool>) {
-    // A sender that is gone means the same.
-    let _ = stop.wait_for(|stop| *stop).await;
-}
-
-/// A connection's place in the census.
-struct Place {
-    census: Arc<Mutex<Census>>,
+/// Counts a connection against the limits until it is dropped.
+struct ConnectionSlot {
+    counts: Arc<Mutex<ConnectionCounts>>,
     ip: IpAddr,
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        let mut census = self.census.lock();
-        census.total -= 1;
-        if let Some(count) = census.by_ip.get_mut(&self.ip) {
+        let mut counts = self.counts.lock();
+        counts.total -= 1;
+        if let Some(count) = counts.by_ip.get_mut(&self.ip) {
             *count -= 1;
             if *count == 0 {
-                census.by_ip.remove(&self.ip);
+                counts.by_ip.remove(&self.ip);
             }
         }
     }

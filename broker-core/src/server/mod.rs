@@ -1,18 +1,18 @@
-//! The broker on the network: listeners, connections, and the limits that keep strangers from harming it (invariant 9).
+//! The broker's network layer: listeners, connections, and the limits that protect it from untrusted clients (invariant
+//! 9).
 
+mod bootstrap_listener;
 mod budget;
 mod connection;
 mod frame_reader;
 mod listener;
-mod lobby;
 mod output;
 mod pending;
-#[cfg(test)]
-mod sasl_tests;
 mod session;
 mod stream;
+#[cfg(test)]
+mod tests;
 mod tls;
 
-pub(crate) use listener::{BindError, BoundListener};
-pub use listener::{Server, bind};
-pub(crate) use lobby::serve_lobby;
+pub(crate) use bootstrap_listener::serve_bootstrap_listener;
+pub(crate) use listener::{BindError, BoundListener, Server, bind};

@@ -1,4 +1,4 @@
-//! Answers on their way out: memory by vectored writes, segment file ranges by sendfile.
+//! Writes responses: buffers with vectored writes, and segment file ranges with sendfile.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -14,16 +14,16 @@ use super::stream::Stream;
 use crate::api::{FileRecords, HeldMemory};
 use levada_broker_log::{FileRange, ReadData};
 
-/// File ranges below this are read into memory: one write for the whole answer is then cheaper than a sendfile.
+/// Smaller file ranges are read into memory, because one write for the whole response is then cheaper than a sendfile.
 const SENDFILE_FROM: usize = 32 << 10;
 
-/// Of a file that must be encrypted so much is in memory at a time.
+/// How much of a file is in memory at a time when it must be encrypted.
 const ENCRYPTED_CHUNK: usize = 256 << 10;
 
 /// Slices given to one vectored write.
 const SLICES: usize = 64;
 
-/// Bytes written so far, for whoever watches over a write.
+/// The bytes written so far, for the progress check.
 pub(super) type Progress = AtomicU64;
 
 /// What is waiting to be written to one connection.
@@ -31,20 +31,20 @@ pub(super) type Progress = AtomicU64;
 pub(super) struct Output {
     segments: VecDeque<Segment>,
     len: usize,
-    /// Held for the answers until all are written.
+    /// The responses' memory, held until all are written.
     memory: Vec<HeldMemory>,
 }
 
 impl Output {
-    pub(super) fn push(&mut self, answer: Encoded, memory: HeldMemory) {
-        self.len += answer.len();
+    pub(super) fn push(&mut self, response: Encoded, memory: HeldMemory) {
+        self.len += response.len();
         if memory.bytes() > 0 {
             self.memory.push(memory);
         }
-        self.segments.extend(answer.into_segments());
+        self.segments.extend(response.into_segments());
     }
 
-    /// Bytes behind their 32-bit size.
+    /// Queues bytes with a 32-bit size prefix.
     pub(crate) fn push_sized(&mut self, bytes: Bytes) {
         let size = Bytes::copy_from_slice(&(bytes.len() as u32).to_be_bytes());
         self.len += size.len() + bytes.len();
@@ -59,12 +59,12 @@ impl Output {
         self.segments.is_empty()
     }
 
-    /// Whether others wait for memory that this gives back when it is written.
+    /// Whether this holds response memory, which is released when it is written.
     pub(crate) fn holds_memory(&self) -> bool {
         !self.memory.is_empty()
     }
 
-    /// Write everything; answers how many bytes that were.
+    /// Writes everything, and returns the number of bytes.
     pub(super) async fn flush(&mut self, stream: &Stream, disk: &dyn Disk, progress: &Progress) -> io::Result<usize> {
         let total = self.len;
         while let Some(front) = self.segments.front() {
@@ -124,7 +124,7 @@ impl Output {
             let range = ReadData::File(records.range.clone());
             let chunks: Vec<Bytes> = records.log.materialise(range).await.map_err(io::Error::other)?;
             if chunks.iter().map(Bytes::len).sum::<usize>() != external.len() {
-                // The segment was cut meanwhile; the peer was promised more.
+                // The segment was truncated after the response's size was sent.
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
             for chunk in chunks.into_iter().rev() {
@@ -139,7 +139,7 @@ impl Output {
     }
 }
 
-/// Send a range of a file through memory, a piece at a time.
+/// Sends a file range through memory, one chunk at a time.
 async fn encrypt(stream: &Stream, records: &FileRecords, progress: &Progress) -> io::Result<()> {
     let end = records.range.position + records.range.len as u64;
     let mut range = records.range.clone();
@@ -161,7 +161,7 @@ async fn encrypt(stream: &Stream, records: &FileRecords, progress: &Progress) ->
     Ok(())
 }
 
-/// Have a range that may not be in memory read in on the disk's own threads, so that sendfile does not block the runtime.
+/// Loads a range into the page cache on the disk's own threads, so that sendfile does not block the runtime.
 async fn read_ahead(disk: &dyn Disk, range: &FileRange) -> io::Result<()> {
     if range.file.is_cached(range.position, range.len as u64) {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Requests of a connection that are not answered yet, in the order in which they came.
+//! The requests of a connection that have no response yet, in the order of arrival.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -7,30 +7,30 @@ use std::task::{Context, Poll, Waker};
 use levada_wire::{Encoded, ResponseKind, frame::encode_response};
 
 use super::budget::MemoryPermit;
-use crate::api::{Answer, Begun, HeldMemory};
+use crate::api::{Begun, HeldMemory, RequestOutcome};
 
-/// A request that has been begun, and what its answer needs.
+/// A request that has started, and what its response needs.
 pub(super) struct Pending {
     pub api_version: i16,
     pub correlation_id: i32,
-    /// Whether others may be begun beside it.
+    /// Whether other requests may start while it is pending.
     pub overlaps: bool,
-    /// Whether it may wait for what never comes.
+    /// Whether it may wait for something that never arrives.
     pub waits: bool,
     pub begun: Begun,
-    /// Held until the answer is there.
+    /// Held until the response is ready.
     pub _permit: MemoryPermit,
 }
 
-/// What is to be done for a request whose turn has come.
+/// What the connection does for the oldest request once it completes.
 pub(super) enum Outcome {
-    /// Send this; the memory is held until it is written.
+    /// Send this response. The memory is held until it is written.
     Send(Encoded, HeldMemory),
     Nothing,
     Disconnect,
 }
 
-/// The queue. Only its head is waited for: the others have done what must happen early.
+/// The queue. Only its head is polled, since the others have already done their order-dependent part.
 #[derive(Default)]
 pub(super) struct PendingQueue {
     queue: VecDeque<Pending>,
@@ -56,24 +56,24 @@ impl PendingQueue {
         self.queue.is_empty() || (overlaps && self.exclusive == 0)
     }
 
-    /// Whether the oldest request may wait for what never comes.
+    /// Whether the oldest request may wait for something that never arrives.
     pub(crate) fn head_waits(&self) -> bool {
         self.queue.front().is_some_and(|head| head.waits)
     }
 
-    /// Give the oldest request up: nobody wants its answer any more.
+    /// Drops the oldest request, whose response is no longer needed.
     pub(crate) fn give_up_head(&mut self) {
         if let Some(head) = self.queue.pop_front() {
             self.exclusive -= usize::from(!head.overlaps);
         }
     }
 
-    /// Wait for the oldest request's answer. Never resolves while there is no request.
+    /// Waits for the oldest request's response. Never resolves while there is no request.
     pub(super) async fn next(&mut self) -> Outcome {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
-    /// The oldest request's answer, if it is there already.
+    /// The oldest request's response, if it is ready.
     pub(crate) fn next_ready(&mut self) -> Option<Outcome> {
         match self.poll_next(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(outcome) => Some(outcome),
@@ -85,24 +85,24 @@ impl PendingQueue {
         let Some(head) = self.queue.front_mut() else { return Poll::Pending };
         if let Begun::Pending(rest) = &mut head.begun {
             match rest.as_mut().poll(cx) {
-                Poll::Ready(answer) => head.begun = Begun::Ready(answer),
+                Poll::Ready(reply) => head.begun = Begun::Ready(reply),
                 Poll::Pending => return Poll::Pending,
             }
         }
         let Some(head) = self.queue.pop_front() else { return Poll::Pending };
         self.exclusive -= usize::from(!head.overlaps);
         match head.begun {
-            Begun::Ready(answer) => Poll::Ready(outcome(answer, head.api_version, head.correlation_id)),
+            Begun::Ready(reply) => Poll::Ready(outcome(reply, head.api_version, head.correlation_id)),
             Begun::Pending(_) => Poll::Pending,
         }
     }
 }
 
-fn outcome(answer: Answer, api_version: i16, correlation_id: i32) -> Outcome {
-    match answer {
-        Answer::Response(response, memory) => encode(&response, memory, api_version, correlation_id),
-        Answer::Nothing => Outcome::Nothing,
-        Answer::Disconnect => Outcome::Disconnect,
+fn outcome(reply: RequestOutcome, api_version: i16, correlation_id: i32) -> Outcome {
+    match reply {
+        RequestOutcome::Response(response, memory) => encode(&response, memory, api_version, correlation_id),
+        RequestOutcome::Nothing => Outcome::Nothing,
+        RequestOutcome::Disconnect => Outcome::Disconnect,
     }
 }
 
@@ -128,8 +128,8 @@ mod tests {
         Pending { api_version: 1, correlation_id, overlaps, waits: false, begun, _permit: MemoryPermit::default() }
     }
 
-    fn answer() -> Answer {
-        Answer::Response(ListOffsetsResponse::default().into(), HeldMemory::default())
+    fn reply() -> RequestOutcome {
+        RequestOutcome::Response(ListOffsetsResponse::default().into(), HeldMemory::default())
     }
 
     fn correlation(outcome: Outcome) -> i32 {
@@ -139,16 +139,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_leave_in_the_order_of_the_requests() {
+    async fn sends_responses_in_request_order() {
         let (tx, rx) = tokio::sync::oneshot::channel::<()>();
         let mut queue = PendingQueue::default();
         let slow = async move {
             let _ = rx.await;
-            answer()
+            reply()
         };
         queue.push(pending(1, true, Begun::Pending(Box::pin(slow))));
-        queue.push(pending(2, true, Begun::Ready(answer())));
-        queue.push(pending(3, true, Begun::Pending(Box::pin(ready(answer())))));
+        queue.push(pending(2, true, Begun::Ready(reply())));
+        queue.push(pending(3, true, Begun::Pending(Box::pin(ready(reply())))));
         assert!(queue.next_ready().is_none());
         tx.send(()).unwrap();
         assert_eq!(correlation(queue.next().await), 1);
@@ -158,12 +158,12 @@ mod tests {
     }
 
     #[test]
-    fn only_overlapping_requests_are_begun_beside_others() {
+    fn only_overlapping_requests_start_concurrently() {
         let mut queue = PendingQueue::default();
         assert!(queue.admits(false));
-        queue.push(pending(1, true, Begun::Ready(answer())));
+        queue.push(pending(1, true, Begun::Ready(reply())));
         assert!(queue.admits(true) && !queue.admits(false));
-        queue.push(pending(2, false, Begun::Ready(answer())));
+        queue.push(pending(2, false, Begun::Ready(reply())));
         assert!(!queue.admits(true));
         queue.next_ready();
         queue.next_ready();

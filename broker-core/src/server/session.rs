@@ -1,4 +1,4 @@
-//! How far a connection's login is, and which requests that admits.
+//! A connection's authentication state, and which requests it allows.
 
 use std::sync::Arc;
 
@@ -15,51 +15,51 @@ use levada_broker_security::{Logins, NODE_USER, Principal};
 /// Characters of a user's name in the log.
 const LONGEST_NAME: usize = 100;
 
-/// A connection's login.
+/// A connection's authentication state.
 pub(super) struct Session {
     services: Arc<Services>,
     listener: Arc<str>,
-    /// A login that has begun, and its mechanism.
+    /// The authentication in progress, and its mechanism.
     exchange: Option<(String, Exchange)>,
     /// Whether tokens come as frames without headers (SaslHandshake version 0).
     bare: bool,
-    /// Who has logged in, and how.
+    /// The mechanism and the authenticated principal.
     user: Option<(String, Principal)>,
-    /// When the login is worth nothing any more.
+    /// When the authentication expires.
     expires: Option<Instant>,
 }
 
 /// What is to be done with a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Admission {
-    /// A handler answers it.
+    /// A handler serves it.
     Serve,
-    /// It is part of a login: [`Session::answer`].
-    LogIn,
+    /// It is a step of the authentication: see [`Session::respond`].
+    Authenticate,
     /// The connection is closed.
-    Refuse,
+    Reject,
 }
 
-/// The answer to a part of a login.
+/// The result of one step of the authentication.
 pub(super) struct Reply {
     /// What is sent.
     pub response: ResponseKind,
-    /// Who is there from now on.
+    /// The connection's new principal.
     pub principal: Option<Principal>,
-    /// Why the connection is to be closed after the answer.
-    pub failure: Option<LoginFailure>,
+    /// Why the connection is to be closed after the response.
+    pub failure: Option<AuthenticationFailure>,
 }
 
-/// A failed login, for the log.
+/// A failed authentication, for the log.
 #[derive(Debug, thiserror::Error)]
 #[error("authentication{} with {mechanism} failed: {reason}", by(user.as_ref()))]
-pub(super) struct LoginFailure {
+pub(super) struct AuthenticationFailure {
     user: Option<String>,
     mechanism: String,
     reason: String,
 }
 
-impl LoginFailure {
+impl AuthenticationFailure {
     /// Whether the caller has tried the name that nodes use.
     pub(crate) fn is_of_node(&self) -> bool {
         self.user.as_deref() == Some(NODE_USER)
@@ -67,7 +67,7 @@ impl LoginFailure {
 }
 
 fn by(user: Option<&String>) -> String {
-    // A stranger chooses the name.
+    // An unauthenticated client chooses the name.
     let short = |user: &String| user.chars().take(LONGEST_NAME).collect::<String>();
     user.map(|user| format!(" of user {:?}", short(user))).unwrap_or_default()
 }
@@ -83,8 +83,8 @@ impl Session {
         Self { services, listener, exchange: None, bare: false, user: None, expires: None }
     }
 
-    fn logins(&self) -> &Logins {
-        &self.services.logins
+    fn authenticator(&self) -> &Logins {
+        &self.services.authenticator
     }
 
     /// Whether the next frame is a token without a header.
@@ -92,27 +92,27 @@ impl Session {
         self.bare && self.exchange.is_some()
     }
 
-    /// Whether only a login may come: then requests are short.
+    /// Whether only authentication is allowed. Requests must then be short.
     pub(super) fn is_closed(&self) -> bool {
-        self.user.is_none() && self.logins().are_required(&self.listener)
+        self.user.is_none() && self.authenticator().are_required(&self.listener)
     }
 
-    /// Whether a request of this API may be answered now.
+    /// Whether a request of this API may be served now.
     pub(crate) fn admit(&self, api: ApiKey, now: Instant) -> Admission {
         match api {
             // Without a handshake there is nothing to authenticate.
-            ApiKey::SaslAuthenticate if self.exchange.is_none() && self.is_closed() => Admission::Refuse,
-            ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => Admission::LogIn,
+            ApiKey::SaslAuthenticate if self.exchange.is_none() && self.is_closed() => Admission::Reject,
+            ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => Admission::Authenticate,
             ApiKey::ApiVersions => Admission::Serve,
             _ if self.exchange.is_some() || self.is_closed() || self.expires.is_some_and(|expires| expires <= now) => {
-                Admission::Refuse
+                Admission::Reject
             }
             _ => Admission::Serve,
         }
     }
 
-    /// Answer a part of a login.
-    pub(super) async fn answer(&mut self, request: RequestKind, version: i16) -> Reply {
+    /// Responds to a step of the authentication.
+    pub(super) async fn respond(&mut self, request: RequestKind, version: i16) -> Reply {
         match request {
             RequestKind::SaslHandshake(request) => self.handshake(request, version),
             RequestKind::SaslAuthenticate(SaslAuthenticateRequest { auth_bytes }) => self.token(&auth_bytes).await,
@@ -122,28 +122,28 @@ impl Session {
 
     fn handshake(&mut self, request: SaslHandshakeRequest, version: i16) -> Reply {
         let SaslHandshakeRequest { mechanism } = request;
-        let refuse = |code: ErrorCode, mechanisms| SaslHandshakeResponse { error_code: code.code(), mechanisms };
+        let reject = |code: ErrorCode, mechanisms| SaslHandshakeResponse { error_code: code.code(), mechanisms };
         if self.exchange.is_some() {
-            return Reply::stay(refuse(ErrorCode::IllegalSaslState, Vec::new()));
+            return Reply::stay(reject(ErrorCode::IllegalSaslState, Vec::new()));
         }
-        match self.logins().begin(&self.listener, &mechanism) {
+        match self.authenticator().begin(&self.listener, &mechanism) {
             Ok(exchange) => {
                 let mechanisms = vec![mechanism.clone()];
                 self.exchange = Some((mechanism, exchange));
                 self.bare = version == 0;
                 Reply::stay(SaslHandshakeResponse { error_code: 0, mechanisms })
             }
-            Err(CannotBegin::NoLogins) => Reply::stay(refuse(ErrorCode::IllegalSaslState, Vec::new())),
+            Err(CannotBegin::NoLogins) => Reply::stay(reject(ErrorCode::IllegalSaslState, Vec::new())),
             Err(CannotBegin::NotEnabled(enabled)) => {
                 let reason = "the mechanism is not enabled".to_owned();
-                let failure = LoginFailure { user: None, mechanism, reason };
-                let response = refuse(ErrorCode::UnsupportedSaslMechanism, enabled).into();
+                let failure = AuthenticationFailure { user: None, mechanism, reason };
+                let response = reject(ErrorCode::UnsupportedSaslMechanism, enabled).into();
                 Reply { response, principal: None, failure: Some(failure) }
             }
         }
     }
 
-    /// Look at a token.
+    /// Processes a SASL token.
     pub(super) async fn token(&mut self, token: &[u8]) -> Reply {
         let Some((mechanism, mut exchange)) = self.exchange.take() else {
             let error_message = Some("SaslHandshake must come first".to_owned());
@@ -156,12 +156,12 @@ impl Session {
             auth_bytes: bytes.into(),
             session_lifetime_ms,
         };
-        match self.logins().step(&mut exchange, token).await {
+        match self.authenticator().step(&mut exchange, token).await {
             Step::Continue(bytes) => {
                 self.exchange = Some((mechanism, exchange));
                 Reply::stay(said(bytes, 0))
             }
-            Step::Done(Accepted { principal, answer, lifetime }) => {
+            Step::Done(Accepted { principal, answer: reply, lifetime }) => {
                 if let Some((_, before)) =
                     self.user.as_ref().filter(|before| *before != &(mechanism.clone(), principal.clone()))
                 {
@@ -173,7 +173,7 @@ impl Session {
                 self.expires = lifetime.and_then(|lifetime| self.services.env.clock.now().checked_add(lifetime));
                 self.user = Some((mechanism, principal.clone()));
                 let lifetime_ms = lifetime.map_or(0, |lifetime| lifetime.as_millis() as i64);
-                Reply { response: said(answer, lifetime_ms).into(), principal: Some(principal), failure: None }
+                Reply { response: said(reply, lifetime_ms).into(), principal: Some(principal), failure: None }
             }
             Step::Denied(reason) => denied(mechanism, reason),
         }
@@ -187,6 +187,6 @@ fn denied(mechanism: String, denied: Denied) -> Reply {
         error_message: Some(message),
         ..SaslAuthenticateResponse::default()
     };
-    let failure = LoginFailure { user, mechanism, reason };
+    let failure = AuthenticationFailure { user, mechanism, reason };
     Reply { response: response.into(), principal: None, failure: Some(failure) }
 }

@@ -1,4 +1,4 @@
-//! A connection's bytes, encrypted or not. All calls take `&self` and can be cancelled: what is half done stays here.
+//! A connection's byte stream, encrypted or not. All calls take `&self` and are cancel-safe.
 
 use std::io::{self, BufRead, IoSlice, Read, Write};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use rustls::{ServerConfig, ServerConnection};
 
-/// See the module.
+/// A plaintext or TLS connection.
 pub(super) enum Stream {
     Plain(TcpStream),
     Tls(Box<TlsStream>),
@@ -22,7 +22,7 @@ impl From<TcpStream> for Stream {
 }
 
 impl Stream {
-    /// The socket, to ask whether the client is still there.
+    /// The socket, for detecting a disconnect.
     pub(super) fn socket(&self) -> &TcpStream {
         match self {
             Self::Plain(socket) => socket,
@@ -38,9 +38,9 @@ impl Stream {
         }
     }
 
-    /// Reads as `attempt` does with [`Self::try_read_buf`], once there is something; 0 at the end.
+    /// Waits for data, then calls `attempt`, which uses [`Self::try_read_buf`]. Returns 0 at the end of the stream.
     pub(super) async fn read(&self, mut attempt: impl FnMut() -> io::Result<usize>) -> io::Result<usize> {
-        // What is decrypted already is not seen at the socket.
+        // Data that is already decrypted does not make the socket readable.
         if let Self::Tls(_) = self {
             match attempt() {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
@@ -56,7 +56,7 @@ impl Stream {
         }
     }
 
-    /// Appends what there is to `buffer`, as far as it has room.
+    /// Appends the available bytes to `buffer`, up to its capacity.
     pub(crate) fn try_read_buf(&self, buffer: &mut impl BufMut) -> io::Result<usize> {
         match self {
             Self::Plain(socket) => socket.try_read_buf(buffer),
@@ -79,7 +79,7 @@ impl Stream {
         }
     }
 
-    /// Sends what was written and still waits here.
+    /// Sends the bytes that are still buffered.
     pub(super) async fn flush(&self) -> io::Result<()> {
         let Self::Tls(tls) = self else { return Ok(()) };
         loop {
@@ -98,7 +98,7 @@ pub(super) struct TlsStream {
     session: Mutex<ServerConnection>,
 }
 
-/// The socket as rustls wants it.
+/// Adapts the socket to the I/O traits that rustls uses.
 struct Socket<'a>(&'a TcpStream);
 
 impl Read for Socket<'_> {
@@ -122,7 +122,7 @@ impl Write for Socket<'_> {
 }
 
 impl TlsStream {
-    /// Agrees with the client on keys.
+    /// Performs the TLS handshake.
     pub(super) async fn accept(socket: TcpStream, config: Arc<ServerConfig>) -> io::Result<Self> {
         let session = Mutex::new(ServerConnection::new(config).map_err(io::Error::other)?);
         let stream = Self { socket, session };
@@ -151,7 +151,7 @@ impl TlsStream {
         self.send(session)
     }
 
-    /// The client's own certificate, if it showed one.
+    /// The client's certificate, if it presented one.
     pub(crate) fn client_certificate(&self) -> Option<CertificateDer<'static>> {
         self.session.lock().peer_certificates()?.first().map(|certificate| certificate.clone().into_owned())
     }
@@ -159,7 +159,7 @@ impl TlsStream {
     fn receive(&self, session: &mut ServerConnection) -> io::Result<usize> {
         let received = session.read_tls(&mut Socket(&self.socket))?;
         if let Err(error) = session.process_new_packets() {
-            // The client is told why, as far as the socket takes it.
+            // Send the alert to the client, if the socket accepts it.
             let _ = self.send(session);
             return Err(io::Error::new(io::ErrorKind::InvalidData, error));
         }
@@ -186,13 +186,13 @@ impl TlsStream {
                     reader.consume(count);
                     return Ok(count);
                 }
-                // Most Kafka clients end without a word.
+                // Most Kafka clients disconnect without a `close_notify`.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(0),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Err(error) => return Err(error),
             }
             self.receive(&mut session)?;
-            // Answers of TLS itself, such as new keys.
+            // Send TLS's own messages, such as key updates.
             match self.send(&mut session) {
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
                 _ => {}
@@ -202,7 +202,7 @@ impl TlsStream {
 
     fn try_write_vectored(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         let mut session = self.session.lock();
-        // What waits is bounded: nothing more is encrypted before it has gone.
+        // The buffer is bounded, because nothing more is encrypted until it is sent.
         self.send(&mut session)?;
         let written = session.writer().write_vectored(slices)?;
         match self.send(&mut session) {
@@ -279,7 +279,7 @@ mod tests {
     async fn a_client_without_tls_is_an_error_at_once() {
         let (client, server) = pair(&config()).await;
         client.try_write(&[0, 0, 0, 20, 0, 18, 0, 3, 0, 0, 0, 1]).unwrap();
-        let refused = tokio::time::timeout(Duration::from_secs(30), server).await.unwrap().unwrap();
-        assert!(refused.is_err());
+        let rejected = tokio::time::timeout(Duration::from_secs(30), server).await.unwrap().unwrap();
+        assert!(rejected.is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! TLS of a listener: agrees with clients on keys, and looks after the certificates.
+//! TLS for a listener: performs handshakes, and reloads the certificates.
 
 use std::io;
 use std::path::Path;
@@ -15,13 +15,28 @@ use super::stream::{Stream, TlsStream};
 use levada_broker_config::security::ListenerSecurity;
 use levada_broker_security::{Principal, is_reserved};
 
-/// How long a client may take to agree on keys.
+/// The timeout of the handshake.
 const HANDSHAKE: Duration = Duration::from_secs(30);
+
+/// Why a client's TLS connection is not accepted.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HandshakeError {
+    #[error("TLS: {0}")]
+    Io(#[from] io::Error),
+    #[error("TLS: the handshake timed out")]
+    Timeout,
+    #[error("the client's certificate has no readable name")]
+    NoSubject,
+    #[error("no rule of ssl.principal.mapping.rules matches {0:?}")]
+    NoRule(String),
+    #[error("the client's certificate has the name {0:?}, which is reserved for Levada")]
+    Reserved(String),
+}
 
 /// Larger files hold no certificates.
 const LARGEST_FILE: u64 = 16 << 20;
 
-/// See the module.
+/// The TLS configuration of one listener.
 pub(super) struct TlsListener {
     security: ListenerSecurity,
     disk: Arc<dyn Disk>,
@@ -57,21 +72,19 @@ impl TlsListener {
         }
     }
 
-    /// Agrees with a client on keys, and finds out who it is where only its certificate says so.
-    pub(super) async fn accept(&self, socket: TcpStream) -> Result<(Stream, Option<Principal>), String> {
+    /// Performs the handshake. Without SASL, also derives the principal from the client's certificate.
+    pub(super) async fn accept(&self, socket: TcpStream) -> Result<(Stream, Option<Principal>), HandshakeError> {
         let stream = match timeout(HANDSHAKE, TlsStream::accept(socket, self.tls.current())).await {
-            Ok(stream) => stream.map_err(|error| format!("TLS: {error}"))?,
-            Err(_) => return Err("TLS: the handshake timed out".to_owned()),
+            Ok(stream) => stream?,
+            Err(_) => return Err(HandshakeError::Timeout),
         };
         let principal = match stream.client_certificate() {
             Some(certificate) if !self.security.protocol.has_sasl() => {
-                let subject = subject_of(&certificate).ok_or("the client's certificate has no readable name")?;
+                let subject = subject_of(&certificate).ok_or(HandshakeError::NoSubject)?;
                 let user = self.security.principal_rules.apply(&subject);
-                let user = user.ok_or_else(|| format!("no rule of ssl.principal.mapping.rules matches {subject:?}"))?;
+                let user = user.ok_or(HandshakeError::NoRule(subject))?;
                 if is_reserved(&user) {
-                    return Err(format!(
-                        "the client's certificate has the name {user:?}, which is reserved for Levada"
-                    ));
+                    return Err(HandshakeError::Reserved(user));
                 }
                 Some(Principal::user(&user))
             }

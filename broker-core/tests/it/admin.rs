@@ -1,4 +1,4 @@
-//! Topics coming, growing and going; what clients are told about the cluster.
+//! Creating, growing and deleting topics, and the cluster metadata that clients receive.
 
 use levada_broker::Broker;
 use levada_env::Env;
@@ -25,18 +25,18 @@ async fn metadata(t: &TestBroker, name: &str, create: bool) -> MetadataResponse 
 #[tokio::test]
 async fn metadata_creates_a_topic_only_where_both_sides_allow_it() {
     let t = TestBroker::with(&[("num.partitions", "3")]).await;
-    let answer = metadata(&t, "auto", false).await;
-    assert_eq!(answer.topics[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
-    let answer = metadata(&t, "auto", true).await;
-    assert_eq!((answer.topics[0].error_code, answer.topics[0].partitions.len()), (0, 3));
-    assert!(!answer.topics[0].topic_id.is_nil());
-    assert_eq!(answer.brokers[0].port, i32::from(t.broker.listeners()[0].port));
-    assert_eq!(answer.cluster_id.as_deref(), Some(&*t.broker.cluster_id()));
-    let answer = metadata(&t, "no/good", true).await;
-    assert_eq!(answer.topics[0].error_code, ErrorCode::InvalidTopicException.code());
+    let response = metadata(&t, "auto", false).await;
+    assert_eq!(response.topics[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
+    let response = metadata(&t, "auto", true).await;
+    assert_eq!((response.topics[0].error_code, response.topics[0].partitions.len()), (0, 3));
+    assert!(!response.topics[0].topic_id.is_nil());
+    assert_eq!(response.brokers[0].port, i32::from(t.broker.listeners()[0].port));
+    assert_eq!(response.cluster_id.as_deref(), Some(&*t.broker.cluster_id()));
+    let response = metadata(&t, "no/good", true).await;
+    assert_eq!(response.topics[0].error_code, ErrorCode::InvalidTopicException.code());
     let t = t.restart(&[("auto.create.topics.enable", "false")]).await;
-    let answer = metadata(&t, "more", true).await;
-    assert_eq!(answer.topics[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
+    let response = metadata(&t, "more", true).await;
+    assert_eq!(response.topics[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
     assert_eq!(metadata(&t, "auto", true).await.topics[0].partitions.len(), 3);
     t.broker.shutdown().await;
 }
@@ -55,15 +55,15 @@ async fn a_topic_is_found_by_its_id_with_or_without_an_empty_name() {
 }
 
 #[tokio::test]
-async fn a_topic_is_in_metadata_before_its_creation_is_answered_and_gone_after_its_deletion() {
+async fn metadata_reflects_creation_and_deletion_before_their_responses() {
     let t = TestBroker::start().await;
     let id = t.create("t", 1, &[]).await;
     let all = t.ask(MetadataRequest { topics: None, ..MetadataRequest::default() }).await;
     assert_eq!(all.topics.len(), 1);
     produce(&*t.transport, id, 0, batch(&["old"])).await;
     let topics = vec![DeleteTopicState { name: None, topic_id: id }];
-    let answer = t.ask(DeleteTopicsRequest { topics, ..DeleteTopicsRequest::default() }).await;
-    assert_eq!((answer.responses[0].error_code, answer.responses[0].name.as_deref()), (0, Some("t")));
+    let response = t.ask(DeleteTopicsRequest { topics, ..DeleteTopicsRequest::default() }).await;
+    assert_eq!((response.responses[0].error_code, response.responses[0].name.as_deref()), (0, Some("t")));
     assert!(t.ask(MetadataRequest { topics: None, ..MetadataRequest::default() }).await.topics.is_empty());
     assert_eq!(fetch(&*t.transport, id, 0, 0).await.error_code, ErrorCode::UnknownTopicId.code());
     let again = t.create("t", 1, &[]).await;
@@ -96,8 +96,8 @@ async fn topics_of_one_request_fail_alone() {
         topic("twice", 1, 1),
         topic("__consumer_offsets", 1, 1),
     ];
-    let answer = t.ask(CreateTopicsRequest { topics, timeout_ms: 1000, validate_only: false }).await;
-    let code = |name: &str| answer.topics.iter().find(|topic| topic.name == name).unwrap().error_code;
+    let response = t.ask(CreateTopicsRequest { topics, timeout_ms: 1000, validate_only: false }).await;
+    let code = |name: &str| response.topics.iter().find(|topic| topic.name == name).unwrap().error_code;
     assert_eq!(code("new"), 0);
     assert_eq!(code("there"), ErrorCode::TopicAlreadyExists.code());
     assert_eq!(code("much"), ErrorCode::InvalidReplicationFactor.code());
@@ -106,7 +106,7 @@ async fn topics_of_one_request_fail_alone() {
     assert_eq!(code("there_"), 0);
     assert_eq!(code("twice"), ErrorCode::InvalidRequest.code());
     assert_eq!(code("__consumer_offsets"), ErrorCode::InvalidRequest.code());
-    let new = answer.topics.iter().find(|topic| topic.name == "new").unwrap();
+    let new = response.topics.iter().find(|topic| topic.name == "new").unwrap();
     assert_eq!((new.num_partitions, new.replication_factor), (1, 1));
     let configs = new.configs.as_ref().unwrap();
     assert!(configs.iter().any(|c| c.name == "retention.ms" && c.value.as_deref() == Some("604800000")));
@@ -156,9 +156,9 @@ async fn producer_ids_are_never_given_twice_even_across_restarts() {
     let mut seen = std::collections::BTreeSet::new();
     for _ in 0..3 {
         for _ in 0..5 {
-            let answer = t.ask(InitProducerIdRequest { transactional_id: None, ..Default::default() }).await;
-            assert_eq!((answer.error_code, answer.producer_epoch), (0, 0));
-            assert!(seen.insert(answer.producer_id));
+            let response = t.ask(InitProducerIdRequest { transactional_id: None, ..Default::default() }).await;
+            assert_eq!((response.error_code, response.producer_epoch), (0, 0));
+            assert!(seen.insert(response.producer_id));
         }
         t = t.restart(&[]).await;
     }
@@ -177,14 +177,15 @@ async fn producer_ids_are_never_given_twice_even_across_restarts() {
 }
 
 #[tokio::test]
-async fn api_versions_tells_what_is_served() {
+async fn api_versions_lists_the_served_apis() {
     let t = TestBroker::start().await;
     let request = ApiVersionsRequest { client_software_name: "test".into(), client_software_version: "1".into() };
-    let answer = t.ask(request).await;
-    assert_eq!(answer.error_code, 0);
-    let produce = answer.api_keys.iter().find(|row| row.api_key == 0).unwrap();
+    let response = t.ask(request).await;
+    assert_eq!(response.error_code, 0);
+    let produce = response.api_keys.iter().find(|row| row.api_key == 0).unwrap();
     assert_eq!((produce.min_version, produce.max_version), (0, 13));
-    let transactions = answer.finalized_features.iter().find(|feature| feature.name == "transaction.version").unwrap();
+    let transactions =
+        response.finalized_features.iter().find(|feature| feature.name == "transaction.version").unwrap();
     assert_eq!(transactions.max_version_level, 2);
     let bad = ApiVersionsRequest { client_software_name: "-".into(), client_software_version: "1".into() };
     assert_eq!(t.ask(bad).await.error_code, ErrorCode::InvalidRequest.code());
@@ -192,7 +193,7 @@ async fn api_versions_tells_what_is_served() {
 }
 
 #[tokio::test]
-async fn many_topics_go_in_one_change_and_each_wish_has_its_answer() {
+async fn deletes_many_topics_in_one_change_with_a_result_for_each() {
     let t = TestBroker::start().await;
     let mut ids = Vec::new();
     for name in ["a", "b", "c", "stays"] {
@@ -213,8 +214,8 @@ async fn many_topics_go_in_one_change_and_each_wish_has_its_answer() {
         by_name("c"),
     ];
     let request = DeleteTopicsRequest { topics, timeout_ms: 30_000, ..DeleteTopicsRequest::default() };
-    let answer = t.ask(request).await;
-    let said: Vec<_> = answer.responses.iter().map(|result| (result.name.as_deref(), result.error_code)).collect();
+    let response = t.ask(request).await;
+    let said: Vec<_> = response.responses.iter().map(|result| (result.name.as_deref(), result.error_code)).collect();
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
     let expected = [
         (Some("a"), 0),
@@ -233,7 +234,7 @@ async fn many_topics_go_in_one_change_and_each_wish_has_its_answer() {
 }
 
 #[tokio::test]
-async fn nobody_takes_the_workers_topics_away() {
+async fn worker_topics_cannot_be_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = config(dir.path(), &[]);
     config.worker_topics.insert("connect-configs".to_owned());
@@ -244,13 +245,13 @@ async fn nobody_takes_the_workers_topics_away() {
     produce(&*t.transport, id, 0, batch(&["kept"])).await;
     let topics = vec![DeleteTopicState { name: None, topic_id: id }];
     let request = DeleteTopicsRequest { topics, timeout_ms: 30_000, ..DeleteTopicsRequest::default() };
-    let refused = t.ask(request).await.responses.remove(0);
-    assert_eq!(refused.error_code, ErrorCode::PolicyViolation.code());
-    assert!(refused.error_message.unwrap().contains("REST"));
+    let rejected = t.ask(request).await.responses.remove(0);
+    assert_eq!(rejected.error_code, ErrorCode::PolicyViolation.code());
+    assert!(rejected.error_message.unwrap().contains("REST"));
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: -1 }];
     let topics = vec![DeleteRecordsTopic { name: "connect-configs".into(), partitions }];
-    let answer = t.ask(DeleteRecordsRequest { topics, timeout_ms: 30_000 }).await;
-    assert_eq!(answer.topics[0].partitions[0].error_code, ErrorCode::InvalidTopicException.code());
+    let response = t.ask(DeleteRecordsRequest { topics, timeout_ms: 30_000 }).await;
+    assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::InvalidTopicException.code());
     assert_eq!(read_all(&*t.transport, id, 0).await, [(0, "kept".into())]);
     t.broker.shutdown().await;
 }

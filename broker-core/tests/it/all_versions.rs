@@ -1,5 +1,5 @@
-//! Every served API in every served version, over a socket: an answer that cannot be said in a version would close the
-//! connection.
+//! Every served API in every served version, over a socket. A response that cannot be encoded in a version would close
+//! the connection.
 
 use levada_wire::messages::create_topics::CreatableTopic;
 use levada_wire::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use crate::support::*;
 
-/// Requests that touch topic `t`, as `version` can say them.
+/// Requests about topic `t` that `version` can encode.
 fn requests(api: ApiKey, version: i16, id: Uuid) -> Vec<RequestKind> {
     let t = || "t".to_owned();
     let group = || "g".to_owned();
@@ -138,7 +138,7 @@ fn requests(api: ApiKey, version: i16, id: Uuid) -> Vec<RequestKind> {
             let text = || "x".to_owned();
             vec![ApiVersionsRequest { client_software_name: text(), client_software_version: text() }.into()]
         }
-        // Refused in their answer: this listener takes no logins.
+        // The response has an error, because this listener does not use SASL.
         ApiKey::SaslHandshake => vec![SaslHandshakeRequest { mechanism: "PLAIN".to_owned() }.into()],
         ApiKey::SaslAuthenticate => vec![SaslAuthenticateRequest::default().into()],
         ApiKey::DescribeQuorum => {
@@ -238,7 +238,7 @@ fn requests(api: ApiKey, version: i16, id: Uuid) -> Vec<RequestKind> {
         ApiKey::DescribeTopicPartitions => {
             vec![DescribeTopicPartitionsRequest { response_partition_limit: 3, ..Default::default() }.into()]
         }
-        // Of a producer that nobody has started: refused in their answers.
+        // The producer was never initialized, so the responses have errors.
         ApiKey::AddPartitionsToTxn => {
             let topics = vec![add_partitions_to_txn::AddPartitionsToTxnTopic { name: t(), partitions: vec![0, 9] }];
             let request = if version >= 4 {
@@ -285,7 +285,7 @@ fn requests(api: ApiKey, version: i16, id: Uuid) -> Vec<RequestKind> {
 }
 
 #[tokio::test]
-async fn every_served_version_of_every_api_is_answered() {
+async fn every_served_version_of_every_api_gets_a_response() {
     let t = TestBroker::start().await;
     let id = t.create("t", 3, &[]).await;
     produce(&*t.transport, id, 0, batch(&["a"])).await;
@@ -299,10 +299,10 @@ async fn every_served_version_of_every_api_is_answered() {
                 let frame = client.frame().await.unwrap_or_else(|error| panic!("{api} version {version}: {error}"));
                 let correlation_id = i32::from_be_bytes(frame[..4].try_into().unwrap());
                 assert_eq!(correlation_id, sent, "{api} version {version}");
-                let answer = levada_wire::frame::decode_response(api, version, frame);
-                let answer = answer.unwrap_or_else(|error| panic!("{api} version {version}: {error}"));
-                if let ResponseKind::ListOffsets(answer) = answer {
-                    let codes: Vec<i16> = answer.topics[0].partitions.iter().map(|p| p.error_code).collect();
+                let response = levada_wire::frame::decode_response(api, version, frame);
+                let response = response.unwrap_or_else(|error| panic!("{api} version {version}: {error}"));
+                if let ResponseKind::ListOffsets(response) = response {
+                    let codes: Vec<i16> = response.topics[0].partitions.iter().map(|p| p.error_code).collect();
                     assert_eq!(codes, [0, 0, 0, 3], "ListOffsets version {version}");
                 }
             }

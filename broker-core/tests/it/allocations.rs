@@ -1,4 +1,4 @@
-//! Who may do what is asked for every record that is read or written: the answer allocates nothing.
+//! Authorization runs for every read and write, and must not allocate.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;

@@ -1,4 +1,4 @@
-//! A disk that hangs: producers are held back, in memory that has a bound, and nothing they were promised is lost.
+//! With a hung disk, producers are blocked, memory stays bounded, and no acknowledged record is lost.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -39,8 +39,8 @@ async fn producers_that_give_up_leave_no_growing_queue_and_no_gap() {
         let (transport, done) = (broker.transport(&format!("p{i}")), done.clone());
         tokio::spawn(async move {
             let request = ProduceRequest { timeout_ms: 1, ..produce_request(id, 0, -1, large(&format!("{i}"))) };
-            let answer = ask(&*transport, request).await;
-            let code = answer.responses[0].partition_responses[0].error_code;
+            let response = ask(&*transport, request).await;
+            let code = response.responses[0].partition_responses[0].error_code;
             assert!(code == 0 || code == ErrorCode::RequestTimedOut.code(), "{code}");
             done.fetch_add(1, Ordering::SeqCst);
         });
@@ -58,7 +58,7 @@ async fn producers_that_give_up_leave_no_growing_queue_and_no_gap() {
 }
 
 #[tokio::test]
-async fn a_connection_that_waits_for_room_sends_the_answers_to_what_came_before() {
+async fn connection_that_waits_for_capacity_sends_earlier_responses() {
     let sim = SimEnv::new(2);
     let broker = Broker::start(sim.env(), config(Path::new("/data"), &QUEUE)).await.unwrap();
     let transport = broker.transport("test");
@@ -75,13 +75,13 @@ async fn a_connection_that_waits_for_room_sends_the_answers_to_what_came_before(
     let mut codes = Vec::new();
     for expected in &sent {
         if codes.len() == 10 {
-            // The eleventh waits for room, and with it all that is behind it.
+            // The eleventh waits for capacity, and so do all requests after it.
             sim.disk.faults(|faults| faults.stall_appends = false);
         }
-        let (correlation_id, answer) = client.receive(ApiKey::Produce, 13).await;
-        let ResponseKind::Produce(answer) = answer else { panic!("{answer:?}") };
+        let (correlation_id, response) = client.receive(ApiKey::Produce, 13).await;
+        let ResponseKind::Produce(response) = response else { panic!("{response:?}") };
         assert_eq!(correlation_id, *expected);
-        codes.push(answer.responses[0].partition_responses[0].error_code);
+        codes.push(response.responses[0].partition_responses[0].error_code);
     }
     assert!(codes[..10].iter().all(|code| *code == ErrorCode::RequestTimedOut.code()), "{codes:?}");
     assert_eq!(client.receive(ApiKey::ApiVersions, 0).await.0, versions);

@@ -1,4 +1,5 @@
-//! Nodes in one process that join over real sockets: what one decides, all know, and the cluster outlives any one of them.
+//! Nodes in one process that join over real sockets. They share their metadata, and the cluster survives the loss of
+//! any one.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use crate::support::{
     records_of,
 };
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A node that joins the one at `port`, with a port of its own that stays the same after a restart.
 pub(crate) async fn node(dir: tempfile::TempDir, port: u16, join: Option<u16>) -> Result<TestBroker, StartError> {
@@ -29,7 +30,7 @@ async fn node_in(env: Env, dir: tempfile::TempDir, port: u16, join: Option<u16>)
     let mut config = config(dir.path(), &[("listeners", &format!("PLAINTEXT://127.0.0.1:{port}"))]);
     config.rack = Some(if join.is_some() { "joined" } else { "first" }.to_owned());
     config.join = join.map(|port| format!("127.0.0.1:{port}"));
-    let broker = timeout(PATIENCE, Broker::start(env, config)).await.expect("the node starts")?;
+    let broker = timeout(TIMEOUT, Broker::start(env, config)).await.expect("the node starts")?;
     let transport = broker.transport("test");
     Ok(TestBroker { broker, transport, dir })
 }
@@ -56,7 +57,7 @@ async fn restart(old: TestBroker) -> TestBroker {
 
 async fn status(node: &TestBroker) -> ClusterStatus {
     let address = format!("127.0.0.1:{}", port(node));
-    match Links::new("test", None).ask(&address, NodeRequest::Status, PATIENCE).await.unwrap() {
+    match Links::new("test", None).ask(&address, NodeRequest::Status, TIMEOUT).await.unwrap() {
         NodeAnswer::Status(status) => *status,
         _ => panic!("another answer"),
     }
@@ -68,7 +69,7 @@ pub(crate) async fn wait_for(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    assert!(timeout(PATIENCE, all).await.is_ok(), "{what}");
+    assert!(timeout(TIMEOUT, all).await.is_ok(), "{what}");
 }
 
 pub(crate) async fn wait_for_voters(node: &TestBroker, count: usize) {
@@ -81,7 +82,7 @@ async fn knows(node: &TestBroker, topic: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_join_a_running_one_and_go_on_without_it() {
+async fn nodes_join_a_running_one_and_continue_without_it() {
     let one = first().await;
     one.create("before", 2, &[]).await;
     let two = joined(&one).await;
@@ -97,7 +98,7 @@ async fn nodes_join_a_running_one_and_go_on_without_it() {
         knows(node, "by-two").await;
     }
 
-    // The first node stops in order; the other two elect a controller and decide.
+    // The first node shuts down gracefully. The other two elect a controller, and can change the metadata.
     let (port_of_one, dir) = (port(&one), one.dir);
     one.broker.hand_over().await;
     one.broker.shutdown().await;
@@ -140,8 +141,8 @@ async fn a_node_with_data_of_its_own_does_not_join() {
     other.broker.shutdown().await;
     let TestBroker { broker, transport, dir } = other;
     drop((broker, transport));
-    let refused = node(dir, 0, Some(port(&one))).await.err().unwrap().to_string();
-    assert!(refused.contains("join with an empty data directory"), "{refused}");
+    let rejected = node(dir, 0, Some(port(&one))).await.err().unwrap().to_string();
+    assert!(rejected.contains("join with an empty data directory"), "{rejected}");
     assert!(!one.broker.image().is_cluster(), "nobody has joined");
     one.broker.shutdown().await;
 }
@@ -168,24 +169,24 @@ async fn changes_that_come_while_the_cluster_is_founded_are_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_lost_its_data_and_starts_alone_hears_of_its_cluster() {
+async fn node_that_lost_its_data_and_starts_standalone_is_claimed_by_its_cluster() {
     let one = first().await;
     let two = joined(&one).await;
     let lost = port(&two);
     two.broker.shutdown().await;
     drop(two);
     let alone = node(tempfile::tempdir().unwrap(), lost, None).await.unwrap();
-    let text = timeout(PATIENCE, alone.broker.misplaced()).await.expect("it is told");
+    let text = timeout(TIMEOUT, alone.broker.misplaced()).await.expect("it is told");
     assert!(text.contains("--join"), "{text}");
     // A service manager starts it again, and now it finds data.
     let alone = restart(alone).await;
-    timeout(PATIENCE, alone.broker.misplaced()).await.expect("the cluster claims the node again");
+    timeout(TIMEOUT, alone.broker.misplaced()).await.expect("the cluster claims the node again");
     let request = produce_request(alone.create("t", 1, &[]).await, 0, -1, batch(&["lost"]));
-    let answer = alone.connect().await.ask(request, 13).await;
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, ErrorCode::NotLeaderOrFollower.code());
+    let response = alone.connect().await.ask(request, 13).await;
+    assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::NotLeaderOrFollower.code());
     alone.broker.shutdown().await;
     drop(alone);
-    // As the text says.
+    // Follow the advice in the message.
     let back = node(tempfile::tempdir().unwrap(), lost, Some(port(&one))).await.unwrap();
     assert_eq!(back.broker.image().brokers.keys().copied().collect::<Vec<_>>(), [1, 2], "it has its id again");
     for node in [back, one] {
@@ -203,7 +204,7 @@ pub(crate) async fn write(node: &TestBroker, topic: Uuid, value: &str) {
     wait_for("the node takes a record", is_written).await;
 }
 
-/// Makes the topic `t` with the record `a`, led by the second node and copied by the first.
+/// Creates the topic `t` with the record `a`, led by the second node and replicated by the first.
 async fn topic_led_by(two: &TestBroker) -> Uuid {
     let assignments = vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![2, 1] }];
     let topic = CreatableTopic {
@@ -213,10 +214,10 @@ async fn topic_led_by(two: &TestBroker) -> Uuid {
         assignments,
         ..Default::default()
     };
-    let answer = two.ask(CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() }).await;
-    assert_eq!(answer.topics[0].error_code, 0);
-    write(two, answer.topics[0].topic_id, "a").await;
-    answer.topics[0].topic_id
+    let response = two.ask(CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() }).await;
+    assert_eq!(response.topics[0].error_code, 0);
+    write(two, response.topics[0].topic_id, "a").await;
+    response.topics[0].topic_id
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -268,8 +269,8 @@ async fn a_leader_without_a_controller_serves_records_but_not_its_end() {
     wait_for("the lease ends", async || fetch(&*two.transport, topic, 0, 99).await.error_code == not_leader).await;
     let partitions = vec![ListOffsetsPartition { timestamp: -1, ..Default::default() }];
     let topics = vec![ListOffsetsTopic { name: "t".to_owned(), partitions }];
-    let answer = two.ask(ListOffsetsRequest { topics, ..Default::default() }).await;
-    assert_eq!(answer.topics[0].partitions[0].error_code, not_leader);
+    let response = two.ask(ListOffsetsRequest { topics, ..Default::default() }).await;
+    assert_eq!(response.topics[0].partitions[0].error_code, not_leader);
     let metadata = two.ask(levada_wire::messages::MetadataRequest::default()).await;
     assert_eq!(metadata.controller_id, 2, "admin clients are not sent to the stopped controller");
     assert_eq!(read_all(&*two.transport, topic, 0).await[0], (0, "a".to_owned()));
@@ -292,8 +293,8 @@ async fn a_follower_serves_its_rack_and_names_the_leader_to_producers() {
     wait_for("the follower serves the record", async || !records_of(&fetch_near(&one, 0).await).is_empty()).await;
     let not_leader = ErrorCode::NotLeaderOrFollower.code();
     assert_eq!(fetch_near(&one, 99).await.error_code, not_leader, "only the leader may reset a position");
-    let refused = produce(&*one.transport, topic, 0, batch(&["b"])).await;
-    assert_eq!((refused.error_code, refused.current_leader.leader_id), (not_leader, 2));
+    let rejected = produce(&*one.transport, topic, 0, batch(&["b"])).await;
+    assert_eq!((rejected.error_code, rejected.current_leader.leader_id), (not_leader, 2));
     for node in [two, one] {
         node.broker.shutdown().await;
     }

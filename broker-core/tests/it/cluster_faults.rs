@@ -1,4 +1,5 @@
-//! Three nodes on their worst days: power cuts, restored backups, lost disks. No acknowledged record is lost, and the cluster recovers.
+//! Three nodes under power cuts, restored backups and lost disks. No acknowledged record is lost, and the cluster
+//! recovers.
 
 use levada_broker::cluster::{Links, NodeAnswer, NodeRequest};
 use levada_broker::quorum::ConfigResource;
@@ -78,7 +79,8 @@ async fn a_node_rejoins_a_majority_that_has_lost_committed_metadata() {
     nodes.start(&[1, 3]).await;
     nodes.create("new", &[1], &[]).await;
     nodes[2].spawn();
-    // Node 2 gives its changes up at its start. If the others are too slow to respond, one side notices the fork later and ends.
+    // Node 2 discards its changes when it starts. If the others respond too slowly, one side notices the fork later and
+    // stops.
     eventually("all nodes run with one side's topics", async || {
         let mut sides = Vec::new();
         for id in 1..=3 {
@@ -314,7 +316,7 @@ async fn a_damaged_leader_is_repaired_and_its_hole_does_not_spread() {
         first.is_some_and(|batch| batch.header.base_offset == 0 && batch.verify_crc().is_ok())
     };
     eventually("the new replica has the first record", async || has_first_record(3).then_some(())).await;
-    // On a slow machine node 3 may have copied from another leader, and then nobody has met the damage.
+    // On a slow machine node 3 may have replicated from another leader, and then no node has read the damaged part.
     if nodes[1].disk.exists(&segment.with_file_name("incomplete")) || has_first_record(1) {
         eventually("the damaged replica is copied again", async || has_first_record(1).then_some(())).await;
         nodes.in_sync(topic).await;

@@ -18,9 +18,9 @@ async fn describe(t: &TestBroker, kind: i8, name: &str) -> Vec<DescribeConfigsRe
         DescribeConfigsResource { resource_type: kind, resource_name: name.into(), configuration_keys: None };
     let request =
         DescribeConfigsRequest { resources: vec![resource], include_synonyms: true, include_documentation: true };
-    let mut answer = t.ask(request).await;
-    assert_eq!(answer.results[0].error_code, 0, "{:?}", answer.results[0].error_message);
-    answer.results.remove(0).configs
+    let mut reply = t.ask(request).await;
+    assert_eq!(reply.results[0].error_code, 0, "{:?}", reply.results[0].error_message);
+    reply.results.remove(0).configs
 }
 
 fn value(configs: &[DescribeConfigsResourceResult], key: &str) -> (Option<String>, i8) {
@@ -36,7 +36,7 @@ async fn alter(t: &TestBroker, kind: i8, name: &str, key: &str, op: i8, value: O
 }
 
 #[tokio::test]
-async fn a_value_is_told_with_its_source_and_synonyms() {
+async fn describes_a_value_with_its_source_and_synonyms() {
     let t = TestBroker::with(&[("log.retention.hours", "1")]).await;
     t.create("t", 1, &[("cleanup.policy", "compact")]).await;
     let configs = describe(&t, TOPIC, "t").await;
@@ -78,7 +78,7 @@ async fn keys_are_set_deleted_appended_to_and_subtracted_from() {
 }
 
 #[tokio::test]
-async fn every_resource_that_is_asked_for_is_answered() {
+async fn describes_every_requested_resource() {
     let t = TestBroker::start().await;
     let topic = |number| CreatableTopic {
         name: format!("t{number:05}"),
@@ -110,14 +110,14 @@ async fn every_resource_that_is_asked_for_is_answered() {
 }
 
 #[tokio::test]
-async fn alter_configs_puts_back_what_it_does_not_name() {
+async fn alter_configs_resets_omitted_keys() {
     let t = TestBroker::start().await;
     t.create("t", 1, &[("retention.ms", "5"), ("segment.ms", "7")]).await;
     let config = alter_configs::AlterableConfig { name: "segment.ms".into(), value: Some("8".into()) };
     let resource =
         alter_configs::AlterConfigsResource { resource_type: TOPIC, resource_name: "t".into(), configs: vec![config] };
-    let answer = t.ask(AlterConfigsRequest { resources: vec![resource], validate_only: false }).await;
-    assert_eq!(answer.responses[0].error_code, 0);
+    let reply = t.ask(AlterConfigsRequest { resources: vec![resource], validate_only: false }).await;
+    assert_eq!(reply.responses[0].error_code, 0);
     let configs = describe(&t, TOPIC, "t").await;
     assert_eq!(value(&configs, "segment.ms"), (Some("8".into()), 1));
     assert_eq!(value(&configs, "retention.ms").1, 5);
@@ -129,8 +129,8 @@ async fn a_dynamic_broker_value_reaches_topics_at_once() {
     let t = TestBroker::start().await;
     let id = t.create("t", 1, &[]).await;
     assert_eq!(alter(&t, BROKER, "", "message.max.bytes", 0, Some("100")).await, 0);
-    let refused = produce(&*t.transport, id, 0, batch(&[&"x".repeat(200)])).await;
-    assert_eq!(refused.error_code, ErrorCode::MessageTooLarge.code());
+    let rejected = produce(&*t.transport, id, 0, batch(&[&"x".repeat(200)])).await;
+    assert_eq!(rejected.error_code, ErrorCode::MessageTooLarge.code());
     assert_eq!(value(&describe(&t, TOPIC, "t").await, "max.message.bytes"), (Some("100".into()), 3));
     assert_eq!(alter(&t, BROKER, "1", "message.max.bytes", 0, Some("1000")).await, 0);
     assert_eq!(produce(&*t.transport, id, 0, batch(&[&"x".repeat(200)])).await.error_code, 0);

@@ -11,10 +11,10 @@ async fn an_incremental_fetch_leaves_out_what_did_not_change() {
     let id = t.create("t", 3, &[]).await;
     let mut full = fetch_request(id, &[(0, 0), (1, 0), (2, 0)], 0);
     full.session_epoch = 0;
-    let answer = t.ask(full).await;
-    let session_id = answer.session_id;
+    let response = t.ask(full).await;
+    let session_id = response.session_id;
     assert_ne!(session_id, 0);
-    assert_eq!(answer.responses[0].partitions.len(), 3);
+    assert_eq!(response.responses[0].partitions.len(), 3);
     produce(&*t.transport, id, 1, batch(&["a"])).await;
     let next = |session_epoch| FetchRequest {
         session_id,
@@ -23,14 +23,14 @@ async fn an_incremental_fetch_leaves_out_what_did_not_change() {
         min_bytes: 1,
         ..FetchRequest::default()
     };
-    let answer = t.ask(next(1)).await;
-    let partitions: Vec<i32> = answer.responses[0].partitions.iter().map(|data| data.partition_index).collect();
+    let response = t.ask(next(1)).await;
+    let partitions: Vec<i32> = response.responses[0].partitions.iter().map(|data| data.partition_index).collect();
     assert_eq!(partitions, [1]);
-    assert_eq!(records_of(&answer.responses[0].partitions[0]).len(), 1);
+    assert_eq!(records_of(&response.responses[0].partitions[0]).len(), 1);
     let mut moved = next(2);
     moved.topics = fetch_request(id, &[(1, 1)], 0).topics;
-    let answer = t.ask(moved).await;
-    assert!(answer.responses.is_empty(), "{answer:?}");
+    let response = t.ask(moved).await;
+    assert!(response.responses.is_empty(), "{response:?}");
     let mut forget = next(3);
     forget.forgotten_topics_data =
         vec![ForgottenTopic { topic_id: id, partitions: vec![2], ..ForgottenTopic::default() }];
@@ -54,13 +54,13 @@ async fn a_session_wakes_for_any_of_its_partitions() {
     let waiting = tokio::spawn(async move { ask(&*transport, request).await });
     tokio::task::yield_now().await;
     produce(&*t.transport, id, 1, batch(&["a"])).await;
-    let answer = waiting.await.unwrap();
-    assert_eq!(answer.responses[0].partitions[0].partition_index, 1);
+    let response = waiting.await.unwrap();
+    assert_eq!(response.responses[0].partitions[0].partition_index, 1);
     t.broker.shutdown().await;
 }
 
 #[tokio::test]
-async fn a_wrong_epoch_and_an_unknown_session_are_told() {
+async fn reports_a_wrong_epoch_and_an_unknown_session() {
     let t = TestBroker::start().await;
     let id = t.create("t", 1, &[]).await;
     let mut full = fetch_request(id, &[(0, 0)], 0);

@@ -56,12 +56,12 @@ impl TestBroker {
         loop {
             let asked = OffsetFetchRequestGroup { group_id: group.to_owned(), topics: None, ..Default::default() };
             let request = OffsetFetchRequest { groups: vec![asked], ..OffsetFetchRequest::default() };
-            let answer = self.ask(request).await.groups.remove(0);
-            if answer.error_code == ErrorCode::CoordinatorLoadInProgress.code() {
+            let response = self.ask(request).await.groups.remove(0);
+            if response.error_code == ErrorCode::CoordinatorLoadInProgress.code() {
                 continue;
             }
-            assert_eq!(answer.error_code, 0);
-            let topics = answer.topics.into_iter();
+            assert_eq!(response.error_code, 0);
+            let topics = response.topics.into_iter();
             return topics
                 .flat_map(|topic| {
                     let id = topic.topic_id;
@@ -76,7 +76,7 @@ impl TestBroker {
 }
 
 #[tokio::test]
-async fn offsets_topic_is_made_by_the_first_commit_and_keeps_it_across_restarts() {
+async fn first_commit_creates_the_offsets_topic_and_survives_restarts() {
     let t = TestBroker::start().await;
     let id = t.create("t", 1, &[]).await;
     assert_eq!(t.committed("g").await, []);
@@ -111,7 +111,7 @@ async fn deleting_the_offsets_topic_costs_no_group_its_offsets() {
     assert_eq!(synced.error_code, 0);
     let before = t.broker.image().topic("__consumer_offsets").unwrap().id;
 
-    // The number in the configuration is for a topic that is not there yet.
+    // The configured number applies only when the topic is created.
     let t = t.restart(&[("offsets.topic.num.partitions", "5")]).await;
     let delete = DeleteTopicState { name: Some("__consumer_offsets".into()), topic_id: Uuid::nil() };
     let request = DeleteTopicsRequest { topics: vec![delete], timeout_ms: 30_000, ..DeleteTopicsRequest::default() };
@@ -160,7 +160,7 @@ async fn offsets_go_with_their_topic_and_groups_with_their_offsets() {
     t.broker.shutdown().await;
 }
 
-/// One round of a member over its own connection, as a client of these versions makes it.
+/// One join and sync of a member over its own connection, as a client of these versions does them.
 async fn enter(client: &mut Client, version: i16, group: &str, member_id: &str) -> JoinGroupResponse {
     let joined = client.ask(join_request(group, member_id), version).await;
     if joined.error_code == ErrorCode::MemberIdRequired.code() {
@@ -301,7 +301,7 @@ async fn consume(consumer: &mut Consumer, count: usize) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn consumer_goes_on_where_its_group_stopped() {
+async fn consumer_resumes_where_its_group_stopped() {
     let t = TestBroker::with(AT_ONCE).await;
     let id = t.create("t", 2, &[]).await;
     for partition in 0..2 {
@@ -345,7 +345,7 @@ async fn two_consumers_share_the_partitions_and_one_takes_over() {
 }
 
 #[tokio::test]
-async fn a_static_member_takes_its_old_place_and_fences_who_held_it() {
+async fn static_member_replaces_and_fences_its_predecessor() {
     let t = TestBroker::with(AT_ONCE).await;
     let id = t.create("t", 1, &[]).await;
     produce(&*t.transport, id, 0, batch(&["a"])).await;
@@ -371,7 +371,7 @@ async fn a_static_member_takes_its_old_place_and_fences_who_held_it() {
 }
 
 #[tokio::test]
-async fn a_static_member_goes_on_at_once_after_a_crash_of_everything() {
+async fn static_member_resumes_immediately_after_a_full_crash() {
     let t = TestBroker::with(AT_ONCE).await;
     let id = t.create("t", 1, &[]).await;
     produce(&*t.transport, id, 0, batch(&["a"])).await;

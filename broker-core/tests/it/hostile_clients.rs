@@ -16,8 +16,8 @@ use tokio::io::AsyncWriteExt;
 use crate::support::*;
 
 async fn still_serves(t: &TestBroker) {
-    let answer = t.connect().await.ask(MetadataRequest { topics: None, ..Default::default() }, 12).await;
-    assert_eq!(answer.brokers.len(), 1);
+    let response = t.connect().await.ask(MetadataRequest { topics: None, ..Default::default() }, 12).await;
+    assert_eq!(response.brokers.len(), 1);
 }
 
 #[tokio::test]
@@ -64,7 +64,7 @@ async fn random_bytes_and_torn_requests_harm_nobody() {
         let mut junk = vec![0; rng.below(300) as usize + 1];
         rng.fill(&mut junk);
         if round % 2 == 0 && junk.len() > 12 {
-            // A header that is right makes the body be looked at.
+            // A valid header makes the broker parse the body.
             let size = junk.len() as i32 - 4;
             junk[..4].copy_from_slice(&size.to_be_bytes());
             junk[4..6].copy_from_slice(&(rng.below(75) as i16).to_be_bytes());
@@ -102,7 +102,7 @@ async fn half_sent_requests_that_use_up_the_memory_do_not_stop_the_others() {
     for _ in 0..8 {
         let mut client = t.connect().await;
         client.stream.write_all(&(3i32 << 20).to_be_bytes()).await.unwrap();
-        // What the broker does not take stays in the socket.
+        // Bytes that the broker does not read stay in the socket.
         let _ = client.stream.try_write(&vec![0; 400_000]);
         half.push(client);
     }
@@ -110,41 +110,41 @@ async fn half_sent_requests_that_use_up_the_memory_do_not_stop_the_others() {
     drop(half.split_off(4));
     let mut client = t.connect().await;
     let send = client.ask(produce_request(id, 0, -1, big), 13);
-    let answer = tokio::time::timeout(std::time::Duration::from_secs(60), send).await.unwrap();
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+    let response = tokio::time::timeout(std::time::Duration::from_secs(60), send).await.unwrap();
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     t.broker.shutdown().await;
 }
 
 #[tokio::test]
-async fn what_is_named_twice_is_answered_once_and_answers_stay_in_proportion() {
+async fn duplicates_are_returned_once_and_responses_stay_bounded() {
     let t = TestBroker::start().await;
     t.create("t", 50, &[]).await;
     let topic = |name: &str| MetadataRequestTopic { name: Some(name.to_owned()), ..MetadataRequestTopic::default() };
     let topics = Some(vec![topic("t"), topic("t"), topic("u"), topic("u")]);
-    let answer = t.ask(MetadataRequest { topics, ..MetadataRequest::default() }).await;
-    assert_eq!(answer.topics.len(), 2);
-    // One broker can be written in many ways.
+    let response = t.ask(MetadataRequest { topics, ..MetadataRequest::default() }).await;
+    assert_eq!(response.topics.len(), 2);
+    // One broker id has many spellings.
     let broker = |id: usize| DescribeConfigsResource {
         resource_type: 4,
         resource_name: format!("{:0id$}", 1),
         configuration_keys: None,
     };
     let resources = (1..50).map(broker).collect();
-    let answer = t.ask(DescribeConfigsRequest { resources, ..DescribeConfigsRequest::default() }).await;
-    assert_eq!(answer.results.len(), 1);
+    let response = t.ask(DescribeConfigsRequest { resources, ..DescribeConfigsRequest::default() }).await;
+    assert_eq!(response.results.len(), 1);
     let partition = ListOffsetsPartition { timestamp: -1, ..ListOffsetsPartition::default() };
     let other = ListOffsetsPartition { partition_index: 1, ..partition.clone() };
     let partitions = vec![partition.clone(), other, partition];
     let topics = vec![ListOffsetsTopic { name: "t".to_owned(), partitions }];
-    let answer = t.ask(ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() }).await;
-    let codes: Vec<i16> = answer.topics[0].partitions.iter().map(|p| p.error_code).collect();
-    let refused = ErrorCode::InvalidRequest.code();
-    assert_eq!(codes, [refused, 0, refused]);
+    let response = t.ask(ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() }).await;
+    let codes: Vec<i16> = response.topics[0].partitions.iter().map(|p| p.error_code).collect();
+    let rejected = ErrorCode::InvalidRequest.code();
+    assert_eq!(codes, [rejected, 0, rejected]);
     t.broker.shutdown().await;
 }
 
 #[tokio::test]
-async fn one_request_makes_a_bounded_number_of_topics_and_partitions() {
+async fn one_request_creates_a_bounded_number_of_topics_and_partitions() {
     let t = TestBroker::start().await;
     let named = |i: usize| MetadataRequestTopic { name: Some(format!("auto-{i}")), ..MetadataRequestTopic::default() };
     let topics = Some((0..150).map(named).collect());
@@ -166,7 +166,7 @@ async fn one_request_makes_a_bounded_number_of_topics_and_partitions() {
 }
 
 #[tokio::test]
-async fn a_configuration_value_has_a_longest_length() {
+async fn limits_the_length_of_a_configuration_value() {
     let t = TestBroker::start().await;
     t.create("t", 1, &[]).await;
     for config_operation in [0, 2, 3] {
@@ -177,8 +177,8 @@ async fn a_configuration_value_has_a_longest_length() {
         };
         let resource = AlterConfigsResource { resource_type: 2, resource_name: "t".to_owned(), configs: vec![config] };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-        let answer = t.ask(request).await;
-        assert_eq!(answer.responses[0].error_code, ErrorCode::InvalidConfig.code());
+        let response = t.ask(request).await;
+        assert_eq!(response.responses[0].error_code, ErrorCode::InvalidConfig.code());
     }
     t.broker.shutdown().await;
 }

@@ -6,7 +6,7 @@ use levada_wire::{ApiKey, ErrorCode, ResponseKind};
 use crate::support::*;
 
 #[tokio::test]
-async fn a_batch_sent_again_gets_its_first_offset_also_after_a_restart() {
+async fn resent_batch_gets_its_original_offset_even_after_a_restart() {
     let t = TestBroker::start().await;
     let id = t.create("t", 1, &[]).await;
     let send = async |t: &TestBroker, values: &[&str], sequence| {
@@ -24,7 +24,7 @@ async fn a_batch_sent_again_gets_its_first_offset_also_after_a_restart() {
 }
 
 #[tokio::test]
-async fn gaps_and_old_epochs_are_refused() {
+async fn rejects_gaps_and_old_epochs() {
     let t = TestBroker::start().await;
     let id = t.create("t", 1, &[]).await;
     let send = async |epoch, sequence| {
@@ -39,7 +39,7 @@ async fn gaps_and_old_epochs_are_refused() {
 }
 
 #[tokio::test]
-async fn batches_behind_a_rejected_one_wait_for_its_retry() {
+async fn batches_after_a_rejected_one_wait_for_its_retry() {
     let t = TestBroker::start().await;
     let id = t.create("t", 1, &[]).await;
     let send = async |sequence: i32| {
@@ -65,10 +65,10 @@ async fn batches_sent_without_waiting_are_appended_in_their_order() {
         client.send(produce_request(id, 0, -1, batch), 13).await;
     }
     for sequence in 0..200 {
-        let (correlation_id, answer) = client.receive(ApiKey::Produce, 13).await;
-        let ResponseKind::Produce(answer) = answer else { panic!() };
-        let answer = &answer.responses[0].partition_responses[0];
-        assert_eq!((correlation_id, answer.error_code, answer.base_offset), (sequence + 1, 0, i64::from(sequence)));
+        let (correlation_id, response) = client.receive(ApiKey::Produce, 13).await;
+        let ResponseKind::Produce(response) = response else { panic!() };
+        let response = &response.responses[0].partition_responses[0];
+        assert_eq!((correlation_id, response.error_code, response.base_offset), (sequence + 1, 0, i64::from(sequence)));
     }
     t.broker.shutdown().await;
 }

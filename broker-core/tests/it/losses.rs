@@ -1,4 +1,5 @@
-//! A broker whose files were damaged or taken away while it was stopped: it starts, serves what there is, and says what it lost.
+//! A broker whose files were damaged or removed while it was stopped. It starts, serves the remaining data, and reports
+//! what it lost.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -42,11 +43,11 @@ async fn assert_whole(t: &TestBroker, id: Uuid) {
 }
 
 #[tokio::test]
-async fn a_flipped_bit_in_the_metadata_log_is_found_after_an_orderly_stop_and_mended_from_the_copy() {
+async fn repairs_a_flipped_bit_in_the_metadata_log_from_its_backup_after_a_clean_stop() {
     let (dir, id) = stopped().await;
     let log = newest_log(&dir.path().join(METADATA));
     let whole = fs::read(&log).unwrap();
-    // The name in the topic's record: the text's length stands in front of it, and its id behind.
+    // The name in the topic's record, which follows its length and precedes the topic id.
     let mut record = b"\0\0\0\x01t".to_vec();
     record.extend_from_slice(id.as_bytes());
     let name = whole.windows(record.len()).position(|bytes| bytes == record).unwrap() + 4;
@@ -80,7 +81,7 @@ fn copy_dir(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
-async fn a_metadata_log_that_is_gone_comes_from_its_copy() {
+async fn restores_a_missing_metadata_log_from_its_backup() {
     let (dir, id) = stopped().await;
     fs::remove_dir_all(dir.path().join(METADATA)).unwrap();
     let t = TestBroker::on(dir, &[]).await;
@@ -105,7 +106,7 @@ async fn topics_whose_metadata_is_lost_for_good_are_known_by_their_directories()
 }
 
 #[tokio::test]
-async fn a_partition_whose_directory_is_gone_goes_on_behind_what_it_had() {
+async fn partition_with_a_missing_directory_continues_after_its_old_end_offset() {
     let (dir, id) = stopped().await;
     fs::remove_dir_all(dir.path().join("t-1")).unwrap();
     let t = TestBroker::on(dir, &[]).await;
@@ -118,7 +119,7 @@ async fn a_partition_whose_directory_is_gone_goes_on_behind_what_it_had() {
 }
 
 #[tokio::test]
-async fn a_topic_made_anew_takes_its_set_aside_records_back_as_the_message_says() {
+async fn recreated_topic_recovers_its_set_aside_records_as_the_message_says() {
     let (dir, _) = stopped().await;
     // Another cluster's metadata: the topic is unknown, and its partitions are set aside.
     fs::remove_dir_all(dir.path().join(METADATA)).unwrap();

@@ -22,7 +22,7 @@ use uuid::Uuid;
 
 use crate::support::{ask, batch, config, fetch_request, one_partition, produce_request, records_of};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Waits until `attempt` returns something.
 pub(crate) async fn eventually<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
@@ -34,7 +34,7 @@ pub(crate) async fn eventually<T>(what: &str, mut attempt: impl AsyncFnMut() -> 
             }
         }
     };
-    timeout(PATIENCE, attempts).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"))
+    timeout(TIMEOUT, attempts).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"))
 }
 
 /// A free port on a loopback address that nothing else in this process uses, so that it is still free after a restart.
@@ -113,7 +113,7 @@ impl Machine {
 
     /// Waits until the spawned broker is ready.
     pub(crate) async fn ready(&mut self) -> Result<(), StartError> {
-        let started = timeout(PATIENCE, self.starting.take().unwrap()).await.expect("the node becomes ready");
+        let started = timeout(TIMEOUT, self.starting.take().unwrap()).await.expect("the node becomes ready");
         self.broker = Some(started.unwrap()?);
         Ok(())
     }

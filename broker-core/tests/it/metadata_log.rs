@@ -1,4 +1,4 @@
-//! The metadata log is the broker's own: no client can touch it, and one that was set aside comes back.
+//! Clients cannot access the metadata log, and one that was set aside is restored.
 
 use std::path::Path;
 
@@ -27,9 +27,12 @@ async fn no_client_api_touches_the_metadata_log() {
     produce(&*t.transport, id, 0, batch(&["kept"])).await;
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
 
-    let wish = MetadataRequestTopic { name: Some(NAME.into()), topic_id: Uuid::nil() };
-    let request =
-        MetadataRequest { topics: Some(vec![wish]), allow_auto_topic_creation: true, ..MetadataRequest::default() };
+    let requested = MetadataRequestTopic { name: Some(NAME.into()), topic_id: Uuid::nil() };
+    let request = MetadataRequest {
+        topics: Some(vec![requested]),
+        allow_auto_topic_creation: true,
+        ..MetadataRequest::default()
+    };
     assert_eq!(t.ask(request).await.topics[0].error_code, unknown);
     let topic =
         CreatableTopic { name: NAME.into(), num_partitions: 1, replication_factor: 1, ..CreatableTopic::default() };
@@ -45,8 +48,8 @@ async fn no_client_api_touches_the_metadata_log() {
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: -1 }];
     let request =
         DeleteRecordsRequest { topics: vec![DeleteRecordsTopic { name: NAME.into(), partitions }], timeout_ms: 1000 };
-    let refused = ErrorCode::InvalidTopicException.code();
-    assert_eq!(t.ask(request).await.topics[0].partitions[0].error_code, refused);
+    let rejected = ErrorCode::InvalidTopicException.code();
+    assert_eq!(t.ask(request).await.topics[0].partitions[0].error_code, rejected);
     for state in [
         DeleteTopicState { name: Some(NAME.into()), topic_id: Uuid::nil() },
         DeleteTopicState { name: None, topic_id: Uuid::from_u128(1) },
@@ -59,8 +62,8 @@ async fn no_client_api_touches_the_metadata_log() {
     let mut client = t.connect().await;
     let mut request = produce_request(Uuid::nil(), 0, -1, batch(&["x"]));
     request.topic_data[0].name = NAME.into();
-    let answer = client.ask(request, 9).await;
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, unknown);
+    let response = client.ask(request, 9).await;
+    assert_eq!(response.responses[0].partition_responses[0].error_code, unknown);
     assert_eq!(fetch(&*t.transport, Uuid::from_u128(1), 0, 0).await.error_code, ErrorCode::UnknownTopicId.code());
 
     let t = t.restart(&[]).await;
@@ -108,9 +111,9 @@ async fn a_metadata_log_that_was_set_aside_comes_back_with_its_topics() {
 }
 
 #[tokio::test]
-async fn what_a_client_wrote_in_the_place_of_the_metadata_log_does_not_keep_it_away() {
+async fn client_records_in_its_directory_do_not_prevent_restoring_the_metadata_log() {
     let (dir, id) = set_aside().await;
-    // A topic of the name that a client made: the directory of another one with a record stands for it.
+    // Simulate a client's topic of that name with the directory of another topic that has a record.
     let t = TestBroker::start().await;
     let other = t.create("other", 1, &[]).await;
     produce(&*t.transport, other, 0, batch(&["not metadata"])).await;
@@ -123,12 +126,13 @@ async fn what_a_client_wrote_in_the_place_of_the_metadata_log_does_not_keep_it_a
 }
 
 #[tokio::test]
-async fn a_cluster_with_topics_of_its_own_is_left_alone_and_the_way_back_is_two_renames() {
+async fn metadata_with_topics_is_kept_and_two_renames_restore_the_old_log() {
     let (dir, id) = set_aside().await;
     let hidden = dir.path().join("hidden");
     let stray = dir.path().join(format!("{DIR}.00000000000000aa-stray"));
     std::fs::rename(&stray, &hidden).unwrap();
-    // An earlier build started without its metadata, and a topic was made. That build kept no copy and no list of what there has to be.
+    // An earlier build started without its metadata, and a topic was created. That build kept no backup and no list of
+    // expected contents.
     for file in ["cluster-metadata-copy", "contents-checkpoint"] {
         std::fs::remove_file(dir.path().join(file)).unwrap();
     }

@@ -48,7 +48,7 @@ async fn a_fetch_at_the_end_waits_for_the_next_record() {
 }
 
 #[tokio::test]
-async fn a_fetch_that_waits_for_much_reads_when_it_is_there_and_not_at_each_append() {
+async fn fetch_with_large_min_bytes_does_not_read_at_each_append() {
     let t = TestBroker::start().await;
     let id = t.create("t", 4, &[]).await;
     let transport = t.broker.transport("waiter");
@@ -60,8 +60,8 @@ async fn a_fetch_that_waits_for_much_reads_when_it_is_there_and_not_at_each_appe
         produce(&*t.transport, id, produced % 4, batch(&[&"x".repeat(1000)])).await;
         produced += 1;
     }
-    let answer = waiting.await.unwrap();
-    let bytes: usize = answer.responses[0].partitions.iter().map(|data| data.records.as_ref().unwrap().len()).sum();
+    let response = waiting.await.unwrap();
+    let bytes: usize = response.responses[0].partitions.iter().map(|data| data.records.as_ref().unwrap().len()).sum();
     assert!(bytes >= 100_000, "{bytes} after {produced} appends");
     let reads = t.broker.metrics().fetch_reads;
     assert!(reads <= 4 * 5, "{reads} reads of partitions for {produced} appends");
@@ -75,7 +75,7 @@ async fn whole_batches_that_do_not_quite_fill_the_limit_are_enough() {
     for partition in [0, 0, 0, 1] {
         produce(&*t.transport, id, partition, batch(&[&"x".repeat(1000)])).await;
     }
-    // Nobody produces, so what is not enough at once is waited for past any patience.
+    // Nothing is produced, so a fetch that is not satisfied immediately would exceed the test's timeout.
     for (min_bytes, max_bytes, partition_max) in [(1 << 30, 2500, 1 << 20), (2500, 1 << 20, 2500)] {
         let mut request = fetch_request(id, &[(0, 0)], i32::MAX);
         (request.min_bytes, request.max_bytes) = (min_bytes, max_bytes);
@@ -107,7 +107,7 @@ async fn a_long_poll_ends_with_its_topic_and_with_the_broker() {
 }
 
 #[tokio::test]
-async fn one_batch_is_answered_however_small_the_limits_are_and_the_total_limit_holds() {
+async fn returns_one_batch_however_small_the_limits_and_respects_the_total_limit() {
     let t = TestBroker::start().await;
     let id = t.create("t", 2, &[]).await;
     let big = "x".repeat(10_000);
@@ -119,30 +119,30 @@ async fn one_batch_is_answered_however_small_the_limits_are_and_the_total_limit_
     let mut request = fetch_request(id, &[(0, 0), (1, 0)], 0);
     request.max_bytes = 1;
     request.topics[0].partitions.iter_mut().for_each(|p| p.partition_max_bytes = 1);
-    let answer = t.ask(request).await;
-    let lengths: Vec<usize> = answer.responses[0].partitions.iter().map(|data| records_of(data).len()).collect();
+    let response = t.ask(request).await;
+    let lengths: Vec<usize> = response.responses[0].partitions.iter().map(|data| records_of(data).len()).collect();
     assert_eq!(lengths, [1, 0]);
     let mut request = fetch_request(id, &[(0, 0), (1, 0)], 0);
     request.max_bytes = 35_000;
-    let answer = t.ask(request).await;
-    let lengths: Vec<usize> = answer.responses[0].partitions.iter().map(|data| records_of(data).len()).collect();
+    let response = t.ask(request).await;
+    let lengths: Vec<usize> = response.responses[0].partitions.iter().map(|data| records_of(data).len()).collect();
     assert_eq!(lengths, [3, 0]);
     t.broker.shutdown().await;
 }
 
 #[tokio::test]
-async fn errors_are_told_per_partition() {
+async fn reports_errors_per_partition() {
     let t = TestBroker::start().await;
     let id = t.create("t", 1, &[("max.message.bytes", "200")]).await;
     let code = |error: ErrorCode| error.code();
-    let refused = |records| produce(&*t.transport, id, 0, records);
+    let rejected = |records| produce(&*t.transport, id, 0, records);
     let mut torn = batch(&["abc"]).to_vec();
     torn[70] ^= 1;
-    assert_eq!(refused(torn.into()).await.error_code, code(ErrorCode::CorruptMessage));
-    assert_eq!(refused(batch(&[&"x".repeat(300)])).await.error_code, code(ErrorCode::MessageTooLarge));
+    assert_eq!(rejected(torn.into()).await.error_code, code(ErrorCode::CorruptMessage));
+    assert_eq!(rejected(batch(&[&"x".repeat(300)])).await.error_code, code(ErrorCode::MessageTooLarge));
     let two = [batch(&["a"]), batch(&["b"])].concat();
-    assert_eq!(refused(two.into()).await.error_code, code(ErrorCode::InvalidRecord));
-    assert_eq!(refused(bytes::Bytes::new()).await.error_code, code(ErrorCode::InvalidRecord));
+    assert_eq!(rejected(two.into()).await.error_code, code(ErrorCode::InvalidRecord));
+    assert_eq!(rejected(bytes::Bytes::new()).await.error_code, code(ErrorCode::InvalidRecord));
     let nowhere = produce(&*t.transport, Uuid::from_u128(99), 0, batch(&["a"])).await;
     assert_eq!(nowhere.error_code, code(ErrorCode::UnknownTopicId));
     let nowhere = produce(&*t.transport, id, 7, batch(&["a"])).await;
@@ -160,12 +160,12 @@ async fn errors_are_told_per_partition() {
 }
 
 #[tokio::test]
-async fn a_record_without_key_is_refused_by_a_compacted_topic_and_named() {
+async fn compacted_topic_rejects_and_names_a_record_without_key() {
     let t = TestBroker::start().await;
     let id = t.create("c", 1, &[("cleanup.policy", "compact")]).await;
-    let refused = produce(&*t.transport, id, 0, batch(&["a"])).await;
-    assert_eq!(refused.error_code, ErrorCode::InvalidRecord.code());
-    assert_eq!(refused.record_errors[0].batch_index, 0);
+    let rejected = produce(&*t.transport, id, 0, batch(&["a"])).await;
+    assert_eq!(rejected.error_code, ErrorCode::InvalidRecord.code());
+    assert_eq!(rejected.record_errors[0].batch_index, 0);
     t.broker.shutdown().await;
 }
 
@@ -180,10 +180,10 @@ async fn offsets_are_found_by_time_and_at_both_ends() {
     let t = TestBroker::start().await;
     let id = t.create("t", 1, &[]).await;
     let offset = async |timestamp| {
-        let mut answer = t.ask(list("t", timestamp)).await;
-        let answer = answer.topics.remove(0).partitions.remove(0);
-        assert_eq!(answer.error_code, 0);
-        answer.offset
+        let mut response = t.ask(list("t", timestamp)).await;
+        let response = response.topics.remove(0).partitions.remove(0);
+        assert_eq!(response.error_code, 0);
+        response.offset
     };
     assert_eq!((offset(-1).await, offset(-2).await, offset(-3).await), (0, 0, -1));
     let before = levada_env::Env::real().clock.wall_ms() - 1;
@@ -207,9 +207,9 @@ async fn deleted_records_are_gone_and_the_log_start_moves() {
     let delete = async |offset| {
         let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
         let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
-        let mut answer = t.ask(DeleteRecordsRequest { topics, timeout_ms: 1000 }).await;
-        let answer = answer.topics.remove(0).partitions.remove(0);
-        (answer.error_code, answer.low_watermark)
+        let mut response = t.ask(DeleteRecordsRequest { topics, timeout_ms: 1000 }).await;
+        let response = response.topics.remove(0).partitions.remove(0);
+        (response.error_code, response.low_watermark)
     };
     assert_eq!(delete(2).await, (0, 2));
     assert_eq!(fetch(&*t.transport, id, 0, 0).await.error_code, ErrorCode::OffsetOutOfRange.code());
@@ -230,8 +230,8 @@ async fn every_start_is_a_new_leader_epoch_and_old_ones_have_an_end() {
     assert_eq!(second, first + 1);
     let partition = OffsetForLeaderPartition { leader_epoch: first, ..OffsetForLeaderPartition::default() };
     let topics = vec![OffsetForLeaderTopic { topic: "t".into(), partitions: vec![partition] }];
-    let answer = t.ask(OffsetForLeaderEpochRequest { topics, ..OffsetForLeaderEpochRequest::default() }).await;
-    let end = &answer.topics[0].partitions[0];
+    let response = t.ask(OffsetForLeaderEpochRequest { topics, ..OffsetForLeaderEpochRequest::default() }).await;
+    let end = &response.topics[0].partitions[0];
     assert_eq!((end.error_code, end.leader_epoch, end.end_offset), (0, first, 2));
     let mut fenced = fetch_request(id, &[(0, 0)], 0);
     fenced.topics[0].partitions[0].current_leader_epoch = first;
@@ -240,17 +240,17 @@ async fn every_start_is_a_new_leader_epoch_and_old_ones_have_an_end() {
 }
 
 #[tokio::test]
-async fn a_record_that_is_written_is_not_answered_with_a_timeout_for_acks_1() {
+async fn written_record_does_not_time_out_with_acks_1() {
     let t = TestBroker::start().await;
     let id = t.create("t", 1, &[]).await;
     let request = ProduceRequest { timeout_ms: 0, ..produce_request(id, 0, 1, batch(&["a"])) };
-    let answer = t.ask(request).await.responses.remove(0).partition_responses.remove(0);
-    assert_eq!((answer.error_code, answer.base_offset), (0, 0));
+    let response = t.ask(request).await.responses.remove(0).partition_responses.remove(0);
+    assert_eq!((response.error_code, response.base_offset), (0, 0));
     t.broker.shutdown().await;
 }
 
 #[tokio::test]
-async fn what_a_compressed_batch_says_of_its_records_is_checked() {
+async fn validates_the_header_of_a_compressed_batch_against_its_records() {
     let t = TestBroker::start().await;
     t.create("t", 1, &[]).await;
     t.create("recent", 1, &[("message.timestamp.before.max.ms", "3600000")]).await;

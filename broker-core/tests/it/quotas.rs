@@ -55,15 +55,15 @@ async fn fetches_handler_time_and_new_partitions_count_across_connections() {
             replication_factor: 1,
             ..Default::default()
         }];
-        let answer = t.connect().await.ask(CreateTopicsRequest { topics, ..Default::default() }, 7).await;
-        assert_eq!((answer.topics[0].error_code, answer.throttle_time_ms), (code.code(), 300_000));
+        let response = t.connect().await.ask(CreateTopicsRequest { topics, ..Default::default() }, 7).await;
+        assert_eq!((response.topics[0].error_code, response.throttle_time_ms), (code.code(), 300_000));
     }
     assert_eq!(t.connect().await.ask(produce_request(id, 0, -1, batch(&["x"])), 13).await.throttle_time_ms, 1000);
     t.broker.shutdown().await;
 }
 
 #[tokio::test]
-async fn bad_quotas_are_refused_and_filters_select_the_others() {
+async fn rejects_invalid_quotas_and_filters_the_valid_ones() {
     let t = TestBroker::start().await;
     for (entity_type, key, value, hint) in [
         ("user", "producer_rate", 1.0, "producer_byte_rate"),
@@ -84,8 +84,8 @@ async fn bad_quotas_are_refused_and_filters_select_the_others() {
     ] {
         let components =
             vec![ComponentData { entity_type: entity_type.to_owned(), match_type, r#match: name.map(str::to_owned) }];
-        let answer = t.ask(DescribeClientQuotasRequest { components, strict: true }).await;
-        assert_eq!(answer.entries.as_ref().map(Vec::len), found, "{entity_type} {match_type}");
+        let response = t.ask(DescribeClientQuotasRequest { components, strict: true }).await;
+        assert_eq!(response.entries.as_ref().map(Vec::len), found, "{entity_type} {match_type}");
     }
     t.broker.shutdown().await;
 }

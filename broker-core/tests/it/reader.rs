@@ -9,10 +9,10 @@ use levada_wire::records::{Compression, RecordBatchBuilder};
 
 use crate::support::*;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::test]
-async fn a_batch_that_expands_to_much_is_handed_out_in_parts() {
+async fn returns_a_highly_compressed_batch_in_parts() {
     let t = TestBroker::start().await;
     let id = t.create("t", 1, &[]).await;
     let mut builder = RecordBatchBuilder::new(Vec::new());
@@ -21,7 +21,7 @@ async fn a_batch_that_expands_to_much_is_handed_out_in_parts() {
     }
     let records = builder.finish_with(Compression::Zstd, None, &mut Vec::new()).unwrap();
     assert_eq!(produce(&*t.transport, id, 0, records.into()).await.error_code, 0);
-    let mut reader = Reader::open(t.transport.clone(), "t", PATIENCE).await.unwrap().unwrap();
+    let mut reader = Reader::open(t.transport.clone(), "t", TIMEOUT).await.unwrap().unwrap();
     let mut read = Vec::new();
     while read.len() < 100 {
         let before = read.len();
@@ -34,14 +34,14 @@ async fn a_batch_that_expands_to_much_is_handed_out_in_parts() {
 }
 
 #[tokio::test]
-async fn a_reader_that_the_log_start_passes_goes_on_there() {
+async fn reader_resumes_at_a_log_start_that_overtook_it() {
     let t = TestBroker::start().await;
     let id = t.create("t", 2, &[]).await;
-    let mut reader = Reader::open(t.transport.clone(), "t", PATIENCE).await.unwrap().unwrap();
+    let mut reader = Reader::open(t.transport.clone(), "t", TIMEOUT).await.unwrap().unwrap();
     for value in ["a", "b", "c"] {
         produce(&*t.transport, id, 1, batch(&[value])).await;
     }
-    Admin::new(t.transport.clone(), PATIENCE).delete_records("t", 1, 2).await.unwrap();
+    Admin::new(t.transport.clone(), TIMEOUT).delete_records("t", 1, 2).await.unwrap();
     let mut read = Vec::new();
     while read.is_empty() {
         reader

@@ -12,7 +12,7 @@ use levada_wire::messages::create_topics::{CreatableReplicaAssignment, Creatable
 use tempfile::TempDir;
 use uuid::Uuid;
 
-use crate::cluster::{PATIENCE, first, joined, node, partition, port, wait_for, wait_for_voters, write};
+use crate::cluster::{TIMEOUT, first, joined, node, partition, port, wait_for, wait_for_voters, write};
 use crate::support::{TestBroker, config, read_all};
 
 async fn create_on(node: &TestBroker, name: &str, broker_ids: &[i32]) -> Uuid {
@@ -71,7 +71,7 @@ async fn a_recovered_node_serves_its_records_and_regains_replicas_and_old_nodes_
     let (one, two) = tokio::join!(node(dir_1, port_1, None), node(dir_2, port_2, None));
     let three = node(survivor, 0, None).await.unwrap();
     for old in [one.unwrap(), two.unwrap()] {
-        let advice = timeout(PATIENCE, old.broker.misplaced()).await.expect("the old node is fenced");
+        let advice = timeout(TIMEOUT, old.broker.misplaced()).await.expect("the old node is fenced");
         assert!(advice.contains("--join"), "{advice}");
         let (dir, port) = stop(old).await;
         assert!(matches!(node(dir, port, None).await, Err(StartError::Fenced(_))));
@@ -139,7 +139,7 @@ async fn each_step_of_a_rotation_accepts_exactly_its_secrets() {
         let address = broker.listeners()[0].address();
         for (offered, is_accepted) in [OLD, NEW].into_iter().zip(accepted) {
             let links = Links::new("test", Some(SaslCredentials::scram_sha_256(NODE_USER, offered.to_owned())));
-            let response = links.ask(&address, NodeRequest::Nodes, PATIENCE).await;
+            let response = links.ask(&address, NodeRequest::Nodes, TIMEOUT).await;
             assert_eq!(response.is_ok(), is_accepted, "{offered} at a node with {secret:?} and {secondary:?}");
         }
         broker.shutdown().await;

@@ -1,4 +1,4 @@
-//! What a restart keeps, and what a start refuses.
+//! What a restart keeps, and what a start rejects.
 
 use levada_broker::Broker;
 use levada_env::Env;
@@ -33,7 +33,7 @@ async fn the_metadata_log_grows_by_one_record_per_start_however_many_partitions_
 }
 
 #[tokio::test]
-async fn a_second_broker_on_the_same_directory_is_refused_with_a_clear_text() {
+async fn rejects_a_second_broker_on_the_same_directory_with_a_clear_message() {
     let t = TestBroker::start().await;
     let second = Broker::start(Env::real(), config(t.dir.path(), &[])).await;
     let text = second.err().unwrap().to_string();
@@ -48,7 +48,7 @@ async fn a_second_broker_on_the_same_directory_is_refused_with_a_clear_text() {
 }
 
 #[tokio::test]
-async fn after_a_shutdown_callers_are_told_so() {
+async fn requests_fail_after_a_shutdown() {
     let t = TestBroker::start().await;
     t.broker.shutdown().await;
     assert!(t.transport.call(InitProducerIdRequest::default().into()).await.is_err());

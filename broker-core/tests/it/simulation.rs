@@ -1,5 +1,6 @@
-//! The whole broker on a simulated machine that loses power: no acknowledged record is ever lost or moved, none of an
-//! idempotent producer is doubled, the same seed gives the same run, and the check notices when syncing is switched off.
+//! The whole broker on a simulated machine that loses power. No acknowledged record is lost or moved, no record of an
+//! idempotent producer is duplicated, the same seed gives the same run, and the check fails when syncing is switched
+//! off.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -29,7 +30,7 @@ struct Producer {
     id: Option<i64>,
     sequence: i32,
     next_value: u32,
-    /// The batch that has no answer yet; idempotent producers send it again.
+    /// The batch that has no response yet. Idempotent producers resend it.
     in_flight: Option<Vec<String>>,
     rng: SeededRng,
 }
@@ -78,7 +79,7 @@ impl Producer {
         }
     }
 
-    /// Produce until the machine loses power, which is when this future is dropped.
+    /// Produces until the machine loses power, which is when this future is dropped.
     async fn run(&mut self, transport: &dyn Transport, topic: Uuid, world: &Mutex<World>) {
         if self.id == Some(-1) {
             self.id = Some(ask(transport, idempotent()).await.producer_id);
@@ -92,14 +93,14 @@ impl Producer {
             let records = batch(&values, self.id.map(|id| (id, self.sequence)));
             let acks = if self.rng.below(4) == 0 { 1 } else { -1 };
             let request = produce_request(topic, self.partition, acks, records);
-            let Ok(answer) = transport.call(request.into()).await else { return };
-            let Ok(answer) = ProduceResponse::try_from(answer) else { panic!("answer of another API") };
-            let answer = &answer.responses[0].partition_responses[0];
-            if answer.error_code != 0 {
-                // Only a machine that is going down refuses.
+            let Ok(response) = transport.call(request.into()).await else { return };
+            let Ok(response) = ProduceResponse::try_from(response) else { panic!("answer of another API") };
+            let response = &response.responses[0].partition_responses[0];
+            if response.error_code != 0 {
+                // Only a machine that is going down rejects a batch.
                 return;
             }
-            self.acknowledged(&values, answer.base_offset, world);
+            self.acknowledged(&values, response.base_offset, world);
             levada_env::time::sleep(Duration::from_micros(self.rng.below(3000))).await;
         }
     }
@@ -137,7 +138,8 @@ fn config(syncfs_min_files: &str) -> BrokerConfig {
     BrokerConfig::from_map(Path::new("/data"), &map).unwrap()
 }
 
-/// Everything acknowledged is where it was acknowledged to be, in order, and nothing of an idempotent producer twice.
+/// Checks that every acknowledged record is at its acknowledged offset, in order, and that idempotent producers have no
+/// duplicates.
 async fn check(
     transport: &dyn Transport,
     topic: Uuid,
@@ -172,8 +174,8 @@ async fn check(
     Ok(())
 }
 
-/// One run: several lives of a broker, each ended by a loss of power. Answers a digest of all that happened. The operations of each life's
-/// disk are shown to `watch`.
+/// One run: several starts of a broker, each ended by a power loss. Returns a digest of all events. `watch` receives
+/// the disk operations of each start.
 async fn live_and_crash(seed: u64, ignore_syncs: bool, mut watch: Option<&mut Watch<'_>>) -> Result<u64, String> {
     let rng = SeededRng::new(seed);
     let mut machine = SimEnv::new(rng.next_u64());
@@ -201,7 +203,7 @@ async fn live_and_crash(seed: u64, ignore_syncs: bool, mut watch: Option<&mut Wa
             }
         }
         let id = topic.unwrap_or_default();
-        // Only from here on, so that it is records that get lost.
+        // Ignore syncs only from here on, so that only records are lost.
         machine.disk.faults(|faults| faults.ignore_syncs = ignore_syncs);
         let lifetime = Duration::from_micros(rng.below(40_000));
         let running = producers.iter_mut().map(|producer| producer.run(&*transport, id, &world));
@@ -242,7 +244,7 @@ fn simulate(seed: u64, ignore_syncs: bool) -> Result<u64, String> {
     watched(seed, ignore_syncs, None)
 }
 
-/// Sees the operations of one life's disk, a line each.
+/// Receives the disk operations of one start, one line each.
 type Watch<'a> = dyn FnMut(&[String]) + 'a;
 
 fn watched(seed: u64, ignore_syncs: bool, watch: Option<&mut Watch<'_>>) -> Result<u64, String> {

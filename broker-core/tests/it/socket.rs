@@ -11,7 +11,7 @@ use tokio::io::AsyncWriteExt;
 use crate::support::*;
 
 #[tokio::test]
-async fn every_version_of_api_versions_is_answered_and_unknown_ones_with_version_0() {
+async fn serves_every_version_of_api_versions_and_falls_back_to_version_0() {
     let t = TestBroker::start().await;
     let mut client = t.connect().await;
     for version in 0..=4 {
@@ -21,15 +21,15 @@ async fn every_version_of_api_versions_is_answered_and_unknown_ones_with_version
     let mut frame = vec![0, 0, 0, 10, 0, 18, 0, 99, 0, 0, 0, 7];
     frame.extend([0xff, 0xff]);
     client.stream.write_all(&frame).await.unwrap();
-    let (correlation_id, answer) = client.receive(ApiKey::ApiVersions, 0).await;
-    let ResponseKind::ApiVersions(answer) = answer else { panic!() };
-    assert_eq!((correlation_id, answer.error_code), (7, ErrorCode::UnsupportedVersion.code()));
-    assert!(answer.api_keys.len() > 20);
+    let (correlation_id, response) = client.receive(ApiKey::ApiVersions, 0).await;
+    let ResponseKind::ApiVersions(response) = response else { panic!() };
+    assert_eq!((correlation_id, response.error_code), (7, ErrorCode::UnsupportedVersion.code()));
+    assert!(response.api_keys.len() > 20);
     t.broker.shutdown().await;
 }
 
 #[tokio::test]
-async fn large_answers_come_out_of_the_segment_files_byte_for_byte() {
+async fn sends_large_responses_from_segment_files_byte_for_byte() {
     // Without a tail cache all reads are file ranges, which leave by sendfile.
     let t = TestBroker::with(&[("tail.cache.bytes", "0")]).await;
     let id = t.create("t", 1, &[]).await;
@@ -41,8 +41,8 @@ async fn large_answers_come_out_of_the_segment_files_byte_for_byte() {
     let mut offset = 0;
     let mut got = Vec::new();
     while got.len() < values.len() {
-        let answer: FetchResponse = client.ask(fetch_request(id, &[(0, offset)], 100), 16).await;
-        let data = one_partition(answer);
+        let response: FetchResponse = client.ask(fetch_request(id, &[(0, offset)], 100), 16).await;
+        let data = one_partition(response);
         for batch in BatchIter::new(data.records.unwrap().to_bytes().unwrap()) {
             let batch = batch.unwrap();
             batch.verify_crc().unwrap();
@@ -55,21 +55,21 @@ async fn large_answers_come_out_of_the_segment_files_byte_for_byte() {
 }
 
 #[tokio::test]
-async fn a_waiting_fetch_does_not_hold_up_the_appends_behind_it_and_is_answered_first() {
+async fn waiting_fetch_does_not_block_later_appends_and_responds_first() {
     let t = TestBroker::start().await;
     let id = t.create("t", 1, &[]).await;
     let mut client = t.connect().await;
     let first = client.send(fetch_request(id, &[(0, 0)], 30_000), 16).await;
     let second = client.send(produce_request(id, 0, -1, batch(&["a"])), 13).await;
-    let (correlation_id, answer) = client.receive(ApiKey::Fetch, 16).await;
-    let ResponseKind::Fetch(answer) = answer else { panic!() };
+    let (correlation_id, response) = client.receive(ApiKey::Fetch, 16).await;
+    let ResponseKind::Fetch(response) = response else { panic!() };
     assert_eq!(correlation_id, first);
-    assert_eq!(one_partition(answer).high_watermark, 1);
+    assert_eq!(one_partition(response).high_watermark, 1);
     assert_eq!(client.receive(ApiKey::Produce, 13).await.0, second);
     t.broker.shutdown().await;
 }
 
-/// A connection with a small receive buffer, so that little of an answer leaves the broker before it is read.
+/// A connection with a small receive buffer, so that little of a response leaves the broker before it is read.
 async fn small_window(t: &TestBroker) -> Client {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(32 << 10).unwrap();
@@ -100,14 +100,14 @@ async fn consumers_that_do_not_read_hold_no_more_memory_than_their_share_and_oth
     for _ in 0..10 {
         let mut client = small_window(&t).await;
         client.send(fetch_all(id), 16).await;
-        // The first byte shows that the answer is on its way.
+        // The first byte shows that the response is being sent.
         client.stream.readable().await.unwrap();
         stalled.push(client);
     }
     let held = t.broker.metrics().answer_memory;
     assert!((8 << 20..=9_000_000).contains(&held), "{held}");
-    let answer: FetchResponse = t.connect().await.ask(fetch_all(id), 16).await;
-    assert_eq!(one_partition(answer).records.unwrap().len(), t.broker.metrics().partitions[0].size as usize);
+    let response: FetchResponse = t.connect().await.ask(fetch_all(id), 16).await;
+    assert_eq!(one_partition(response).records.unwrap().len(), t.broker.metrics().partitions[0].size as usize);
     drop(stalled);
     while t.broker.metrics().answer_memory > 0 {
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -140,12 +140,12 @@ async fn a_consumer_that_reads_slowly_is_served_and_one_that_does_not_read_is_cl
 }
 
 #[tokio::test]
-async fn a_client_that_goes_while_its_requests_wait_is_noticed_though_nothing_is_read_from_it() {
+async fn detects_a_disconnect_while_the_connection_is_not_being_read() {
     let t = TestBroker::start().await;
     let id = t.create("t", 1, &[]).await;
     let mut client = t.connect().await;
     client.send(fetch_request(id, &[(0, 0)], i32::MAX), 16).await;
-    // Waits for the fetch before it, and everything behind it stays unread. It is done all the same.
+    // This waits for the fetch before it, and later requests stay unread. They are still executed.
     client.send(MetadataRequest::default(), 12).await;
     client.send(produce_request(id, 0, 0, batch(&["last words"])), 13).await;
     while t.broker.metrics().fetch_reads < 1 {
@@ -160,7 +160,7 @@ async fn a_client_that_goes_while_its_requests_wait_is_noticed_though_nothing_is
 }
 
 #[tokio::test]
-async fn produce_without_acknowledgement_gets_no_answer_and_a_refused_one_closes() {
+async fn acks_0_gets_no_response_and_a_rejection_closes_the_connection() {
     let t = TestBroker::start().await;
     let id = t.create("t", 1, &[]).await;
     let mut client = t.connect().await;
@@ -176,7 +176,7 @@ async fn produce_without_acknowledgement_gets_no_answer_and_a_refused_one_closes
 }
 
 #[tokio::test]
-async fn each_listener_tells_its_own_address() {
+async fn each_listener_advertises_its_own_address() {
     let t = TestBroker::with(&[
         ("listeners", "INSIDE://127.0.0.1:0,OUTSIDE://127.0.0.1:0"),
         ("advertised.listeners", "OUTSIDE://broker.example:9999"),
@@ -185,30 +185,30 @@ async fn each_listener_tells_its_own_address() {
     .await;
     let [inside, outside] = t.broker.listeners() else { panic!() };
     let request = || MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
-    let answer = Client::connect(inside.port).await.ask(request(), 12).await;
-    assert_eq!((answer.brokers[0].host.as_str(), answer.brokers[0].port), ("127.0.0.1", i32::from(inside.port)));
-    let answer = Client::connect(outside.port).await.ask(request(), 12).await;
-    assert_eq!((answer.brokers[0].host.as_str(), answer.brokers[0].port), ("broker.example", 9999));
+    let response = Client::connect(inside.port).await.ask(request(), 12).await;
+    assert_eq!((response.brokers[0].host.as_str(), response.brokers[0].port), ("127.0.0.1", i32::from(inside.port)));
+    let response = Client::connect(outside.port).await.ask(request(), 12).await;
+    assert_eq!((response.brokers[0].host.as_str(), response.brokers[0].port), ("broker.example", 9999));
     t.broker.shutdown().await;
 }
 
 #[tokio::test]
-async fn a_shutdown_answers_what_is_in_flight() {
+async fn shutdown_completes_requests_in_flight() {
     let t = TestBroker::start().await;
     let id = t.create("t", 1, &[]).await;
     let mut client = t.connect().await;
     for _ in 0..20 {
         client.send(produce_request(id, 0, -1, batch(&["a"])), 13).await;
     }
-    // The first answer shows that the connection is being served.
+    // The first response shows that the connection is being served.
     client.receive(ApiKey::Produce, 13).await;
     t.broker.shutdown().await;
-    let mut answered = 1;
+    let mut responded = 1;
     while client.frame().await.is_ok() {
-        answered += 1;
+        responded += 1;
     }
     let t = TestBroker::on(t.dir, &[]).await;
-    assert!(read_all(&*t.transport, id, 0).await.len() >= answered);
+    assert!(read_all(&*t.transport, id, 0).await.len() >= responded);
     t.broker.shutdown().await;
 }
 
@@ -233,9 +233,9 @@ async fn old_clients_produce_by_name() {
     for (offset, version) in (3..=12).enumerate() {
         let mut request: ProduceRequest = produce_request(uuid::Uuid::nil(), 0, -1, batch(&["a"]));
         request.topic_data[0].name = "t".into();
-        let answer = client.ask(request, version).await;
-        let answer = &answer.responses[0].partition_responses[0];
-        assert_eq!((answer.error_code, answer.base_offset), (0, offset as i64));
+        let response = client.ask(request, version).await;
+        let response = &response.responses[0].partition_responses[0];
+        assert_eq!((response.error_code, response.base_offset), (0, offset as i64));
     }
     t.broker.shutdown().await;
 }

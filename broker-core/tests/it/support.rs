@@ -51,7 +51,7 @@ impl TestBroker {
         Self { broker, transport, dir }
     }
 
-    /// Stop in order and start again.
+    /// Shuts down gracefully and starts again.
     pub(crate) async fn restart(self, pairs: &[(&str, &str)]) -> Self {
         self.broker.shutdown().await;
         let Self { broker, transport, dir } = self;
@@ -73,8 +73,8 @@ impl TestBroker {
 }
 
 pub(crate) async fn ask<R: TypedRequest>(transport: &dyn Transport, request: R) -> R::Response {
-    let answer = transport.call(request.into()).await.unwrap();
-    answer.try_into().unwrap_or_else(|_| panic!("answer of another API"))
+    let response = transport.call(request.into()).await.unwrap();
+    response.try_into().unwrap_or_else(|_| panic!("answer of another API"))
 }
 
 pub(crate) async fn create(transport: &dyn Transport, name: &str, partitions: i32, configs: &[(&str, &str)]) -> Uuid {
@@ -90,9 +90,9 @@ pub(crate) async fn create(transport: &dyn Transport, name: &str, partitions: i3
         ..CreatableTopic::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..CreateTopicsRequest::default() };
-    let answer = ask(transport, request).await;
-    assert_eq!(answer.topics[0].error_code, 0, "{:?}", answer.topics[0].error_message);
-    answer.topics[0].topic_id
+    let response = ask(transport, request).await;
+    assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
+    response.topics[0].topic_id
 }
 
 /// A batch of records with these values.
@@ -128,8 +128,8 @@ pub(crate) async fn produce(
     partition: i32,
     records: Bytes,
 ) -> PartitionProduceResponse {
-    let mut answer = ask(transport, produce_request(topic_id, partition, -1, records)).await;
-    answer.responses.remove(0).partition_responses.remove(0)
+    let mut response = ask(transport, produce_request(topic_id, partition, -1, records)).await;
+    response.responses.remove(0).partition_responses.remove(0)
 }
 
 /// A sessionless fetch of partitions `(index, offset)` of one topic.
@@ -151,11 +151,11 @@ pub(crate) fn fetch_request(topic_id: Uuid, partitions: &[(i32, i64)], max_wait_
 }
 
 pub(crate) async fn fetch(transport: &dyn Transport, topic_id: Uuid, partition: i32, offset: i64) -> PartitionData {
-    let mut answer = ask(transport, fetch_request(topic_id, &[(partition, offset)], 0)).await;
-    answer.responses.remove(0).partitions.remove(0)
+    let mut response = ask(transport, fetch_request(topic_id, &[(partition, offset)], 0)).await;
+    response.responses.remove(0).partitions.remove(0)
 }
 
-/// The records of an answer.
+/// The records in a response.
 pub(crate) fn records_of(data: &PartitionData) -> Vec<Record> {
     let chunks = data.records.as_ref().and_then(|records| records.chunks()).unwrap_or_default();
     let batches = BatchIter::of_chunks(chunks.iter().cloned());
@@ -180,9 +180,9 @@ pub(crate) async fn read_all(transport: &dyn Transport, topic_id: Uuid, partitio
     }
 }
 
-pub(crate) fn one_partition(mut answer: FetchResponse) -> PartitionData {
-    assert_eq!(answer.error_code, 0);
-    answer.responses.remove(0).partitions.remove(0)
+pub(crate) fn one_partition(mut response: FetchResponse) -> PartitionData {
+    assert_eq!(response.error_code, 0);
+    response.responses.remove(0).partitions.remove(0)
 }
 
 /// A connection.
@@ -196,12 +196,12 @@ impl Client {
         Self { stream: TcpStream::connect(("127.0.0.1", port)).await.unwrap(), next: 0 }
     }
 
-    /// A connection made otherwise.
+    /// A client over an existing connection.
     pub(crate) fn over(stream: TcpStream) -> Self {
         Self { stream, next: 0 }
     }
 
-    /// Send a request without waiting; gives its correlation id.
+    /// Sends a request without waiting, and returns its correlation id.
     pub(crate) async fn send(&mut self, request: impl Into<RequestKind>, version: i16) -> i32 {
         self.next += 1;
         let bytes = encode_request(&request.into(), version, self.next, Some("tester")).unwrap().into_bytes().unwrap();
@@ -225,9 +225,9 @@ impl Client {
 
     pub(crate) async fn ask<R: TypedRequest>(&mut self, request: R, version: i16) -> R::Response {
         let sent = self.send(request, version).await;
-        let (correlation_id, answer) = self.receive(R::KEY, version).await;
+        let (correlation_id, response) = self.receive(R::KEY, version).await;
         assert_eq!(correlation_id, sent);
-        answer.try_into().unwrap_or_else(|_| panic!("answer of another API"))
+        response.try_into().unwrap_or_else(|_| panic!("answer of another API"))
     }
 
     /// Whether the broker has closed the connection.

@@ -11,7 +11,7 @@ use levada_wire::messages::init_producer_id::InitProducerIdRequest;
 
 use crate::support::*;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const WAIT: Duration = Duration::from_millis(20);
 
 async fn broker(topic_configs: &[(&str, &str)]) -> TestBroker {
@@ -37,14 +37,14 @@ async fn write(producer: &mut Producer, value: &str) {
 
 /// The committed values, once the open transaction has ended.
 async fn committed(t: &TestBroker) -> Vec<String> {
-    let mut reader = Reader::open(t.transport.clone(), "t", PATIENCE).await.unwrap().unwrap();
+    let mut reader = Reader::open(t.transport.clone(), "t", TIMEOUT).await.unwrap().unwrap();
     let (end, mut values) = (reader.end_offsets().await.unwrap()[0], Vec::new());
     let read = async {
         while reader.positions()[0].1 < end {
             reader.next(WAIT, |_, record| values.push(record.value.unwrap())).await.unwrap();
         }
     };
-    timeout(PATIENCE, read).await.unwrap();
+    timeout(TIMEOUT, read).await.unwrap();
     values.iter().map(|value| String::from_utf8_lossy(value).into_owned()).collect()
 }
 
@@ -57,13 +57,13 @@ async fn assigned(consumer: &mut Consumer) -> Option<i64> {
             }
         }
     };
-    timeout(PATIENCE, poll).await.unwrap()
+    timeout(TIMEOUT, poll).await.unwrap()
 }
 
 #[tokio::test]
-async fn a_transaction_with_a_refused_batch_can_only_be_aborted() {
+async fn a_transaction_with_a_rejected_batch_can_only_be_aborted() {
     let t = broker(&[("cleanup.policy", "compact")]).await;
-    let mut producer = producer(&t, PATIENCE).await;
+    let mut producer = producer(&t, TIMEOUT).await;
     producer.commit_transaction().await.unwrap();
     write(&mut producer, "first").await;
     producer.commit_transaction().await.unwrap();
@@ -82,9 +82,9 @@ async fn a_transaction_with_a_refused_batch_can_only_be_aborted() {
 #[tokio::test]
 async fn a_new_producer_fences_the_old_one() {
     let t = broker(&[]).await;
-    let mut old = producer(&t, PATIENCE).await;
+    let mut old = producer(&t, TIMEOUT).await;
     write(&mut old, "old").await;
-    let mut new = producer(&t, PATIENCE).await;
+    let mut new = producer(&t, TIMEOUT).await;
     write(&mut new, "new").await;
     old.send(record("late")).await.unwrap();
     assert!(old.commit_transaction().await.unwrap_err().is_fenced());
@@ -112,7 +112,7 @@ async fn the_next_owner_of_a_partition_waits_for_offsets_in_an_open_transaction(
     let t = broker(&[]).await;
     let subscribe = || Consumer::subscribe(t.transport.clone(), ConsumerOptions::new("g", ["t"]));
     let offsets = [CommittedOffset { topic: "t".into(), partition: 0, offset: 7, metadata: String::new() }];
-    let (mut producer, mut first) = (producer(&t, PATIENCE).await, subscribe());
+    let (mut producer, mut first) = (producer(&t, TIMEOUT).await, subscribe());
     assert_eq!(assigned(&mut first).await, None);
     let former = first.group_metadata();
     producer.send_offsets_to_transaction(&offsets, &former).await.unwrap();
@@ -135,9 +135,9 @@ async fn the_next_owner_of_a_partition_waits_for_offsets_in_an_open_transaction(
 
 #[tokio::test]
 #[ignore = "waits for the disk 32,760 times"]
-async fn a_producer_goes_on_when_its_epochs_are_used_up() {
+async fn producer_continues_when_its_epochs_are_exhausted() {
     let t = broker(&[]).await;
-    producer(&t, PATIENCE).await;
+    producer(&t, TIMEOUT).await;
     let init = InitProducerIdRequest {
         transactional_id: Some("id".to_owned()),
         transaction_timeout_ms: 60_000,
@@ -148,7 +148,7 @@ async fn a_producer_goes_on_when_its_epochs_are_used_up() {
     for _ in 0..32_760 {
         assert_eq!(t.ask(init.clone()).await.error_code, 0);
     }
-    let mut producer = producer(&t, PATIENCE).await;
+    let mut producer = producer(&t, TIMEOUT).await;
     for _ in 0..20 {
         write(&mut producer, "x").await;
         producer.commit_transaction().await.unwrap();
@@ -159,7 +159,7 @@ async fn a_producer_goes_on_when_its_epochs_are_used_up() {
 
 /// The number of records in the transaction log.
 async fn transaction_log_length(t: &TestBroker) -> i64 {
-    let reader = Reader::open(t.transport.clone(), "__transaction_state", PATIENCE).await.unwrap().unwrap();
+    let reader = Reader::open(t.transport.clone(), "__transaction_state", TIMEOUT).await.unwrap().unwrap();
     reader.end_offsets().await.unwrap().iter().sum()
 }
 
@@ -167,7 +167,7 @@ async fn transaction_log_length(t: &TestBroker) -> i64 {
 async fn writes_to_the_transaction_log_do_not_grow_with_the_partitions() {
     let t = broker(&[]).await;
     t.create("wide", 16, &[]).await;
-    let mut producer = producer(&t, PATIENCE).await;
+    let mut producer = producer(&t, TIMEOUT).await;
     producer.load_topic("wide", false).await.unwrap();
     // A transaction is begun and prepared. Its completion is written later, unless the next one has begun.
     for (submits_early, most) in [(false, 3), (true, 4)] {

@@ -13,7 +13,7 @@ use crate::support::*;
 
 /// The simulated disk takes up to 10 ms for a sync, so that some of these are in time and some are not.
 #[tokio::test(start_paused = true)]
-async fn what_takes_longer_than_its_timeout_is_told_so_and_done_all_the_same() {
+async fn timed_out_request_reports_the_timeout_and_still_completes() {
     let sim = SimEnv::new(11);
     let broker = Broker::start_in_process(sim.env(), config(Path::new("/data"), &[])).await.unwrap();
     let transport = broker.transport("test");
@@ -35,19 +35,19 @@ async fn what_takes_longer_than_its_timeout_is_told_so_and_done_all_the_same() {
     }
     assert!((1..20).contains(&late), "{late}");
     let id = create(&*transport, "t", 1, &[("message.timestamp.after.max.ms", "9223372036854775807")]).await;
-    // The partition's log is made by its first use, which takes its own time.
+    // The partition's log is created on first use, which takes extra time.
     produce(&*transport, id, 0, batch(&["first"])).await;
     let mut request = produce_request(id, 0, -1, batch(&["late"]));
     request.timeout_ms = 0;
-    let answer = ask(&*transport, request).await;
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, ErrorCode::RequestTimedOut.code());
+    let response = ask(&*transport, request).await;
+    assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::RequestTimedOut.code());
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(read_all(&*transport, id, 0).await.len(), 2);
     broker.shutdown().await;
 }
 
 #[tokio::test]
-async fn a_member_that_waits_for_others_is_sent_away_when_the_broker_stops() {
+async fn waiting_group_member_gets_an_error_when_the_broker_stops() {
     let t = TestBroker::with(&[("group.initial.rebalance.delay.ms", "600000")]).await;
     let mut client = t.connect().await;
     let request = JoinGroupRequest {
@@ -63,7 +63,7 @@ async fn a_member_that_waits_for_others_is_sent_away_when_the_broker_stops() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     t.broker.shutdown().await;
-    let (_, answer) = client.receive(levada_wire::ApiKey::JoinGroup, 3).await;
-    let answer = JoinGroupResponse::try_from(answer).unwrap();
-    assert_eq!(answer.error_code, ErrorCode::CoordinatorNotAvailable.code());
+    let (_, response) = client.receive(levada_wire::ApiKey::JoinGroup, 3).await;
+    let response = JoinGroupResponse::try_from(response).unwrap();
+    assert_eq!(response.error_code, ErrorCode::CoordinatorNotAvailable.code());
 }

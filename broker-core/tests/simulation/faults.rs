@@ -135,7 +135,7 @@ impl World {
         self.machines[&id].address.ip()
     }
 
-    /// Has `disturbance` last for up to a few seconds.
+    /// Applies `disturbance` for up to a few seconds.
     fn disturb(&mut self, disturbance: Disturbance) {
         self.run_up_to(1500);
         tracing::info!("==== {disturbance:?}");

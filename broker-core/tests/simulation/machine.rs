@@ -152,7 +152,7 @@ impl Machine {
         }
     }
 
-    /// Looks at the broker, if it is ready and not frozen.
+    /// Inspects the broker, if it is ready and not frozen.
     pub(crate) fn inspect<T>(&self, look: impl FnOnce(&Broker) -> T) -> Option<T> {
         let running = self.running.as_ref().filter(|_| !self.is_frozen)?;
         let _runtime = running.process.runtime.enter();
@@ -167,7 +167,7 @@ impl Machine {
         self.running.is_none()
     }
 
-    /// Has the service manager keep the broker running.
+    /// Makes the service manager keep the broker running.
     pub(crate) fn start(&mut self) {
         self.start_at = Some(Duration::ZERO);
     }

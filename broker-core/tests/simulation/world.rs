@@ -24,7 +24,7 @@ const IDLE_STEP: Duration = Duration::from_millis(10);
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long the cluster may take for anything that it has to do, in simulated time.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct World {
     pub rng: SeededRng,
@@ -113,7 +113,7 @@ impl World {
     }
 
     pub(crate) fn run_until(&mut self, what: &str, is_so: impl Fn(&Self) -> bool) {
-        let end = self.now + PATIENCE;
+        let end = self.now + TIMEOUT;
         while !is_so(self) {
             assert!(self.now < end, "timed out waiting until {what}; {}", self.describe());
             self.step();

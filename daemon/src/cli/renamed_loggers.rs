@@ -3,13 +3,16 @@
 /// Each row has a module's newer path and its older one. Add a row when you move or rename a module that logs.
 /// The older path may be the newer path of one further row.
 pub(super) const RENAMED: &[(&str, &str)] = &[
+    ("levada_broker::api::marker_writer", "levada_broker::api::transactions::markers"),
     ("levada_broker::cluster::failure_detector", "levada_broker::cluster::lookout"),
+    ("levada_broker::cluster::fencing", "levada_broker::cluster::generation"),
     ("levada_broker::cluster::isr_changes", "levada_broker::cluster::in_sync_sets"),
     ("levada_broker::cluster::liveness", "levada_broker::cluster::presence"),
     ("levada_broker::cluster::startup_guard", "levada_broker::cluster::probation"),
     ("levada_broker::log::producer_recovery", "levada_broker::log::loader"),
     ("levada_broker::log::restore_stray", "levada_broker::log::take_back"),
     ("levada_broker::log::segment_list", "levada_broker::log::partition_log"),
+    ("levada_broker::quorum::raft::stored_log", "levada_broker::quorum::raft::history"),
     ("levada_broker::replica::roles", "levada_broker::replica::repair"),
     ("levada_broker::security::sasl", "levada_broker::security::login"),
     ("levada_broker_cluster", "levada_broker::cluster"),

@@ -1,4 +1,4 @@
-//! Whether an empty node joins a cluster, founds one, or waits. Pure.
+//! Decides whether an empty node joins a cluster, founds one, or waits. This module does no I/O.
 //!
 //! Founding takes two polls of all seeds. After the first, the survey, the empty node with the lowest incarnation becomes a candidate. In
 //! the second, the claim, each empty node records on disk that it has voted. The candidate founds the cluster if no node has data or is
@@ -13,38 +13,27 @@
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
+use crate::calls::EmptyNodeStatus;
 
 /// Identifies one start of a node.
 pub(super) type Incarnation = [u8; 16];
 
-/// What an empty node says about itself.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Vacancy {
-    pub(super) incarnation: Incarnation,
-    pub(super) initial_nodes: Option<usize>,
-    /// It is a candidate, or is joining a cluster.
-    pub(super) is_busy: bool,
-    /// The most nodes that a candidate it voted for had listed; 0 before its first vote. DNS may show nodes different lists.
-    pub(super) electorate: usize,
-}
-
-/// The result of asking one address.
+/// The result of polling one address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Report {
-    Empty(Vacancy),
+    Empty(EmptyNodeStatus),
     /// The node has data. It `admits` others while its cluster has a quorum.
     Occupied {
         admits: bool,
     },
-    /// No response, and why.
+    /// The node did not respond, for this reason.
     Silent(String),
 }
 
 /// One poll of all seeds, this node included.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Poll {
-    /// How many nodes the seeds stand for.
+    /// The number of nodes that the seeds resolve to.
     pub listed: usize,
     pub reports: Vec<(String, Report)>,
 }
@@ -58,7 +47,7 @@ pub(super) enum Decision {
     Wait(Obstacle),
 }
 
-/// Why a node waits. The text is for the operator.
+/// Why a node waits. The message is for the operator.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Obstacle {
     #[error(
@@ -77,7 +66,7 @@ pub(super) enum Obstacle {
 }
 
 impl Poll {
-    fn vacancies(&self) -> impl Iterator<Item = &Vacancy> {
+    fn empty_nodes(&self) -> impl Iterator<Item = &EmptyNodeStatus> {
         self.reports.iter().filter_map(|(_, report)| if let Report::Empty(node) = report { Some(node) } else { None })
     }
 
@@ -109,18 +98,21 @@ pub(super) fn may_found(
     if let Some(address) = claim.find(differs) {
         return Err(Obstacle::Mismatch(address));
     }
-    let surveyed: BTreeSet<_> = survey.vacancies().map(|node| node.incarnation).collect();
-    let voters = || claim.vacancies().filter(|node| surveyed.contains(&node.incarnation));
+    let surveyed: BTreeSet<_> = survey.empty_nodes().map(|node| node.incarnation).collect();
+    let voters = || claim.empty_nodes().filter(|node| surveyed.contains(&node.incarnation));
     let votes: BTreeSet<_> = voters().map(|node| node.incarnation).collect();
     let first_votes: BTreeSet<_> = voters().filter(|node| node.electorate == 0).map(|node| node.incarnation).collect();
-    let all = claim.vacancies().map(|node| node.electorate).fold(size.max(claim.listed), usize::max);
+    let all = claim.empty_nodes().map(|node| node.electorate).fold(size.max(claim.listed), usize::max);
     let majority = size.max(all / 2 + 1);
     if votes.len() < all && (first_votes.len() < majority || !first_votes.contains(&me)) {
         let needed = if first_votes.len() == votes.len() && votes.contains(&me) { majority } else { all };
         return Err(Obstacle::TooFew { empty: votes.len(), needed });
     }
-    if votes.first() != Some(&me) || claim.vacancies().any(|node| node.is_busy && node.incarnation != me) {
+    if votes.first() != Some(&me) || claim.empty_nodes().any(|node| node.is_busy && node.incarnation != me) {
         return Err(Obstacle::OtherNode);
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,4 +1,5 @@
-//! A node without data: it polls its seeds and responds to their polls, until it has joined a cluster or is to found one.
+//! A node without data. It polls its seeds and responds to their polls until it has joined a cluster or is chosen as
+//! the founder.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -11,13 +12,12 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-use super::decision::{Decision, Poll, Report, Vacancy, decide, may_found};
+use super::decision::{Decision, Poll, Report, decide, may_found};
 use super::markers::Markers;
-use crate::admission::CANNOT_REACH;
-use crate::calls::{NodeAnswer, NodeCall, NodeRequest};
-use crate::join::{JoinError, PATIENCE, join};
+use crate::calls::{EmptyNodeStatus, NodeAnswer, NodeCall, NodeRequest, RejectionKind};
+use crate::join::{JOIN_TIMEOUT, JoinError, join};
 use crate::links::Links;
-use crate::node::{OTHER_RELEASE, is_local};
+use crate::local_node::is_local;
 use crate::secret::JoinSecret;
 use crate::seeds::{Seeds, entries};
 use levada_broker_config::BrokerConfig;
@@ -32,7 +32,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Time between two log lines about the wait.
 const LOG_EVERY: Duration = Duration::from_secs(5);
 
-/// See the module.
+/// The state of an empty node while it searches for its cluster.
 pub struct EmptyNode {
     env: Env,
     config: BrokerConfig,
@@ -40,7 +40,7 @@ pub struct EmptyNode {
     incarnation: Uuid,
     markers: Markers,
     is_busy: AtomicBool,
-    /// As on disk. Locked while a vote is written.
+    /// The value that is stored on disk. Locked while a vote is written.
     electorate: Mutex<usize>,
 }
 
@@ -67,7 +67,7 @@ impl EmptyNode {
         Ok(Arc::new(Self { env, config, secret, incarnation, markers, is_busy: false.into(), electorate }))
     }
 
-    /// Whether callers on this machine need no authentication: as long as nobody else can reach the listeners.
+    /// Whether local callers need no authentication, which is the case while all listeners are on loopback.
     pub fn trusts_this_machine(&self) -> bool {
         is_local(&self.config)
     }
@@ -76,7 +76,7 @@ impl EmptyNode {
     pub async fn respond(&self, request: &[u8]) -> Bytes {
         let response = match serde_json::from_slice(request) {
             Ok(NodeCall { request: NodeRequest::Poll { claim }, .. }) => self.report(claim).await,
-            _ => NodeAnswer::not_now("this node is empty, and has not joined a cluster yet"),
+            _ => NodeAnswer::retriable_error("this node is empty, and has not joined a cluster yet"),
         };
         serde_json::to_vec(&response).unwrap_or_default().into()
     }
@@ -86,11 +86,11 @@ impl EmptyNode {
         let electorate = *stored;
         if let Some(listed) = claim.filter(|listed| *listed > electorate) {
             if let Err(error) = self.markers.record_vote(listed).await {
-                return NodeAnswer::not_now(error);
+                return NodeAnswer::retriable_error(error);
             }
             *stored = listed;
         }
-        NodeAnswer::Empty(Vacancy {
+        NodeAnswer::Empty(EmptyNodeStatus {
             incarnation: self.incarnation.into_bytes(),
             initial_nodes: self.config.initial_nodes,
             is_busy: self.is_busy.load(Ordering::SeqCst),
@@ -98,7 +98,8 @@ impl EmptyNode {
         })
     }
 
-    /// Returns once the disk says that this node is a member or the founder. With `node.initial.nodes` it waits for as long as that takes.
+    /// Returns once this node has stored that it is a member or the founder. With `node.initial.nodes` there is no
+    /// timeout.
     pub async fn find_cluster(
         &self,
         links: &Links,
@@ -133,7 +134,7 @@ impl EmptyNode {
             };
             self.is_busy.store(false, Ordering::SeqCst);
             let now = self.env.clock.now();
-            if size.is_none() && now >= started + PATIENCE {
+            if size.is_none() && now >= started + JOIN_TIMEOUT {
                 return Err(JoinError::Unreachable { address: self.config.join.clone().unwrap_or_default(), cause });
             }
             if now >= next_log {
@@ -153,9 +154,11 @@ impl EmptyNode {
             let links = links.clone();
             calls.spawn(async move {
                 let report = match links.ask(&address, NodeRequest::Poll { claim }, TIMEOUT).await {
-                    Ok(NodeAnswer::Empty(vacancy)) => Report::Empty(vacancy),
+                    Ok(NodeAnswer::Empty(status)) => Report::Empty(status),
                     Ok(NodeAnswer::Occupied { admits }) => Report::Occupied { admits },
-                    Ok(NodeAnswer::Refused { reason, .. }) if !reason.contains(OTHER_RELEASE) => Report::Silent(reason),
+                    Ok(NodeAnswer::Refused { reason, kind, .. }) if kind != RejectionKind::OtherRelease => {
+                        Report::Silent(reason)
+                    }
                     // A release that does not know the request responds only once it has data.
                     Ok(_) => Report::Occupied { admits: true },
                     Err(error) => Report::Silent(error.cause),
@@ -175,11 +178,11 @@ impl EmptyNode {
     }
 }
 
-/// While nodes start together, their names reach the name servers at different times.
+/// Whether to retry the join. When nodes start together, their DNS names become resolvable at different times.
 fn is_transient(error: &JoinError) -> bool {
     match error {
         JoinError::Unreachable { .. } | JoinError::NodeUnreachable { .. } => true,
-        JoinError::Refused { reason, .. } => reason.contains(CANNOT_REACH),
+        JoinError::Rejected { kind, .. } => *kind == RejectionKind::NewNodeUnreachable,
         _ => false,
     }
 }

@@ -7,7 +7,7 @@ use levada_env::Env;
 
 use crate::identity::{IdentityError, on_disk};
 
-/// Holds the node's [`super::Vacancy::electorate`].
+/// Holds the node's [`crate::calls::EmptyNodeStatus::electorate`].
 const VOTE: &str = "founding-vote";
 
 /// Empty. The node has won the vote, and founds the cluster at this start or the next.
@@ -55,7 +55,7 @@ impl Markers {
         self.write(FOUNDER, String::new()).await
     }
 
-    /// A file that stays only makes the next start wait for the initial nodes again.
+    /// Removes both files. If that fails, the only effect is that the next start waits for the initial nodes again.
     pub async fn clear(&self) {
         let remove = |disk: &dyn levada_env::Disk, dir: &Path| {
             let _ = disk.remove_file(&dir.join(FOUNDER));

@@ -4,11 +4,8 @@
 //! chooses one founder, and [`Markers`] carry that choice across crashes.
 
 mod decision;
-#[cfg(test)]
-mod decision_tests;
 mod empty_node;
 mod markers;
 
-pub(super) use decision::Vacancy;
 pub use empty_node::EmptyNode;
 pub use markers::Markers;

@@ -1,20 +1,21 @@
-//! How much each broker holds and is to lead, and partitions that move to brokers which have less.
+//! Computes the load of each broker, and moves partitions to less loaded brokers.
 
 use std::collections::BTreeMap;
 
 use super::reassignment::reassign;
 use super::{Standing, TopicRules, standing};
-use crate::image::{MetadataImage, PartitionImage};
+use crate::entities::PartitionImage;
+use crate::image::MetadataImage;
 use crate::record::MetadataRecord;
 
-/// Replicas, and partitions whose first replica it is.
+/// A broker's number of replicas, and of partitions that prefer it as their leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Share {
     held: usize,
     first: usize,
 }
 
-/// The brokers that take partitions: they are there, and are not to be emptied.
+/// The load of the brokers that can take partitions: those that are active and not draining.
 #[derive(Debug)]
 pub(super) struct Load<'a> {
     image: &'a MetadataImage,
@@ -32,7 +33,7 @@ impl<'a> Load<'a> {
         let mut load = Self { image, shares, moving: 0 };
         for partition in image.topics().flat_map(|topic| &topic.partitions) {
             load.moving += usize::from(is_moving(partition));
-            // What is on its way out must not make a broker look full, or more would leave it and have to come back.
+            // Replicas that are being removed must not count, or too many would leave the broker and have to move back.
             load.count(&target_of(partition), 1);
         }
         load
@@ -56,7 +57,7 @@ impl<'a> Load<'a> {
         }
     }
 
-    /// The broker that holds least and none of `others`, on a rack that none of them is on where there is one.
+    /// The least loaded broker that is not in `others`, preferably on a rack that none of them is on.
     fn least(&self, others: &[i32]) -> Option<i32> {
         let rack = |id: &i32| self.image.brokers.get(id).and_then(|broker| broker.rack.as_deref());
         let on_known_rack = |id: &i32| rack(id).is_some() && others.iter().any(|other| rack(other) == rack(id));
@@ -64,8 +65,8 @@ impl<'a> Load<'a> {
         free.min_by_key(|(id, share)| (on_known_rack(id), share.held, **id)).map(|(id, _)| *id)
     }
 
-    /// The replicas that a partition is to have instead of `old`: those that `stay`, and others up to `count`. Whichever is first in the
-    /// fewest partitions comes first, so that all brokers lead about as many; but where `keeps_first` is true the first one stays.
+    /// The replicas that replace `old`: those that `stay`, plus others up to `count`. The broker that is the preferred
+    /// leader of the fewest partitions comes first, to balance leadership, unless `keeps_first` is true.
     pub(super) fn choose(&mut self, old: &[i32], stay: Vec<i32>, count: usize, keeps_first: bool) -> Vec<i32> {
         self.count(old, -1);
         let mut target = stay;
@@ -93,8 +94,8 @@ pub(super) fn is_moving(partition: &PartitionImage) -> bool {
     !partition.adding.is_empty() || !partition.removing.is_empty()
 }
 
-/// Records that begin to move partitions from brokers that hold more to brokers that hold less, a new one above all, so that at most `at_once`
-/// move. Only sound partitions move.
+/// Records that start moving partitions from more loaded to less loaded brokers, especially new ones, with at most
+/// `at_once` moves in progress. Only healthy partitions move.
 pub fn balance(image: &MetadataImage, rules: &dyn TopicRules, at_once: usize) -> Vec<MetadataRecord> {
     let mut load = Load::of(image);
     let mut records = Vec::new();

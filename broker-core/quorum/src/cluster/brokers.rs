@@ -1,4 +1,4 @@
-//! Brokers come, stop, fall silent and leave for good.
+//! Decisions for brokers that register, stop, fail or are removed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +7,8 @@ use uuid::Uuid;
 
 use super::elections::{finish, settle};
 use super::{Standing, standing};
-use crate::image::{BrokerState, MetadataImage, PartitionImage};
+use crate::entities::{BrokerState, PartitionImage};
+use crate::image::MetadataImage;
 use crate::record::MetadataRecord;
 use levada_broker_config::listeners::Endpoint;
 
@@ -20,12 +21,12 @@ pub struct Registration {
     pub incarnation: Uuid,
     /// Rack, if it has one.
     pub rack: Option<String>,
-    /// What it tells clients, per listener.
+    /// Its advertised listeners.
     pub endpoints: Vec<Endpoint>,
 }
 
-/// Records that register a broker. An earlier start of the same broker loses what it led first: its appends are refused from
-/// then on by their leader epoch (invariant 3). The new one leads nothing before [`change_states`] makes it active.
+/// Records that register a broker. An earlier start of the same broker first loses its leaderships, so its appends are
+/// rejected by their leader epoch (invariant 3). The new start leads nothing until [`change_states`] makes it active.
 pub fn register(image: &MetadataImage, new: Registration) -> Vec<MetadataRecord> {
     let id = new.broker_id;
     let mut records = Vec::new();
@@ -57,16 +58,16 @@ pub fn withdraw(image: &MetadataImage, broker: i32, incomplete: &[(Arc<str>, i32
     incomplete.iter().filter_map(without_broker).collect()
 }
 
-/// Why a broker is not let in.
+/// Why a broker is not admitted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AdmissionError {
-    /// The broker whose id or address it has runs.
+    /// A running broker has the same id or address.
     #[error(
         "node {0} is running, and has the id or the address of the new one: give the new one another address and \
          no node.id, or stop that node and try again in a few seconds"
     )]
     Running(i32),
-    /// The broker whose address it has is the last one with all records of a partition.
+    /// The stopped broker at the same address is the last one with all records of a partition.
     #[error(
         "the stopped node {broker} has this address, and the only in-sync replica of {partition}. Start that node with its data \
          directory; or, if its data is lost, start this one with --set broker.node.id={broker} to accept the loss"
@@ -79,9 +80,10 @@ pub enum AdmissionError {
     },
 }
 
-/// Lets in a broker without data: the records that register it, and its id. It gets the id that it asks for, else that of a former broker at
-/// its address, else a new one. What the former one had is gone: it leaves all in-sync sets. Where it is the last candidate of
-/// a partition, only a broker that asks for the id replaces it: an unmounted volume looks like a lost disk.
+/// Admits a broker without data, and returns the records that register it and its id. It gets the id that it requests,
+/// or else that of a former broker at its address, or else a new one. The former broker's data is lost, so it leaves
+/// all ISRs. If it is the last candidate of a partition, only a broker that requests its id replaces it, because an
+/// unmounted volume looks like a lost disk.
 pub fn admit(
     image: &MetadataImage,
     wanted: Option<i32>,
@@ -124,7 +126,7 @@ pub fn admit(
     Ok((records, id))
 }
 
-/// Records that give brokers their new states and settle all partitions, in one step for all of them: two that fall silent
+/// Records that change the states of brokers and update all partitions in one step, so that two brokers that fail
 /// together never take over from each other.
 pub fn change_states(image: &MetadataImage, changes: &BTreeMap<i32, BrokerState>) -> Vec<MetadataRecord> {
     let differs = |(id, state): &(&i32, &BrokerState)| image.brokers.get(id).is_some_and(|old| old.state != **state);
@@ -145,7 +147,7 @@ pub fn change_states(image: &MetadataImage, changes: &BTreeMap<i32, BrokerState>
     states.chain(settled(image, new_standing)).collect()
 }
 
-/// Why a broker can't leave for good.
+/// Why a broker cannot be removed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RemovalError {
     /// No such broker.
@@ -196,7 +198,7 @@ pub fn remove_broker(image: &MetadataImage, id: i32) -> Result<MetadataRecord, R
     }
 }
 
-/// Every partition that may not stay as it is when brokers stand so.
+/// Records for every partition that must change, given the `standing` of each broker.
 fn settled(image: &MetadataImage, standing: impl Fn(i32) -> Standing) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     for topic in image.topics() {

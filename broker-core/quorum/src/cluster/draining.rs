@@ -1,4 +1,4 @@
-//! Partitions leave a broker that is to go.
+//! Moves partitions off a broker that is being drained.
 
 use super::TopicRules;
 use super::balance::{Load, is_moving, target_of};
@@ -11,14 +11,15 @@ use crate::record::MetadataRecord;
 #[error("node {0} does not exist")]
 pub struct UnknownBroker(i32);
 
-/// The record that has all partitions leave a broker, or no longer.
+/// The record that starts or stops draining a broker.
 pub fn drain_broker(image: &MetadataImage, id: i32, drain: bool) -> Result<Vec<MetadataRecord>, UnknownBroker> {
     let broker = image.brokers.get(&id).ok_or(UnknownBroker(id))?;
     Ok(if broker.draining == drain { Vec::new() } else { vec![MetadataRecord::DrainBroker { broker_id: id, drain }] })
 }
 
-/// Records that begin to move partitions away from brokers that are to go, so that at most `at_once` move. Where no other broker is left
-/// that could take one, the partition has a replica less until another broker joins. A broker that is only away is waited for.
+/// Records that start moving partitions off draining brokers, with at most `at_once` moves in progress. If no other
+/// broker can take a replica, the partition has one replica fewer until another broker joins. If such a broker is only
+/// offline, the drain waits for it.
 pub fn drain(image: &MetadataImage, rules: &dyn TopicRules, at_once: usize) -> Vec<MetadataRecord> {
     let leaving = |id: &i32| image.brokers.get(id).is_some_and(|broker| broker.draining);
     if !image.brokers.keys().any(&leaving) {
@@ -42,7 +43,7 @@ pub fn drain(image: &MetadataImage, rules: &dyn TopicRules, at_once: usize) -> V
             let old = &partition.replicas;
             let stay = old.iter().copied().filter(|id| !leaving(id)).collect();
             let target = load.choose(old, stay, old.len(), rules.stays_in_place(topic));
-            // The last broker keeps what it has.
+            // The last broker keeps its replicas.
             if !target.is_empty() && target.len() >= old.len().min(remaining) {
                 records.extend(reassign(image, rules, &topic.name, index, Some(&target)).ok());
                 let is_unrecorded =

@@ -1,22 +1,23 @@
-//! Who is in sync and who leads, given which brokers are there.
+//! Decides the ISR and the leader of a partition from the states of the brokers.
 
 use super::{Standing, standing};
-use crate::image::{MetadataImage, PartitionImage};
+use crate::entities::PartitionImage;
+use crate::image::MetadataImage;
 use crate::record::MetadataRecord;
 
-/// Why a partition did not get the leader that somebody asked for.
+/// Why a requested election did not happen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ElectionError {
     /// No such partition.
     #[error("unknown topic or partition")]
     Unknown,
-    /// The leader is already the one that was asked for.
+    /// The requested replica is already the leader.
     #[error("no election is needed")]
     NotNeeded,
-    /// The first replica is not in sync or not there.
+    /// The preferred replica is out of sync or offline.
     #[error("the preferred leader is not available")]
     PreferredNotAvailable,
-    /// No replica is there.
+    /// No replica is online.
     #[error("no replica is eligible as leader")]
     NoneEligible,
     /// A replica that may have the most records has not reported its log yet.
@@ -24,7 +25,7 @@ pub enum ElectionError {
     ReportsPending,
 }
 
-/// The partition as it has to be with brokers of these standings, or `None` when it may stay as it is.
+/// The new state of the partition, given the `standing` of each broker. `None` if it needs no change.
 ///
 /// ISR members that are gone leave the ISR, but stay eligible to lead ([`PartitionImage::eligible`]) until the leader drops them: the
 /// brokers that remain may be dead too, as after a power cut. The last members never leave, for only they have every committed
@@ -32,7 +33,7 @@ pub enum ElectionError {
 ///
 /// A leader that is active and in sync stays; otherwise the first active ISR member takes over. If there is none, the partition has no
 /// leader until [`super::elect_by_logs`] has compared its replicas.
-pub fn settle(old: &PartitionImage, standing: impl Fn(i32) -> Standing) -> Option<PartitionImage> {
+pub(super) fn settle(old: &PartitionImage, standing: impl Fn(i32) -> Standing) -> Option<PartitionImage> {
     if old.leader == -1 && old.replicas.len() > 1 {
         return None;
     }
@@ -71,7 +72,7 @@ pub(super) fn first_of(order: &[i32], among: &[i32]) -> Option<i32> {
     order.iter().copied().find(|id| among.contains(id))
 }
 
-/// `new` with the epochs that its difference from `old` asks for; `None` when there is none.
+/// Returns `new` with its epochs raised according to how it differs from `old`. `None` if they are equal.
 pub(super) fn finish(old: &PartitionImage, mut new: PartitionImage) -> Option<PartitionImage> {
     if new == *old {
         return None;
@@ -85,7 +86,8 @@ pub(super) fn finish(old: &PartitionImage, mut new: PartitionImage) -> Option<Pa
     Some(new)
 }
 
-/// At most `limit` partitions whose first replica is in sync and there but does not lead: it takes over.
+/// Preferred leader elections for at most `limit` partitions whose first replica is active and in sync, but not the
+/// leader.
 pub fn prefer_first_replicas(image: &MetadataImage, limit: usize) -> Vec<MetadataRecord> {
     let moved = image.topics().flat_map(|topic| {
         topic.partitions.iter().zip(0..).filter_map(|(partition, index)| {

@@ -1,17 +1,19 @@
-//! Topics whose replication factor nobody chose get more replicas as nodes join, and so do topics that a drain left with too few.
+//! Adds replicas as nodes join, to topics without an explicit replication factor and to topics that lost replicas in a
+//! drain.
 
 use super::TopicRules;
 use super::balance::{Load, is_moving};
 use super::reassignment::reassign;
-use crate::image::{ConfigResource, MetadataImage, TopicImage};
+use crate::entities::ConfigResource;
+use crate::image::{MetadataImage, TopicImage};
 use crate::record::MetadataRecord;
 
-/// How many copies such a topic has.
+/// The replication policy for such topics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Replication {
-    /// Replicas of each partition, as far as there are nodes.
+    /// The number of replicas of each partition, if there are enough nodes.
     pub factor: usize,
-    /// Most partitions that grow at a time, so that copying does not crowd out the clients.
+    /// The maximum number of partitions that grow at a time, so that replication does not starve the clients.
     pub at_once: usize,
 }
 
@@ -21,8 +23,8 @@ impl Default for Replication {
     }
 }
 
-/// Records that begin to add replicas to partitions which have too few, on the brokers that hold the least, and on racks that
-/// have none yet where there are such.
+/// Records that start adding replicas to partitions that have too few. They go to the least loaded brokers, preferably
+/// on racks without a replica.
 pub fn grow_replication(image: &MetadataImage, rules: &dyn TopicRules, policy: Replication) -> Vec<MetadataRecord> {
     let mut load = Load::of(image);
     let mut records = Vec::new();
@@ -53,10 +55,10 @@ pub fn grow_replication(image: &MetadataImage, rules: &dyn TopicRules, policy: R
     records
 }
 
-/// With so many replicas one may be away, and what is acknowledged is still on two disks.
+/// With this many replicas, one may be offline and acknowledged records are still on two disks.
 pub const SAFE_FACTOR: usize = 3;
 
-/// The record that has a topic's records acknowledged only when two replicas have them.
+/// The record that sets a topic's `min.insync.replicas` to 2.
 fn two_in_sync(topic: &TopicImage) -> MetadataRecord {
     MetadataRecord::Config {
         resource: ConfigResource::Topic(topic.name.clone()),

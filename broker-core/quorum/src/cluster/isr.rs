@@ -1,15 +1,16 @@
-//! A leader asks for another in-sync set (Kafka's AlterPartition).
+//! ISR changes that a leader requests (Kafka's AlterPartition).
 
 use uuid::Uuid;
 
 use super::elections::{finish, first_of, remember_eligible};
 use super::reassignment::complete;
 use super::{Standing, TopicRules, standing};
-use crate::image::{MetadataImage, PartitionImage};
+use crate::entities::PartitionImage;
+use crate::image::MetadataImage;
 use crate::record::MetadataRecord;
 
-/// A member of an in-sync set with the registration that the leader has heard from (KIP-903): a broker that has lost its disk
-/// and registered anew is not taken back by a request about its former self.
+/// An ISR member with the broker epoch that the leader has seen (KIP-903). A request about an earlier registration must
+/// not add a broker that has since lost its disk and registered again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct InSyncReplica {
     /// The broker.
@@ -18,32 +19,32 @@ pub struct InSyncReplica {
     pub broker_epoch: i64,
 }
 
-/// What a leader asks for.
+/// A leader's request to change the ISR.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IsrChange {
     /// The topic.
     pub topic_id: Uuid,
     /// The partition.
     pub index: i32,
-    /// Who asks.
+    /// The requesting leader.
     pub leader: i32,
     /// The epoch in which it leads.
     pub leader_epoch: i32,
     /// The partition epoch that it knows.
     pub partition_epoch: i32,
-    /// The set that it wants.
+    /// The proposed ISR.
     pub isr: Vec<InSyncReplica>,
-    /// Whether it has dealt with the loss of an election outside of the in-sync set.
+    /// Whether the leader has recovered from an unclean election.
     pub recovered: bool,
 }
 
-/// Why the set stays as it is. Mapped to Kafka codes where the answer is made.
+/// Why an ISR change is rejected. The caller maps this to Kafka's error codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum IsrError {
     /// No such partition.
     #[error("unknown topic or partition")]
     Unknown,
-    /// The leader knows more than this controller, which is therefore none any more.
+    /// The leader has newer metadata than this controller, which must therefore have been replaced.
     #[error("this node is no longer the controller")]
     NotController,
     /// Another leader has been elected.
@@ -52,15 +53,15 @@ pub enum IsrError {
     /// The partition has changed since.
     #[error("the partition has changed")]
     InvalidUpdateVersion,
-    /// The request makes no sense.
+    /// The request is invalid.
     #[error("the request is not from the leader, or names other replicas")]
     InvalidRequest,
-    /// A wanted member is not there, about to stop, or not the one that the leader knows.
+    /// A proposed member is offline, is shutting down, or has a different broker epoch.
     #[error("broker {0} is not eligible for the ISR")]
     IneligibleReplica(i32),
 }
 
-/// The record for another in-sync set. A reassignment whose replicas are then in sync ends with it.
+/// The record that changes the ISR. It also completes a reassignment whose replicas are then in sync.
 pub fn alter_isr(
     image: &MetadataImage,
     rules: &dyn TopicRules,
@@ -76,14 +77,15 @@ pub fn alter_isr(
     remember_eligible(&mut new, old, min_insync);
     complete(&mut new, min_insync, |id| standing(image, id));
     let partition = finish(old, new).unwrap_or_else(|| {
-        // Nothing differs, but the leader waits for a partition epoch that is above its own.
+        // Nothing changes, but the leader waits for a partition epoch above its own.
         PartitionImage { partition_epoch: old.partition_epoch + 1, ..old.clone() }
     });
     Ok(MetadataRecord::PartitionState { topic_id: topic.id, index: change.index, partition })
 }
 
-/// The record that takes the damaged replica of `broker` out of the candidates, so that it can be copied again. `None` while no other
-/// active ISR member can lead. A follower also stays while `min.insync.replicas` needs it: nobody reads from it.
+/// The record that removes the damaged replica of `broker` from the candidates, so that it can be replicated again.
+/// `None` while no other active ISR member can lead. A follower also stays while `min.insync.replicas` needs it,
+/// because no consumer reads from it.
 pub fn resign(
     image: &MetadataImage,
     rules: &dyn TopicRules,
@@ -102,7 +104,8 @@ pub fn resign(
         return None;
     }
     let mut partition = finish(old, new)?;
-    // A new epoch voids the replica's earlier fetches. By those, the leader would add it to the ISR again while it empties its log.
+    // A new epoch invalidates the replica's earlier fetches. Otherwise the leader would add it to the ISR again while
+    // it truncates its log.
     partition.leader_epoch = old.leader_epoch + 1;
     Some(MetadataRecord::PartitionState { topic_id, index, partition })
 }
@@ -129,7 +132,7 @@ fn check(image: &MetadataImage, old: &PartitionImage, change: &IsrChange) -> Res
     for member in &change.isr {
         let registered = image.brokers.get(&member.broker_id).map(|broker| broker.epoch);
         let is_itself = member.broker_epoch == -1 || registered == Some(member.broker_epoch);
-        // A leader that is about to stop stays in its own set until somebody takes over.
+        // A leader that is shutting down stays in the ISR until another replica takes over.
         let allowed = match standing(image, member.broker_id) {
             Standing::Full => true,
             Standing::Leaving => member.broker_id == old.leader,

@@ -13,10 +13,11 @@ use uuid::Uuid;
 use super::elections::ElectionError;
 use super::reassignment::complete;
 use super::{Standing, TopicRules, standing};
-use crate::image::{MetadataImage, PartitionImage, TopicImage};
+use crate::entities::PartitionImage;
+use crate::image::{MetadataImage, TopicImage};
 use crate::record::MetadataRecord;
 
-/// How far the log of a replica reaches.
+/// The end of a replica's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPosition {
     /// Leader epoch of the last record; -1 if there is no record or the epoch is unknown.
@@ -59,7 +60,7 @@ pub struct ReplicaReport {
 /// The reports on one partition, by broker id.
 pub type Reports = BTreeMap<i32, ReplicaReport>;
 
-/// What an election may do without.
+/// How strict an election is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ElectionMode {
     /// Fenced brokers may be starting: wait for those that could have more records.

@@ -1,8 +1,9 @@
-//! Partitions move to other brokers: first the new replicas come in sync, then the old ones go.
+//! Partition reassignment: the new replicas catch up first, then the old ones are removed.
 
 use super::elections::{finish, first_of};
 use super::{Standing, TopicRules, standing};
-use crate::image::{MetadataImage, PartitionImage};
+use crate::entities::PartitionImage;
+use crate::image::MetadataImage;
 use crate::record::MetadataRecord;
 
 /// Why a partition is not moved.
@@ -11,7 +12,7 @@ pub enum ReassignmentError {
     /// No such partition.
     #[error("unknown topic or partition")]
     Unknown,
-    /// The target is empty, has a broker twice or one that does not exist.
+    /// The target is empty, or has a duplicate or unknown broker.
     #[error("{0}")]
     Assignment(String),
     /// There is nothing to cancel.
@@ -39,26 +40,26 @@ pub fn reassign(
 }
 
 fn begin(image: &MetadataImage, old: &PartitionImage, target: &[i32]) -> Result<PartitionImage, ReassignmentError> {
-    let refuse = |text: String| Err(ReassignmentError::Assignment(text));
+    let reject = |text: String| Err(ReassignmentError::Assignment(text));
     if target.is_empty() {
-        return refuse("the replica list is empty".to_owned());
+        return reject("the replica list is empty".to_owned());
     }
     for (at, id) in target.iter().enumerate() {
         if !image.brokers.contains_key(id) {
-            return refuse(format!("broker {id} does not exist"));
+            return reject(format!("broker {id} does not exist"));
         }
         if target[..at].contains(id) {
-            return refuse(format!("broker {id} is listed twice"));
+            return reject(format!("broker {id} is listed twice"));
         }
     }
     let original: Vec<i32> = old.replicas.iter().copied().filter(|id| !old.adding.contains(id)).collect();
     let adding: Vec<i32> = target.iter().copied().filter(|id| !original.contains(id)).collect();
     let removing: Vec<i32> = original.into_iter().filter(|id| !target.contains(id)).collect();
     let replicas: Vec<i32> = target.iter().chain(&removing).copied().collect();
-    // What an earlier target added and this one does not want goes at once.
+    // Replicas that an earlier target added and this one does not include are removed immediately.
     let isr: Vec<i32> = old.isr.iter().copied().filter(|id| replicas.contains(id)).collect();
     if isr.is_empty() && !old.isr.is_empty() {
-        return refuse(
+        return reject(
             "only replicas that the ongoing reassignment adds are in sync: wait for it, or keep one of them".to_owned(),
         );
     }
@@ -79,15 +80,15 @@ fn cancel(old: &PartitionImage) -> Result<PartitionImage, ReassignmentError> {
     Ok(PartitionImage { replicas, isr, adding: Vec::new(), removing: Vec::new(), eligible, ..old.clone() })
 }
 
-/// Who is no replica any more deletes its log. If it comes back, it has nothing that it could lead with.
+/// A removed replica deletes its log, so it must not be eligible to lead if it is added again.
 fn eligible_of(old: &PartitionImage, replicas: &[i32]) -> Vec<i32> {
     old.eligible.iter().copied().filter(|id| replicas.contains(id)).collect()
 }
 
-/// Ends a move whose new replicas are in sync, and gives a partition whose leader is no replica any more another one.
+/// Completes a reassignment whose new replicas are in sync, and elects another leader if the current one was removed.
 ///
-/// Enough of those that stay must be in sync as well: otherwise the end of the move would leave fewer copies than
-/// `min.insync.replicas` asks for.
+/// Enough of the remaining replicas must be in sync too. Otherwise completing the move would leave fewer than
+/// `min.insync.replicas`.
 pub(super) fn complete(new: &mut PartitionImage, min_insync: usize, standing: impl Fn(i32) -> Standing) {
     let moving = !new.adding.is_empty() || !new.removing.is_empty();
     let target: Vec<i32> = new.replicas.iter().copied().filter(|id| !new.removing.contains(id)).collect();

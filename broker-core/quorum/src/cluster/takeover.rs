@@ -1,7 +1,8 @@
 //! Leadership that an operator moves: away from a broker that is about to stop, and to the survivor of a disaster.
 
 use super::elections::finish;
-use crate::image::{MetadataImage, PartitionImage};
+use crate::entities::PartitionImage;
+use crate::image::MetadataImage;
 use crate::record::MetadataRecord;
 
 /// Added to every leader epoch in a recovery. The lost nodes may have gone through elections that the survivor does not know of, and

@@ -1,10 +1,10 @@
-//! What the consensus is about: its entries, answers and members.
+//! The Raft types: entries, their outcomes, members and snapshots.
 
 use std::io::Cursor;
 
 use bytes::Bytes;
 use levada_env::Env;
-use openraft::{RaftTypeConfig, impls::OneshotResponder};
+use openraft::{RaftTypeConfig, SnapshotMeta, impls::OneshotResponder};
 use serde::{Deserialize, Serialize};
 
 use super::runtime::Runtime;
@@ -14,10 +14,10 @@ use crate::record::MetadataRecord;
 /// Identifies one disk's membership. A node that lost its disk gets a new one: its old vote must not count twice.
 pub type NodeId = u64;
 
-/// A member as the others reach it.
+/// A member and its address.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its id in the consensus. A node that lost its disk has the address of its former self, and must not answer for it.
+    /// Its Raft id. A node that lost its disk keeps its address, and must not respond to messages for its old id.
     #[serde(default)]
     pub id: NodeId,
     /// Its broker id.
@@ -29,7 +29,7 @@ pub struct Member {
 /// A change of the metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// Records in their byte form that are applied together or not at all.
+    /// Encoded records that are applied atomically.
     Records {
         /// Offset of the image that they were decided on.
         based_on: i64,
@@ -37,7 +37,8 @@ pub enum Change {
         #[serde(with = "as_base64")]
         records: Vec<Bytes>,
     },
-    /// All that the first member knew when it was alone. It goes through the log, so that every later member begins with it.
+    /// The metadata that the first member had as a standalone node. It goes through the log, so that every later member
+    /// starts from it.
     Import(StoredImage),
 }
 
@@ -47,15 +48,22 @@ impl Change {
     }
 }
 
-/// What became of a change.
+/// The result of a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// The image up to this offset has it.
+    /// The change is in the image at this offset.
     Applied(i64),
-    /// The metadata had moved on: nothing happened.
+    /// The metadata had changed in the meantime, so nothing was applied.
     Conflict,
-    /// The entry was one of the consensus' own.
+    /// The entry was internal to Raft.
     Nothing,
+}
+
+/// A snapshot as it is stored and sent.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Snapshot {
+    pub meta: SnapshotMeta<NodeId, Member>,
+    pub image: StoredImage,
 }
 
 /// The types that `openraft` is used with.

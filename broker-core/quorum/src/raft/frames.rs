@@ -1,14 +1,14 @@
-//! Pieces of JSON in a file, each with its length and CRC-32C in front: the form of the consensus' log and snapshots.
+//! The file format of the Raft log and snapshots: JSON frames, each preceded by its length and CRC-32C.
 
 use serde::{Serialize, de::DeserializeOwned};
 
-/// A longer piece is damage.
+/// A longer frame is corrupt.
 const LIMIT: usize = 256 << 20;
 
 /// Bytes of length and checksum.
 pub(super) const HEADER: usize = 8;
 
-/// Adds a piece to `out`.
+/// Appends a frame to `out`.
 pub(super) fn put(out: &mut Vec<u8>, value: &impl Serialize) -> std::io::Result<()> {
     let body = serde_json::to_vec(value)?;
     out.extend((body.len() as u32).to_be_bytes());
@@ -17,17 +17,18 @@ pub(super) fn put(out: &mut Vec<u8>, value: &impl Serialize) -> std::io::Result<
     Ok(())
 }
 
-/// What stands at the beginning of some bytes.
+/// What a buffer starts with.
 pub(super) enum Found<T> {
-    /// A whole piece, and how many bytes it takes.
+    /// A complete frame, and its size in bytes.
     Piece(T, usize),
-    /// Nothing: the end.
+    /// The end of the file.
     End,
-    /// A piece that is cut off or damaged.
+    /// A truncated or corrupt frame.
     Torn,
 }
 
-/// Reads the piece at the beginning of `bytes`. One that is whole and can't be understood is an error: it is not ours to drop.
+/// Reads the frame at the start of `bytes`. An intact frame that cannot be parsed is an error, because it must not be
+/// dropped.
 pub(super) fn take<T: DeserializeOwned>(bytes: &[u8]) -> std::io::Result<Found<T>> {
     if bytes.is_empty() {
         return Ok(Found::End);
@@ -47,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_read_back_and_every_cut_is_noticed() {
+    fn frames_round_trip_and_every_truncation_is_detected() {
         let mut bytes = Vec::new();
         put(&mut bytes, &"one").unwrap();
         let first = bytes.len();

@@ -1,7 +1,8 @@
-//! The consensus' own log: entries that are not in a snapshot yet, and this node's vote.
+//! The Raft log store: the entries that are not in a snapshot yet, and this node's vote.
 //!
-//! Two files in the node's directory: `vote`, replaced whole, and `log`, to which entries are appended. Everything is synced before
-//! it is answered. All entries are in memory too: there are a few thousand at most, as older ones go when a snapshot has them.
+//! There are two files: `vote`, which is replaced atomically, and `log`, to which entries are appended. Everything is
+//! synced before it is acknowledged. All entries are also in memory. There are at most a few thousand, because older
+//! ones are purged once a snapshot has them.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -22,10 +23,10 @@ use super::entries::{NodeId, Types, on_disk};
 use super::frames::{self, Found};
 use super::history::History;
 
-/// A piece of the log file.
+/// A frame of the log file.
 #[derive(Debug, Serialize, Deserialize)]
 enum Piece {
-    /// Everything up to here is in a snapshot; the first piece of a file.
+    /// Everything up to here is in a snapshot. This is the first frame of a file.
     Purged(Option<LogId<NodeId>>),
     /// An entry.
     Entry(Entry<Types>),
@@ -45,14 +46,14 @@ struct Inner {
     vote: Option<Vote<NodeId>>,
 }
 
-/// See the module. Cheap to clone.
+/// The log and vote of one member. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(super) struct LogStore {
     env: Env,
     dir: Arc<PathBuf>,
     inner: Arc<Mutex<Inner>>,
-    /// Held by each change of the files. A piece counts only when all before it are on disk: after a crash the log ends at the first
-    /// that is missing.
+    /// Held during each change of the files. A frame is valid only if all earlier ones are on disk: after a crash the
+    /// log ends at the first missing one.
     writing: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -61,8 +62,8 @@ fn failed(subject: ErrorSubject<NodeId>, verb: ErrorVerb) -> impl FnOnce(io::Err
 }
 
 impl LogStore {
-    /// Opens the log of a node's directory, which is made if need be. What a crash left torn at the end is cut off: nobody was told
-    /// that it was there.
+    /// Opens the log in a directory, which is created if needed. A torn tail from a crash is truncated, since it was
+    /// never acknowledged.
     pub(super) async fn open(env: &Env, dir: &Path) -> io::Result<Self> {
         let path = dir.to_owned();
         let inner = on_disk(env, move |disk| load(disk, &path)).await?;
@@ -112,7 +113,7 @@ impl LogStore {
         self.rewrite().await
     }
 
-    /// Appends pieces and waits until they are on disk. The caller holds `writing`.
+    /// Appends frames and waits until they are on disk. The caller holds `writing`.
     async fn write(&self, bytes: Vec<u8>) -> io::Result<()> {
         let (file, offset) = {
             let mut inner = self.inner.lock();
@@ -127,7 +128,7 @@ impl LogStore {
         .await
     }
 
-    /// Writes the file anew from what is in memory. The caller holds `writing`.
+    /// Rewrites the file from memory. The caller holds `writing`.
     async fn rewrite(&self) -> io::Result<()> {
         let bytes = {
             let inner = self.inner.lock();
@@ -199,8 +200,8 @@ fn load(disk: &dyn Disk, dir: &Path) -> io::Result<Inner> {
     Ok(inner)
 }
 
-/// Whether a whole `Committed` piece is somewhere in `rest`. Such a piece is written after everything before it is synced, so unreadable
-/// bytes in front of it are damage. Cutting there would drop entries that the other voters count on.
+/// Whether `rest` contains an intact `Committed` frame. Such a frame is written after everything before it is synced,
+/// so unreadable bytes before it are corruption. Truncating there would drop entries that the other voters rely on.
 fn has_commit(rest: &[u8]) -> bool {
     let mut tails = (0..rest.len()).filter_map(|at| rest.get(at..));
     tails.any(|tail| {
@@ -283,7 +284,8 @@ impl RaftLogStorage<Types> for LogStore {
     async fn truncate(&mut self, log_id: LogId<NodeId>) -> Result<(), StorageError<NodeId>> {
         let _in_order = self.writing.lock().await;
         self.inner.lock().entries.retain(|index, _| *index < log_id.index);
-        // Cutting the file would also drop later `Committed` pieces, and the next start would not know the newest topics.
+        // Truncating the file would also drop later `Committed` frames, and the next start would not know the newest
+        // topics.
         self.rewrite().await.map_err(failed(ErrorSubject::Logs, ErrorVerb::Write))
     }
 

@@ -1,13 +1,14 @@
 //! Cluster metadata on several nodes: Raft decides the order of changes, every node applies them to its own image.
 //!
-//! The consensus is `openraft`'s. This module gives it a log and snapshots on the node's disk ([`log_store`], [`state_machine`]),
-//! a way to the other nodes ([`Peers`]) and the seeded randomness that simulations need. [`RaftQuorum`] offers the result as
-//! [`super::MetadataQuorum`], like the quorum of a single node.
+//! Raft itself comes from `openraft`. This module provides its log and snapshots on the node's disk ([`log_store`],
+//! [`state_machine`]), its network ([`Peers`]), and the seeded randomness that simulations need. [`RaftQuorum`]
+//! implements [`super::MetadataQuorum`], like the quorum of a single node.
 //!
-//! A change names the image offset it was decided on. Whether that is still the newest is looked at when the change is applied, so
-//! that every node comes to the same answer.
+//! A change carries the image offset that it was based on. That offset is checked when the change is applied, so that
+//! every node reaches the same result.
 
 mod entries;
+mod error;
 mod frames;
 mod history;
 mod log_store;
@@ -16,18 +17,18 @@ mod quorum;
 mod runtime;
 mod snapshot;
 mod state_machine;
+mod stored_log;
 mod survivor;
 #[cfg(test)]
 mod tests;
 
-pub use entries::Member;
-pub use entries::NodeId;
+pub use entries::{Member, NodeId};
+pub use error::RaftError;
 pub use history::History;
-pub use history::StoredLog;
-pub use peers::Peers;
-pub use peers::{PeerAnswer, PeerError, PeerRequest};
-pub use quorum::{MemberState, RaftError, RaftOptions, RaftQuorum};
+pub use peers::{PeerError, PeerRequest, Peers, RaftResponse};
+pub use quorum::{MemberState, RaftOptions, RaftQuorum};
 #[cfg(test)]
 pub(crate) use runtime::SeedGuard;
 pub use state_machine::Start;
+pub use stored_log::StoredLog;
 pub use survivor::Survivor;

@@ -13,7 +13,7 @@ use super::entries::{Change, Member, NodeId, Outcome, Types};
 use crate::BoxFuture;
 use levada_env::time::Duration;
 
-/// What one node asks of another.
+/// A Raft request from one node to another.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum PeerRequest {
     /// Entries of the leader, or its heartbeat.
@@ -26,20 +26,20 @@ pub enum PeerRequest {
     Submit(Change),
 }
 
-/// The answer to a [`PeerRequest`] of the same name.
+/// The response to the [`PeerRequest`] of the same name.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum PeerAnswer {
-    /// To `Append`.
+pub enum RaftResponse {
+    /// Response to `Append`.
     Append(Result<AppendEntriesResponse<NodeId>, RaftError<NodeId>>),
-    /// To `Vote`.
+    /// Response to `Vote`.
     Vote(Result<VoteResponse<NodeId>, RaftError<NodeId>>),
-    /// To `Snapshot`.
+    /// Response to `Snapshot`.
     Snapshot(Result<InstallSnapshotResponse<NodeId>, RaftError<NodeId, InstallSnapshotError>>),
-    /// To `Submit`; `None` when the node does not lead.
+    /// Response to `Submit`. `None` if the node is not the leader.
     Submit(Option<Outcome>),
 }
 
-/// No answer came; whether the request arrived is unknown.
+/// No response arrived. The request may or may not have been received.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("node {address} does not respond: {cause}")]
 pub struct PeerError {
@@ -49,21 +49,21 @@ pub struct PeerError {
     pub cause: String,
 }
 
-/// The way to other nodes.
+/// The network between the members.
 pub trait Peers: Send + Sync + 'static {
-    /// Asks a member. Messages may be lost, late and doubled; each call has a deadline of its own.
+    /// Sends a request to a member. Messages may be lost, delayed or duplicated. Each call has its own timeout.
     fn call(
         &self,
         to: &Member,
         request: PeerRequest,
         limit: Duration,
-    ) -> BoxFuture<'static, Result<PeerAnswer, PeerError>>;
+    ) -> BoxFuture<'static, Result<RaftResponse, PeerError>>;
 }
 
-/// Makes a [`Connection`] to each member for the consensus.
+/// Creates a [`Connection`] to each member for Raft.
 pub(super) struct Connections(pub Arc<dyn Peers>);
 
-/// One member, as the consensus sees it.
+/// Raft's connection to one member.
 pub(super) struct Connection {
     peers: Arc<dyn Peers>,
     id: NodeId,
@@ -83,12 +83,12 @@ impl Connection {
         &self,
         request: PeerRequest,
         option: &RPCOption,
-        pick: impl FnOnce(PeerAnswer) -> Option<Result<T, E>>,
+        pick: impl FnOnce(RaftResponse) -> Option<Result<T, E>>,
     ) -> Result<T, RPCError<NodeId, Member, E>> {
-        let answer = self.peers.call(&self.member, request, option.hard_ttl()).await;
-        let answer = answer.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))?;
-        match pick(answer) {
-            Some(Ok(answer)) => Ok(answer),
+        let response = self.peers.call(&self.member, request, option.hard_ttl()).await;
+        let response = response.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))?;
+        match pick(response) {
+            Some(Ok(response)) => Ok(response),
             Some(Err(error)) => Err(RPCError::RemoteError(RemoteError::new(self.id, error))),
             None => {
                 let error =
@@ -105,7 +105,7 @@ impl RaftNetwork<Types> for Connection {
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<NodeId>, RPCError<NodeId, Member, RaftError<NodeId>>> {
-        let pick = |answer| if let PeerAnswer::Append(answer) = answer { Some(answer) } else { None };
+        let pick = |response| if let RaftResponse::Append(response) = response { Some(response) } else { None };
         self.ask(PeerRequest::Append(request), &option, pick).await
     }
 
@@ -115,7 +115,7 @@ impl RaftNetwork<Types> for Connection {
         option: RPCOption,
     ) -> Result<InstallSnapshotResponse<NodeId>, RPCError<NodeId, Member, RaftError<NodeId, InstallSnapshotError>>>
     {
-        let pick = |answer| if let PeerAnswer::Snapshot(answer) = answer { Some(answer) } else { None };
+        let pick = |response| if let RaftResponse::Snapshot(response) = response { Some(response) } else { None };
         self.ask(PeerRequest::Snapshot(request), &option, pick).await
     }
 
@@ -124,7 +124,7 @@ impl RaftNetwork<Types> for Connection {
         request: VoteRequest<NodeId>,
         option: RPCOption,
     ) -> Result<VoteResponse<NodeId>, RPCError<NodeId, Member, RaftError<NodeId>>> {
-        let pick = |answer| if let PeerAnswer::Vote(answer) = answer { Some(answer) } else { None };
+        let pick = |response| if let RaftResponse::Vote(response) = response { Some(response) } else { None };
         self.ask(PeerRequest::Vote(request), &option, pick).await
     }
 

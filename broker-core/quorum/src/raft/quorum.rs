@@ -13,74 +13,58 @@ use openraft::{ChangeMembers, Config, Raft, ServerState, SnapshotPolicy};
 use tokio::sync::watch;
 
 use super::entries::{Change, Member, NodeId, Outcome, Types};
+use super::error::{RaftError, to_raft_error};
 use super::history::History;
 use super::log_store::LogStore;
-use super::peers::{Connections, PeerAnswer, PeerRequest, Peers};
+use super::peers::{Connections, PeerRequest, Peers, RaftResponse};
 use super::snapshot::StoredImage;
 use super::state_machine::{Applied, Start, StateMachine};
 use crate::image::MetadataImage;
 use crate::record::MetadataRecord;
 use crate::{BoxFuture, ImageListener, MetadataQuorum, QuorumError};
 
-/// The leader is looked for so long before a change is given up.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a change waits for a leader before it fails.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time between two looks for a leader.
+/// Time between two checks for a leader.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Voters that know their leader to be dead call the election one after the other, so far apart.
+/// Voters that know that their leader is dead start elections in turn, at this interval.
 const TURN: Duration = Duration::from_millis(30);
 
 /// Bytes of a snapshot that are sent at a time.
 const SNAPSHOT_CHUNK: u64 = 256 << 10;
 
-/// What a member starts with.
+/// The settings of a member.
 #[derive(Debug, Clone)]
 pub struct RaftOptions {
-    /// Its id in the consensus.
+    /// Its Raft id.
     pub id: NodeId,
     /// Directory of its log, vote and snapshot.
     pub dir: PathBuf,
     /// Time between two heartbeats of the leader.
     pub heartbeat: Duration,
-    /// A voter refuses its vote for twice this time after it heard its leader. After a further random time between once and twice this, it
-    /// calls an election.
+    /// A voter rejects vote requests for twice this time after a message from its leader. After a further random time
+    /// of once to twice this, it starts an election.
     pub election: Duration,
     /// Entries after which a snapshot is written.
     pub snapshot_after: u64,
-    /// This start of the node, where it does not go on with what it led: see [`Start`].
+    /// Set if this start must not resume the leaderships of an earlier one: see [`Start`].
     pub start: Option<Start>,
 }
 
 impl RaftOptions {
-    /// The usual times: a new leader well within a second.
+    /// The default timings, which elect a new leader well within a second.
     pub fn new(id: NodeId, dir: PathBuf) -> Self {
         let (heartbeat, election) = (Duration::from_millis(75), Duration::from_millis(150));
         Self { id, dir, heartbeat, election, snapshot_after: 5000, start: None }
     }
 }
 
-/// Why the quorum can't do what it is asked for. The text is for the operator.
-#[derive(Debug, thiserror::Error)]
-pub enum RaftError {
-    /// Its files can't be read or written.
-    #[error("metadata log: {0}")]
-    Disk(#[from] std::io::Error),
-    /// The consensus refuses.
-    #[error("metadata quorum: {0}")]
-    Refused(String),
-    /// The cluster has committed other metadata than this node's snapshot holds.
-    #[error(
-        "this node's metadata contradicts the running cluster's: a voter may have been restored from a backup. Move this data directory \
-         aside, and start with --join"
-    )]
-    Forked,
-}
-
 /// One member as the leader sees it, or as far as another member knows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberState {
-    /// Its id in the consensus.
+    /// Its Raft id.
     pub id: NodeId,
     /// The node.
     pub member: Member,
@@ -90,17 +74,13 @@ pub struct MemberState {
     pub last_entry: Option<u64>,
 }
 
-/// Who may make a change.
+/// Which node may commit a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Maker {
+enum Committer {
     /// The leader, wherever it is.
     Leader,
     /// This node, if it is the leader.
     Me,
-}
-
-pub(super) fn to_raft_error(error: impl std::fmt::Display) -> RaftError {
-    RaftError::Refused(error.to_string())
 }
 
 /// A member of the metadata quorum.
@@ -111,13 +91,13 @@ pub struct RaftQuorum {
     is_forked: AtomicBool,
     applied: Arc<Applied>,
     peers: Arc<dyn Peers>,
-    /// How long a voter refuses its vote after it heard its leader.
-    loyalty: Duration,
+    /// How long a voter rejects vote requests after a message from its leader.
+    vote_lease: Duration,
 }
 
 impl RaftQuorum {
-    /// Opens the directory and takes part. `first` is the metadata that a node without a snapshot has already: what it knew as a single
-    /// node.
+    /// Opens the directory and starts Raft. `first` is the initial metadata of a node without a snapshot, which it had
+    /// as a standalone node.
     pub async fn open(
         env: &Env,
         options: RaftOptions,
@@ -135,8 +115,8 @@ impl RaftQuorum {
             election_timeout_max: 2 * options.election.as_millis() as u64,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_after),
             max_in_snapshot_log_to_keep: options.snapshot_after / 5,
-            // For each chunk. The answer to the last one waits until the whole snapshot is read and on disk.
-            install_snapshot_timeout: PATIENCE.as_millis() as u64,
+            // Applies to each chunk. The response to the last one waits until the whole snapshot is parsed and on disk.
+            install_snapshot_timeout: LEADER_TIMEOUT.as_millis() as u64,
             snapshot_max_chunk_size: SNAPSHOT_CHUNK,
             ..Config::default()
         };
@@ -144,33 +124,33 @@ impl RaftQuorum {
         let raft = Raft::new(options.id, config, Connections(peers.clone()), log.clone(), machine)
             .await
             .map_err(to_raft_error)?;
-        Ok(Arc::new(Self { raft, log, is_forked: false.into(), applied, peers, loyalty: 2 * options.election }))
+        Ok(Arc::new(Self { raft, log, is_forked: false.into(), applied, peers, vote_lease: 2 * options.election }))
     }
 
     /// Makes this node the first and only member, and its metadata that of the cluster.
     pub async fn found(&self, id: NodeId, member: Member) -> Result<(), RaftError> {
         self.raft.initialize(BTreeMap::from([(id, member)])).await.map_err(to_raft_error)?;
         let import = Change::Import(StoredImage::of(&self.applied.committed.load()));
-        self.decide(import, Maker::Leader).await.map(drop).map_err(to_raft_error)
+        self.decide(import, Committer::Leader).await.map(drop).map_err(to_raft_error)
     }
 
-    /// Adds a member that copies and has no vote. Resolves once it has caught up.
+    /// Adds an observer, and waits until it has caught up.
     #[cfg(test)]
     pub(crate) async fn add_observer(&self, id: NodeId, member: Member) -> Result<(), RaftError> {
         self.raft.add_learner(id, member, true).await.map(drop).map_err(to_raft_error)
     }
 
-    /// Adds a member that copies and has no vote, and does not wait for it: it may not run yet.
+    /// Adds an observer without waiting for it, since it may not be running yet.
     pub async fn invite(&self, id: NodeId, member: Member) -> Result<(), RaftError> {
         self.raft.add_learner(id, member, false).await.map(drop).map_err(to_raft_error)
     }
 
-    /// Takes members without a vote out.
+    /// Removes observers.
     pub async fn remove_observers(&self, ids: BTreeSet<NodeId>) -> Result<(), RaftError> {
         self.raft.change_membership(ChangeMembers::RemoveNodes(ids), true).await.map(drop).map_err(to_raft_error)
     }
 
-    /// Makes these members the ones that vote; others stay as observers.
+    /// Makes these members the voters. The others stay as observers.
     pub async fn set_voters(&self, voters: BTreeSet<NodeId>) -> Result<(), RaftError> {
         self.raft
             .change_membership(ChangeMembers::ReplaceAllVoters(voters), true)
@@ -187,7 +167,7 @@ impl RaftQuorum {
         Some((id, member))
     }
 
-    /// Whether this node leads the consensus, as far as it knows: see [`Self::confirm_leadership`].
+    /// Whether this node is the Raft leader, as far as it knows: see [`Self::confirm_leadership`].
     pub fn is_leader(&self) -> bool {
         self.raft.metrics().borrow().state == ServerState::Leader
     }
@@ -200,15 +180,16 @@ impl RaftQuorum {
         }
     }
 
-    /// The node `broker_id` seems to be dead. If it leads the consensus, this calls an election as soon as the other voters take part in one.
-    /// A leader that is heard meanwhile stays. Raft is safe whenever an election is called, and no lease depends on that time.
+    /// Reports that the node `broker_id` seems to be dead. If it is the Raft leader, starts an election as soon as the
+    /// other voters will take part in one. A leader that responds in the meantime stays. Raft is safe whenever an
+    /// election starts, and no lease depends on that time.
     pub async fn replace_leader(&self, broker_id: i32) {
         let Some((leader, _)) = self.leader().filter(|(_, member)| member.broker_id == broker_id) else { return };
         let Some(heard) = self.vote_renewed().await else { return };
         // The lowest id first: within a term a higher id outranks it, so a later candidate wins where the earlier one lacks entries.
         let me = self.id();
         let turn = self.members().iter().filter(|other| other.votes && other.id != leader && other.id <= me).count();
-        sleep_until(heard + self.loyalty + TURN * turn as u32).await;
+        sleep_until(heard + self.vote_lease + TURN * turn as u32).await;
         if self.vote_renewed().await == Some(heard)
             && let Err(error) = self.raft.trigger().elect().await
         {
@@ -216,17 +197,18 @@ impl RaftQuorum {
         }
     }
 
-    /// When this member last heard its leader, or voted.
+    /// When this member last voted or received a message from its leader.
     async fn vote_renewed(&self) -> Option<Instant> {
         self.raft.with_raft_state(|state| state.vote_last_modified()).await.ok().flatten()
     }
 
-    /// Asks the other voters whether this node still leads. True means that nobody else led when this was called.
+    /// Confirms with the other voters that this node is still the leader. True means that there was no other leader at
+    /// the time of the call.
     pub async fn confirm_leadership(&self) -> bool {
         self.raft.get_read_log_id().await.is_ok()
     }
 
-    /// This node's id in the consensus.
+    /// This node's Raft id.
     pub fn id(&self) -> NodeId {
         self.raft.metrics().borrow().id
     }
@@ -236,7 +218,7 @@ impl RaftQuorum {
         self.raft.metrics().borrow().current_term
     }
 
-    /// Why this node takes no part in the consensus any more, if it has failed: only a new start mends that.
+    /// Why Raft has stopped on this node, if it has failed. Only a restart fixes that.
     pub fn failure(&self) -> Option<String> {
         if self.is_forked.load(Ordering::Acquire) {
             return Some(
@@ -246,7 +228,7 @@ impl RaftQuorum {
         }
         let metrics = self.raft.metrics();
         let fatal = metrics.borrow().running_state.as_ref().err().map(ToString::to_string);
-        // After a panic there is nobody left to say so.
+        // After a panic, Raft cannot report the error itself.
         fatal.or_else(|| metrics.has_changed().is_err().then(|| "it ended unexpectedly".to_owned()))
     }
 
@@ -307,28 +289,29 @@ impl RaftQuorum {
         (is_committed && is_uniform).then_some(members)
     }
 
-    /// The metadata as the log has it; [`MetadataQuorum::image`] is what this start of the node may act on.
+    /// The committed metadata. [`MetadataQuorum::image`] is the part that this start of the node may act on.
     pub fn committed_image(&self) -> Arc<MetadataImage> {
         self.applied.committed.load_full()
     }
 
-    /// Offsets of the images as they come.
+    /// Subscribes to the offset of the latest image.
     pub fn progress(&self) -> watch::Receiver<i64> {
         self.applied.offset.subscribe()
     }
 
-    /// Answers another member.
-    pub async fn answer(&self, request: PeerRequest) -> PeerAnswer {
+    /// Responds to another member.
+    pub async fn respond(&self, request: PeerRequest) -> RaftResponse {
         match request {
-            PeerRequest::Append(request) if self.forks(&request).await => PeerAnswer::Submit(None),
-            PeerRequest::Append(request) => PeerAnswer::Append(self.raft.append_entries(request).await),
-            PeerRequest::Vote(request) => PeerAnswer::Vote(self.raft.vote(request).await),
-            PeerRequest::Snapshot(request) => PeerAnswer::Snapshot(self.raft.install_snapshot(request).await),
-            PeerRequest::Submit(change) => PeerAnswer::Submit(self.write(change).await.ok()),
+            PeerRequest::Append(request) if self.forks(&request).await => RaftResponse::Submit(None),
+            PeerRequest::Append(request) => RaftResponse::Append(self.raft.append_entries(request).await),
+            PeerRequest::Vote(request) => RaftResponse::Vote(self.raft.vote(request).await),
+            PeerRequest::Snapshot(request) => RaftResponse::Snapshot(self.raft.install_snapshot(request).await),
+            PeerRequest::Submit(change) => RaftResponse::Submit(self.write(change).await.ok()),
         }
     }
 
-    /// Whether this member must not take the entries, now or later in this start. A deposed leader's may differ; the consensus rejects them.
+    /// Whether this member must reject these entries, and all later ones until it restarts. A deposed leader's entries
+    /// may differ, and Raft rejects them itself.
     async fn forks(&self, request: &AppendEntriesRequest<Types>) -> bool {
         let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
         if self.log.contradicts(ids)
@@ -339,7 +322,7 @@ impl RaftQuorum {
         self.is_forked.load(Ordering::Acquire)
     }
 
-    /// Leaves the consensus. Waits until its files are closed.
+    /// Stops Raft, and waits until its files are closed.
     pub async fn shutdown(&self) {
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(%error, "the metadata quorum did not shut down gracefully");
@@ -350,22 +333,22 @@ impl RaftQuorum {
         self.raft.client_write(change).await.map(|written| written.data)
     }
 
-    /// Has this node make a change as the leader, or nobody: a former leader's successor must not act on what the former one saw.
+    /// Commits a change only if this node is the leader. A new leader must not act on its predecessor's observations.
     pub fn submit_as_leader(
         self: &Arc<Self>,
         based_on: i64,
         records: &[MetadataRecord],
     ) -> BoxFuture<'static, Result<Arc<MetadataImage>, QuorumError>> {
-        let change = tokio::spawn(self.clone().submit_change(based_on, Change::new(based_on, records), Maker::Me));
+        let change = tokio::spawn(self.clone().submit_change(based_on, Change::new(based_on, records), Committer::Me));
         Box::pin(async move { change.await.unwrap_or(Err(QuorumError::Closed)) })
     }
 
-    /// Has the leader decide.
-    async fn decide(&self, change: Change, maker: Maker) -> Result<Outcome, QuorumError> {
+    /// Submits a change to the leader.
+    async fn decide(&self, change: Change, committer: Committer) -> Result<Outcome, QuorumError> {
         loop {
             let target = match self.write(change.clone()).await {
                 Ok(outcome) => return Ok(outcome),
-                Err(Consensus::APIError(ClientWriteError::ForwardToLeader(_))) if maker == Maker::Me => {
+                Err(Consensus::APIError(ClientWriteError::ForwardToLeader(_))) if committer == Committer::Me => {
                     return Err(QuorumError::Log("this node no longer leads the metadata quorum".to_owned()));
                 }
                 Err(Consensus::Fatal(error)) => return Err(QuorumError::Log(error.to_string())),
@@ -373,10 +356,10 @@ impl RaftQuorum {
                 Err(Consensus::APIError(error)) => return Err(QuorumError::Log(error.to_string())),
             };
             if let Some(leader) = target {
-                let answer = self.peers.call(&leader, PeerRequest::Submit(change.clone()), PATIENCE / 2).await;
-                // A lost answer is asked for again: if the change was made, the next try says that the metadata has moved on, and the
-                // caller decides anew on an image that has it.
-                if let Ok(PeerAnswer::Submit(Some(outcome))) = answer {
+                let response = self.peers.call(&leader, PeerRequest::Submit(change.clone()), LEADER_TIMEOUT / 2).await;
+                // Retry after a lost response. If the change was committed, the retry reports a conflict, and the
+                // caller decides again on an image that has it.
+                if let Ok(RaftResponse::Submit(Some(outcome))) = response {
                     return Ok(outcome);
                 }
             }
@@ -388,15 +371,16 @@ impl RaftQuorum {
         self: Arc<Self>,
         based_on: i64,
         change: Change,
-        maker: Maker,
+        committer: Committer,
     ) -> Result<Arc<MetadataImage>, QuorumError> {
         let none =
             || QuorumError::Log("the metadata quorum has no leader: is the majority of its nodes running?".to_owned());
-        let outcome = timeout(PATIENCE, self.decide(change, maker)).await.map_err(|_| none())??;
-        // This node may learn of the newest metadata a little later than the leader. Who has to decide again needs it too.
+        let outcome = timeout(LEADER_TIMEOUT, self.decide(change, committer)).await.map_err(|_| none())??;
+        // This node may receive the latest metadata slightly later than the leader. A caller that has to decide again
+        // needs it too.
         let wanted = if let Outcome::Applied(offset) = outcome { offset } else { based_on + 1 };
         let mut seen = self.applied.offset.subscribe();
-        let seen = timeout(PATIENCE, seen.wait_for(|seen| *seen >= wanted)).await;
+        let seen = timeout(LEADER_TIMEOUT, seen.wait_for(|seen| *seen >= wanted)).await;
         seen.map_err(|_| none())?.map_err(|_| QuorumError::Closed)?;
         match outcome {
             Outcome::Applied(_) => Ok(self.applied.image.load_full()),
@@ -416,8 +400,9 @@ impl MetadataQuorum for Arc<RaftQuorum> {
         based_on: i64,
         records: Vec<MetadataRecord>,
     ) -> BoxFuture<'static, Result<Arc<MetadataImage>, QuorumError>> {
-        // On a task of its own: a submitted change completes whatever happens to its caller.
-        let change = tokio::spawn(self.clone().submit_change(based_on, Change::new(based_on, &records), Maker::Leader));
+        // Spawned, so that a submitted change completes even if its caller is cancelled.
+        let change =
+            tokio::spawn(self.clone().submit_change(based_on, Change::new(based_on, &records), Committer::Leader));
         Box::pin(async move { change.await.unwrap_or(Err(QuorumError::Closed)) })
     }
 

@@ -15,7 +15,7 @@ thread_local! {
     static SEEDED: RefCell<Option<Arc<dyn Rng>>> = const { RefCell::new(None) };
 }
 
-/// While it lives, this thread's elections take their random numbers from a seeded source.
+/// Until it is dropped, elections on this thread use a seeded random source.
 #[cfg(test)]
 pub(crate) struct SeedGuard(());
 
@@ -37,9 +37,9 @@ impl Drop for SeedGuard {
 
 /// Random numbers of this thread.
 #[derive(Debug)]
-pub struct Dice;
+pub struct ThreadRng;
 
-impl rand_core::RngCore for Dice {
+impl rand_core::RngCore for ThreadRng {
     fn next_u32(&mut self) -> u32 {
         (self.next_u64() >> 32) as u32
     }
@@ -63,7 +63,7 @@ impl rand_core::RngCore for Dice {
     }
 }
 
-/// See the module.
+/// Tokio's runtime, with a random source that can be seeded.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Runtime;
 
@@ -74,7 +74,7 @@ impl AsyncRuntime for Runtime {
     type Instant = TokioInstant;
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
-    type ThreadLocalRng = Dice;
+    type ThreadLocalRng = ThreadRng;
     type OneshotSender<T: OptionalSend> = <TokioRuntime as AsyncRuntime>::OneshotSender<T>;
     type OneshotReceiver<T: OptionalSend> = <TokioRuntime as AsyncRuntime>::OneshotReceiver<T>;
     type OneshotReceiverError = <TokioRuntime as AsyncRuntime>::OneshotReceiverError;
@@ -108,7 +108,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
-        Dice
+        ThreadRng
     }
 
     fn oneshot<T>() -> (Self::OneshotSender<T>, Self::OneshotReceiver<T>)

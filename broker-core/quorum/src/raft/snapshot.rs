@@ -1,17 +1,16 @@
-//! The metadata at one point as a file: the records that make it, with the offsets that matter.
+//! A snapshot of the metadata: the records that recreate it, with their offsets.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use openraft::SnapshotMeta;
 use serde::{Deserialize, Serialize};
 
-use super::entries::{Member, NodeId};
+use crate::codec::RecordError;
 use crate::image::MetadataImage;
-use crate::record::{MetadataRecord, RecordError};
+use crate::record::MetadataRecord;
 
-/// The form of these files; a newer one is refused.
+/// The format version. A newer one is rejected.
 const VERSION: u32 = 1;
 
-/// An image as the records that make it.
+/// An image, stored as the records that recreate it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredImage {
     version: u32,
@@ -21,14 +20,7 @@ pub struct StoredImage {
     records: Vec<(i64, String)>,
 }
 
-/// A snapshot as it is stored and sent.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Snapshot {
-    pub meta: SnapshotMeta<NodeId, Member>,
-    pub image: StoredImage,
-}
-
-/// Why a snapshot can't be used. The text is for the operator.
+/// Why a snapshot cannot be used. The message is for the operator.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SnapshotError {
     #[error("the metadata snapshot has version {0}, this release knows {VERSION}: run a newer release")]

@@ -1,6 +1,7 @@
 //! Applies committed changes to this node's image, and keeps snapshots of it.
 //!
-//! The image lives in memory. After a restart it is the last snapshot, on which the consensus lays the entries behind it again.
+//! The image is kept in memory. After a restart it is loaded from the last snapshot, and Raft applies the later entries
+//! again.
 
 use std::io::{self, Cursor};
 use std::path::{Path, PathBuf};
@@ -17,19 +18,20 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::entries::{Change, Member, NodeId, Outcome, Types, on_disk};
+use super::entries::{Change, Member, NodeId, Outcome, Snapshot, Types, on_disk};
 use super::frames::{self, Found};
-use super::snapshot::{Snapshot, StoredImage};
+use super::snapshot::StoredImage;
 use crate::ImageListener;
 use crate::image::MetadataImage;
 use crate::record::MetadataRecord;
 
-/// A start of this node: until the metadata has it, the node does not lead what an earlier start of it led.
+/// One start of this node. Until it is registered in the metadata, the node does not resume the leaderships of an
+/// earlier start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Start {
     /// The node's broker id.
     pub broker_id: i32,
-    /// Of this start.
+    /// Identifies this start.
     pub incarnation: Uuid,
 }
 
@@ -45,11 +47,11 @@ impl Start {
     }
 }
 
-/// The image and who is told of it, shared with [`super::RaftQuorum`].
+/// The image and its listeners, shared with [`super::RaftQuorum`].
 pub(super) struct Applied {
-    /// As the log has it.
+    /// The image as committed.
     pub committed: ArcSwap<MetadataImage>,
-    /// As this node may act on it.
+    /// The image as this node may act on it.
     pub image: ArcSwap<MetadataImage>,
     start: Option<Start>,
     pub listeners: Mutex<Vec<Arc<dyn ImageListener>>>,
@@ -82,7 +84,7 @@ impl Applied {
     }
 }
 
-/// See the module.
+/// The Raft state machine.
 pub(super) struct StateMachine {
     env: Env,
     path: Arc<PathBuf>,
@@ -116,8 +118,8 @@ fn parse(bytes: &[u8]) -> io::Result<Snapshot> {
 }
 
 impl StateMachine {
-    /// The state of the directory's last snapshot, or `first` where there is none: the first member goes on with what it knew when it was
-    /// alone.
+    /// Loads the directory's last snapshot, or starts from `first` if there is none. The first member thereby keeps the
+    /// metadata that it had as a standalone node.
     pub(super) async fn open(env: &Env, dir: &Path, first: MetadataImage, start: Option<Start>) -> io::Result<Self> {
         let path = dir.join("snapshot");
         let of = path.clone();

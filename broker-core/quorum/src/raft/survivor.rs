@@ -1,7 +1,7 @@
-//! Makes a stopped member the only voter of its consensus, for disaster recovery.
+//! Makes a stopped member the only voter of its quorum, for disaster recovery.
 //!
-//! The result is an ordinary snapshot that lies past the end of the member's log, as if a leader had sent it. Writing it is the one
-//! atomic step: the consensus drops a log that ends before its snapshot.
+//! The result is an ordinary snapshot past the end of the member's log, as if a leader had sent it. Writing it is the
+//! single atomic step, because Raft discards a log that ends before its snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Cursor;
@@ -12,11 +12,11 @@ use levada_env::Env;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::{CommittedLeaderId, LogId, Membership, RaftLogReader, SnapshotMeta, StoredMembership, Vote};
 
-use super::entries::Member;
+use super::entries::{Member, Snapshot};
+use super::error::{RaftError, to_raft_error};
 use super::frames;
 use super::log_store::LogStore;
-use super::quorum::{RaftError, to_raft_error};
-use super::snapshot::{Snapshot, StoredImage};
+use super::snapshot::StoredImage;
 use super::state_machine::StateMachine;
 use crate::image::MetadataImage;
 
@@ -27,7 +27,8 @@ pub struct Survivor {
 }
 
 impl Survivor {
-    /// Reads the directory of the consensus. Entries that are not known to be committed count: the lost voters may have committed them.
+    /// Reads the Raft directory. Entries that are not known to be committed are included, because the lost voters may
+    /// have committed them.
     pub async fn open(env: &Env, dir: &Path) -> Result<Self, RaftError> {
         let mut log = LogStore::open(env, dir).await?;
         let mut machine = StateMachine::open(env, dir, MetadataImage::default(), None).await?;

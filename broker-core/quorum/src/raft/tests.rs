@@ -1,4 +1,4 @@
-//! The stores by `openraft`'s own suite, and three members on simulated disks that fall out, come back and agree.
+//! Runs `openraft`'s storage suite, and three members on simulated disks that fail, return and converge.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,7 +19,8 @@ use super::log_store::LogStore;
 use super::snapshot::StoredImage;
 use super::state_machine::StateMachine;
 use super::*;
-use crate::image::{BrokerState, ConfigResource, MetadataImage};
+use crate::entities::{BrokerState, ConfigResource};
+use crate::image::MetadataImage;
 use crate::record::MetadataRecord;
 use crate::{MetadataQuorum, QuorumError, change};
 
@@ -35,7 +36,7 @@ impl StoreBuilder<Types, LogStore, StateMachine, tempfile::TempDir> for Builder 
 }
 
 #[test]
-fn log_and_state_machine_do_what_the_consensus_asks_of_them() {
+fn log_and_state_machine_pass_the_openraft_suite() {
     Suite::test_all(Builder).unwrap();
 }
 
@@ -92,7 +93,7 @@ impl Peers for From {
         to: &Member,
         request: PeerRequest,
         limit: Duration,
-    ) -> crate::BoxFuture<'static, Result<PeerAnswer, PeerError>> {
+    ) -> crate::BoxFuture<'static, Result<RaftResponse, PeerError>> {
         let (net, from, to) = (self.0.clone(), self.1.clone(), to.address.clone());
         Box::pin(async move {
             let error = |cause: &str| PeerError { address: to.clone(), cause: cause.to_owned() };
@@ -105,13 +106,13 @@ impl Peers for From {
                 timeout(limit, sleep(Duration::from_millis(500))).await.map_err(|_| error("late"))?;
                 net.snapshots.fetch_add(1, Ordering::Relaxed);
             }
-            // Through its byte form, as over a socket.
+            // Serialized and parsed, as over a socket.
             let request = serde_json::from_slice(&serde_json::to_vec(&request).unwrap()).unwrap();
-            let answer = timeout(limit, target.answer(request)).await.map_err(|_| error("late"))?;
-            let answer = serde_json::from_slice(&serde_json::to_vec(&answer).unwrap()).unwrap();
-            // What a member says after its machine has lost power reaches nobody.
+            let response = timeout(limit, target.respond(request)).await.map_err(|_| error("late"))?;
+            let response = serde_json::from_slice(&serde_json::to_vec(&response).unwrap()).unwrap();
+            // A response from a member whose machine has lost power is never delivered.
             let lives = net.members.lock().get(&to).is_some_and(|now| Arc::ptr_eq(now, &target));
-            if cut(&net) || !lives { Err(error("cut off")) } else { Ok(answer) }
+            if cut(&net) || !lives { Err(error("cut off")) } else { Ok(response) }
         })
     }
 }
@@ -137,7 +138,7 @@ async fn add(quorum: &Arc<RaftQuorum>, name: &str) -> Result<i64, QuorumError> {
     Ok(image.offset)
 }
 
-/// A life of three members: what was answered is there at the end, on all of them.
+/// One run with three members. At the end all of them have every acknowledged change.
 async fn live(seed: u64) -> Vec<String> {
     let rng = Arc::new(SeededRng::new(seed));
     let _seeded = SeedGuard::new(rng.clone());
@@ -153,7 +154,7 @@ async fn live(seed: u64) -> Vec<String> {
     }
     first.set_voters([1, 2, 3].into()).await.unwrap();
 
-    let mut answered = vec!["before".to_owned()];
+    let mut responded = vec!["before".to_owned()];
     for round in 0..12 {
         let victim = 1 + rng.below(3);
         if rng.below(2) == 0 {
@@ -172,7 +173,7 @@ async fn live(seed: u64) -> Vec<String> {
         for number in 0..3 {
             let name = format!("t-{round}-{number}");
             if add(&quorum, &name).await.is_ok() {
-                answered.push(name);
+                responded.push(name);
             }
         }
         net.cut.lock().clear();
@@ -183,22 +184,22 @@ async fn live(seed: u64) -> Vec<String> {
     for quorum in members {
         let image = quorum.image();
         assert_eq!((&*image.cluster_id, image.offset), ("was alone", offset), "seed {seed}");
-        for name in &answered {
+        for name in &responded {
             assert!(image.topic(name).is_some(), "seed {seed}: {name} was answered and is gone");
         }
         quorum.shutdown().await;
     }
-    answered
+    responded
 }
 
 #[test]
-fn answered_changes_survive_crashes_and_cuts_and_reach_everybody() {
-    let mut answered = 0;
+fn acknowledged_changes_survive_crashes_and_partitions_on_all_members() {
+    let mut responded = 0;
     for seed in 0..8 {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
-        answered += runtime.block_on(live(seed)).len();
+        responded += runtime.block_on(live(seed)).len();
     }
-    assert!(answered > 150, "only {answered} of 296 changes were answered");
+    assert!(responded > 150, "only {responded} of 296 changes were answered");
 }
 
 #[tokio::test(start_paused = true)]
@@ -221,7 +222,7 @@ async fn a_late_member_gets_a_snapshot_and_restarts_from_it() {
     assert_eq!(start(&net, &machine, 2, MetadataImage::default()).await.image(), first.image());
 }
 
-/// Three voters that have just heard their leader, the first.
+/// Three voters that have just received a heartbeat from their leader, which is the first.
 async fn three_voters(net: &Arc<Net>) -> [Arc<RaftQuorum>; 3] {
     let first = start(net, &SimEnv::new(1), 1, MetadataImage::default()).await;
     first.found(1, member(1)).await.unwrap();
@@ -263,7 +264,7 @@ async fn a_leader_that_is_known_to_be_dead_is_replaced_before_the_election_timeo
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_is_still_heard_is_not_replaced() {
+async fn a_responsive_leader_is_not_replaced() {
     let _seeded = SeedGuard::new(Arc::new(SeededRng::new(1)));
     let [first, second, third] = three_voters(&Arc::new(Net::default())).await;
     let term = first.term();

@@ -1,14 +1,13 @@
-//! Fetch (key 1), versions 4 to 18. Reads what is there; if that is less than `min_bytes`, waits until the partitions
-//! have grown by what is missing or `max_wait_ms` has passed. At least one batch is answered however small the limits.
+//! Fetch (key 1), versions 4 to 18. Reads the available records. If they are less than `min_bytes`, waits until the
+//! partitions have grown enough or `max_wait_ms` has passed. At least one batch is returned, however small the limits
+//! are.
 //!
-//! Records of files stay in their files: the answer carries a handle ([`FileRecords`]) that the server sends with
-//! sendfile and in-process callers have read into memory. Records in memory are accounted for until they are written
-//! ([`super::ResponseMemory`]); where that share is used up, files are read instead.
+//! Records in files are not copied: the response has a handle ([`FileRecords`]), which the server sends with sendfile
+//! and in-process callers read into memory. Records in memory are accounted for until they are written
+//! ([`super::ResponseMemory`]). When that budget is exhausted, files are read instead.
 
 mod response;
 mod scan;
-mod session;
-mod session_cache;
 
 use std::sync::Arc;
 
@@ -16,26 +15,23 @@ use levada_wire::ErrorCode;
 use levada_wire::messages::fetch::{FetchRequest, FetchResponse, NodeEndpoint};
 
 use self::response::by_topic;
-use self::scan::Looked;
-use self::session_cache::FetchContext;
+use self::scan::ScanResult;
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
+use super::fetch_sessions::FetchContext;
 use super::metrics::RequestTimer;
 use super::services::Services;
 use super::throttle;
-use super::{Answer, Begun, new_leader};
+use super::{Begun, RequestOutcome, new_leader};
 use levada_broker_log::{FileRange, PartitionLog};
 use levada_broker_replica::{FetchSignal, FollowerId, Reader, Watch};
 use levada_broker_security::QuotaKind;
-
-pub(super) use self::session::SessionError;
-pub(crate) use self::session_cache::FetchSessionCache;
 
 /// Records that are still in a segment file.
 pub(crate) struct FileRecords {
     /// Where they are.
     pub range: FileRange,
-    /// Reads them into memory for those who need them there.
+    /// Reads them into memory for callers that need that.
     pub log: PartitionLog,
 }
 
@@ -47,9 +43,9 @@ struct Fetch {
     min_bytes: usize,
     waits: bool,
     read_committed: bool,
-    /// Set where a follower fetches.
+    /// Set if the caller is a follower.
     follower: Option<FollowerId>,
-    /// Where the consumer is, as far as it says so.
+    /// The consumer's rack, if it sends one.
     rack: String,
     timer: RequestTimer,
 }
@@ -62,7 +58,7 @@ pub(super) fn begin(
 ) -> Begun {
     let reject = |code: ErrorCode| {
         let response = FetchResponse { error_code: code.code(), ..FetchResponse::default() };
-        Begun::Ready(services.metrics.finish_request(timer, Answer::of(response)))
+        Begun::Ready(services.metrics.finish_request(timer, RequestOutcome::of(response)))
     };
     let follower = follower_of(request);
     if follower.is_some() && !ctx.is_node() {
@@ -73,7 +69,7 @@ pub(super) fn begin(
         Err(error) => return reject(error.error_code()),
     };
     let max_bytes = usize::try_from(request.max_bytes.min(services.config.fetch_max_bytes)).unwrap_or(0);
-    // Smaller answers keep the pauses of a consumer with a quota short.
+    // Smaller responses keep the pauses of a throttled consumer short.
     let max_bytes =
         throttle::quota(services, &ctx, QuotaKind::Fetch).map_or(max_bytes, |quota| max_bytes.min(quota.burst()));
     let fetch = Fetch {
@@ -81,7 +77,7 @@ pub(super) fn begin(
         ctx,
         session,
         max_bytes,
-        // As Kafka: what can't be had at once isn't waited for.
+        // As in Kafka, never wait for more than one response can hold.
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
         waits: request.max_wait_ms > 0,
         read_committed: request.isolation_level == 1,
@@ -89,7 +85,7 @@ pub(super) fn begin(
         rack: request.rack_id.clone(),
         timer,
     };
-    // Read when its turn to be answered has come: answers that wait behind others hold no memory.
+    // Read only when this response is next to be sent, so that queued responses hold no memory.
     Begun::Pending(Box::pin(fetch.run()))
 }
 
@@ -104,39 +100,39 @@ fn follower_of(request: &FetchRequest) -> Option<FollowerId> {
 }
 
 impl Fetch {
-    async fn run(self) -> Answer {
-        let mut looked = self.look(true).await;
-        while self.waits && !self.is_enough(&looked) {
-            let ended = self.wait(looked).await.is_err();
-            looked = self.look(false).await;
+    async fn run(self) -> RequestOutcome {
+        let mut scanned = self.scan(true).await;
+        while self.waits && !self.is_enough(&scanned) {
+            let ended = self.wait(scanned).await.is_err();
+            scanned = self.scan(false).await;
             if ended {
                 break;
             }
         }
-        self.finish(looked)
+        self.finish(scanned)
     }
 
-    /// Whether to answer now: enough bytes, an error, news that only an immediate answer tells, or nothing to wait for.
-    fn is_enough(&self, looked: &Looked) -> bool {
-        looked.counted >= self.min_bytes || looked.partitions.is_empty() || looked.is_urgent()
+    /// Whether to respond now: there are enough bytes, an error, an urgent update, or nothing to wait for.
+    fn is_enough(&self, scanned: &ScanResult) -> bool {
+        scanned.counted >= self.min_bytes || scanned.partitions.is_empty() || scanned.is_urgent()
     }
 
-    /// Wait until the partitions have grown by what is missing. What was read is not held meanwhile.
-    async fn wait(&self, looked: Looked) -> Result<(), super::context::WaitEnded> {
-        let signal = FetchSignal::after((self.min_bytes - looked.counted) as u64);
-        let _watches: Vec<Watch> = looked
+    /// Waits until the partitions have grown by the missing bytes. The records read so far are released meanwhile.
+    async fn wait(&self, scanned: ScanResult) -> Result<(), super::context::WaitEnded> {
+        let signal = FetchSignal::after((self.min_bytes - scanned.counted) as u64);
+        let _watches: Vec<Watch> = scanned
             .partitions
             .into_iter()
             .filter_map(|at| at.watched)
-            .map(|at| at.partition.watch(self.reader(), &signal, at.since, at.room))
+            .map(|at| at.partition.watch(self.reader(), &signal, at.since, at.capacity))
             .collect();
-        drop(looked.memory);
+        drop(scanned.memory);
         self.ctx.wait(signal.woken()).await
     }
 
     /// Counts the final scan, once for each topic.
-    fn count_traffic(&self, looked: &Looked) {
-        for partitions in looked.partitions.chunk_by(|a, b| a.key.0 == b.key.0) {
+    fn count_traffic(&self, scanned: &ScanResult) {
+        for partitions in scanned.partitions.chunk_by(|a, b| a.key.0 == b.key.0) {
             let Some(first) = partitions.first() else { continue };
             let bytes: usize = partitions.iter().filter_map(|at| at.data.records.as_ref()).map(|set| set.len()).sum();
             let failed = partitions.iter().filter(|at| at.data.error_code != 0).count();
@@ -152,16 +148,16 @@ impl Fetch {
         }
     }
 
-    fn finish(self, looked: Looked) -> Answer {
-        self.count_traffic(&looked);
-        let answers = looked.partitions.into_iter().map(|at| (at.key, at.data)).collect();
-        let (session_id, answers) = self.session.finish(&self.services.sessions, answers);
-        let bytes: usize = answers.iter().filter_map(|(_, data)| data.records.as_ref()).map(|set| set.len()).sum();
+    fn finish(self, scanned: ScanResult) -> RequestOutcome {
+        self.count_traffic(&scanned);
+        let replies = scanned.partitions.into_iter().map(|at| (at.key, at.data)).collect();
+        let (session_id, replies) = self.session.finish(&self.services.sessions, replies);
+        let bytes: usize = replies.iter().filter_map(|(_, data)| data.records.as_ref()).map(|set| set.len()).sum();
         if self.follower.is_some() {
             self.services.metrics.replicated_bytes.add(bytes as u64);
         }
         let throttle = throttle::record_bytes(&self.services, &self.ctx, QuotaKind::Fetch, bytes as u64);
-        let leaders = answers.iter().map(|(_, data)| data.current_leader.leader_id);
+        let leaders = replies.iter().map(|(_, data)| data.current_leader.leader_id);
         let node_endpoints = if self.ctx.api_version >= 16 {
             let leaders = new_leader::endpoints(&self.services, &self.ctx, leaders);
             leaders.map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack }).collect()
@@ -172,10 +168,10 @@ impl Fetch {
             throttle_time_ms: throttle.as_millis() as i32,
             session_id,
             node_endpoints,
-            responses: by_topic(answers),
+            responses: by_topic(replies),
             ..FetchResponse::default()
         };
-        self.services.metrics.finish_request(self.timer, Answer::Response(response.into(), looked.memory))
+        self.services.metrics.finish_request(self.timer, RequestOutcome::Response(response.into(), scanned.memory))
     }
 
     fn reader(&self) -> Reader {

@@ -5,11 +5,11 @@ use levada_wire::messages::fetch::{EpochEndOffset, FetchableTopicResponse, Parti
 use levada_wire::records::RecordBatchBuilder;
 use uuid::Uuid;
 
-use super::session::{PartitionKey, TopicKey, Wanted};
+use crate::api::fetch_sessions::{PartitionFetch, PartitionKey, TopicKey};
 use levada_broker_replica::{Partition, Reader};
 
-/// An answer that tells nothing yet.
-pub(super) fn empty(wanted: &Wanted) -> PartitionData {
+/// An empty result for a partition.
+pub(super) fn empty(wanted: &PartitionFetch) -> PartitionData {
     PartitionData {
         partition_index: wanted.key.1,
         high_watermark: -1,
@@ -21,8 +21,8 @@ pub(super) fn empty(wanted: &Wanted) -> PartitionData {
     }
 }
 
-/// KIP-595: tell whoever fetches after an epoch that ended earlier in this log where that was.
-pub(super) fn diverging(partition: &Partition, wanted: &Wanted, reader: Reader) -> Option<EpochEndOffset> {
+/// KIP-595: if the fetcher's last epoch ended earlier in this log, returns where it ended.
+pub(super) fn diverging(partition: &Partition, wanted: &PartitionFetch, reader: Reader) -> Option<EpochEndOffset> {
     // A follower's log may only be behind.
     if wanted.last_fetched_epoch < 0 || (reader != Reader::Follower && !partition.leads()) {
         return None;
@@ -30,15 +30,16 @@ pub(super) fn diverging(partition: &Partition, wanted: &Wanted, reader: Reader) 
     let end = partition.log().end_offset_for_epoch(wanted.last_fetched_epoch);
     let agrees = end.epoch == wanted.last_fetched_epoch && end.end_offset >= wanted.fetch_offset;
     let end_offset = match reader {
-        // Of the current epoch clients are told the committed part only (invariant 2).
+        // Clients see only the committed part of the current epoch (invariant 2).
         Reader::Consumer | Reader::Stable => end.end_offset.min(partition.consumer_end()),
         Reader::Follower => end.end_offset,
     };
     (!agrees).then_some(EpochEndOffset { epoch: end.epoch, end_offset })
 }
 
-/// A batch without records, for a follower that has everything up to `from` where compaction has left nothing up to the log's end: it goes
-/// on from there, or it would give out the same offsets again as a leader (invariant 4).
+/// An empty batch for a follower that has everything up to `from`, when compaction has left no records from there to
+/// the log's end. The follower must advance to the end, or as a leader it would assign the same offsets again
+/// (invariant 4).
 pub(super) fn gap(partition: &Partition, from: i64, log_end: i64) -> RecordSet {
     let epoch = partition.log().epoch_of(log_end - 1).unwrap_or_else(|| partition.leader_epoch());
     let mut batch = RecordBatchBuilder::new(Vec::new());
@@ -47,10 +48,10 @@ pub(super) fn gap(partition: &Partition, from: i64, log_end: i64) -> RecordSet {
     RecordSet::Bytes(batch.finish().into())
 }
 
-/// Partitions under their topics; those of one topic stand together already.
-pub(super) fn by_topic(answers: Vec<(PartitionKey, PartitionData)>) -> Vec<FetchableTopicResponse> {
+/// Groups partitions by topic. Those of one topic are already adjacent.
+pub(super) fn by_topic(responses: Vec<(PartitionKey, PartitionData)>) -> Vec<FetchableTopicResponse> {
     let mut topics: Vec<(TopicKey, FetchableTopicResponse)> = Vec::new();
-    for ((key, _), data) in answers {
+    for ((key, _), data) in responses {
         match topics.last_mut() {
             Some((last, topic)) if *last == key => topic.partitions.push(data),
             _ => {

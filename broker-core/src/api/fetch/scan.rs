@@ -6,29 +6,29 @@ use levada_wire::messages::fetch::{AbortedTransaction, LeaderIdAndEpoch, Partiti
 use levada_wire::{External, RecordSet};
 
 use super::response::{diverging, empty, gap};
-use super::session::{PartitionKey, TopicKey, Wanted};
 use super::{Fetch, FileRecords};
 use crate::api::error_map::ToErrorCode;
+use crate::api::fetch_sessions::{PartitionFetch, PartitionKey, TopicKey};
 use crate::api::new_leader;
 use crate::api::response_memory::HeldMemory;
 use levada_broker_log::{LogError, LogRead, PartitionLog, ReadData};
 use levada_broker_replica::{GrowthMark, Partition, ReadOptions, Reader, ReplicaError, TopicRef};
 use levada_broker_security::Operation;
 
-/// What a slice takes beside its bytes.
+/// The memory that a slice uses in addition to its bytes.
 const SLICE_OVERHEAD: usize = 64;
 
-/// What a look found.
-pub(super) struct Looked {
-    pub partitions: Vec<LookedAt>,
-    /// Bytes there are, of each partition up to its limit: what `min_bytes` is compared with.
+/// The result of a scan.
+pub(super) struct ScanResult {
+    pub partitions: Vec<ScannedPartition>,
+    /// The available bytes, up to the limit of each partition. This is compared with `min_bytes`.
     pub counted: usize,
     /// Held for the records in memory.
     pub memory: HeldMemory,
 }
 
-/// A partition that was looked at: its answer so far, and what to wait for if the answer is not enough.
-pub(super) struct LookedAt {
+/// A scanned partition: its result so far, and what to wait for if that is not enough.
+pub(super) struct ScannedPartition {
     pub key: PartitionKey,
     pub data: PartitionData,
     pub watched: Option<Watched>,
@@ -38,31 +38,31 @@ pub(super) struct LookedAt {
 pub(super) struct Watched {
     pub partition: Arc<Partition>,
     pub since: GrowthMark,
-    /// How many further bytes would be answered.
-    pub room: u64,
+    /// How many more bytes the response can take.
+    pub capacity: u64,
 }
 
-/// What may still be read.
+/// The remaining read budget.
 struct Left {
     bytes: usize,
     /// Nothing was read yet.
     at_least_one: bool,
 }
 
-/// What reading one partition gave.
+/// The result of reading one partition.
 #[derive(Default)]
 struct Reading {
     records: RecordSet,
     counted: usize,
-    room: u64,
+    capacity: u64,
     /// There is no batch from the wanted offset on.
     is_at_gap: bool,
     /// No batch that was read reaches past it.
     end_bound: i64,
 }
 
-impl Looked {
-    /// An error, or news that only an immediate answer tells.
+impl ScanResult {
+    /// Whether there is an error, or an update that needs an immediate response.
     pub(crate) fn is_urgent(&self) -> bool {
         let is_urgent = |data: &PartitionData| {
             data.error_code != 0 || data.diverging_epoch.epoch >= 0 || data.preferred_read_replica >= 0
@@ -72,15 +72,15 @@ impl Looked {
 }
 
 impl Fetch {
-    /// Read every wanted partition once. A follower says by its `first` look how far it is.
-    pub(super) async fn look(&self, first: bool) -> Looked {
+    /// Reads every requested partition once. A follower's `first` scan also reports its position.
+    pub(super) async fn scan(&self, first: bool) -> ScanResult {
         let mut left = Left { bytes: self.max_bytes, at_least_one: true };
         let partitions = Vec::with_capacity(self.session.wanted.len());
-        let mut looked = Looked { partitions, counted: 0, memory: self.ctx.answer_memory.hold() };
+        let mut scanned = ScanResult { partitions, counted: 0, memory: self.ctx.response_memory.hold() };
         for wanted in &self.session.wanted {
-            let (data, watched) = match self.look_at(wanted, &left, &mut looked.memory, first).await {
+            let (data, watched) = match self.scan_partition(wanted, &left, &mut scanned.memory, first).await {
                 Ok((data, counted, watched)) => {
-                    looked.counted = looked.counted.saturating_add(counted);
+                    scanned.counted = scanned.counted.saturating_add(counted);
                     (data, watched)
                 }
                 Err(error) => (self.failure(wanted, &error), None),
@@ -88,14 +88,14 @@ impl Fetch {
             let bytes = data.records.as_ref().map_or(0, RecordSet::len);
             left.at_least_one &= bytes == 0;
             left.bytes = left.bytes.saturating_sub(bytes);
-            looked.partitions.push(LookedAt { key: wanted.key.clone(), data, watched });
+            scanned.partitions.push(ScannedPartition { key: wanted.key.clone(), data, watched });
         }
-        looked
+        scanned
     }
 
-    async fn look_at(
+    async fn scan_partition(
         &self,
-        wanted: &Wanted,
+        wanted: &PartitionFetch,
         left: &Left,
         memory: &mut HeldMemory,
         first: bool,
@@ -110,7 +110,7 @@ impl Fetch {
         }
         let replicas = &self.services.replicas;
         let partition = match self.rack.as_str() {
-            // Who does not say where he is gets on with the leader alone.
+            // A consumer without a rack fetches only from the leader.
             "" => replicas.partition(topic, wanted.key.1).await?,
             _ => replicas.readable(topic, wanted.key.1).await?,
         };
@@ -164,22 +164,22 @@ impl Fetch {
         };
         data.last_stable_offset = position.last_stable_offset;
         data.log_start_offset = position.log_start_offset;
-        Ok((data, reading.counted, Some(Watched { partition, since, room: reading.room })))
+        Ok((data, reading.counted, Some(Watched { partition, since, capacity: reading.capacity })))
     }
 
-    /// Whether this node is cut off from the controller, so that new records may go to another leader. Only an error makes a consumer
-    /// look for that one.
+    /// Whether this node is cut off from the controller, so that new records may go to another leader. Only an error
+    /// makes a consumer search for that leader.
     fn may_have_successor(&self, partition: &Partition) -> bool {
         partition.is_replicated() && self.services.cluster.quorum_problem().is_some()
     }
 
-    fn failure(&self, wanted: &Wanted, error: &ReplicaError) -> PartitionData {
+    fn failure(&self, wanted: &PartitionFetch, error: &ReplicaError) -> PartitionData {
         let code = error.error_code();
         let mut data = PartitionData { error_code: code.code(), ..empty(wanted) };
         if let (Some(_), ReplicaError::Log(LogError::OffsetOutOfRange { log_start_offset, .. })) =
             (self.follower, error)
         {
-            // There it begins anew.
+            // The fetcher restarts from this offset.
             data.log_start_offset = *log_start_offset;
         }
         if self.ctx.api_version >= 12
@@ -203,14 +203,14 @@ impl TopicKey {
 
 async fn read(
     partition: &Partition,
-    wanted: &Wanted,
+    wanted: &PartitionFetch,
     left: &Left,
     memory: &mut HeldMemory,
     reader: Reader,
 ) -> Result<Reading, ReplicaError> {
     let max_bytes = usize::try_from(wanted.max_bytes).unwrap_or(0).min(left.bytes);
     if max_bytes == 0 && !left.at_least_one {
-        return Ok(Reading { room: 1, ..Reading::default() });
+        return Ok(Reading { capacity: 1, ..Reading::default() });
     }
     let options = ReadOptions { max_bytes, at_least_one: left.at_least_one, from_files: false };
     let mut read = partition.read_as(reader, wanted.fetch_offset, options).await?;
@@ -219,13 +219,13 @@ async fn read(
     {
         read = partition.read_as(reader, wanted.fetch_offset, ReadOptions { from_files: true, ..options }).await?;
     }
-    let Some(read) = read else { return Ok(Reading { room: max_bytes.max(1) as u64, ..Reading::default() }) };
+    let Some(read) = read else { return Ok(Reading { capacity: max_bytes.max(1) as u64, ..Reading::default() }) };
     let bytes = read.data.len();
     Ok(Reading {
-        // Whole batches rarely fill a limit; where more is there, the limit counts as filled.
+        // Whole batches rarely fill a limit exactly, so it counts as reached if more records are available.
         counted: if read.more { bytes.max(max_bytes) } else { bytes },
-        // Never none: a batch of any size is answered where nothing else is.
-        room: max_bytes.saturating_sub(bytes).max(1) as u64,
+        // At least 1, because a batch of any size is returned if the response has no other.
+        capacity: max_bytes.saturating_sub(bytes).max(1) as u64,
         is_at_gap: bytes == 0 && !read.more,
         end_bound: read.end_bound,
         records: records(read, partition.log()),

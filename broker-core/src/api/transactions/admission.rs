@@ -1,8 +1,9 @@
-//! Before a transaction's first record comes into a partition, its coordinator is asked (KIP-890): clients of the first protocol have made the
-//! partition part of the transaction already, which is verified; for others that happens now.
+//! Checks with the coordinator before a transaction's first record is appended to a partition (KIP-890). Clients of the
+//! first protocol have already added the partition to the transaction, which is verified. For other clients it is added
+//! now.
 //!
-//! Without this a record that was late on its way could begin a transaction that nobody ever ends, and readers of committed records would
-//! stop in front of it.
+//! Without this, a delayed record could start a transaction that never ends, which would block `read_committed`
+//! consumers.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -27,33 +28,33 @@ use levada_broker_security::{Operation, Resource};
 /// First version of Produce whose clients leave it to the broker to make partitions part of a transaction.
 const IMPLICIT: i16 = 12;
 
-/// How often the coordinator is asked anew because a marker came meanwhile. One may: that of the transaction before, which the coordinator
-/// waits for.
-pub(super) const ASKED_AT_MOST: usize = 4;
+/// How often the verification is attempted when markers arrive during it. One is expected: that of the previous
+/// transaction, which the coordinator waits for.
+pub(super) const MAX_ATTEMPTS: usize = 4;
 
-/// What the coordinator said of the batches of a produce request.
+/// The coordinator's results for the batches of a produce request.
 #[derive(Default)]
 pub(in crate::api) struct Admitted {
-    /// By place of the topic in the request, and partition.
+    /// Keyed by the topic's index in the request, and the partition.
     verdicts: HashMap<(usize, i32), Result<TransactionGuard, ErrorCode>>,
 }
 
 impl Admitted {
-    /// What the append of a partition's batch is to be given, or why there may be none.
+    /// The guard for appending a partition's batch, or the reason to reject it.
     pub(crate) fn take(&mut self, topic: usize, partition: i32) -> Result<Option<TransactionGuard>, ErrorCode> {
         self.verdicts.remove(&(topic, partition)).transpose()
     }
 }
 
 /// A batch that may begin its transaction in a partition.
-struct Asked {
+struct Candidate {
     place: (usize, i32),
     partition: Arc<Partition>,
     sequence: i32,
     guard: TransactionGuard,
 }
 
-impl Asked {
+impl Candidate {
     fn partition(&self) -> (String, i32) {
         (self.partition.topic().to_string(), self.place.1)
     }
@@ -63,13 +64,13 @@ impl Asked {
 pub(in crate::api) async fn admit(services: &Services, ctx: &RequestContext, request: &ProduceRequest) -> Admitted {
     let mut admitted = Admitted::default();
     let Some(id) = &request.transactional_id else { return admitted };
-    let mut producers: BTreeMap<Producer, Vec<Asked>> = BTreeMap::new();
+    let mut producers: BTreeMap<Producer, Vec<Candidate>> = BTreeMap::new();
     for (at, topic) in request.topic_data.iter().enumerate() {
         let reference = if ctx.api_version >= 13 { TopicRef::Id(topic.topic_id) } else { TopicRef::Name(&topic.name) };
         for data in &topic.partition_data {
             let header = data.records.as_ref().and_then(|records| BatchHeader::parse(records).ok());
             let Some(header) = header.filter(BatchHeader::is_transactional) else { continue };
-            // What is wrong with the partition the append says.
+            // The append reports any error of the partition.
             let Ok(partition) = services.replicas.partition(reference, data.index).await else { continue };
             let name = partition.topic();
             let producer = Producer { id: header.producer_id, epoch: header.producer_epoch };
@@ -79,54 +80,55 @@ pub(in crate::api) async fn admit(services: &Services, ctx: &RequestContext, req
                 continue;
             }
             let guard = partition.log().guard_transaction(producer.id, header.base_sequence);
-            let asked = Asked { place: (at, data.index), sequence: header.base_sequence, guard, partition };
+            let asked = Candidate { place: (at, data.index), sequence: header.base_sequence, guard, partition };
             producers.entry(producer).or_default().push(asked);
         }
     }
     let adds = ctx.api_version >= IMPLICIT;
     for (producer, mut asked) in producers {
         let mut partitions = Partitions::new();
-        for (topic, index) in asked.iter().map(Asked::partition) {
+        for (topic, index) in asked.iter().map(Candidate::partition) {
             partitions.entry(topic).or_default().insert(index);
         }
-        let refused = ask_guarded(services, id, producer, &partitions, adds, &mut asked).await;
+        let rejected = verify_guarded(services, id, producer, &partitions, adds, &mut asked).await;
         for asked in asked {
-            let code = match &refused {
-                Ok(refused) => refused.get(&asked.partition()).copied(),
+            let code = match &rejected {
+                Ok(rejected) => rejected.get(&asked.partition()).copied(),
                 Err(code) => Some(*code),
             };
-            let verdict = code.map_or(Ok(asked.guard), |code| Err(as_produce_says(code, adds)));
+            let verdict = code.map_or(Ok(asked.guard), |code| Err(produce_error_code(code, adds)));
             admitted.verdicts.insert(asked.place, verdict);
         }
     }
     admitted
 }
 
-/// [`ask`], until no marker came while the coordinator was thinking: its answer is about the time after the last one then.
-async fn ask_guarded(
+/// Repeats [`verify_partitions`] until no marker arrives during the call, so that the result is newer than the last
+/// marker.
+async fn verify_guarded(
     services: &Services,
     id: &str,
     producer: Producer,
     partitions: &Partitions,
     adds: bool,
-    asked: &mut [Asked],
+    asked: &mut [Candidate],
 ) -> Result<BTreeMap<(String, i32), ErrorCode>, ErrorCode> {
-    for _ in 0..ASKED_AT_MOST {
-        let refused = ask(services, id, producer, partitions.clone(), adds).await?;
+    for _ in 0..MAX_ATTEMPTS {
+        let rejected = verify_partitions(services, id, producer, partitions.clone(), adds).await?;
         let mut is_current = true;
         for asked in asked.iter_mut().filter(|asked| !asked.guard.is_valid()) {
             is_current = false;
             asked.guard = asked.partition.log().guard_transaction(producer.id, asked.sequence);
         }
         if is_current {
-            return Ok(refused);
+            return Ok(rejected);
         }
     }
     Err(ErrorCode::ConcurrentTransactions)
 }
 
-/// The code by which producers do the right thing: older ones try again after few.
-fn as_produce_says(code: ErrorCode, adds: bool) -> ErrorCode {
+/// Maps an error to a code that producers handle correctly. Older ones retry after only a few codes.
+fn produce_error_code(code: ErrorCode, adds: bool) -> ErrorCode {
     match code {
         ErrorCode::ConcurrentTransactions if adds => code,
         ErrorCode::ConcurrentTransactions
@@ -139,9 +141,9 @@ fn as_produce_says(code: ErrorCode, adds: bool) -> ErrorCode {
     }
 }
 
-/// Asks the coordinator of `id`, on this node or another, whether partitions are part of the producer's transaction; with `adds` they become
-/// part of it. Those that are not are the answer.
-pub(in crate::api) async fn ask(
+/// Asks the coordinator of `id`, on this node or another, whether partitions are in the producer's transaction. With
+/// `adds` they are added to it. Returns the partitions that are not.
+pub(in crate::api) async fn verify_partitions(
     services: &Services,
     id: &str,
     producer: Producer,
@@ -150,7 +152,7 @@ pub(in crate::api) async fn ask(
 ) -> Result<BTreeMap<(String, i32), ErrorCode>, ErrorCode> {
     let coordinator = leader_for(services, TRANSACTIONS_TOPIC, id).ok_or(ErrorCode::CoordinatorNotAvailable)?;
     if coordinator == services.config.node_id {
-        return ask_here(services, id, producer, &partitions, adds).await;
+        return verify_partitions_locally(services, id, producer, &partitions, adds).await;
     }
     let topic = |(name, indexes): (String, std::collections::BTreeSet<i32>)| AddPartitionsToTxnTopic {
         name,
@@ -164,25 +166,25 @@ pub(in crate::api) async fn ask(
         topics: partitions.into_iter().map(topic).collect(),
     };
     let request = AddPartitionsToTxnRequest { transactions: vec![transaction], ..Default::default() };
-    let answer = services.peers.ask(coordinator, request).await.map_err(|error| {
-        tracing::debug!(coordinator, error, "no response from the transaction coordinator");
+    let response = services.peers.ask(coordinator, request).await.map_err(|error| {
+        tracing::debug!(coordinator, error = error.to_string(), "no response from the transaction coordinator");
         ErrorCode::CoordinatorNotAvailable
     })?;
-    if answer.error_code != 0 {
-        return Err(ErrorCode::from_code_or_unknown(answer.error_code));
+    if response.error_code != 0 {
+        return Err(ErrorCode::from_code_or_unknown(response.error_code));
     }
-    let mut refused = BTreeMap::new();
-    for topic in answer.results_by_transaction.into_iter().flat_map(|transaction| transaction.topic_results) {
+    let mut rejected = BTreeMap::new();
+    for topic in response.results_by_transaction.into_iter().flat_map(|transaction| transaction.topic_results) {
         for partition in topic.results_by_partition.iter().filter(|partition| partition.partition_error_code != 0) {
             let code = ErrorCode::from_code_or_unknown(partition.partition_error_code);
-            refused.insert((topic.name.clone(), partition.partition_index), code);
+            rejected.insert((topic.name.clone(), partition.partition_index), code);
         }
     }
-    Ok(refused)
+    Ok(rejected)
 }
 
-/// The same where this node is the coordinator.
-pub(super) async fn ask_here(
+/// Like [`verify_partitions`], when this node is the coordinator.
+pub(super) async fn verify_partitions_locally(
     services: &Services,
     id: &str,
     producer: Producer,
@@ -195,7 +197,7 @@ pub(super) async fn ask_here(
         return added.map(|()| BTreeMap::new()).map_err(|error| error.error_code());
     }
     let verdicts = transactions.verify(id, producer, partitions).await.map_err(|error| error.error_code())?;
-    let refused =
+    let rejected =
         verdicts.into_iter().filter_map(|(partition, verdict)| Some((partition, verdict.err()?.error_code())));
-    Ok(refused.collect())
+    Ok(rejected.collect())
 }

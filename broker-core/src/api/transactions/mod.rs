@@ -1,4 +1,5 @@
-//! The requests of transactional producers: asks the authorizer, then the coordinator of transactions or, for offsets, that of groups.
+//! The requests of transactional producers. Each is authorized, then passed to the transaction coordinator or, for
+//! offsets, the group coordinator.
 
 pub(super) mod admission;
 pub(super) mod markers;
@@ -46,7 +47,7 @@ fn allows_topic(services: &Services, ctx: &RequestContext, operation: Operation,
     services.authorizer.allows(&ctx.principal, operation, Resource::topic(topic))
 }
 
-/// AddPartitionsToTxn (key 24), versions 0 to 5: 4 several transactions, asked by other brokers.
+/// AddPartitionsToTxn (key 24), versions 0 to 5. From version 4 on, brokers send it with several transactions.
 pub(super) async fn add_partitions(
     services: &Services,
     ctx: &RequestContext,
@@ -67,9 +68,10 @@ pub(super) async fn add_partitions(
         let producer = Producer { id: transaction.producer_id, epoch: transaction.producer_epoch };
         let partitions = partitions_of(&transaction.topics);
         let id = transaction.transactional_id;
-        let asked = admission::ask_here(services, &id, producer, &partitions, !transaction.verify_only).await;
+        let asked =
+            admission::verify_partitions_locally(services, &id, producer, &partitions, !transaction.verify_only).await;
         let topic_results = results_of(transaction.topics, |topic, index| match &asked {
-            Ok(refused) => refused.get(&(topic.to_owned(), index)).copied().unwrap_or(ErrorCode::None),
+            Ok(rejected) => rejected.get(&(topic.to_owned(), index)).copied().unwrap_or(ErrorCode::None),
             Err(code) => *code,
         });
         results.push(AddPartitionsToTxnResult { transactional_id: id, topic_results });
@@ -110,7 +112,7 @@ async fn add_of_client(
     if !allows_id(services, ctx, Operation::Write, id) {
         return results_of(topics, |_, _| ErrorCode::TransactionalIdAuthorizationFailed);
     }
-    // All or none become part of the transaction.
+    // Either all partitions are added, or none.
     let image = services.quorum.image();
     let mut wrong = BTreeMap::new();
     for (topic, index) in topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (&topic.name, *index))) {
@@ -153,14 +155,14 @@ pub(super) async fn add_offsets(
     AddOffsetsToTxnResponse { error_code: known(code, ctx.api_version).code(), ..Default::default() }
 }
 
-/// Where the offsets of a group are.
+/// The partition that stores a group's offsets.
 fn offsets_partition(services: &Services, group: &str) -> Partitions {
     Partitions::from([(OFFSETS_TOPIC.to_owned(), [services.groups.partition_for(group)].into())])
 }
 
-/// EndTxn (key 26), versions 0 to 5: 5 answers the producer to go on as.
+/// EndTxn (key 26), versions 0 to 5. Version 5 returns the producer id and epoch for the next transaction.
 pub(super) async fn end(services: &Services, ctx: &RequestContext, request: EndTxnRequest) -> EndTxnResponse {
-    let refuse = |code: ErrorCode| EndTxnResponse {
+    let reject = |code: ErrorCode| EndTxnResponse {
         error_code: known(code, ctx.api_version).code(),
         producer_id: -1,
         producer_epoch: -1,
@@ -168,7 +170,7 @@ pub(super) async fn end(services: &Services, ctx: &RequestContext, request: EndT
     };
     let id = &request.transactional_id;
     if !allows_id(services, ctx, Operation::Write, id) {
-        return refuse(ErrorCode::TransactionalIdAuthorizationFailed);
+        return reject(ErrorCode::TransactionalIdAuthorizationFailed);
     }
     let version = if ctx.api_version >= EPOCHS { EPOCH_PER_TRANSACTION } else { 0 };
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
@@ -178,11 +180,11 @@ pub(super) async fn end(services: &Services, ctx: &RequestContext, request: EndT
         }
         // The fields are new in version 5 and may not be set before.
         Ok(_) => EndTxnResponse { producer_id: -1, producer_epoch: -1, ..Default::default() },
-        Err(error) => refuse(error.error_code()),
+        Err(error) => reject(error.error_code()),
     }
 }
 
-/// TxnOffsetCommit (key 28), versions 0 to 5: 5 makes the group part of the transaction by itself.
+/// TxnOffsetCommit (key 28), versions 0 to 5. Version 5 adds the group to the transaction implicitly.
 pub(super) async fn commit_offsets(
     services: &Services,
     ctx: &RequestContext,
@@ -190,13 +192,13 @@ pub(super) async fn commit_offsets(
 ) -> TxnOffsetCommitResponse {
     let group = Resource::group(&request.group_id);
     if !allows_id(services, ctx, Operation::Write, &request.transactional_id) {
-        return refused_offsets(request.topics, ErrorCode::TransactionalIdAuthorizationFailed);
+        return rejected_offsets(request.topics, ErrorCode::TransactionalIdAuthorizationFailed);
     }
     if !services.authorizer.allows(&ctx.principal, Operation::Read, group) {
-        return refused_offsets(request.topics, ErrorCode::GroupAuthorizationFailed);
+        return rejected_offsets(request.topics, ErrorCode::GroupAuthorizationFailed);
     }
     let all = std::mem::take(&mut request.topics);
-    let (allowed, refused): (Vec<_>, Vec<_>) =
+    let (allowed, rejected): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|topic| allows_topic(services, ctx, Operation::Read, &topic.name));
     let image = services.quorum.image();
     let mut missing = Vec::new();
@@ -211,8 +213,8 @@ pub(super) async fn commit_offsets(
     request.topics.retain(|topic| !topic.partitions.is_empty());
     missing.retain(|topic| !topic.partitions.is_empty());
     let mut response = commit_allowed(services, ctx, request).await;
-    response.topics.extend(refused_offsets(missing, ErrorCode::UnknownTopicOrPartition).topics);
-    response.topics.extend(refused_offsets(refused, ErrorCode::TopicAuthorizationFailed).topics);
+    response.topics.extend(rejected_offsets(missing, ErrorCode::UnknownTopicOrPartition).topics);
+    response.topics.extend(rejected_offsets(rejected, ErrorCode::TopicAuthorizationFailed).topics);
     response
 }
 
@@ -228,21 +230,22 @@ async fn commit_allowed(
     let partitions = offsets_partition(services, &request.group_id);
     let adds = ctx.api_version >= EPOCHS;
     let mut guard = services.groups.guard_transaction(&request.group_id, request.producer_id);
-    let mut refused = Some(ErrorCode::ConcurrentTransactions);
-    for _ in 0..admission::ASKED_AT_MOST {
-        let asked = admission::ask(services, &request.transactional_id, producer, partitions.clone(), adds).await;
-        refused = match asked {
-            Ok(refused) => refused.into_values().next(),
+    let mut rejected = Some(ErrorCode::ConcurrentTransactions);
+    for _ in 0..admission::MAX_ATTEMPTS {
+        let asked =
+            admission::verify_partitions(services, &request.transactional_id, producer, partitions.clone(), adds).await;
+        rejected = match asked {
+            Ok(rejected) => rejected.into_values().next(),
             Err(code) => Some(code),
         };
-        if refused.is_some() || guard.is_valid() {
+        if rejected.is_some() || guard.is_valid() {
             break;
         }
-        // A marker came meanwhile, that of the transaction before: the answer may be older than it.
+        // The previous transaction's marker arrived in the meantime, so the result may be stale.
         guard = services.groups.guard_transaction(&request.group_id, request.producer_id);
-        refused = Some(ErrorCode::ConcurrentTransactions);
+        rejected = Some(ErrorCode::ConcurrentTransactions);
     }
-    if let Some(code) = refused {
+    if let Some(code) = rejected {
         let code = match code {
             ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
             // Older clients try again after this one.
@@ -251,14 +254,14 @@ async fn commit_allowed(
             ErrorCode::TransactionAbortable if !adds => ErrorCode::InvalidTxnState,
             code => code,
         };
-        return refused_offsets(request.topics, code);
+        return rejected_offsets(request.topics, code);
     }
     let client_host = ctx.client_host();
     let caller = Caller { client_id: ctx.client_id(), client_host: &client_host, api_version: ctx.api_version };
     services.groups.txn_offset_commit(&caller, request, guard).await
 }
 
-fn refused_offsets(topics: Vec<TxnOffsetCommitRequestTopic>, code: ErrorCode) -> TxnOffsetCommitResponse {
+fn rejected_offsets(topics: Vec<TxnOffsetCommitRequestTopic>, code: ErrorCode) -> TxnOffsetCommitResponse {
     let topic = |topic: TxnOffsetCommitRequestTopic| {
         let partition = |partition_index| TxnOffsetCommitResponsePartition { partition_index, error_code: code.code() };
         let partitions = topic.partitions.iter().map(|p| partition(p.partition_index)).collect();

@@ -20,7 +20,7 @@ use levada_broker_log::LogError;
 use levada_broker_replica::TopicRef;
 use levada_broker_security::{Operation, Resource};
 
-/// Tells the state of transactional ids, and which partitions their open transactions have written to.
+/// Returns the state of transactional ids, and the partitions that their open transactions have written to.
 pub(in crate::api) async fn describe(
     services: &Services,
     ctx: &RequestContext,
@@ -67,18 +67,18 @@ pub(in crate::api) fn list(
     ctx: &RequestContext,
     request: &ListTransactionsRequest,
 ) -> ListTransactionsResponse {
-    let refuse = |code: ErrorCode| ListTransactionsResponse { error_code: code.code(), ..Default::default() };
+    let reject = |code: ErrorCode| ListTransactionsResponse { error_code: code.code(), ..Default::default() };
     let pattern = match request.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty()) {
-        // The whole id has to fit, as with Java's `matches`.
+        // The whole id must match, as with Java's `matches`.
         Some(pattern) => match regex::Regex::new(&format!("^(?:{pattern})$")) {
             Ok(pattern) => Some(pattern),
-            Err(_) => return refuse(ErrorCode::InvalidRegularExpression),
+            Err(_) => return reject(ErrorCode::InvalidRegularExpression),
         },
         None => None,
     };
     let listed = services.transactions.list();
     if listed.is_loading {
-        return refuse(ErrorCode::CoordinatorLoadInProgress);
+        return reject(ErrorCode::CoordinatorLoadInProgress);
     }
     let now_ms = services.env.clock.wall_ms();
     let is_known = |name: &String| TransactionState::ALL.iter().any(|state| state.name() == name);
@@ -106,7 +106,7 @@ pub(in crate::api) fn list(
     }
 }
 
-/// Tells which producers a partition knows, and where their open transactions began.
+/// Returns the producers of a partition, and the first offsets of their open transactions.
 pub(in crate::api) async fn describe_producers(
     services: &Services,
     ctx: &RequestContext,

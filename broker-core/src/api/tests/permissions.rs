@@ -1,4 +1,5 @@
-//! Every served API under ACLs: refused with Kafka's code as long as one of its permissions is missing, answered with all of them.
+//! Every served API under ACLs: it is rejected with Kafka's code while one of its permissions is missing, and served
+//! with all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -10,7 +11,7 @@ use levada_wire::{ApiKey, RequestKind, versions};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::{Answer, Begun, Cancellation, RequestContext, Services, begin};
+use crate::api::{Begun, Cancellation, RequestContext, RequestOutcome, Services, begin};
 use levada_broker_config::BrokerConfig;
 use levada_broker_quorum::{AclBinding, MetadataRecord, QuorumError, change};
 use levada_broker_security::{Operation, Principal, Resource, ResourceType};
@@ -22,7 +23,7 @@ const CLUSTER: i16 = 31;
 
 type Right = (ResourceType, Operation);
 
-/// An API's request, the rights it needs, and the code without each of them.
+/// An API's request, the permissions that it needs, and the error code without each of them.
 struct Row {
     request: RequestKind,
     needs: Vec<(Right, i16)>,
@@ -310,7 +311,7 @@ fn table(id: Uuid) -> Vec<Row> {
     ]
 }
 
-/// APIs that need no right, or leave out what may not be seen; and those of other files' tests.
+/// APIs that need no permission, that filter their results instead, or that other files test.
 const OPEN: [ApiKey; 7] = [
     ApiKey::ApiVersions,
     ApiKey::SaslHandshake,
@@ -329,23 +330,23 @@ async fn services() -> Arc<Services> {
     crate::broker::open(sim.env(), config, Vec::new()).await.unwrap()
 }
 
-/// The answer to Alice, as text.
+/// The response to Alice, as a string.
 async fn ask(services: &Arc<Services>, request: RequestKind) -> String {
     let (_stop, stopping) = watch::channel(false);
     let version = versions::served_versions(request.api_key()).unwrap().max;
     let ctx = RequestContext::in_process("PLAINTEXT".into(), "test", version, Cancellation::new(stopping));
     let ctx = RequestContext { principal: Principal::user("alice"), ..ctx };
-    let answer = match begin(services, &ctx, request).await {
-        Begun::Ready(answer) => answer,
+    let reply = match begin(services, &ctx, request).await {
+        Begun::Ready(reply) => reply,
         Begun::Pending(rest) => rest.await,
     };
-    let Answer::Response(response, _) = answer else { panic!("{answer:?}") };
+    let RequestOutcome::Response(response, _) = reply else { panic!("{reply:?}") };
     format!("{response:?}")
 }
 
-/// Whether an error code stands anywhere in an answer.
-fn has(answer: &str, code: i16) -> bool {
-    [",", " }"].iter().any(|end| answer.contains(&format!("error_code: {code}{end}")))
+/// Whether an error code occurs anywhere in a response.
+fn has(reply: &str, code: i16) -> bool {
+    [",", " }"].iter().any(|end| reply.contains(&format!("error_code: {code}{end}")))
 }
 
 fn acl((kind, operation): Right) -> AclBinding {
@@ -365,8 +366,8 @@ fn acl((kind, operation): Right) -> AclBinding {
     }
 }
 
-async fn set(services: &Services, rights: &[Right], there: bool) {
-    let records = rights.iter().map(|right| {
+async fn set(services: &Services, permissions: &[Right], there: bool) {
+    let records = permissions.iter().map(|right| {
         let binding = acl(*right);
         if there { MetadataRecord::Acl { binding } } else { MetadataRecord::RemoveAcl { binding } }
     });
@@ -382,22 +383,22 @@ async fn each_api_needs_its_permissions_and_no_other() {
     for Row { request, needs } in table(id) {
         let api = request.api_key();
         seen.insert(api);
-        let rights: Vec<Right> = needs.iter().map(|(right, _)| *right).collect();
+        let permissions: Vec<Right> = needs.iter().map(|(right, _)| *right).collect();
         for (at, (missing, code)) in needs.iter().enumerate() {
             let others: Vec<Right> =
-                rights.iter().enumerate().filter(|(i, _)| *i != at).map(|(_, right)| *right).collect();
+                permissions.iter().enumerate().filter(|(i, _)| *i != at).map(|(_, right)| *right).collect();
             set(&services, &others, true).await;
-            let answer = ask(&services, request.clone()).await;
-            assert!(has(&answer, *code), "{api} without {missing:?}: {answer}");
+            let reply = ask(&services, request.clone()).await;
+            assert!(has(&reply, *code), "{api} without {missing:?}: {reply}");
             set(&services, &others, false).await;
         }
-        set(&services, &rights, true).await;
-        let answer = ask(&services, request).await;
+        set(&services, &permissions, true).await;
+        let reply = ask(&services, request).await;
         assert!(
-            ![TOPIC, GROUP, CLUSTER, TRANSACTIONAL_ID].iter().any(|code| has(&answer, *code)),
-            "{api} with all rights: {answer}"
+            ![TOPIC, GROUP, CLUSTER, TRANSACTIONAL_ID].iter().any(|code| has(&reply, *code)),
+            "{api} with all rights: {reply}"
         );
-        set(&services, &rights, false).await;
+        set(&services, &permissions, false).await;
     }
     let served: BTreeSet<ApiKey> = versions::SUPPORTED.iter().map(|served| served.api_key).collect();
     assert_eq!(served.difference(&seen).collect::<Vec<_>>(), Vec::<&ApiKey>::new(), "served, but not in the table");
@@ -411,11 +412,11 @@ async fn lists_leave_out_what_may_not_be_seen() {
     }
     set(&services, &[(ResourceType::Topic, Operation::Read)], true).await;
     let all = MetadataRequest { topics: None, include_cluster_authorized_operations: true, ..Default::default() };
-    let answer = ask(&services, all.into()).await;
-    assert!(answer.contains("\"t\"") && !answer.contains("secret"), "{answer}");
+    let reply = ask(&services, all.into()).await;
+    assert!(reply.contains("\"t\"") && !reply.contains("secret"), "{reply}");
     let pages = DescribeTopicPartitionsRequest { response_partition_limit: 10, ..Default::default() };
-    let answer = ask(&services, pages.into()).await;
-    assert!(answer.contains("\"t\"") && !answer.contains("secret"), "{answer}");
+    let reply = ask(&services, pages.into()).await;
+    assert!(reply.contains("\"t\"") && !reply.contains("secret"), "{reply}");
 }
 
 fn produce_request(topic_id: Uuid, index: i32, records: Option<bytes::Bytes>) -> RequestKind {

@@ -1,7 +1,7 @@
-//! One incremental fetch session (KIP-227): which partitions a consumer wants, and what it was last told of each.
+//! One incremental fetch session (KIP-227): the partitions that a consumer fetches, and what was last sent for each.
 //!
-//! As on Kafka, partitions of unknown topics stay in the session and their error is told each time, so that a consumer
-//! with a topic's id before this broker knows it gets on by itself.
+//! As in Kafka, partitions of unknown topics stay in the session and their error is returned each time. So a consumer
+//! that learns a topic's id before this broker does recovers by itself.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -13,8 +13,8 @@ use levada_env::Instant;
 use levada_wire::messages::fetch::{FetchPartition, FetchRequest, PartitionData};
 use uuid::Uuid;
 
-/// Most partitions of one session. Who wants more fetches without one.
-pub(super) const MAX_PARTITIONS: usize = 50_000;
+/// The maximum number of partitions in one session. Larger fetches get no session.
+pub(in crate::api) const MAX_PARTITIONS: usize = 50_000;
 
 /// Longest topic name kept: no topic has a longer one.
 const MAX_NAME: usize = 249;
@@ -33,11 +33,11 @@ impl TopicKey {
 }
 
 /// A partition as a fetch names it.
-pub(super) type PartitionKey = (TopicKey, i32);
+pub(in crate::api) type PartitionKey = (TopicKey, i32);
 
-/// What is wanted of one partition.
+/// The fetch parameters of one partition.
 #[derive(Debug, Clone)]
-pub(super) struct Wanted {
+pub(in crate::api) struct PartitionFetch {
     pub key: PartitionKey,
     pub fetch_offset: i64,
     pub max_bytes: i32,
@@ -58,30 +58,30 @@ pub(crate) enum SessionError {
     TopicIds,
 }
 
-/// What was last answered for a partition of a session.
+/// What was last sent for a partition of a session.
 #[derive(Debug, Clone)]
 struct Remembered {
-    wanted: Wanted,
+    wanted: PartitionFetch,
     high_watermark: i64,
     log_start_offset: i64,
 }
 
 impl Remembered {
-    fn new(wanted: Wanted) -> Self {
+    fn new(wanted: PartitionFetch) -> Self {
         Self { wanted, high_watermark: -1, log_start_offset: -1 }
     }
 }
 
-/// A session's part of the partitions that all sessions may have.
+/// A session's share of the partition limit of all sessions.
 #[derive(Debug)]
-struct Place {
+struct Reservation {
     taken: Arc<AtomicUsize>,
     limit: usize,
     own: usize,
 }
 
-impl Place {
-    /// Have room for `count` partitions; false if there is not so much.
+impl Reservation {
+    /// Reserves capacity for `count` partitions. Returns false if there is not enough.
     fn resize(&mut self, count: usize) -> bool {
         let others = |taken: usize| taken - self.own;
         let fits =
@@ -95,36 +95,36 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.taken.fetch_sub(self.own, Ordering::Relaxed);
     }
 }
 
-/// See the module.
+/// The state of one fetch session.
 #[derive(Debug)]
-pub(super) struct Session {
+pub(in crate::api) struct Session {
     uses_ids: bool,
     /// Epoch the next request must have.
     pub epoch: i32,
     pub last_used: Instant,
     partitions: BTreeMap<PartitionKey, Remembered>,
-    place: Place,
-    /// The partition answered with data last; the next fetch starts after it, so that none starves.
+    place: Reservation,
+    /// The last partition that returned data. The next fetch starts after it, so that none starves.
     cursor: Option<PartitionKey>,
 }
 
 impl Session {
-    /// A session of these partitions; `None` where they are none, too many (of this session, or with those of all the
-    /// others, `taken` of `limit`), or named as none can be.
-    pub(super) fn new(
+    /// Creates a session. `None` if there are no partitions, if a topic name is too long, or if there are too many
+    /// partitions, for this session or for all sessions (`taken` of `limit`).
+    pub(in crate::api) fn new(
         uses_ids: bool,
-        wanted: &[Wanted],
+        wanted: &[PartitionFetch],
         now: Instant,
         taken: &Arc<AtomicUsize>,
         limit: usize,
     ) -> Option<Self> {
-        let mut place = Place { taken: taken.clone(), limit, own: 0 };
+        let mut place = Reservation { taken: taken.clone(), limit, own: 0 };
         if wanted.is_empty() || wanted.iter().any(|wanted| wanted.key.0.is_too_long()) || !place.resize(wanted.len()) {
             return None;
         }
@@ -132,8 +132,8 @@ impl Session {
         Some(Self { uses_ids, epoch: 1, last_used: now, partitions, place, cursor: None })
     }
 
-    /// Whether the request comes next in this session; then the session moves on.
-    pub(super) fn check(&mut self, epoch: i32, uses_ids: bool) -> Result<(), SessionError> {
+    /// Checks that the request is the next one in this session, and advances the epoch.
+    pub(in crate::api) fn check(&mut self, epoch: i32, uses_ids: bool) -> Result<(), SessionError> {
         if epoch != self.epoch {
             return Err(SessionError::Epoch { expected: self.epoch, got: epoch });
         }
@@ -144,15 +144,16 @@ impl Session {
         Ok(())
     }
 
-    /// Take over what the request adds, changes and forgets. False if the session has become too large to be kept.
-    pub(super) fn update(&mut self, request: &FetchRequest) -> bool {
+    /// Applies the partitions that the request adds, changes and forgets. Returns false if the session has become too
+    /// large to keep.
+    pub(in crate::api) fn update(&mut self, request: &FetchRequest) -> bool {
         for wanted in named(request, self.uses_ids) {
             let count = self.partitions.len();
             match self.partitions.entry(wanted.key.clone()) {
                 Entry::Occupied(mut place) => {
-                    // The key that is there: one copy of the name is enough.
+                    // Reuse the stored key, to keep only one copy of the name.
                     let key = place.key().clone();
-                    place.get_mut().wanted = Wanted { key, ..wanted };
+                    place.get_mut().wanted = PartitionFetch { key, ..wanted };
                 }
                 Entry::Vacant(place) => {
                     if wanted.key.0.is_too_long() || !self.place.resize(count + 1) {
@@ -172,12 +173,12 @@ impl Session {
     }
 
     /// Whether no partition is left.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::api) fn is_empty(&self) -> bool {
         self.partitions.is_empty()
     }
 
     /// All partitions, those after the cursor first.
-    pub(super) fn plan(&self) -> Vec<Wanted> {
+    pub(in crate::api) fn plan(&self) -> Vec<PartitionFetch> {
         let wanted = |(_, remembered): (&PartitionKey, &Remembered)| remembered.wanted.clone();
         match &self.cursor {
             None => self.partitions.iter().map(wanted).collect(),
@@ -188,36 +189,36 @@ impl Session {
         }
     }
 
-    /// Whether the consumer does not know this yet. Errors are always told.
-    pub(crate) fn is_news(&self, key: &PartitionKey, answer: &PartitionData) -> bool {
+    /// Whether this differs from what was last sent. Errors are always sent.
+    pub(crate) fn is_news(&self, key: &PartitionKey, response: &PartitionData) -> bool {
         let Some(remembered) = self.partitions.get(key) else { return true };
-        answer.error_code != 0
-            || answer.records.as_ref().is_some_and(|records| !records.is_empty())
-            || answer.diverging_epoch.epoch >= 0
-            || answer.high_watermark != remembered.high_watermark
-            || answer.log_start_offset != remembered.log_start_offset
+        response.error_code != 0
+            || response.records.as_ref().is_some_and(|records| !records.is_empty())
+            || response.diverging_epoch.epoch >= 0
+            || response.high_watermark != remembered.high_watermark
+            || response.log_start_offset != remembered.log_start_offset
     }
 
-    /// These are sent.
-    pub(super) fn remember(&mut self, answers: &[(PartitionKey, PartitionData)]) {
-        for (key, answer) in answers {
-            if answer.records.as_ref().is_some_and(|records| !records.is_empty()) {
+    /// Records that these results are sent.
+    pub(in crate::api) fn remember(&mut self, responses: &[(PartitionKey, PartitionData)]) {
+        for (key, response) in responses {
+            if response.records.as_ref().is_some_and(|records| !records.is_empty()) {
                 self.cursor = Some(key.clone());
             }
             if let Some(remembered) = self.partitions.get_mut(key) {
-                // After an error or a divergence everything is news.
-                let ok = answer.error_code == 0 && answer.diverging_epoch.epoch < 0;
-                remembered.high_watermark = if ok { answer.high_watermark } else { -1 };
-                remembered.log_start_offset = if ok { answer.log_start_offset } else { -1 };
+                // After an error or a divergence, the next result is always sent.
+                let ok = response.error_code == 0 && response.diverging_epoch.epoch < 0;
+                remembered.high_watermark = if ok { response.high_watermark } else { -1 };
+                remembered.log_start_offset = if ok { response.log_start_offset } else { -1 };
             }
         }
     }
 }
 
-/// What a request names, each partition once: of one named twice the last wish stands, as on Kafka.
-pub(super) fn named_once(request: &FetchRequest, uses_ids: bool) -> Vec<Wanted> {
+/// The request's partitions without duplicates. As in Kafka, the last entry of a duplicate wins.
+pub(in crate::api) fn named_once(request: &FetchRequest, uses_ids: bool) -> Vec<PartitionFetch> {
     let mut places: HashMap<PartitionKey, usize> = HashMap::new();
-    let mut all: Vec<Wanted> = Vec::new();
+    let mut all: Vec<PartitionFetch> = Vec::new();
     for wanted in named(request, uses_ids) {
         match places.get(&wanted.key).and_then(|place| all.get_mut(*place)) {
             Some(before) => *before = wanted,
@@ -230,7 +231,7 @@ pub(super) fn named_once(request: &FetchRequest, uses_ids: bool) -> Vec<Wanted> 
     all
 }
 
-fn named(request: &FetchRequest, uses_ids: bool) -> impl Iterator<Item = Wanted> {
+fn named(request: &FetchRequest, uses_ids: bool) -> impl Iterator<Item = PartitionFetch> {
     request.topics.iter().flat_map(move |topic| {
         let key = topic_key(uses_ids, &topic.topic, topic.topic_id);
         topic.partitions.iter().map(move |partition| wanted(key.clone(), partition))
@@ -241,8 +242,8 @@ fn topic_key(uses_ids: bool, name: &str, id: Uuid) -> TopicKey {
     if uses_ids { TopicKey::Id(id) } else { TopicKey::Name(name.into()) }
 }
 
-fn wanted(topic: TopicKey, partition: &FetchPartition) -> Wanted {
-    Wanted {
+fn wanted(topic: TopicKey, partition: &FetchPartition) -> PartitionFetch {
+    PartitionFetch {
         key: (topic, partition.partition),
         fetch_offset: partition.fetch_offset,
         max_bytes: partition.partition_max_bytes,

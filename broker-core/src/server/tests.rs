@@ -1,4 +1,4 @@
-//! Logins over sockets: our own client, and bytes as older clients send them.
+//! SASL authentication over sockets, with our own client and with the bytes that older clients send.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -43,9 +43,9 @@ async fn start() -> Running {
     let bound = bind(&config).await.unwrap();
     let address = bound[0].address.to_string();
     let mut services = crate::broker::open(Env::real(), config, Vec::new()).await.unwrap();
-    let logins =
+    let authenticator =
         Logins::new(&Env::real(), &services.config.security, services.quorum.clone(), Arc::new(Secret("join")));
-    Arc::get_mut(&mut services).expect("nobody else has them").logins = logins;
+    Arc::get_mut(&mut services).expect("nobody else has them").authenticator = authenticator;
     let (stop, stopping) = watch::channel(false);
     let server = Server::start(&services, bound, &stopping);
     Running { address, stop, server, _dir: dir }
@@ -65,7 +65,7 @@ impl Running {
 }
 
 #[tokio::test]
-async fn a_node_logs_in_with_the_secret_and_everybody_else_is_served_as_before() {
+async fn a_node_authenticates_with_the_secret_and_other_clients_are_unaffected() {
     let running = start().await;
     assert!(running.call_as(None).await.is_ok());
     running.call_as(Some(SaslCredentials::scram_sha_256(NODE_USER, "join"))).await.unwrap();
@@ -76,7 +76,7 @@ async fn a_node_logs_in_with_the_secret_and_everybody_else_is_served_as_before()
     running.end().await;
 }
 
-/// One request and its answer on a bare socket.
+/// One request and its response on a plain socket.
 async fn ask(stream: &mut TcpStream, request: RequestKind, version: i16) -> std::io::Result<ResponseKind> {
     let api = request.api_key();
     stream.write_all(&encode_request(&request, version, 1, None).unwrap().into_bytes().unwrap()).await?;
@@ -94,26 +94,26 @@ fn handshake(mechanism: &str) -> RequestKind {
 }
 
 #[tokio::test]
-async fn what_does_not_fit_the_state_of_a_login_gets_kafkas_error_or_the_end() {
+async fn request_in_the_wrong_sasl_state_gets_an_error_or_a_disconnect() {
     let running = start().await;
     let connect = async || TcpStream::connect(&*running.address).await.unwrap();
     let mut stream = connect().await;
-    // Not part of a login: answered, and the connection goes on.
-    let code = |answer| match answer {
-        ResponseKind::SaslHandshake(answer) => answer.error_code,
-        ResponseKind::SaslAuthenticate(answer) => answer.error_code,
+    // Outside of an authentication this gets a response, and the connection stays open.
+    let code = |response| match response {
+        ResponseKind::SaslHandshake(response) => response.error_code,
+        ResponseKind::SaslAuthenticate(response) => response.error_code,
         other => panic!("{other:?}"),
     };
     assert_eq!(code(ask(&mut stream, handshake("PLAIN"), 1).await.unwrap()), 34);
     assert_eq!(code(ask(&mut stream, SaslAuthenticateRequest::default().into(), 2).await.unwrap()), 34);
     assert_eq!(code(ask(&mut stream, handshake("SCRAM-SHA-256"), 1).await.unwrap()), 0);
-    // Inside a login only its tokens may come.
+    // During an authentication only its tokens are allowed.
     assert!(ask(&mut stream, MetadataRequest::default().into(), 1).await.is_err());
     let mut stream = connect().await;
     assert_eq!(code(ask(&mut stream, handshake("SCRAM-SHA-256"), 1).await.unwrap()), 0);
     assert_eq!(code(ask(&mut stream, SaslAuthenticateRequest::default().into(), 2).await.unwrap()), 58);
     assert!(frame(&mut stream).await.is_err(), "closed after the answer");
-    // Clients of before SaslAuthenticate send bare tokens.
+    // Clients that predate SaslAuthenticate send bare tokens.
     let mut stream = connect().await;
     assert_eq!(code(ask(&mut stream, handshake("SCRAM-SHA-256"), 0).await.unwrap()), 0);
     let token = format!("n,,n={NODE_USER},r=abc");

@@ -1,4 +1,4 @@
-//! The fetch sessions of a broker, and one fetch in the light of its session.
+//! The broker's fetch sessions, and the context of one fetch within its session.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -10,9 +10,9 @@ use levada_env::{Env, Instant};
 use levada_wire::messages::fetch::{FetchRequest, PartitionData};
 use parking_lot::Mutex;
 
-use super::session::{PartitionKey, Session, SessionError, Wanted, named_once};
+use super::session::{PartitionFetch, PartitionKey, Session, SessionError, named_once};
 
-/// A session idle for this long gives its place to a new one.
+/// A session that is idle for this long may be evicted for a new one.
 const EVICT_AFTER: Duration = Duration::from_secs(120);
 
 /// Epoch of a request that has no session and wants none.
@@ -21,11 +21,11 @@ const FINAL_EPOCH: i32 = -1;
 /// Epoch of a request that names all its partitions and would like a session.
 const INITIAL_EPOCH: i32 = 0;
 
-/// Most partitions of all sessions together: some 60 MB.
+/// The maximum number of partitions in all sessions together, which take about 60 MB.
 const MAX_PARTITIONS: usize = 250_000;
 
 /// The sessions of a broker.
-pub struct FetchSessionCache {
+pub(crate) struct FetchSessionCache {
     env: Env,
     slots: usize,
     max_partitions: usize,
@@ -34,16 +34,16 @@ pub struct FetchSessionCache {
     partitions: Arc<AtomicUsize>,
 }
 
-/// One fetch, from request to answer.
-pub(super) struct FetchContext {
+/// One fetch, from request to response.
+pub(in crate::api) struct FetchContext {
     kind: Kind,
-    /// What to read, in the order in which partitions may use up the answer's bytes.
-    pub wanted: Vec<Wanted>,
+    /// The partitions to read, in the order in which they may use the response's bytes.
+    pub wanted: Vec<PartitionFetch>,
 }
 
 enum Kind {
     Sessionless,
-    /// Names everything; gets a session with its answer if there is room.
+    /// A full fetch. Its response creates a session if there is capacity.
     Full {
         uses_ids: bool,
     },
@@ -55,22 +55,23 @@ enum Kind {
 
 impl FetchSessionCache {
     /// A cache of at most `slots` sessions.
-    pub fn new(env: Env, slots: usize) -> Self {
+    pub(crate) fn new(env: Env, slots: usize) -> Self {
         Self { env, slots, max_partitions: MAX_PARTITIONS, sessions: Mutex::default(), partitions: Arc::default() }
     }
 
     /// Number of sessions kept.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.sessions.lock().len()
     }
 
     /// Whether there is none.
-    pub fn is_empty(&self) -> bool {
+    #[cfg(test)]
+    fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Understand a request in the light of its session.
-    pub(super) fn open(&self, request: &FetchRequest, version: i16) -> Result<FetchContext, SessionError> {
+    /// Resolves a request against its session.
+    pub(in crate::api) fn open(&self, request: &FetchRequest, version: i16) -> Result<FetchContext, SessionError> {
         let uses_ids = version >= 13;
         if request.session_epoch == FINAL_EPOCH || request.session_epoch == INITIAL_EPOCH {
             if request.session_id != 0 {
@@ -88,7 +89,7 @@ impl FetchSessionCache {
         locked.check(request.session_epoch, uses_ids)?;
         locked.last_used = self.env.clock.now();
         if !locked.update(request) {
-            // The consumer names everything again and goes on without a session.
+            // The consumer then sends a full fetch, and continues without a session.
             drop(locked);
             self.sessions.lock().remove(&id);
             return Err(SessionError::NotFound);
@@ -103,8 +104,8 @@ impl FetchSessionCache {
         Ok(FetchContext { kind: Kind::Incremental { id, session }, wanted })
     }
 
-    /// Make a session of a full fetch, if there is room.
-    fn create(&self, uses_ids: bool, wanted: &[Wanted], answers: &[(PartitionKey, PartitionData)]) -> i32 {
+    /// Creates a session from a full fetch, if there is capacity.
+    fn create(&self, uses_ids: bool, wanted: &[PartitionFetch], responses: &[(PartitionKey, PartitionData)]) -> i32 {
         let now = self.env.clock.now();
         let mut sessions = self.sessions.lock();
         if sessions.len() >= self.slots && !evict_one(&mut sessions, now) {
@@ -112,7 +113,7 @@ impl FetchSessionCache {
         }
         let session = Session::new(uses_ids, wanted, now, &self.partitions, self.max_partitions);
         let Some(mut session) = session else { return 0 };
-        session.remember(answers);
+        session.remember(responses);
         loop {
             let id = (self.env.rng.below(i32::MAX as u64 - 1) + 1) as i32;
             if let Entry::Vacant(place) = sessions.entry(id) {
@@ -123,7 +124,7 @@ impl FetchSessionCache {
     }
 }
 
-/// Give up the session that was idle longest, if it was idle long enough. False if there is none.
+/// Evicts the least recently used session if it has been idle long enough. Returns whether one was evicted.
 fn evict_one(sessions: &mut BTreeMap<i32, Arc<Mutex<Session>>>, now: Instant) -> bool {
     let idlest = sessions.iter().map(|(id, session)| (session.lock().last_used, *id)).min();
     match idlest {
@@ -133,22 +134,22 @@ fn evict_one(sessions: &mut BTreeMap<i32, Arc<Mutex<Session>>>, now: Instant) ->
 }
 
 impl FetchContext {
-    /// The session id to answer, and which of the answers to send. Records what is sent.
-    pub(super) fn finish(
+    /// Returns the session id and the results to send, and records them in the session.
+    pub(in crate::api) fn finish(
         self,
         cache: &FetchSessionCache,
-        mut answers: Vec<(PartitionKey, PartitionData)>,
+        mut responses: Vec<(PartitionKey, PartitionData)>,
     ) -> (i32, Vec<(PartitionKey, PartitionData)>) {
         match self.kind {
-            Kind::Sessionless => (0, answers),
-            Kind::Full { uses_ids } => (cache.create(uses_ids, &self.wanted, &answers), answers),
+            Kind::Sessionless => (0, responses),
+            Kind::Full { uses_ids } => (cache.create(uses_ids, &self.wanted, &responses), responses),
             Kind::Incremental { id, session } => {
                 let mut session = session.lock();
-                answers.retain(|(key, answer)| session.is_news(key, answer));
-                session.remember(&answers);
-                // The order of the session, so that a topic's partitions stand together.
-                answers.sort_by(|a, b| a.0.cmp(&b.0));
-                (id, answers)
+                responses.retain(|(key, response)| session.is_news(key, response));
+                session.remember(&responses);
+                // Sort in the session's order, so that a topic's partitions are adjacent.
+                responses.sort_by(|a, b| a.0.cmp(&b.0));
+                (id, responses)
             }
         }
     }
@@ -172,8 +173,8 @@ mod tests {
         FetchRequest { forgotten_topics_data: vec![forgotten], ..request(id, epoch, &[]) }
     }
 
-    fn answers(context: &FetchContext, high_watermark: i64, error_code: i16) -> Vec<(PartitionKey, PartitionData)> {
-        let data = |wanted: &Wanted| {
+    fn responses(context: &FetchContext, high_watermark: i64, error_code: i16) -> Vec<(PartitionKey, PartitionData)> {
+        let data = |wanted: &PartitionFetch| {
             let data = PartitionData {
                 partition_index: wanted.key.1,
                 high_watermark,
@@ -188,9 +189,9 @@ mod tests {
 
     fn run_with(cache: &FetchSessionCache, request: &FetchRequest, high_watermark: i64, code: i16) -> (i32, Vec<i32>) {
         let context = cache.open(request, 12).unwrap();
-        let answers = answers(&context, high_watermark, code);
-        let (id, answers) = context.finish(cache, answers);
-        (id, answers.iter().map(|(key, _)| key.1).collect())
+        let responses = responses(&context, high_watermark, code);
+        let (id, responses) = context.finish(cache, responses);
+        (id, responses.iter().map(|(key, _)| key.1).collect())
     }
 
     fn run(cache: &FetchSessionCache, request: &FetchRequest, high_watermark: i64) -> (i32, Vec<i32>) {
@@ -214,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_told_each_time_and_what_follows_them_is_news() {
+    fn always_sends_errors_and_the_result_after_them() {
         let cache = cache(10);
         let (id, _) = run_with(&cache, &request(0, 0, &[0]), -1, 100);
         assert_eq!(run_with(&cache, &request(id, 1, &[]), -1, 100), (id, vec![0]));
@@ -224,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_epochs_unknown_ids_and_switched_topic_ids_are_refused() {
+    fn rejects_wrong_epochs_unknown_ids_and_switched_topic_ids() {
         let cache = cache(10);
         let (id, _) = run(&cache, &request(0, 0, &[0]), 5);
         let open = |request: &FetchRequest, version| cache.open(request, version).err();
@@ -238,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_cache_answers_without_a_session() {
+    fn a_full_cache_responds_without_a_session() {
         let cache = cache(1);
         assert_ne!(run(&cache, &request(0, 0, &[0]), 5).0, 0);
         assert_eq!(run(&cache, &request(0, 0, &[0]), 5).0, 0);
@@ -284,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_named_twice_is_read_once_as_wished_last() {
+    fn duplicate_partition_is_read_once_with_its_last_parameters() {
         let mut twice = request(0, -1, &[3, 3, 4]);
         twice.topics[0].partitions[1].fetch_offset = 9;
         let context = cache(1).open(&twice, 12).unwrap();

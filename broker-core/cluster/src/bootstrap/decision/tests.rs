@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 
-use super::decision::{Decision, Incarnation, Obstacle, Poll, Report, Vacancy, decide, may_found};
+use super::{Decision, EmptyNodeStatus, Incarnation, Obstacle, Poll, Report, decide, may_found};
 
 #[derive(Debug, Clone, Default)]
 enum Phase {
@@ -12,7 +12,7 @@ enum Phase {
     Idle,
     Survey(Poll),
     Claim(Poll, Poll),
-    /// Has decided to found, or was admitted to, this cluster, and has not written that down.
+    /// The node has founded or been admitted to this cluster, and has not stored that yet.
     Write(u64),
 }
 
@@ -26,7 +26,7 @@ struct Node {
 
 #[derive(Debug, Clone, Copy)]
 enum Event {
-    /// So many steps of the node in a row.
+    /// The node takes this many consecutive steps.
     Run(usize),
     /// The node's next request gets no response, whether or not it `arrives`.
     Timeout {
@@ -36,7 +36,7 @@ enum Event {
     Partitioned(u8),
     Crash,
     Wipe,
-    /// The node's name server shows it one more node.
+    /// DNS starts to return one more node to this node.
     Resolve,
 }
 
@@ -93,7 +93,7 @@ impl World {
         let report = match node.cluster {
             _ if !returns => Report::Silent(String::new()),
             Some(_) => Report::Occupied { admits: true },
-            None => Report::Empty(Vacancy {
+            None => Report::Empty(EmptyNodeStatus {
                 incarnation: node.incarnation,
                 initial_nodes: Some(self.initial_nodes),
                 is_busy: matches!(node.phase, Phase::Claim(..) | Phase::Write(_)),
@@ -187,7 +187,8 @@ proptest! {
 
 fn poll(listed: usize, empty: &[(u8, usize)]) -> Poll {
     let report = |(id, electorate): &(u8, usize)| {
-        let node = Vacancy { incarnation: [*id; 16], initial_nodes: Some(3), is_busy: false, electorate: *electorate };
+        let node =
+            EmptyNodeStatus { incarnation: [*id; 16], initial_nodes: Some(3), is_busy: false, electorate: *electorate };
         (id.to_string(), Report::Empty(node))
     };
     Poll { listed, reports: empty.iter().map(report).collect() }

@@ -1,5 +1,5 @@
-//! Transactional producers on one broker that crashes at any step, while old requests come again late and others twice: a transaction's records
-//! and offsets are visible all together or not at all (invariant 6), and what was acknowledged as committed is visible.
+//! Transactional producers on one broker that crashes at any step, while requests are delayed and duplicated. A
+//! transaction's records and offsets become visible atomically (invariant 6), and every acknowledged commit is visible.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,7 +19,7 @@ use levada_wire::{ErrorCode, versions};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::{Answer, Begun, Cancellation, RequestContext, Services, begin};
+use crate::api::{Begun, Cancellation, RequestContext, RequestOutcome, Services, begin};
 use levada_broker_config::BrokerConfig;
 use levada_broker_coordinator::transaction::Producer;
 use levada_broker_replica::TopicRef;
@@ -32,7 +32,7 @@ const CLIENTS: usize = 3;
 enum Fate {
     Committed,
     Aborted,
-    /// A commit was sent and not answered.
+    /// A commit was sent, and no response arrived.
     Unknown,
 }
 
@@ -50,7 +50,7 @@ struct Client {
     transactions: i64,
 }
 
-/// A request that may come again.
+/// A request that may be replayed later.
 #[derive(Clone)]
 enum Old {
     Produce(ProduceRequest),
@@ -70,7 +70,7 @@ struct World {
     crashes: u32,
 }
 
-/// The broker went while a request was under way.
+/// The broker crashed during a request.
 struct Crashed;
 
 async fn start(sim: &SimEnv) -> Arc<Services> {
@@ -93,11 +93,11 @@ async fn ask<R: TypedRequest>(services: Arc<Services>, first_protocol: bool, req
     };
     let version = if first_protocol { newest.min(limit) } else { newest };
     let ctx = RequestContext::in_process("PLAINTEXT".into(), "test", version, Cancellation::new(stopping));
-    let answer = match begin(&services, &ctx, request.into()).await {
-        Begun::Ready(answer) => answer,
+    let reply = match begin(&services, &ctx, request.into()).await {
+        Begun::Ready(reply) => reply,
         Begun::Pending(rest) => rest.await,
     };
-    let Answer::Response(response, _) = answer else { panic!("{answer:?}") };
+    let RequestOutcome::Response(response, _) = reply else { panic!("{reply:?}") };
     response.try_into().unwrap_or_else(|_| panic!("answer of another API"))
 }
 
@@ -118,7 +118,8 @@ impl World {
         }
     }
 
-    /// Sends a request. Now and then the broker crashes a moment later, an old request comes with it, or it comes twice.
+    /// Sends a request. Occasionally the broker crashes a moment later, an old request is replayed with it, or it is
+    /// duplicated.
     async fn send<R: TypedRequest + Clone + Send + 'static>(&mut self, request: R) -> Result<R::Response, Crashed>
     where
         R::Response: Send,
@@ -168,10 +169,10 @@ impl World {
                 transaction_timeout_ms: 60_000,
                 ..InitProducerIdRequest::default()
             };
-            if let Ok(answer) = self.send(request).await {
-                match ErrorCode::from_code_or_unknown(answer.error_code) {
+            if let Ok(reply) = self.send(request).await {
+                match ErrorCode::from_code_or_unknown(reply.error_code) {
                     ErrorCode::None => {
-                        client.producer = Producer { id: answer.producer_id, epoch: answer.producer_epoch };
+                        client.producer = Producer { id: reply.producer_id, epoch: reply.producer_epoch };
                         client.sequences.clear();
                         return;
                     }
@@ -182,7 +183,7 @@ impl World {
         }
     }
 
-    /// One transaction, whatever comes of it.
+    /// Runs one transaction, with any outcome.
     async fn transaction(&mut self, number: usize, client: &mut Client) {
         client.transactions += 1;
         let key = (number, client.transactions);
@@ -200,18 +201,18 @@ impl World {
         let fate = if commits { Fate::Unknown } else { Fate::Aborted };
         self.written.get_mut(&key).unwrap().fate = fate;
         if !self.first_protocol {
-            // In the first protocol a late one ends the transaction of that moment, which KIP-890 mends.
+            // In the first protocol a late request ends the current transaction, which KIP-890 fixes.
             self.old.push(Old::End(request.clone()));
         }
         loop {
-            let Ok(answer) = self.send(request.clone()).await else { return self.init(client).await };
-            match ErrorCode::from_code_or_unknown(answer.error_code) {
+            let Ok(reply) = self.send(request.clone()).await else { return self.init(client).await };
+            match ErrorCode::from_code_or_unknown(reply.error_code) {
                 ErrorCode::None => {
                     if commits {
                         self.written.get_mut(&key).unwrap().fate = Fate::Committed;
                     }
                     if !self.first_protocol {
-                        client.producer = Producer { id: answer.producer_id, epoch: answer.producer_epoch };
+                        client.producer = Producer { id: reply.producer_id, epoch: reply.producer_epoch };
                         client.sequences.clear();
                     }
                     return;
@@ -250,8 +251,8 @@ impl World {
             self.old.push(Old::Produce(request.clone()));
             self.written.get_mut(&key).unwrap().records.insert(value);
             loop {
-                let answer = self.send(request.clone()).await?;
-                match ErrorCode::from_code_or_unknown(answer.responses[0].partition_responses[0].error_code) {
+                let reply = self.send(request.clone()).await?;
+                match ErrorCode::from_code_or_unknown(reply.responses[0].partition_responses[0].error_code) {
                     ErrorCode::None => break,
                     code => assert!(code.is_retriable(), "{} {key:?}: {code:?}", client.name),
                 }
@@ -274,8 +275,8 @@ impl World {
             ..AddPartitionsToTxnRequest::default()
         };
         loop {
-            let answer = self.send(request.clone()).await?;
-            let code = answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code;
+            let reply = self.send(request.clone()).await?;
+            let code = reply.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code;
             match ErrorCode::from_code_or_unknown(code) {
                 ErrorCode::None => return Ok(()),
                 code => assert!(code.is_retriable(), "{}: {code:?}", client.name),
@@ -316,8 +317,8 @@ impl World {
         }
         self.written.get_mut(&key).unwrap().has_offset = true;
         loop {
-            let answer = self.send(request.clone()).await?;
-            match ErrorCode::from_code_or_unknown(answer.topics[0].partitions[0].error_code) {
+            let reply = self.send(request.clone()).await?;
+            match ErrorCode::from_code_or_unknown(reply.topics[0].partitions[0].error_code) {
                 ErrorCode::None => return Ok(()),
                 code => assert!(code.is_retriable(), "{} {key:?}: {code:?}", client.name),
             }
@@ -363,15 +364,15 @@ impl World {
             }],
             ..FetchRequest::default()
         };
-        let mut answer = ask(self.services.clone(), false, request).await;
-        let data = answer.responses.remove(0).partitions.remove(0);
+        let mut reply = ask(self.services.clone(), false, request).await;
+        let data = reply.responses.remove(0).partitions.remove(0);
         assert_eq!(data.error_code, 0);
         let mut aborted = data.aborted_transactions.unwrap();
         aborted.sort_by_key(|aborted| std::cmp::Reverse(aborted.first_offset));
         let (mut aborting, mut next) = (BTreeSet::new(), offset);
         let records = match data.records.unwrap() {
             levada_wire::RecordSet::External(file) => {
-                let file = file.handle::<super::FileRecords>().unwrap();
+                let file = file.handle::<crate::api::FileRecords>().unwrap();
                 file.log.materialise(levada_broker_log::ReadData::File(file.range.clone())).await.unwrap()
             }
             records => vec![records.to_bytes().unwrap()],
@@ -406,8 +407,8 @@ impl World {
         };
         let request = OffsetFetchRequest { groups: vec![group], require_stable: true, ..OffsetFetchRequest::default() };
         loop {
-            let answer = ask(self.services.clone(), false, request.clone()).await;
-            let group = &answer.groups[0];
+            let reply = ask(self.services.clone(), false, request.clone()).await;
+            let group = &reply.groups[0];
             if group.error_code == 0 && group.topics[0].partitions[0].error_code == 0 {
                 return group.topics[0].partitions[0].committed_offset;
             }

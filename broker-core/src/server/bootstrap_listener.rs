@@ -1,4 +1,5 @@
-//! What the listener for other nodes serves while this node is empty: authentication, and their polls. Clients are disconnected.
+//! Serves the listener for other nodes while this node is empty: only authentication and bootstrap polls. Clients are
+//! disconnected.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -36,27 +37,27 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause after a failed accept, as when the process is out of descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-struct Lobby {
+struct BootstrapListener {
     env: Env,
     node: Arc<EmptyNode>,
-    logins: Logins,
+    authenticator: Logins,
     failed_login_delay: Duration,
     listener: Arc<str>,
     tls: Option<Arc<TlsListener>>,
 }
 
 /// Serves `listener` until the future is dropped, which closes the connections and leaves the listener bound.
-pub(crate) async fn serve_lobby(
+pub(crate) async fn serve_bootstrap_listener(
     env: &Env,
     config: &BrokerConfig,
     listener: &BoundListener,
     secret: Arc<JoinSecret>,
     node: Arc<EmptyNode>,
 ) -> Infallible {
-    let lobby = Arc::new(Lobby {
+    let bootstrap = Arc::new(BootstrapListener {
         env: env.clone(),
         node,
-        logins: Logins::new(env, &config.security, Arc::new(NoMetadata), secret),
+        authenticator: Logins::new(env, &config.security, Arc::new(NoMetadata), secret),
         failed_login_delay: config.security.failed_login_delay,
         listener: listener.name.clone(),
         tls: listener.tls.clone(),
@@ -67,8 +68,8 @@ pub(crate) async fn serve_lobby(
         while connections.try_join_next().is_some() {}
         match accepted {
             Ok((socket, peer)) if connections.len() < MAX_CONNECTIONS => {
-                let is_trusted = peer.ip().to_canonical().is_loopback() && lobby.node.trusts_this_machine();
-                connections.spawn(lobby.clone().serve(socket, is_trusted));
+                let is_trusted = peer.ip().to_canonical().is_loopback() && bootstrap.node.trusts_this_machine();
+                connections.spawn(bootstrap.clone().serve(socket, is_trusted));
             }
             Ok(_) => {}
             Err(_) => sleep(ACCEPT_PAUSE).await,
@@ -76,15 +77,15 @@ pub(crate) async fn serve_lobby(
     }
 }
 
-impl Lobby {
-    /// Ends with `None` at the first thing that a node would not send.
+impl BootstrapListener {
+    /// Returns `None` at the first request that a node would not send.
     async fn serve(self: Arc<Self>, socket: TcpStream, is_local: bool) -> Option<()> {
         let _ = socket.set_nodelay(true);
         let stream = match &self.tls {
             Some(tls) => timeout(TIMEOUT, tls.accept(socket)).await.ok()?.ok()?.0,
             None => Stream::from(socket),
         };
-        let mut is_trusted = is_local && !self.logins.are_required(&self.listener);
+        let mut is_trusted = is_local && !self.authenticator.are_required(&self.listener);
         let (mut exchange, opened) = (None::<Exchange>, self.env.clock.now());
         while is_trusted || self.env.clock.now() < opened + TIMEOUT {
             let frame = RequestFrame::decode(timeout(TIMEOUT, read_frame(&stream)).await.ok()??).ok()?;
@@ -93,13 +94,13 @@ impl Lobby {
                     ApiVersionsResponse { api_keys: versions::api_version_rows(), ..Default::default() }.into()
                 }
                 RequestKind::SaslHandshake(request) => {
-                    exchange = Some(self.logins.begin(&self.listener, &request.mechanism).ok()?);
+                    exchange = Some(self.authenticator.begin(&self.listener, &request.mechanism).ok()?);
                     SaslHandshakeResponse { error_code: 0, mechanisms: vec![request.mechanism] }.into()
                 }
                 RequestKind::SaslAuthenticate(request) => {
                     let mut begun = exchange.take()?;
                     let mut response = SaslAuthenticateResponse::default();
-                    match self.logins.step(&mut begun, &request.auth_bytes).await {
+                    match self.authenticator.step(&mut begun, &request.auth_bytes).await {
                         Step::Continue(bytes) => (exchange, response.auth_bytes) = (Some(begun), bytes.into()),
                         Step::Done(accepted) => {
                             (is_trusted, response.auth_bytes) = (accepted.principal.is_node(), accepted.answer.into());

@@ -1,4 +1,6 @@
-//! Single decisions by example, and random histories in which no clean election ever loses a committed record.
+//! Examples of single decisions, and random histories in which no clean election loses a committed record.
+
+mod log_election;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +8,8 @@ use levada_env::{Rng, SeededRng};
 use uuid::Uuid;
 
 use super::*;
-use crate::image::{BrokerImage, BrokerState, CLUSTER_LEVEL, ConfigResource, METADATA_FEATURE, PartitionImage};
+use crate::entities::{BrokerState, ConfigResource, PartitionImage};
+use crate::image::{BrokerImage, CLUSTER_LEVEL, METADATA_FEATURE};
 use crate::record::MetadataRecord;
 use levada_broker_config::listeners::Endpoint;
 
@@ -95,7 +98,7 @@ fn set_states(image: &mut MetadataImage, changes: &[(i32, BrokerState)]) {
 }
 
 #[test]
-fn a_silent_leader_is_followed_by_the_next_in_sync_and_comes_back_as_a_follower() {
+fn failed_leader_is_replaced_from_the_isr_and_returns_as_a_follower() {
     let mut image = cluster(3, &[1, 2, 3]);
     image.apply_all(&change_states(&image, &states(&[(1, BrokerState::Fenced)])));
     let now = partition(&image);
@@ -105,7 +108,7 @@ fn a_silent_leader_is_followed_by_the_next_in_sync_and_comes_back_as_a_follower(
 }
 
 #[test]
-fn brokers_that_fall_silent_together_leave_the_last_set_and_any_of_it_may_return() {
+fn simultaneous_failures_keep_the_last_isr_and_any_member_may_lead() {
     let mut image = cluster(3, &[1, 2, 3]);
     let all = states(&[(1, BrokerState::Fenced), (2, BrokerState::Fenced), (3, BrokerState::Fenced)]);
     image.apply_all(&change_states(&image, &all));
@@ -115,7 +118,7 @@ fn brokers_that_fall_silent_together_leave_the_last_set_and_any_of_it_may_return
 }
 
 #[test]
-fn who_left_the_set_below_the_minimum_may_lead_when_the_last_one_is_gone() {
+fn replica_that_left_below_min_isr_may_lead_when_the_last_member_fails() {
     let mut image = cluster(2, &[1, 2]);
     image.apply_all(&change_states(&image, &states(&[(2, BrokerState::Fenced)])));
     assert_eq!((&partition(&image).isr[..], &partition(&image).eligible[..]), (&[1][..], &[2][..]));
@@ -126,7 +129,7 @@ fn who_left_the_set_below_the_minimum_may_lead_when_the_last_one_is_gone() {
 }
 
 #[test]
-fn a_broker_that_stops_hands_over_what_somebody_else_can_lead() {
+fn stopping_broker_hands_over_partitions_that_another_can_lead() {
     let mut image = cluster(2, &[1, 2]);
     image.apply_all(&change_states(&image, &states(&[(1, BrokerState::Stopping)])));
     assert_eq!((partition(&image).leader, &partition(&image).isr[..]), (2, &[2][..]));
@@ -137,7 +140,7 @@ fn a_broker_that_stops_hands_over_what_somebody_else_can_lead() {
 }
 
 #[test]
-fn a_broker_that_starts_anew_loses_what_it_led_and_an_old_state_does_not_reach_it() {
+fn restarted_broker_loses_its_leaderships_and_ignores_stale_states() {
     let mut image = cluster(2, &[1, 2]);
     let old = image.brokers[&1].epoch;
     image.apply_all(&register(&image, registration(1)));
@@ -178,7 +181,7 @@ fn a_broker_that_lost_its_disk_gets_its_id_back_and_counts_for_no_partition() {
 }
 
 #[test]
-fn partitions_leave_a_broker_that_is_to_go() {
+fn moves_partitions_off_a_draining_broker() {
     let mut image = cluster(3, &[1, 2]);
     image.apply_all(&drain_broker(&image, 1, true).unwrap());
     assert!(drain_broker(&image, 1, true).unwrap().is_empty() && drain_broker(&image, 9, true).is_err());
@@ -221,7 +224,8 @@ fn a_partition_moves_once_the_new_replicas_are_in_sync_and_the_first_takes_over(
     image.apply_all(&[reassign(&image, &CLEAN, "t", 0, Some(&[2, 3, 4])).unwrap()]);
     assert_eq!(partition(&image).replicas, [2, 3, 4, 1]);
     assert_eq!((partition(&image).leader, &partition(&image).adding[..]), (1, &[4][..]));
-    // Only one that stays is in sync beside the new one and the old leader: with a minimum of two that is enough.
+    // Besides the new replica and the old leader, only one remaining replica is in sync. With a minimum of two that is
+    // enough.
     image.apply_all(&[alter_isr(&image, &CLEAN, &change(&image, &[1, 2, 4])).unwrap()]);
     let now = partition(&image);
     assert_eq!((&now.replicas[..], &now.isr[..], now.leader), (&[2, 3, 4][..], &[2, 4][..], 2));
@@ -241,7 +245,7 @@ fn removing_a_follower_raises_the_leader_epoch_and_adding_one_does_not() {
 }
 
 #[test]
-fn a_move_is_cancelled_and_a_wrong_target_refused() {
+fn cancels_a_reassignment_and_rejects_an_invalid_target() {
     let mut image = cluster(4, &[1, 2]);
     for wrong in [&[][..], &[1, 1], &[7]] {
         assert!(matches!(reassign(&image, &CLEAN, "t", 0, Some(wrong)), Err(ReassignmentError::Assignment(_))));
@@ -252,7 +256,7 @@ fn a_move_is_cancelled_and_a_wrong_target_refused() {
 }
 
 #[test]
-fn topics_nobody_sized_grow_to_three_replicas_a_few_at_a_time() {
+fn topics_without_an_explicit_factor_grow_to_three_replicas_gradually() {
     let mut image = cluster(3, &[1]);
     let records = grow_replication(&image, &CLEAN, Replication::default());
     image.apply_all(&records);
@@ -273,7 +277,7 @@ fn with_partitions(mut image: MetadataImage, count: i32) -> MetadataImage {
     image
 }
 
-/// Has all replicas of all partitions come in sync.
+/// Brings all replicas of all partitions in sync.
 fn catch_up(image: &mut MetadataImage) {
     for index in 0..image.topic("t").unwrap().partitions.len() as i32 {
         let now = image.topic("t").unwrap().partition(index).unwrap();
@@ -320,7 +324,7 @@ fn partitions_move_to_a_new_broker_a_few_at_a_time() {
 }
 
 #[test]
-fn who_left_a_partition_can_not_lead_it_when_it_comes_back_empty() {
+fn removed_replica_cannot_lead_when_it_is_added_again() {
     let mut image = cluster(4, &[1, 2]);
     image.apply_all(&[reassign(&image, &CLEAN, "t", 0, Some(&[3, 4])).unwrap()]);
     image.apply_all(&[alter_isr(&image, &CLEAN, &change(&image, &[1, 2, 4])).unwrap()]);
@@ -478,12 +482,12 @@ impl History {
         let records = self.decide(&before);
         self.image.apply_all(&records);
         self.check(&before);
-        // The leader commits more records while enough are in sync: whoever is not in the set misses them.
+        // The leader commits more records while enough replicas are in sync. Replicas outside the ISR miss them.
         let now = partition(&self.image);
         if now.leader != -1 && now.isr.len() >= now.min_insync(self.rules.min_insync) && now.eligible.is_empty() {
             self.complete = now.isr.iter().copied().collect();
         }
-        // Who is no replica any more deletes its log.
+        // A removed replica deletes its log.
         self.complete.retain(|id| now.replicas.contains(id));
     }
 
@@ -505,7 +509,7 @@ impl History {
             5 => prefer_first_replicas(&self.image, 9),
             _ if now.leader == -1 => election(&self.image, &self.rules, ElectionMode::ActiveReplicas),
             _ => {
-                // A follower that has caught up comes in, or one that lags goes.
+                // A follower that has caught up joins the ISR, or one that lags leaves it.
                 let mut isr = now.isr.clone();
                 match isr.iter().position(|id| *id == broker) {
                     Some(at) if broker != now.leader => drop(isr.remove(at)),

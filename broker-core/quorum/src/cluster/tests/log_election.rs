@@ -1,8 +1,7 @@
 //! Elections after restarts, when the metadata alone does not say which replicas have the committed records.
 
-use super::tests::{CLEAN, Rules, TOPIC, change, cluster, partition, registration, states};
 use super::*;
-use crate::image::{BrokerState, PartitionImage};
+use crate::entities::{BrokerState, PartitionImage};
 
 const MIN_ONE: Rules = Rules { min_insync: 1, unclean: false };
 

@@ -1,5 +1,8 @@
 //! Handlers under an authorizer that does not allow everything.
 
+mod permissions;
+mod transactions;
+
 use std::path::Path;
 use std::sync::Arc;
 
@@ -16,7 +19,7 @@ use levada_wire::{ErrorCode, versions};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::{Answer, Begun, Cancellation, RequestContext, Services, begin};
+use super::{Begun, Cancellation, RequestContext, RequestOutcome, Services, begin};
 use levada_broker_config::BrokerConfig;
 use levada_broker_security::{Authorizer, Operation, Principal, Resource};
 
@@ -33,16 +36,16 @@ async fn ask<R: TypedRequest>(services: &Arc<Services>, request: R) -> R::Respon
     let (_stop, stopping) = watch::channel(false);
     let version = versions::served_versions(R::KEY).unwrap().max;
     let ctx = RequestContext::in_process("PLAINTEXT".into(), "test", version, Cancellation::new(stopping));
-    let answer = match begin(services, &ctx, request.into()).await {
-        Begun::Ready(answer) => answer,
+    let reply = match begin(services, &ctx, request.into()).await {
+        Begun::Ready(reply) => reply,
         Begun::Pending(rest) => rest.await,
     };
-    let Answer::Response(response, _) = answer else { panic!("{answer:?}") };
+    let RequestOutcome::Response(response, _) = reply else { panic!("{reply:?}") };
     response.try_into().unwrap_or_else(|_| panic!("answer of another API"))
 }
 
 #[tokio::test(start_paused = true)]
-async fn offsets_of_a_topic_that_may_not_be_seen_are_not_told_and_not_deleted() {
+async fn offsets_of_an_unauthorized_topic_are_neither_returned_nor_deleted() {
     let sim = SimEnv::new(1);
     let config = BrokerConfig::from_map(Path::new("/data"), &std::collections::BTreeMap::new()).unwrap();
     let mut services = crate::broker::open(sim.env(), config, Vec::new()).await.unwrap();
@@ -71,25 +74,25 @@ async fn offsets_of_a_topic_that_may_not_be_seen_are_not_told_and_not_deleted() 
     let mut told = Vec::new();
     for topics in asked {
         let groups = vec![OffsetFetchRequestGroup { group_id: "g".into(), topics, ..Default::default() }];
-        let answer = ask(&services, OffsetFetchRequest { groups, ..OffsetFetchRequest::default() }).await;
-        let topics = answer.groups.into_iter().flat_map(|group| group.topics);
+        let reply = ask(&services, OffsetFetchRequest { groups, ..OffsetFetchRequest::default() }).await;
+        let topics = reply.groups.into_iter().flat_map(|group| group.topics);
         told.push(topics.map(|t| (t.partitions[0].committed_offset, t.partitions[0].error_code)).collect::<Vec<_>>());
     }
-    let refused = ErrorCode::TopicAuthorizationFailed.code();
-    assert_eq!(told, [vec![(7, 0), (-1, refused)], vec![(7, 0)]]);
+    let rejected = ErrorCode::TopicAuthorizationFailed.code();
+    assert_eq!(told, [vec![(7, 0), (-1, rejected)], vec![(7, 0)]]);
 
     let topic = |(name, _): &(&str, Uuid)| OffsetDeleteRequestTopic {
         name: (*name).to_owned(),
         partitions: vec![OffsetDeleteRequestPartition { partition_index: 0 }],
     };
     let deletion = OffsetDeleteRequest { group_id: "g".into(), topics: topics.iter().map(topic).collect() };
-    let answer = ask(&services, deletion).await;
-    let codes: Vec<i16> = answer.topics.iter().map(|topic| topic.partitions[0].error_code).collect();
-    assert_eq!(codes, [0, refused]);
+    let reply = ask(&services, deletion).await;
+    let codes: Vec<i16> = reply.topics.iter().map(|topic| topic.partitions[0].error_code).collect();
+    assert_eq!(codes, [0, rejected]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_may_delete_the_state_of_transactions() {
+async fn the_transaction_state_topic_cannot_be_deleted() {
     use levada_wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 
     let sim = SimEnv::new(1);
@@ -97,7 +100,7 @@ async fn nobody_may_delete_the_state_of_transactions() {
     let services = crate::broker::open(sim.env(), config, Vec::new()).await.unwrap();
     let topic_id = services.topics.ensure("__transaction_state").await.unwrap().id;
     let topics = vec![DeleteTopicState { name: None, topic_id }];
-    let answer = ask(&services, DeleteTopicsRequest { topics, timeout_ms: 30_000, ..Default::default() }).await;
-    assert_eq!(answer.responses[0].error_code, ErrorCode::PolicyViolation.code());
+    let reply = ask(&services, DeleteTopicsRequest { topics, timeout_ms: 30_000, ..Default::default() }).await;
+    assert_eq!(reply.responses[0].error_code, ErrorCode::PolicyViolation.code());
     assert!(services.quorum.image().topic_by_id(topic_id).is_some());
 }

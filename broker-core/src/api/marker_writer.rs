@@ -1,0 +1,199 @@
+//! Writes transaction markers into the partitions that this broker leads, and sends them to the leaders of the others.
+
+use std::sync::Arc;
+
+use levada_env::Env;
+use levada_wire::ErrorCode;
+use levada_wire::messages::write_txn_markers::{
+    WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
+};
+use levada_wire::records::control::{ControlType, EndTxnMarker};
+use tokio::task::JoinSet;
+
+use super::error_map::ToErrorCode;
+use super::peers::Peers;
+use levada_broker_coordinator::group::{GroupCoordinator, OFFSETS_TOPIC};
+use levada_broker_coordinator::runtime::TransactionalProducer;
+use levada_broker_coordinator::transaction::machine::EPOCH_PER_TRANSACTION;
+use levada_broker_coordinator::transaction::{Marker, MarkerWriter, Partitions};
+use levada_broker_log::{AppendOrigin, FrameRoom, LogError};
+use levada_broker_quorum::{BoxFuture, MetadataQuorum};
+use levada_broker_replica::{AppendRules, ReplicaError, ReplicaManager, TopicRef};
+
+/// What writing markers depends on.
+pub(crate) struct Leaders {
+    pub env: Env,
+    /// This broker.
+    pub node_id: i32,
+    pub quorum: Arc<dyn MetadataQuorum>,
+    pub replicas: Arc<ReplicaManager>,
+    pub groups: GroupCoordinator,
+    pub peers: Arc<Peers>,
+}
+
+/// Writes markers wherever their partitions are led. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct PartitionMarkers(Arc<Leaders>);
+
+impl PartitionMarkers {
+    pub(crate) fn new(leaders: Leaders) -> Self {
+        Self(Arc::new(leaders))
+    }
+
+    /// Writes a marker to partitions that this broker leads, and returns once it is committed there.
+    pub(super) async fn write_here(&self, marker: Marker, partitions: Partitions) -> Vec<(String, i32, ErrorCode)> {
+        let mut writes = JoinSet::new();
+        for (topic, indexes) in partitions {
+            for index in indexes {
+                let (leaders, topic) = (self.0.clone(), topic.clone());
+                writes.spawn(async move {
+                    let code = leaders.write_one(marker, &topic, index).await;
+                    (topic, index, code)
+                });
+            }
+        }
+        writes.join_all().await
+    }
+
+    /// Groups partitions by leader. Leaderless ones are under -1, and deleted ones are omitted.
+    fn by_leader(&self, partitions: Partitions) -> Vec<(i32, Partitions)> {
+        let image = self.0.quorum.image();
+        let mut leaders: std::collections::BTreeMap<i32, Partitions> = std::collections::BTreeMap::new();
+        for (topic, indexes) in partitions {
+            let Some(topic_image) = image.topic(&topic) else { continue };
+            for index in indexes {
+                let Some(partition) = topic_image.partition(index) else { continue };
+                leaders.entry(partition.leader).or_default().entry(topic.clone()).or_default().insert(index);
+            }
+        }
+        leaders.into_iter().collect()
+    }
+
+    async fn write_at(self, broker: i32, marker: Marker, partitions: Partitions) -> Partitions {
+        if broker < 0 {
+            return partitions;
+        }
+        if broker == self.0.node_id {
+            return missing(self.write_here(marker, partitions).await);
+        }
+        let request = WriteTxnMarkersRequest { markers: vec![wire_marker(marker, &partitions)] };
+        match self.0.peers.ask(broker, request).await {
+            Ok(response) => {
+                let topics = response.markers.into_iter().flat_map(|marker| marker.topics);
+                let codes = topics.flat_map(|topic| {
+                    let code = |partition: WritableTxnMarkerPartitionResult| {
+                        let code = ErrorCode::from_code_or_unknown(partition.error_code);
+                        (topic.name.clone(), partition.partition_index, code)
+                    };
+                    topic.partitions.into_iter().map(code).collect::<Vec<_>>()
+                });
+                missing(codes.collect())
+            }
+            Err(error) => {
+                tracing::debug!(broker, error = error.to_string(), "markers of a transaction did not arrive");
+                partitions
+            }
+        }
+    }
+}
+
+/// The partitions that still need the marker.
+fn missing(written: Vec<(String, i32, ErrorCode)>) -> Partitions {
+    let mut left = Partitions::new();
+    for (topic, index, code) in written {
+        match code {
+            ErrorCode::None => {}
+            // A later transaction of the producer has started there, so this one has already ended.
+            ErrorCode::InvalidProducerEpoch => {
+                tracing::warn!(topic, partition = index, "a marker came after a later transaction of its producer");
+            }
+            _ => _ = left.entry(topic).or_default().insert(index),
+        }
+    }
+    left
+}
+
+fn wire_marker(marker: Marker, partitions: &Partitions) -> WritableTxnMarker {
+    let topic = |(name, indexes): (&String, &std::collections::BTreeSet<i32>)| WritableTxnMarkerTopic {
+        name: name.clone(),
+        partition_indexes: indexes.iter().copied().collect(),
+    };
+    WritableTxnMarker {
+        producer_id: marker.producer.id,
+        producer_epoch: marker.producer.epoch,
+        transaction_result: marker.commits,
+        topics: partitions.iter().map(topic).collect(),
+        coordinator_epoch: marker.coordinator_epoch,
+        transaction_version: marker.version as i8,
+    }
+}
+
+impl Leaders {
+    async fn write_one(&self, marker: Marker, topic: &str, index: i32) -> ErrorCode {
+        let control_type = if marker.commits { ControlType::Commit } else { ControlType::Abort };
+        let end = EndTxnMarker { control_type, coordinator_epoch: marker.coordinator_epoch };
+        let producer = TransactionalProducer { id: marker.producer.id, epoch: marker.producer.epoch };
+        // The marker has the epoch of the next transaction. If that one is open, this is a late copy and must not end it (KIP-1228).
+        if marker.version >= EPOCH_PER_TRANSACTION && producer.epoch < i16::MAX {
+            let partition = self.replicas.partition(TopicRef::Name(topic), index).await;
+            if partition.is_ok_and(|partition| partition.log().has_transaction(producer.id, producer.epoch)) {
+                return ErrorCode::InvalidProducerEpoch;
+            }
+        }
+        if topic == OFFSETS_TOPIC {
+            // The group coordinator writes this marker, and applies or discards the pending offsets.
+            let written = self.groups.end_transaction(index, producer, end).await;
+            return written.map_or_else(|error| error.error_code(), |()| ErrorCode::None);
+        }
+        match self.append(producer, end, topic, index).await {
+            Ok(()) => ErrorCode::None,
+            Err(error) => error.error_code(),
+        }
+    }
+
+    async fn append(
+        &self,
+        producer: TransactionalProducer,
+        end: EndTxnMarker,
+        topic: &str,
+        index: i32,
+    ) -> Result<(), ReplicaError> {
+        let topic = TopicRef::Name(topic);
+        let partition = self.replicas.partition(topic, index).await?;
+        let now_ms = self.env.clock.wall_ms();
+        let batch = end.into_batch(now_ms, producer.id, producer.epoch).map_err(|error| {
+            ReplicaError::Log(LogError::Corrupt {
+                path: Arc::new(partition.log().dir().to_path_buf()),
+                reason: error.to_string().into(),
+            })
+        })?;
+        let config = self.replicas.topic_config(topic);
+        let rules = AppendRules {
+            now_ms,
+            origin: AppendOrigin::Coordinator,
+            acks: -1,
+            min_insync_replicas: config.map_or(1, |config| config.min_insync_replicas.max(1) as usize),
+            zstd_allowed: true,
+            full_validation: false,
+        };
+        let pending = partition.append(batch.into(), rules, &mut FrameRoom::default()).await?;
+        pending.acknowledged(-1).await.map(|_| ())
+    }
+}
+
+impl MarkerWriter for PartitionMarkers {
+    fn write(&self, marker: Marker, partitions: Partitions) -> BoxFuture<'static, Partitions> {
+        let markers = self.clone();
+        Box::pin(async move {
+            let mut writes = JoinSet::new();
+            for (broker, partitions) in markers.by_leader(partitions) {
+                writes.spawn(markers.clone().write_at(broker, marker, partitions));
+            }
+            let mut left = Partitions::new();
+            for (topic, indexes) in writes.join_all().await.into_iter().flatten() {
+                left.entry(topic).or_default().extend(indexes);
+            }
+            left
+        })
+    }
+}
