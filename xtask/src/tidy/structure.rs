@@ -7,8 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 const STRICT: &[&str] = &[
     // The tests below use the first entry as a crate with a state machine.
     "connectors/postgres",
+    "broker-core",
+    "broker-core/cluster",
     "broker-core/config",
     "broker-core/log",
+    "broker-core/quorum",
     "broker-core/replica",
 ];
 /// Most files with an `impl` of one type's own methods.
