@@ -10,7 +10,7 @@ use std::process::ExitCode;
 const USAGE: &str = "usage: cargo xtask TASK
 tasks:
   header  write connector-api/connector.h from the plugin interface's Rust structs
-  tidy    check the broker's layers, file sizes, headers, import circles, types spread over files, the docs' vocabulary
+  tidy    check file sizes, headers, import cycles, types spread over files, where tests lie, and the vocabulary
   wire    generate lib/wire/src/messages and lib/wire/src/schemas from the definitions inside Apache Kafka's jars (needs mvn and unzip)";
 
 fn main() -> ExitCode {

@@ -1,4 +1,5 @@
-//! Invariants are cited by number where code enforces them: each number must stand in ARCHITECTURE.md, beside a file that exists.
+//! Code cites invariants by number. Each number must be listed in ARCHITECTURE.md, and each file named there must
+//! exist.
 
 use super::source::SourceFile;
 use anyhow::{Context, Result};
@@ -44,14 +45,13 @@ fn named_files(section: &str) -> impl Iterator<Item = &str> {
     section.split('`').skip(1).step_by(2).filter(|name| name.strip_suffix(".rs").is_some())
 }
 
-/// The numbers behind `invariant` in `invariant 7`, `Invariants 1, 4 and 5` or `Invariants (9)`.
+/// The numbers after `invariant` in `invariant 7`, `Invariants 1, 4 and 5` or `Invariants (9)`.
 fn cited(line: &str) -> Vec<u32> {
     let lower = line.to_ascii_lowercase();
     let mut numbers = Vec::new();
-    for (_, behind) in lower.match_indices("invariant").filter_map(|(at, word)| lower.split_at_checked(at + word.len()))
-    {
-        let behind = behind.strip_prefix('s').unwrap_or(behind).trim_start_matches([' ', '(']);
-        for word in behind.split([' ', ',']).filter(|word| !word.is_empty() && *word != "and") {
+    for (_, rest) in lower.match_indices("invariant").filter_map(|(at, word)| lower.split_at_checked(at + word.len())) {
+        let rest = rest.strip_prefix('s').unwrap_or(rest).trim_start_matches([' ', '(']);
+        for word in rest.split([' ', ',']).filter(|word| !word.is_empty() && *word != "and") {
             let digits = word.split(|c: char| !c.is_ascii_digit()).next().unwrap_or_default();
             let Ok(number) = digits.parse() else { break };
             numbers.push(number);

@@ -1,40 +1,42 @@
-//! `cargo xtask tidy`: what the compiler does not hold by itself.
+//! `cargo xtask tidy`: the rules that the compiler does not enforce.
 //!
-//! The layers inside the broker, the rule that only `env` names
-//! the operating system, file sizes, module headers, names that say nothing, invariants that are cited but not listed,
-//! import circles, types that are implemented over many files, and the vocabulary of the Markdown files.
+//! It checks file sizes, headers and names, calls to the operating system, cited invariants, import cycles, types that are
+//! implemented in many files, where tests lie, and the vocabulary.
 
-mod circles;
+mod cycles;
 mod glossary;
 mod invariants;
 mod os_access;
 mod source;
 mod structure;
+mod test_layout;
 
 use anyhow::{Context, Result, bail};
 use source::SourceFile;
 use std::path::{Path, PathBuf};
 
-/// A file past this many lines needs a split.
+/// A longer file must be split.
 const MAX_LINES: usize = 800;
-/// A file past this many lines needs a thought.
-const THOUGHT_LINES: usize = 500;
+/// A longer file gets a note.
+const NOTE_LINES: usize = 500;
 /// File and directory names that say nothing about what is inside.
 const EMPTY_NAMES: [&str; 6] = ["common", "util", "utils", "types", "helpers", "misc"];
 
 /// Checks the whole tree under `root`.
 ///
 /// # Errors
-/// When anything breaks a rule; every finding has been printed by then.
+/// If there are findings, after printing them.
 pub(crate) fn run(root: &Path) -> Result<()> {
     let mut findings = Vec::new();
     let files = source::read_tree(root)?;
     for file in &files {
         findings.extend(check_file(file));
         findings.extend(os_access::check(file));
+        findings.extend(test_layout::check(file));
+        findings.extend(glossary::check_rust(file));
     }
     findings.extend(invariants::check(root, &files)?);
-    findings.extend(glossary::check(root)?);
+    findings.extend(source::read_files(root, "md")?.iter().flat_map(glossary::check_markdown));
     let structure = structure::check(&files);
     for note in &structure.notes {
         eprintln!("note: {note}");
@@ -55,7 +57,7 @@ fn check_file(file: &SourceFile) -> Vec<String> {
     let lines = file.text.lines().count();
     if lines > MAX_LINES && !file.generated {
         findings.push(format!("{}: {lines} lines, split it (at most {MAX_LINES})", file.path.display()));
-    } else if lines > THOUGHT_LINES && !file.generated {
+    } else if lines > NOTE_LINES && !file.generated {
         eprintln!("note: {}: {lines} lines, is it one thing?", file.path.display());
     }
     if !file.text.starts_with("//!") {
@@ -76,7 +78,7 @@ fn empty_name(path: &Path) -> Option<&str> {
 /// The workspace's root, from where `cargo xtask` was called.
 ///
 /// # Errors
-/// When no `Cargo.lock` stands in this directory or above it.
+/// If neither this directory nor a parent has a `Cargo.lock`.
 pub(crate) fn workspace_root() -> Result<PathBuf> {
     let here = std::env::current_dir()?;
     here.ancestors()

@@ -2,7 +2,7 @@
 
 use super::source::SourceFile;
 
-/// What only `env` may name, by the path it begins with, and what to use instead.
+/// The crate, the items of it that only `env` may use, and their replacements.
 const OS_NAMES: [(&str, &[&str], &str); 2] = [
     (
         "std",
@@ -62,8 +62,8 @@ fn os_violation(statement: &str) -> Option<String> {
     })
 }
 
-/// Whether the rule that only `env` names the operating system holds for this file. Connectors read and
-/// write files of the user's, `formats` for them; xtask is a development tool.
+/// Whether this file must go through `env`. Connectors and their libraries access the user's files directly, and xtask
+/// is a development tool.
 fn os_rule_applies(path: &str) -> bool {
     let free = [
         "lib/env/",

@@ -10,7 +10,7 @@ use std::{
 pub(super) struct SourceFile {
     /// Path relative to the workspace.
     pub path: PathBuf,
-    /// All of it.
+    /// The file's contents.
     pub text: String,
     /// Written by `cargo xtask wire`.
     pub generated: bool,
@@ -50,7 +50,7 @@ impl SourceFile {
         module
     }
 
-    /// A file that a test makes up.
+    /// An in-memory file for tests.
     #[cfg(test)]
     pub(super) fn of(path: &str, text: &str) -> Self {
         Self { path: path.into(), text: text.to_owned(), generated: false }
@@ -64,7 +64,7 @@ impl SourceFile {
     }
 }
 
-/// Every Rust file under `root` but for build output.
+/// Every Rust file under `root`, except build output.
 pub(super) fn read_tree(root: &Path) -> Result<Vec<SourceFile>> {
     read_files(root, "rs")
 }

@@ -1,32 +1,26 @@
-//! The shape of each crate: no import circle, no type whose methods are spread over many files, and no I/O in a state machine.
+//! The structure of each crate: no import cycle, no type whose methods are spread over many files, and no I/O in a state machine.
 
-use super::{circles, source::SourceFile};
+use super::{cycles, source::SourceFile};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The crates in which a circle or a spread type is a finding. In the others it is a note; add a crate once it has none.
-const STRICT: &[&str] = &[
-    // The tests below use the first entry as a crate with a state machine.
-    "connectors/postgres",
-    "broker-core",
-    "broker-core/cluster",
-    "broker-core/config",
-    "broker-core/log",
-    "broker-core/quorum",
-    "broker-core/replica",
-];
-/// Most files with an `impl` of one type's own methods.
-const MOST_FILES: usize = 2;
-/// Directories that only decide.
+/// The crates below these directories may have no import cycle and no spread type. Elsewhere these are only notes, except for a
+/// cycle that includes a folder. Add a crate once it has no notes.
+const STRICT: [&str; 2] = ["connectors/postgres", "broker-core"];
+/// The maximum number of files with an inherent `impl` block of one type.
+const MAX_FILES: usize = 2;
+/// Stateless facades with one file for each Kafka API, to which that maximum does not apply.
+const FACADES: [&str; 1] = ["GroupCoordinator"];
+/// Directories of pure state machines.
 const PURE: [&str; 1] = ["connectors/postgres/src/cdc/machine"];
 /// Words that such a directory must not use.
 const IMPURE: [&str; 9] = ["async", "await", "tokio", "fs", "thread", "Instant", "SystemTime", "Sql", "Replication"];
 
-/// What is wrong with the shape of the crates.
+/// The violations of the structure rules.
 #[derive(Debug, Default)]
 pub(super) struct Report {
-    /// What has to be mended.
+    /// Violations that fail the check.
     pub findings: Vec<String>,
-    /// What is only printed.
+    /// Violations that are only printed.
     pub notes: Vec<String>,
 }
 
@@ -40,16 +34,23 @@ pub(super) fn check(files: &[SourceFile]) -> Report {
     }
     let mut report = Report::default();
     for (directory, files) in &crates {
-        let list = if STRICT.contains(&directory.as_str()) { &mut report.findings } else { &mut report.notes };
-        list.extend(
-            circles::find(files).into_iter().chain(spread_types(files)).map(|text| format!("{directory}: {text}")),
-        );
+        let strict = STRICT.iter().any(|strict| directory.starts_with(strict));
+        let cycles = cycles::find(files).into_iter().map(|cycle| {
+            (
+                strict || cycle.has_folder,
+                format!("these modules import each other in a cycle: {}", cycle.modules.join(", ")),
+            )
+        });
+        for (fails, message) in cycles.chain(spread_types(files).into_iter().map(|message| (strict, message))) {
+            let list = if fails { &mut report.findings } else { &mut report.notes };
+            list.push(format!("{directory}: {message}"));
+        }
         report.findings.extend(files.iter().filter_map(|file| impurity(file)));
     }
     report
 }
 
-/// One text for each type that is implemented in too many of a crate's files.
+/// One message for each type that is implemented in too many of a crate's files.
 fn spread_types(files: &[&SourceFile]) -> Vec<String> {
     let codes: Vec<_> = files.iter().map(|file| (file.module(), file.product_code())).collect();
     let mut definitions: BTreeMap<&str, Vec<&[String]>> = BTreeMap::new();
@@ -69,10 +70,10 @@ fn spread_types(files: &[&SourceFile]) -> Vec<String> {
             }
         }
     }
-    let spread = places.into_iter().filter(|(_, modules)| modules.len() > MOST_FILES);
+    let spread = places.into_iter().filter(|((_, name), modules)| modules.len() > MAX_FILES && !FACADES.contains(name));
     let text = |((home, name), modules): ((&[String], &str), BTreeSet<_>)| {
         let (home, count) = (home.join("::"), modules.len());
-        format!("{home}::{name} is implemented in {count} files, divide the type (at most {MOST_FILES})")
+        format!("{home}::{name} is implemented in {count} files, divide the type (at most {MAX_FILES})")
     };
     spread.map(text).collect()
 }
@@ -104,7 +105,7 @@ fn implemented(line: &str) -> Option<&str> {
 fn impurity(file: &SourceFile) -> Option<String> {
     PURE.iter().find(|directory| file.path.starts_with(directory))?;
     let code = file.product_code();
-    // Every second part between quotes is a text for people.
+    // Skip string literals.
     let word =
         code.replace("\\\"", "").split('"').step_by(2).flat_map(words).find(|word| IMPURE.contains(word))?.to_owned();
     Some(format!("{}: a state machine must not use `{word}`: make it a command for the shell", file.path.display()))
@@ -123,13 +124,13 @@ mod tests {
     #[test]
     fn a_type_in_three_files_is_a_finding_in_a_strict_crate_and_a_note_elsewhere() {
         let files = [
-            ("a.rs", "pub struct Room<T>(T);\nimpl<T: Into<u8>> Room<T> {}"),
-            ("b.rs", "impl Room<u8> {}"),
-            ("c.rs", "impl super::Room<u16> {}"),
+            ("a.rs", "pub struct Queue<T>(T);\nimpl<T: Into<u8>> Queue<T> {}"),
+            ("b.rs", "impl Queue<u8> {}"),
+            ("c.rs", "impl super::Queue<u16> {}"),
         ];
         let strict = checked(STRICT[0], &files);
         assert!(
-            matches!(&strict.findings[..], [text] if text.contains("a::Room is implemented in 3 files")),
+            matches!(&strict.findings[..], [text] if text.contains("a::Queue is implemented in 3 files")),
             "{strict:?}"
         );
         let other = checked("other", &files);
@@ -138,15 +139,28 @@ mod tests {
 
     #[test]
     fn traits_and_types_of_the_same_name_do_not_count() {
-        let own = "struct Room;\nimpl Room {}";
-        let files =
-            [("a.rs", own), ("b.rs", own), ("c.rs", own), ("d.rs", "impl Drop for Room {}"), ("e.rs", "impl Room {}")];
+        let own = "struct Queue;\nimpl Queue {}";
+        let files = [
+            ("a.rs", own),
+            ("b.rs", own),
+            ("c.rs", own),
+            ("d.rs", "impl Drop for Queue {}"),
+            ("e.rs", "impl Queue {}"),
+        ];
         assert!(checked(STRICT[0], &files).findings.is_empty());
     }
 
     #[test]
-    fn a_circle_is_a_finding_in_a_strict_crate() {
+    fn a_cycle_is_a_finding_in_a_strict_crate() {
         assert_eq!(checked(STRICT[0], &[("a.rs", "use crate::b::B;"), ("b.rs", "use crate::a::A;")]).findings.len(), 1);
+    }
+
+    #[test]
+    fn a_cycle_with_a_folder_is_a_finding_in_every_crate() {
+        let files = [("a.rs", "use crate::b::B;"), ("b/mod.rs", "mod c;"), ("b/c.rs", "use crate::a::A;")];
+        assert_eq!(checked("other", &files).findings.len(), 1);
+        let report = checked("other", &[("a.rs", "use crate::b::B;"), ("b.rs", "use crate::a::A;")]);
+        assert_eq!((report.findings.len(), report.notes.len()), (0, 1));
     }
 
     #[test]

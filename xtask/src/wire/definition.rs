@@ -1,4 +1,4 @@
-//! The definition files as they are: JSON with comment lines.
+//! Parses Kafka's message definitions, which are JSON with comment lines.
 
 use anyhow::Result;
 use serde::Deserialize;

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 const RELEASE: &str = "4.3.1";
 const ARTIFACTS: [&str; 3] = ["kafka-clients", "kafka-group-coordinator", "kafka-transaction-coordinator"];
 
-/// Unpacks the definitions under `target/` and answers the directories that hold them.
+/// Extracts the definitions under `target/` and returns the directories that hold them.
 pub(super) fn unpack(root: &Path) -> Result<Vec<PathBuf>> {
     let work = root.join("target/xtask-wire");
     fs::create_dir_all(&work)?;

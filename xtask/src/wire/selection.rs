@@ -17,7 +17,7 @@ const FREE_MESSAGES: [(&str, &[&str]); 2] = [
     ("consumer_protocol", &["ConsumerProtocolSubscription", "ConsumerProtocolAssignment"]),
 ];
 
-/// Prefixes of the record schemas that are wanted.
+/// Prefixes of the record schemas to generate.
 const SCHEMAS: [&str; 5] = ["LegacyOffsetCommit", "OffsetCommit", "GroupMetadata", "ConsumerGroup", "TransactionLog"];
 
 /// A file to be generated.

@@ -157,7 +157,7 @@ impl<'a> Builder<'a, '_> {
         let element = match field.element() {
             "string" => "String".into(),
             "bytes" => "Bytes".into(),
-            // Requests bring record data in one run; answers may send it from elsewhere.
+            // Record data in a request is contiguous. A response may send it from a file or from several buffers.
             "records" if self.message.kind == "request" => "Bytes".into(),
             "records" => "RecordSet".into(),
             "uuid" => "Uuid".into(),

@@ -45,7 +45,7 @@ impl Versions {
         })
     }
 
-    /// As text for people: `3`, `3-7` or, open to the end of `outer`, `3+`.
+    /// Formats the range as `3`, `3-7` or, if it reaches the end of `outer`, `3+`.
     pub(super) fn text(self, outer: Self) -> String {
         match () {
             () if self.is_empty() => "none".into(),

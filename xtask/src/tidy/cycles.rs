@@ -1,4 +1,4 @@
-//! Finds modules that import each other, directly or by way of others.
+//! Finds modules that import each other, directly or through others.
 //!
 //! Only siblings are compared: an import counts from the module that contains the importer to the one that contains the imported
 //! item, below their nearest common parent. A parent and its children may use each other.
@@ -8,11 +8,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A module, or an item, by its path from the crate's root.
 type Route = Vec<String>;
-/// Most re-exports that are followed from one import.
-const MOST_HOPS: usize = 8;
+/// The maximum number of re-exports that are followed from one import.
+const MAX_HOPS: usize = 8;
 
-/// One text for each circle among the files of one crate.
-pub(super) fn find(files: &[&SourceFile]) -> Vec<String> {
+/// Sibling modules that import each other.
+pub(super) struct Cycle {
+    pub modules: Vec<String>,
+    /// Whether one of them has submodules.
+    pub has_folder: bool,
+}
+
+/// The import cycles among the files of one crate.
+pub(super) fn find(files: &[&SourceFile]) -> Vec<Cycle> {
     let modules: BTreeSet<Route> = files.iter().map(|file| file.module()).collect();
     let mut imports = Vec::new();
     for file in files {
@@ -27,7 +34,7 @@ pub(super) fn find(files: &[&SourceFile]) -> Vec<String> {
     let mut edges: BTreeMap<Route, BTreeSet<Route>> = BTreeMap::new();
     for (from, route) in &imports {
         let item =
-            std::iter::successors(Some(route), |route| aliases.get(*route)).take(MOST_HOPS).last().unwrap_or(route);
+            std::iter::successors(Some(route), |route| aliases.get(*route)).take(MAX_HOPS).last().unwrap_or(route);
         let Some(to) = (0..=item.len()).rev().map(|length| &item[..length]).find(|to| modules.contains(*to)) else {
             continue;
         };
@@ -37,15 +44,18 @@ pub(super) fn find(files: &[&SourceFile]) -> Vec<String> {
         }
     }
     let reached: BTreeMap<_, _> = edges.keys().map(|module| (module, reachable(module, &edges))).collect();
-    let circle = |module: &Route| -> Vec<String> {
+    let cycle = |module: &Route| -> Vec<&Route> {
         let returns = |other: &&&Route| reached.get(**other).is_some_and(|back| back.contains(module));
-        reached[module].iter().filter(returns).map(|other| other.join("::")).collect()
+        reached[module].iter().filter(returns).copied().collect()
     };
-    let circles: BTreeSet<_> = edges.keys().map(circle).filter(|circle| !circle.is_empty()).collect();
-    circles
-        .into_iter()
-        .map(|circle| format!("these modules import each other in a circle: {}", circle.join(", ")))
-        .collect()
+    let cycles: BTreeSet<_> = edges.keys().map(cycle).filter(|cycle| !cycle.is_empty()).collect();
+    let is_folder =
+        |module: &&Route| modules.iter().any(|other| other.len() > module.len() && other.starts_with(module));
+    let describe = |cycle: Vec<&Route>| Cycle {
+        has_folder: cycle.iter().any(is_folder),
+        modules: cycle.iter().map(|module| module.join("::")).collect(),
+    };
+    cycles.into_iter().map(describe).collect()
 }
 
 fn reachable<'a>(start: &'a Route, edges: &'a BTreeMap<Route, BTreeSet<Route>>) -> BTreeSet<&'a Route> {
@@ -121,14 +131,14 @@ fn absolute(module: &[String], path: &str, modules: &BTreeSet<Route>) -> Option<
 mod tests {
     use super::*;
 
-    fn circles(files: &[(&str, &str)]) -> Vec<String> {
+    fn cycles(files: &[(&str, &str)]) -> Vec<String> {
         let files: Vec<_> = files.iter().map(|(path, text)| SourceFile::of(&format!("x/src/{path}"), text)).collect();
         let found = find(&files.iter().collect::<Vec<_>>());
-        found.iter().map(|text| text.rsplit(": ").next().unwrap().to_owned()).collect()
+        found.iter().map(|cycle| cycle.modules.join(", ")).collect()
     }
 
     #[test]
-    fn a_circle_is_found_through_trees_inline_paths_and_children() {
+    fn a_cycle_is_found_through_trees_inline_paths_and_children() {
         let files = [
             ("a.rs", "use crate::{\n    b::{self, B},\n    d::D,\n};"),
             ("b/mod.rs", "mod inner;"),
@@ -136,23 +146,23 @@ mod tests {
             ("c.rs", "pub(crate) use super::a::A as Other;"),
             ("d.rs", "use std::a;"),
         ];
-        assert_eq!(circles(&files), ["a, b, c"]);
+        assert_eq!(cycles(&files), ["a, b, c"]);
     }
 
     #[test]
-    fn a_re_export_hides_no_circle() {
+    fn a_re_export_hides_no_cycle() {
         let files =
             [("m/mod.rs", "pub use a::A;\npub use b::B;"), ("m/a.rs", "use super::B;"), ("m/b.rs", "use crate::m::A;")];
-        assert_eq!(circles(&files), ["m::a, m::b"]);
+        assert_eq!(cycles(&files), ["m::a, m::b"]);
     }
 
     #[test]
-    fn parents_comments_and_tests_make_no_circle() {
+    fn parents_comments_and_tests_make_no_cycle() {
         let files = [
             ("m/mod.rs", "use a::A;\npub struct M;"),
             ("m/a.rs", "use super::{M, b::B};"),
             ("m/b.rs", "// see super::a::A\n#[cfg(test)]\nmod tests {\n    use crate::m::a::A;\n}"),
         ];
-        assert!(circles(&files).is_empty());
+        assert!(cycles(&files).is_empty());
     }
 }

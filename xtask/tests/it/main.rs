@@ -1,0 +1,3 @@
+//! Checks of the workspace as Cargo resolves it.
+
+mod features;
