@@ -1,4 +1,4 @@
-"""make.py NAME: makes the folder NAME beside this file from target/release/levada, as README.md describes.
+"""make.py NAME: makes the folder NAME beside this file from the binary that LEVADA_BIN names, as README.md describes.
 
 Two nodes are filled with a little of everything; one is stopped in order, one is killed."""
 import json
