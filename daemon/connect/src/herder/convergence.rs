@@ -161,9 +161,8 @@ impl Reconciler {
     async fn await_operations(&mut self, completions: &mut Receiver<Done>, deadline: Instant) {
         while self.slots.values().any(|slot| slot.busy) {
             let Ok(Some(Done { name, outcome })) = time::timeout_at(deadline, completions.recv()).await else { return };
-            let Some(slot) = self.slots.get_mut(&name) else { continue };
+            let Some(slot) = self.slots.get_mut(&name).filter(|_| outcome.ends_operation()) else { continue };
             match outcome {
-                Outcome::RestartDue(_) | Outcome::ReconfigurationRequested | Outcome::ReadRequested(_) => continue,
                 Outcome::Reconfigured { instance, .. } => slot.instance = instance,
                 Outcome::InstanceStarted { config, started: Ok(Started { running, .. }) } => {
                     slot.instance = Some(Instance { running, config });
