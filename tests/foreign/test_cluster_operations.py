@@ -18,7 +18,7 @@ import connect
 import levada
 from cluster import Cluster, Load
 
-PREVIOUS_RELEASE = "7b58d8b"
+PREVIOUS_RELEASES = ["7b58d8b", "525a1e41"]
 
 
 @pytest.fixture
@@ -154,14 +154,14 @@ def runs_a_task(node):
     return any(task["state"] == "RUNNING" and node.rest_url.endswith(task["worker_id"]) for task in tasks)
 
 
-@pytest.fixture
-def previous_release():
+@pytest.fixture(params=PREVIOUS_RELEASES)
+def previous_release(request):
     """The binary that LEVADA_PREVIOUS_BIN names, or else one built from the repository's history."""
     if named := os.environ.get("LEVADA_PREVIOUS_BIN"):
         return pathlib.Path(named)
-    source = levada.ROOT / "target" / f"release-{PREVIOUS_RELEASE}"
+    source = levada.ROOT / "target" / f"release-{request.param}"
     source.mkdir(parents=True, exist_ok=True)
-    archive = subprocess.run(["git", "archive", PREVIOUS_RELEASE], cwd=levada.ROOT, capture_output=True, check=True)
+    archive = subprocess.run(["git", "archive", request.param], cwd=levada.ROOT, capture_output=True, check=True)
     subprocess.run(["tar", "-x"], input=archive.stdout, cwd=source, check=True)
     subprocess.run(["cargo", "build", "--locked", "--bin", "levada", "--target-dir", "target"], cwd=source, check=True)
     return source / "target/debug/levada"
