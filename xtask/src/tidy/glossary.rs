@@ -26,10 +26,11 @@ const TERMS: [(&[&str], &str); 18] = [
     (&["patience"], "timeout, retry policy"),
     (&["stranger", "strangers"], "unknown client, unauthenticated peer"),
 ];
-/// Standard phrases that contain one of the terms.
-const ALLOWED: [&str; 2] = ["connection refused", "one pass over"];
-/// Enum variants of the public crates. A variant cannot have a deprecated alias, so these keep their names.
-const PUBLIC_VARIANTS: [&str; 2] = ["Refused", "WrongAnswer"];
+/// Standard phrases, and paths of public items, that contain one of the terms.
+const ALLOWED: [&str; 3] = ["connection refused", "one pass over", "client error refused"];
+/// Variants and fields of the public crates, with the code that may use them. They cannot have a deprecated alias, so they stay.
+const PUBLIC_NAMES: [(&str, &str); 4] =
+    [("Refused", "client"), ("WrongAnswer", "client"), ("trouble", "client/src/consumer/member.rs"), ("mend", "streams")];
 
 /// One finding for each nonstandard term in a Markdown file.
 pub(super) fn check_markdown(page: &SourceFile) -> Vec<String> {
@@ -52,7 +53,8 @@ pub(super) fn check_rust(file: &SourceFile) -> Vec<String> {
 
 fn findings<'a>(file: &SourceFile, lines: impl Iterator<Item = &'a str>) -> Vec<String> {
     let mut findings = Vec::new();
-    let words = lines.map(words).collect::<Vec<_>>().join("\n");
+    let exempt: Vec<_> = PUBLIC_NAMES.iter().filter(|(_, scope)| file.path.starts_with(scope)).map(|(name, _)| *name).collect();
+    let words = lines.map(|line| words(line, &exempt)).collect::<Vec<_>>().join("\n");
     let words = ALLOWED.iter().fold(words, |text, phrase| text.replace(phrase, "-"));
     for (form, standard) in TERMS.iter().flat_map(|(forms, standard)| forms.iter().map(move |form| (form, standard))) {
         let numbers = words
@@ -67,10 +69,10 @@ fn findings<'a>(file: &SourceFile, lines: impl Iterator<Item = &'a str>) -> Vec<
 }
 
 /// The words of a line outside its code spans, in lower case, each between single spaces. Identifiers are split into words.
-fn words(line: &str) -> String {
+fn words(line: &str, exempt: &[&str]) -> String {
     let tokens = line.split('`').step_by(2).flat_map(|part| part.split(|c: char| !c.is_alphanumeric()));
     let mut words = String::from(" ");
-    for token in tokens.filter(|token| !token.is_empty() && !PUBLIC_VARIANTS.contains(token)) {
+    for token in tokens.filter(|token| !token.is_empty() && !exempt.contains(token)) {
         let mut after_lower_case = false;
         for c in token.chars() {
             if after_lower_case && c.is_uppercase() {
