@@ -32,7 +32,7 @@ use levada_broker_quorum::{
     QuorumOpenError, QuorumOptions, SingleNodeQuorum, restore_metadata_log,
 };
 use levada_broker_replica::ReplicaManager;
-use levada_broker_security::{Logins, QuotaManager, authorizer, node_tls, renew_node_tls};
+use levada_broker_security::{QuotaManager, SaslAuthenticator, authorizer, node_tls, renew_node_tls};
 
 /// Why the broker cannot start. The message is for the operator.
 #[derive(Debug, thiserror::Error)]
@@ -212,8 +212,8 @@ impl Broker {
     }
 
     /// The credentials with which this node authenticates to the other nodes of its cluster.
-    pub fn node_login(&self) -> Option<levada_client::SaslCredentials> {
-        self.inner.services.cluster.node_login()
+    pub fn node_credentials(&self) -> Option<levada_client::SaslCredentials> {
+        self.inner.services.cluster.node_credentials()
     }
 
     /// The TLS configuration for connections to the other nodes of its cluster. `None` if they are not encrypted.
@@ -223,7 +223,7 @@ impl Broker {
 
     /// Resolves with a message for the operator when this node must stop, for example because it lost its data and its
     /// cluster has contacted it.
-    pub async fn misplaced(&self) -> String {
+    pub async fn shutdown_reason(&self) -> String {
         self.inner.services.cluster.shutdown_reason().await
     }
 
@@ -408,7 +408,7 @@ async fn open_as(
         sessions: FetchSessionCache::new(env.clone(), config.fetch_session_slots),
         producer_ids,
         rejected_batches: parking_lot::Mutex::default(),
-        authenticator: Logins::new(&env, &config.security, quorum.clone(), secret),
+        authenticator: SaslAuthenticator::new(&env, &config.security, quorum.clone(), secret),
         authorizer: authorizer(&config.security, quorum.clone()),
         quotas: QuotaManager::new(quorum.clone()),
         metrics: Arc::new(Metrics::default()),
@@ -442,7 +442,7 @@ fn check_memory(config: &BrokerConfig, options: &LogManagerOptions) {
         config.tail_cache_bytes,
         // Internal topics have a quarter on top.
         config.append_queue_bytes.saturating_add(config.append_queue_bytes / 4),
-        options.unpack_bytes,
+        options.decompression_bytes,
         options.idle_buffer_bytes,
     ];
     let budgets = budgets.into_iter().fold(0, usize::saturating_add) as u64;

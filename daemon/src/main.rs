@@ -6,7 +6,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    levada_env::memory::set_give_back(|| {
+    levada_env::memory::set_release_memory(|| {
         // SAFETY: the function takes no pointers, and mimalloc is the global allocator declared above.
         unsafe { libmimalloc_sys::mi_collect(true) }
     });

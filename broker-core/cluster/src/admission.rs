@@ -7,7 +7,7 @@ use levada_env::time::{Duration, timeout};
 use tokio::sync::Mutex;
 use uuid::Uuid;
 
-use super::calls::{JoinRequest, MemberIds, NodeAnswer, NodeRequest};
+use super::calls::{JoinRequest, MemberIds, NodeRequest, NodeResponse};
 use super::founding::Founder;
 use super::links::Links;
 use super::local_node::{Committed, LocalNode};
@@ -48,7 +48,7 @@ enum MembershipError {
     Displaced,
 }
 
-impl From<MembershipError> for NodeAnswer {
+impl From<MembershipError> for NodeResponse {
     fn from(error: MembershipError) -> Self {
         match &error {
             MembershipError::Quorum(_) | MembershipError::Admission(AdmissionError::Running(_)) => {
@@ -75,10 +75,10 @@ impl Admission {
     }
 
     /// Admits a joining node. A standalone node founds the cluster first.
-    pub(super) async fn admit(self: &Arc<Self>, joining: JoinRequest) -> NodeAnswer {
+    pub(super) async fn admit(self: &Arc<Self>, joining: JoinRequest) -> NodeResponse {
         let raft = match self.founder.found().await {
             Ok(raft) => raft,
-            Err(error) => return NodeAnswer::rejected(error),
+            Err(error) => return NodeResponse::rejected(error),
         };
         if !raft.is_leader() {
             return forward_to_controller(&self.node.links, &raft, NodeRequest::Join(joining), FORWARD_TIMEOUT).await;
@@ -91,10 +91,10 @@ impl Admission {
         });
         match placed.await {
             Ok(Ok(place)) => {
-                NodeAnswer::Joined { place, secret: self.secret.text(), generation: self.node.links.generation() }
+                NodeResponse::Joined { place, secret: self.secret.text(), generation: self.node.links.generation() }
             }
             Ok(Err(error)) => error.into(),
-            Err(_) => NodeAnswer::retriable_error("joining was interrupted"),
+            Err(_) => NodeResponse::retriable_error("joining was interrupted"),
         }
     }
 
@@ -125,24 +125,24 @@ impl Admission {
     }
 
     /// Starts or stops moving all partitions off a node.
-    pub(super) async fn drain(&self, broker_id: i32, drain: bool) -> NodeAnswer {
+    pub(super) async fn drain(&self, broker_id: i32, drain: bool) -> NodeResponse {
         self.submit(|image| Ok(drain_broker(image, broker_id, drain)?)).await
     }
 
     /// Unregisters a node that has stopped and holds no replicas.
-    pub(super) async fn remove(&self, broker_id: i32) -> NodeAnswer {
+    pub(super) async fn remove(&self, broker_id: i32) -> NodeResponse {
         self.submit(|image| Ok(vec![remove_broker(image, broker_id)?])).await
     }
 
     async fn submit(
         &self,
         decide: impl Fn(&MetadataImage) -> Result<Vec<MetadataRecord>, MembershipError>,
-    ) -> NodeAnswer {
+    ) -> NodeResponse {
         let Some(raft) = self.node.quorum.raft() else {
-            return NodeAnswer::rejected("this node is alone: there is no cluster yet");
+            return NodeResponse::rejected("this node is alone: there is no cluster yet");
         };
         match change(&Committed(raft), |image| decide(image).map(|records| (records, ()))).await {
-            Ok(_) => NodeAnswer::Done,
+            Ok(_) => NodeResponse::Done,
             Err(error) => error.into(),
         }
     }
@@ -154,10 +154,10 @@ pub(super) async fn forward_to_controller(
     raft: &RaftQuorum,
     request: NodeRequest,
     limit: Duration,
-) -> NodeAnswer {
+) -> NodeResponse {
     let Some((_, leader)) = raft.leader().filter(|(id, _)| *id != raft.id()) else {
-        return NodeAnswer::retriable_error("the cluster has no controller at the moment");
+        return NodeResponse::retriable_error("the cluster has no controller at the moment");
     };
     let address = links.address_of(leader.broker_id).unwrap_or(leader.address);
-    links.ask(&address, request, limit).await.unwrap_or_else(NodeAnswer::retriable_error)
+    links.ask(&address, request, limit).await.unwrap_or_else(NodeResponse::retriable_error)
 }

@@ -78,7 +78,7 @@ pub enum NodeRequest {
 
 /// The response to a [`NodeRequest`].
 #[derive(Serialize, Deserialize)]
-pub enum NodeAnswer {
+pub enum NodeResponse {
     /// Response to `Consensus`.
     Consensus(RaftResponse),
     /// Response to `Nodes`.
@@ -123,7 +123,7 @@ pub enum NodeAnswer {
     Done,
     /// The request was rejected.
     #[serde(rename = "Refused")]
-    Refused {
+    Rejected {
         /// The cause and the remedy, for the operator.
         reason: String,
         /// Whether a retry may succeed.
@@ -156,11 +156,11 @@ const OTHER_RELEASE: &str = "runs another release";
 /// Identifies [`RejectionKind::NewNodeUnreachable`] to and from releases without kinds, so it must not change.
 const CANNOT_REACH: &str = "the cluster can't reach the new node";
 
-impl NodeAnswer {
+impl NodeResponse {
     /// Parses a response. This is the only place that derives a kind from the message of an earlier release.
     pub(super) fn decode(json: &[u8]) -> serde_json::Result<Self> {
         let mut response = serde_json::from_slice(json)?;
-        if let Self::Refused { reason, kind: kind @ RejectionKind::Unspecified, .. } = &mut response {
+        if let Self::Rejected { reason, kind: kind @ RejectionKind::Unspecified, .. } = &mut response {
             *kind = if reason.contains(OTHER_RELEASE) {
                 RejectionKind::OtherRelease
             } else if reason.contains(CANNOT_REACH) {
@@ -174,18 +174,18 @@ impl NodeAnswer {
 
     /// A rejection that a retry does not change.
     pub(super) fn rejected(reason: impl Display) -> Self {
-        Self::Refused { reason: reason.to_string(), retriable: false, kind: RejectionKind::Other }
+        Self::Rejected { reason: reason.to_string(), retriable: false, kind: RejectionKind::Other }
     }
 
     /// A rejection after which a retry may succeed.
     pub(super) fn retriable_error(reason: impl Display) -> Self {
-        Self::Refused { reason: reason.to_string(), retriable: true, kind: RejectionKind::Other }
+        Self::Rejected { reason: reason.to_string(), retriable: true, kind: RejectionKind::Other }
     }
 
     /// Rejects a request that the node `node_id` cannot parse.
     pub(super) fn other_release(node_id: i32, cause: impl Display) -> Self {
         let reason = format!("node {node_id} {OTHER_RELEASE}: {cause}");
-        Self::Refused { reason, retriable: false, kind: RejectionKind::OtherRelease }
+        Self::Rejected { reason, retriable: false, kind: RejectionKind::OtherRelease }
     }
 
     /// Rejects a joining node whose `address` does not accept connections.
@@ -193,7 +193,7 @@ impl NodeAnswer {
         let reason = format!(
             "{CANNOT_REACH} at {address}: set broker.advertised.listeners there to an address that can be reached"
         );
-        Self::Refused { reason, retriable: false, kind: RejectionKind::NewNodeUnreachable }
+        Self::Rejected { reason, retriable: false, kind: RejectionKind::NewNodeUnreachable }
     }
 
     /// Rejects a request for the node `meant`, whose address now belongs to the node `node_id`.
@@ -325,7 +325,7 @@ mod tests {
     }
 
     fn decode(json: &str) -> (RejectionKind, bool) {
-        let Ok(NodeAnswer::Refused { kind, retriable, .. }) = NodeAnswer::decode(json.as_bytes()) else {
+        let Ok(NodeResponse::Rejected { kind, retriable, .. }) = NodeResponse::decode(json.as_bytes()) else {
             panic!("not a rejection: {json}")
         };
         (kind, retriable)
@@ -351,11 +351,11 @@ mod tests {
 
     #[test]
     fn earlier_releases_decode_rejections_and_find_their_messages() {
-        let other_release = NodeAnswer::other_release(2, "EOF");
+        let other_release = NodeResponse::other_release(2, "EOF");
         for (response, message, is_retriable, kind) in [
             (other_release, "node 2 runs another release: EOF", false, "OtherRelease"),
-            (NodeAnswer::new_node_unreachable("b:9092"), UNREACHABLE, false, "NewNodeUnreachable"),
-            (NodeAnswer::retriable_error("busy"), "busy", true, "Other"),
+            (NodeResponse::new_node_unreachable("b:9092"), UNREACHABLE, false, "NewNodeUnreachable"),
+            (NodeResponse::retriable_error("busy"), "busy", true, "Other"),
         ] {
             let json = serde_json::to_string(&response).unwrap();
             assert_eq!(

@@ -11,7 +11,7 @@ use levada_env::time::{Duration, sleep, timeout};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::calls::{NodeAnswer, NodeRequest};
+use super::calls::{NodeRequest, NodeResponse};
 use super::lease::Lease;
 use super::lifecycle::Lifecycle;
 use super::links::{Lane, is_port_closed};
@@ -247,7 +247,7 @@ impl Controller {
             };
             let request = NodeRequest::Watch { to: Some(broker), hold_millis: hold.as_millis() as u64, lease };
             match self.node.links.call_on(Lane::Watch, &address, request, WATCH + Duration::from_secs(1)).await {
-                Ok(NodeAnswer::Watched(stamp)) => {
+                Ok(NodeResponse::Watched(stamp)) => {
                     heard = Some(stamp);
                     self.liveness.heard(broker, self.node.now());
                 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use levada_env::time::{Duration, sleep};
 use tokio::task::JoinSet;
 
-use super::calls::{Announcement, NodeAnswer, NodeRequest};
+use super::calls::{Announcement, NodeRequest, NodeResponse};
 use super::failure_detector::FailureDetector;
 use super::lifecycle::Lifecycle;
 use super::local_node::LocalNode;
@@ -44,13 +44,13 @@ impl Discovery {
     }
 
     /// Responds to the announcement of another node.
-    pub(super) fn respond_to_announcement(&self, other: &Announcement) -> NodeAnswer {
+    pub(super) fn respond_to_announcement(&self, other: &Announcement) -> NodeResponse {
         let Some((node, raft)) = self.node.quorum.raft().and_then(|raft| Some((self.announcement(&raft)?, raft)))
         else {
-            return NodeAnswer::rejected("this node is not in a cluster");
+            return NodeResponse::rejected("this node is not in a cluster");
         };
         self.redirect(&raft, other);
-        NodeAnswer::Announced { node, others: self.node.links.addresses().into_values().collect() }
+        NodeResponse::Announced { node, others: self.node.links.addresses().into_values().collect() }
     }
 
     /// Switches to a node's new address. Ignores a replaced disk and a clone of a running node, which must not divert
@@ -105,7 +105,7 @@ impl Discovery {
         }
         let mut heard = BTreeSet::new();
         while let Some(response) = calls.join_next().await {
-            if let Ok(Ok(NodeAnswer::Announced { node, others })) = response {
+            if let Ok(Ok(NodeResponse::Announced { node, others })) = response {
                 self.redirect(raft, &node);
                 heard.extend(others);
             }

@@ -11,7 +11,7 @@ use levada_env::time::{Duration, timeout};
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
-use super::calls::{NodeAnswer, NodeRequest, PositionsRequest, PositionsResponse, RejectionKind};
+use super::calls::{NodeRequest, NodeResponse, PositionsRequest, PositionsResponse, RejectionKind};
 use super::lifecycle::Lifecycle;
 use super::links::Links;
 use super::local_node::{Committed, LocalNode};
@@ -115,8 +115,8 @@ impl Elections {
         }
         let address = self.node.links.address_of(request.to)?;
         match self.node.links.ask(&address, NodeRequest::LogPositions(request.clone()), REPORT_TIMEOUT).await.ok()? {
-            NodeAnswer::LogPositions(response) => Some(response),
-            NodeAnswer::Refused { kind: RejectionKind::OtherRelease, .. } => {
+            NodeResponse::LogPositions(response) => Some(response),
+            NodeResponse::Rejected { kind: RejectionKind::OtherRelease, .. } => {
                 let positions = request_log_ends(&self.node.links, &address, request).await?;
                 Some(PositionsResponse { broker_epoch, positions })
             }
@@ -125,11 +125,11 @@ impl Elections {
     }
 
     /// Responds to another node's [`PositionsRequest`].
-    pub(super) async fn report_positions(&self, request: &PositionsRequest) -> NodeAnswer {
+    pub(super) async fn report_positions(&self, request: &PositionsRequest) -> NodeResponse {
         if request.to != self.node.id() {
-            return NodeAnswer::misdirected(self.node.id(), request.to);
+            return NodeResponse::misdirected(self.node.id(), request.to);
         }
-        NodeAnswer::LogPositions(self.positions(request).await)
+        NodeResponse::LogPositions(self.positions(request).await)
     }
 
     async fn positions(&self, request: &PositionsRequest) -> PositionsResponse {
@@ -220,6 +220,6 @@ impl Elections {
 async fn request_log_ends(links: &Links, address: &str, request: PositionsRequest) -> Option<Vec<LogPosition>> {
     let partitions = request.partitions.into_iter().map(|(topic, _, index)| (topic, index)).collect();
     let response = links.ask(address, NodeRequest::LogEnds(partitions), REPORT_TIMEOUT).await.ok()?;
-    let NodeAnswer::LogEnds(ends) = response else { return None };
+    let NodeResponse::LogEnds(ends) = response else { return None };
     Some(ends.into_iter().map(|end_offset| LogPosition { end_offset, ..LogPosition::EMPTY }).collect())
 }

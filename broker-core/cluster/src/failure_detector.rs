@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::calls::{NodeAnswer, NodeRequest};
+use super::calls::{NodeRequest, NodeResponse};
 use super::lifecycle::Lifecycle;
 use super::links::{Lane, is_port_closed};
 use super::liveness::Liveness;
@@ -187,7 +187,7 @@ impl FailureDetector {
         let Some(address) = self.node.links.address_of(broker) else { return false };
         let request = NodeRequest::Watch { to: Some(broker), hold_millis: hold.as_millis() as u64, lease: None };
         let response = self.node.links.call_on(Lane::FailureDetector, &address, request, hold + LATE).await;
-        let has_responded = matches!(response, Ok(NodeAnswer::Watched(_)));
+        let has_responded = matches!(response, Ok(NodeResponse::Watched(_)));
         if has_responded {
             self.last_responses.note(broker, self.node.now());
         }

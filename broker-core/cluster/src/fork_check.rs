@@ -7,7 +7,7 @@ use levada_env::Env;
 use levada_env::time::Duration;
 use tokio::task::JoinSet;
 
-use super::calls::{NodeAnswer, NodeRequest};
+use super::calls::{NodeRequest, NodeResponse};
 use super::links::Links;
 use super::seeds::Seeds;
 use levada_broker_config::BrokerConfig;
@@ -33,7 +33,7 @@ pub async fn resolve_fork(env: &Env, config: &BrokerConfig, links: &Links) -> Re
     }
     while let Some(response) = calls.join_next().await {
         // A leader may have no majority only because this node is missing.
-        if let Ok(Ok(NodeAnswer::CommittedHistory(theirs))) = response
+        if let Ok(Ok(NodeResponse::CommittedHistory(theirs))) = response
             && (theirs.has_quorum || theirs.leads_in_term.is_some_and(|term| term >= last_term))
         {
             return stored.yield_to(&theirs.history).await;

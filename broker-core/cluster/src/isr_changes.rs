@@ -5,14 +5,14 @@ use tokio::sync::{mpsc, oneshot};
 use super::rules::ConfiguredRules;
 use levada_broker_quorum::cluster::{IsrChange, IsrError, alter_isr};
 use levada_broker_quorum::{MetadataRecord, PartitionImage, QuorumError, QuorumHandle, change};
-use levada_broker_replica::state::IsrAnswer;
+use levada_broker_replica::state::IsrChangeResult;
 
 /// The maximum number of ISR changes in one batch.
 const AT_ONCE: usize = 1000;
 
 struct Request {
     change: IsrChange,
-    response: oneshot::Sender<IsrAnswer>,
+    response: oneshot::Sender<IsrChangeResult>,
 }
 
 /// The queue of ISR change requests.
@@ -27,14 +27,14 @@ impl IsrChanges {
     }
 
     /// Requests one ISR change.
-    pub(super) fn alter(&self, change: IsrChange) -> impl Future<Output = IsrAnswer> + Send + use<> {
+    pub(super) fn alter(&self, change: IsrChange) -> impl Future<Output = IsrChangeResult> + Send + use<> {
         let requests = self.0.clone();
         async move {
             let (response, responded) = oneshot::channel();
             if requests.send(Request { change, response }).await.is_err() {
-                return IsrAnswer::Lost;
+                return IsrChangeResult::Lost;
             }
-            responded.await.unwrap_or(IsrAnswer::Lost)
+            responded.await.unwrap_or(IsrChangeResult::Lost)
         }
     }
 }
@@ -50,23 +50,23 @@ async fn run(quorum: QuorumHandle, rules: ConfiguredRules, mut queue: mpsc::Rece
     }
 }
 
-async fn decide(quorum: &QuorumHandle, rules: &ConfiguredRules, requests: &[Request]) -> Vec<IsrAnswer> {
+async fn decide(quorum: &QuorumHandle, rules: &ConfiguredRules, requests: &[Request]) -> Vec<IsrChangeResult> {
     let decided = change(quorum, |image| {
         let mut image = image.clone();
         let mut records = Vec::new();
-        let responses: Vec<IsrAnswer> = requests
+        let responses: Vec<IsrChangeResult> = requests
             .iter()
             .map(|request| match alter_isr(&image, rules, &request.change) {
                 Ok(record) => {
                     let partition = partition_of(&record);
                     image.apply_all(std::slice::from_ref(&record));
                     records.push(record);
-                    partition.map_or(IsrAnswer::Outdated, IsrAnswer::Changed)
+                    partition.map_or(IsrChangeResult::Outdated, IsrChangeResult::Changed)
                 }
-                Err(IsrError::IneligibleReplica(_)) => IsrAnswer::Ineligible,
+                Err(IsrError::IneligibleReplica(_)) => IsrChangeResult::Ineligible,
                 // This node has not yet seen the metadata on which the leader based its request.
-                Err(IsrError::NotController) => IsrAnswer::Lost,
-                Err(_) => IsrAnswer::Outdated,
+                Err(IsrError::NotController) => IsrChangeResult::Lost,
+                Err(_) => IsrChangeResult::Outdated,
             })
             .collect();
         Ok::<_, QuorumError>((records, responses))
@@ -75,7 +75,7 @@ async fn decide(quorum: &QuorumHandle, rules: &ConfiguredRules, requests: &[Requ
         Ok((responses, _)) => responses,
         Err(error) => {
             tracing::debug!(%error, "in-sync sets are not changed now");
-            requests.iter().map(|_| IsrAnswer::Lost).collect()
+            requests.iter().map(|_| IsrChangeResult::Lost).collect()
         }
     }
 }

@@ -7,7 +7,7 @@ use levada_env::time::{Duration, sleep, timeout};
 use levada_env::{Env, Instant};
 use uuid::Uuid;
 
-use super::calls::{JoinRequest, Listener, MemberIds, NodeAnswer, NodeRequest, Nodes, RejectionKind};
+use super::calls::{JoinRequest, Listener, MemberIds, NodeRequest, NodeResponse, Nodes, RejectionKind};
 use super::generation::Generation;
 use super::identity::{Identity, IdentityError, needs_host};
 use super::links::Links;
@@ -180,12 +180,12 @@ fn is_foreign(ip: IpAddr) -> bool {
     levada_env::net::listen((ip, 0).into(), 1).is_err_and(|error| error.kind() == std::io::ErrorKind::AddrNotAvailable)
 }
 
-fn nodes(response: NodeAnswer) -> Option<Nodes> {
-    if let NodeAnswer::Nodes(nodes) = response { Some(nodes) } else { None }
+fn nodes(response: NodeResponse) -> Option<Nodes> {
+    if let NodeResponse::Nodes(nodes) = response { Some(nodes) } else { None }
 }
 
-fn joined(response: NodeAnswer) -> Option<(MemberIds, Option<String>, Generation)> {
-    if let NodeAnswer::Joined { place, secret, generation } = response {
+fn joined(response: NodeResponse) -> Option<(MemberIds, Option<String>, Generation)> {
+    if let NodeResponse::Joined { place, secret, generation } = response {
         Some((place, secret, generation))
     } else {
         None
@@ -215,14 +215,14 @@ async fn ask<T>(
     links: &Links,
     address: &str,
     request: impl Fn() -> NodeRequest,
-    pick: impl Fn(NodeAnswer) -> Option<T>,
+    pick: impl Fn(NodeResponse) -> Option<T>,
 ) -> Result<T, JoinError> {
     let end = env.clock.now() + JOIN_TIMEOUT;
     loop {
         let rejected = |reason, kind| JoinError::Rejected { address: address.to_owned(), reason, kind };
         let cause = match links.ask(address, request(), REQUEST_TIMEOUT).await {
-            Ok(NodeAnswer::Refused { reason, kind, retriable: false }) => return Err(rejected(reason, kind)),
-            Ok(NodeAnswer::Refused { reason, retriable: true, .. }) => reason,
+            Ok(NodeResponse::Rejected { reason, kind, retriable: false }) => return Err(rejected(reason, kind)),
+            Ok(NodeResponse::Rejected { reason, retriable: true, .. }) => reason,
             Ok(response) => {
                 return pick(response)
                     .ok_or_else(|| rejected("it sent an unexpected response".to_owned(), RejectionKind::Other));

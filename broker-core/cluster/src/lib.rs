@@ -42,7 +42,7 @@ mod status;
 mod voters;
 
 pub use bootstrap::{EmptyNode, Markers};
-pub use calls::{NodeAnswer, NodeCall, NodeRequest, RejectionKind};
+pub use calls::{NodeCall, NodeRequest, NodeResponse, RejectionKind};
 pub use elections::Survey;
 pub use fencing::{fence_of, record_fence};
 pub use fork_check::resolve_fork;

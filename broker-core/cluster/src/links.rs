@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use rustls::ClientConfig;
 use tokio::sync::Notify;
 
-use super::calls::{NodeAnswer, NodeCall, NodeRequest};
+use super::calls::{NodeCall, NodeRequest, NodeResponse};
 use super::generation::Generation;
 use levada_broker_quorum::raft::{Member, PeerError, PeerRequest, Peers, RaftResponse};
 use levada_broker_quorum::{BoxFuture, ImageListener, MetadataImage};
@@ -159,7 +159,7 @@ impl Links {
     }
 
     /// Sends a request to the node at `address`.
-    pub async fn ask(&self, address: &str, request: NodeRequest, limit: Duration) -> Result<NodeAnswer, PeerError> {
+    pub async fn ask(&self, address: &str, request: NodeRequest, limit: Duration) -> Result<NodeResponse, PeerError> {
         self.call_on(Lane::Requests, address, request, limit).await
     }
 
@@ -169,7 +169,7 @@ impl Links {
         address: &str,
         request: NodeRequest,
         limit: Duration,
-    ) -> Result<NodeAnswer, PeerError> {
+    ) -> Result<NodeResponse, PeerError> {
         let failed = |cause: String| PeerError { address: address.to_owned(), cause };
         let call = NodeCall { cluster_id: self.cluster_name(), request };
         let request_data = serde_json::to_vec(&call).map_err(|error| failed(error.to_string()))?.into();
@@ -187,8 +187,8 @@ impl Links {
         if let Some(code) = ErrorCode::from_code(reply.error_code).filter(|code| *code != ErrorCode::None) {
             return Err(failed(code.message().to_owned()));
         }
-        let response = NodeAnswer::decode(&reply.response_data.unwrap_or_default());
-        if matches!(response, Ok(NodeAnswer::Superseded)) {
+        let response = NodeResponse::decode(&reply.response_data.unwrap_or_default());
+        if matches!(response, Ok(NodeResponse::Superseded)) {
             self.set_superseded();
         }
         response.map_err(|error| failed(error.to_string()))
@@ -282,8 +282,8 @@ impl Peers for Links {
         let to = to.id;
         Box::pin(async move {
             match links.call_on(lane, &address, NodeRequest::Consensus { to, request }, limit).await? {
-                NodeAnswer::Consensus(reply) => Ok(reply),
-                NodeAnswer::Refused { reason, .. } => Err(PeerError { address, cause: reason }),
+                NodeResponse::Consensus(reply) => Ok(reply),
+                NodeResponse::Rejected { reason, .. } => Err(PeerError { address, cause: reason }),
                 _ => Err(PeerError { address, cause: "it sent an unexpected response".to_owned() }),
             }
         })

@@ -280,7 +280,7 @@ impl Cluster {
     }
 
     /// The credentials with which this node authenticates to the others.
-    pub fn node_login(&self) -> Option<SaslCredentials> {
+    pub fn node_credentials(&self) -> Option<SaslCredentials> {
         self.secret.login()
     }
 

@@ -15,7 +15,7 @@ use rustls::ClientConfig;
 use serde::Serialize;
 use tokio::task::JoinSet;
 
-use super::calls::{NodeAnswer, NodeRequest, RejectionKind};
+use super::calls::{NodeRequest, NodeResponse, RejectionKind};
 use super::fencing::lift_fence;
 use super::generation::FormerNodes;
 use super::identity::{Identity, IdentityError};
@@ -275,9 +275,11 @@ async fn inspect(
 async fn check_node(links: Links, address: String, lacks_tls: bool) -> Result<Option<String>, RecoveryError> {
     let response = links.ask(&address, NodeRequest::CommittedHistory, TIMEOUT).await;
     match response {
-        Ok(NodeAnswer::CommittedHistory(theirs)) if theirs.has_quorum => Err(RecoveryError::HasQuorum(address)),
-        Ok(NodeAnswer::Superseded) => Err(RecoveryError::AlreadyRecovered(address)),
-        Ok(NodeAnswer::Refused { kind: RejectionKind::OtherRelease, .. }) => Err(RecoveryError::OtherRelease(address)),
+        Ok(NodeResponse::CommittedHistory(theirs)) if theirs.has_quorum => Err(RecoveryError::HasQuorum(address)),
+        Ok(NodeResponse::Superseded) => Err(RecoveryError::AlreadyRecovered(address)),
+        Ok(NodeResponse::Rejected { kind: RejectionKind::OtherRelease, .. }) => {
+            Err(RecoveryError::OtherRelease(address))
+        }
         Ok(_) => Ok(None),
         Err(_) => {
             let listens = matches!(timeout(TIMEOUT, TcpStream::connect(&address)).await, Ok(Ok(_)));

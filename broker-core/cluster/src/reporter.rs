@@ -7,7 +7,7 @@ use levada_env::time::Duration;
 use tokio::task::JoinSet;
 
 use super::admission::forward_to_controller;
-use super::calls::{NodeAnswer, NodeRequest};
+use super::calls::{NodeRequest, NodeResponse};
 use super::failure_detector::FailureDetector;
 use super::lease::Lease;
 use super::local_node::LocalNode;
@@ -127,16 +127,16 @@ impl StatusReporter {
     }
 
     /// The controller's view of the cluster, which includes the metadata lag of each node. Falls back to this node's view.
-    pub(super) async fn current_status(&self) -> NodeAnswer {
+    pub(super) async fn current_status(&self) -> NodeResponse {
         if let Some(raft) = self.node.quorum.raft().filter(|raft| !raft.is_leader())
-            && let response @ NodeAnswer::Status(_) =
+            && let response @ NodeResponse::Status(_) =
                 forward_to_controller(&self.node.links, &raft, NodeRequest::Status, CONTROLLER_TIMEOUT).await
         {
             return response;
         }
         let mut status = self.status();
         self.add_lag(&mut status).await;
-        NodeAnswer::Status(Box::new(status))
+        NodeResponse::Status(Box::new(status))
     }
 
     /// This node's log end offset of each partition; 0 where it has no log.
@@ -159,7 +159,7 @@ impl StatusReporter {
         }
         let mut ends = BTreeMap::from([(self.node.id(), self.log_ends(&names))]);
         while let Some(response) = calls.join_next().await {
-            if let Ok((id, Ok(NodeAnswer::LogEnds(of_node)))) = response {
+            if let Ok((id, Ok(NodeResponse::LogEnds(of_node)))) = response {
                 ends.insert(id, of_node);
             }
         }

@@ -131,9 +131,9 @@ pub struct SecurityConfig {
     /// `allow.everyone.if.no.acl.found`.
     pub open_without_acls: bool,
     /// `connection.failed.authentication.delay.ms`.
-    pub failed_login_delay: Duration,
+    pub failed_authentication_delay: Duration,
     /// `sasl.server.max.receive.size`.
-    pub max_login_bytes: usize,
+    pub max_sasl_bytes: usize,
     /// Not set by any key. Without it, only a `file:` JWKS URL works.
     pub jwks_client: Option<Arc<dyn JwksClient>>,
 }
@@ -203,8 +203,8 @@ impl SecurityConfig {
             open_without_acls: all
                 .get("allow.everyone.if.no.acl.found")
                 .is_some_and(|text| text.trim().eq_ignore_ascii_case("true")),
-            failed_login_delay: Duration::from_millis(number("connection.failed.authentication.delay.ms")),
-            max_login_bytes: number("sasl.server.max.receive.size") as usize,
+            failed_authentication_delay: Duration::from_millis(number("connection.failed.authentication.delay.ms")),
+            max_sasl_bytes: number("sasl.server.max.receive.size") as usize,
             jwks_client: None,
         }
     }

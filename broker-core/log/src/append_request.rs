@@ -87,14 +87,14 @@ pub struct AppendPermit {
 /// The reservation for batches that are slices of one buffer. Each keeps the whole buffer alive, so they share one
 /// permit of its size.
 #[derive(Debug, Default)]
-pub struct FrameRoom {
+pub struct FrameReservation {
     frame_bytes: usize,
     /// The permits, by log directory and queue share. Only queued batches own them: a caller must not hold one share
     /// while it waits for another.
     shared: Vec<(u16, bool, Weak<BytePermit>)>,
 }
 
-impl FrameRoom {
+impl FrameReservation {
     /// A reservation for a buffer of `frame_bytes`. Pass 0 if each batch has its own buffer.
     #[inline]
     pub fn new(frame_bytes: usize) -> Self {

@@ -89,7 +89,7 @@ impl Maintenance {
     fn release_idle_memory(&self) {
         if self.tail_cache.release_if_idle() {
             self.pool.release();
-            levada_env::memory::give_back();
+            levada_env::memory::release_memory();
         }
     }
 }

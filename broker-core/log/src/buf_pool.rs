@@ -62,7 +62,7 @@ impl BufPool {
     }
 
     /// Adds a buffer to the pool.
-    pub fn give_back(&self, mut buffer: Vec<u8>) {
+    pub fn recycle(&self, mut buffer: Vec<u8>) {
         let capacity = buffer.capacity();
         let Some(class) = class_of(capacity).and_then(|index| self.classes.get(index)) else { return };
         if self.idle.load(Ordering::Relaxed) + capacity > self.idle_limit {
@@ -130,7 +130,7 @@ impl AsRef<[u8]> for PooledBuf {
 
 impl Drop for PooledBuf {
     fn drop(&mut self) {
-        self.pool.give_back(std::mem::take(&mut self.buffer));
+        self.pool.recycle(std::mem::take(&mut self.buffer));
     }
 }
 

@@ -184,7 +184,7 @@ impl Cleaner {
             let active = segments.last().map_or(0, |segment| segment.size());
             let closed = segments.iter().map(|segment| segment.size()).sum::<u64>() - active;
             active > GROWN_WHEN_FULL
-                && active > closed.max(if self.context.log_dir.is_refusing() { GROWN_WHEN_FULL } else { GROWN })
+                && active > closed.max(if self.context.log_dir.is_full() { GROWN_WHEN_FULL } else { GROWN })
         };
         if !has_grown() {
             return Ok(());

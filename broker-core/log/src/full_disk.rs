@@ -12,7 +12,7 @@ use crate::retention::Retention;
 pub(super) fn free_space(context: &PartitionContext, retention: &Arc<Retention>, before: &LogConfig) {
     let now = context.config();
     let same = (before.retention_bytes, before.retention_ms) == (now.retention_bytes, now.retention_ms);
-    if same || !context.log_dir.is_refusing() {
+    if same || !context.log_dir.is_full() {
         return;
     }
     let (retention, partition) = (Arc::clone(retention), context.name().clone());

@@ -128,7 +128,7 @@ mod validate_run;
 mod writer;
 
 pub use aborted::AbortedTransaction;
-pub use append_request::{AppendInfo, AppendRequest, FrameRoom};
+pub use append_request::{AppendInfo, AppendRequest, FrameReservation};
 pub use buf_pool::{BufPool, PooledBuf};
 pub use checkpoint::{decode_uuid, encode_uuid};
 pub use config::LogConfig;

@@ -176,7 +176,7 @@ impl LogDir {
     }
 
     /// Whether records of ordinary topics are rejected for lack of space.
-    pub fn is_refusing(&self) -> bool {
+    pub fn is_full(&self) -> bool {
         let now = self.env.clock.now();
         let lately = self.last_rejected.lock().is_some_and(|at| now.duration_since(at) < FULL_AFTER_REJECTION);
         lately || self.env.disk.available_space(&self.path).is_ok_and(|free| free < self.reserve)
@@ -185,7 +185,7 @@ impl LogDir {
     /// Checks for a full disk on the directory's append thread, so it does not return while a write hangs.
     pub async fn probe_is_full(self: Arc<Self>) -> bool {
         let (disk, class) = (self.env.disk.clone(), IoClass::Append { lane: self.lane });
-        levada_env::disk::run(&*disk, class, move || self.is_refusing()).await.unwrap_or(false)
+        levada_env::disk::run(&*disk, class, move || self.is_full()).await.unwrap_or(false)
     }
 
     /// Grows while the append thread makes progress. A probe that waits meanwhile is only queued.
@@ -277,7 +277,7 @@ impl LogDir {
             *logged = Some(now);
             let (dir, reserve) = (self.path.display(), self.reserve);
             tracing::warn!(
-                %dir, reserve, rejected,
+                %dir, reserve, "refused" = rejected,
                 "no disk space left except the reserve; records are rejected until space is freed. Enlarge the \
                  disk, delete a topic, or empty a topic with retention.ms=0; retention.bytes never deletes the \
                  newest segment of a partition"
@@ -326,7 +326,7 @@ impl LogDir {
     }
 
     /// The number of writes rejected for lack of space.
-    pub fn refused_writes(&self) -> u64 {
+    pub fn rejected_writes(&self) -> u64 {
         self.rejected.load(Ordering::Relaxed)
     }
 
@@ -360,7 +360,7 @@ impl LogDir {
         if self.trash.lock().is_empty() {
             return;
         }
-        let at_once = if self.is_refusing() { Duration::from_secs(1 << 30) } else { Duration::ZERO };
+        let at_once = if self.is_full() { Duration::from_secs(1 << 30) } else { Duration::ZERO };
         let due = self.trash.lock().due(self.env.clock.now() + at_once);
         for path in due {
             let removed = match self.env.disk.metadata(&path) {

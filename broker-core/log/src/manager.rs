@@ -51,7 +51,7 @@ impl LogManager {
     /// Opens the log directories and every partition in them, and recovers them after an unclean shutdown.
     pub async fn open(env: Env, options: LogManagerOptions) -> Result<Arc<Self>, OpenError> {
         let (tail_cache, pool) = (TailCache::new(options.tail_cache_bytes), BufPool::new(options.idle_buffer_bytes));
-        let decompression = ByteBudget::new(options.unpack_bytes);
+        let decompression = ByteBudget::new(options.decompression_bytes);
         let files = OpenFiles::new(options.descriptors);
         let relieved = Arc::downgrade(&files);
         env.disk.set_relief(Box::new(move || relieved.upgrade().is_some_and(|files| files.relieve())));

@@ -26,7 +26,7 @@ pub struct LogManagerOptions {
     /// Bytes of batches that may wait to be written, per log directory. Internal topics get an additional quarter.
     pub append_queue_bytes: usize,
     /// Memory for decompressing batches during validation. A batch that needs more runs alone.
-    pub unpack_bytes: usize,
+    pub decompression_bytes: usize,
     /// Budget of the tail cache.
     pub tail_cache_bytes: usize,
     /// Bytes of idle buffers that are kept.
@@ -53,7 +53,7 @@ impl LogManagerOptions {
             default_config: LogConfig::default(),
             reserve_bytes: 16 << 20,
             append_queue_bytes: 32 << 20,
-            unpack_bytes: 64 << 20,
+            decompression_bytes: 64 << 20,
             tail_cache_bytes: 16 << 20,
             idle_buffer_bytes: 16 << 20,
             syncfs_min_files: DEFAULT_SYNCFS_MIN_FILES,

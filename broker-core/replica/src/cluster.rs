@@ -5,7 +5,7 @@ use std::sync::Arc;
 use levada_client::Transport;
 use uuid::Uuid;
 
-use super::state::{IsrAnswer, WantedIsr};
+use super::state::{IsrChangeResult, IsrProposal};
 use levada_broker_quorum::BoxFuture;
 
 /// Another broker cannot be reached at the moment.
@@ -24,7 +24,7 @@ pub trait ClusterLink: Send + Sync {
     fn connect(&self, broker: i32) -> BoxFuture<'static, Result<Arc<dyn Transport>, LinkError>>;
 
     /// Asks the controller to change the ISR of a partition that this broker leads (Kafka's AlterPartition).
-    fn alter_isr(&self, topic: Uuid, partition: i32, proposal: WantedIsr) -> BoxFuture<'static, IsrAnswer>;
+    fn alter_isr(&self, topic: Uuid, partition: i32, proposal: IsrProposal) -> BoxFuture<'static, IsrChangeResult>;
 
     /// Asks to lead a partition in place of the leader of `leader_epoch`, which lacks committed records that this broker has. The last
     /// record here is of `last_epoch`. The outcome arrives with the metadata.

@@ -7,7 +7,7 @@ use levada_env::time::{Duration, sleep};
 
 use crate::error::ReplicaError;
 use crate::roles::Roles;
-use crate::state::{IsrAnswer, ReplicaState, WantedIsr};
+use crate::state::{IsrChangeResult, IsrProposal, ReplicaState};
 
 /// The pause after a request that the controller rejected or did not respond to.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -75,7 +75,7 @@ impl Roles {
         }
     }
 
-    fn propose_isr(&self) -> Option<WantedIsr> {
+    fn propose_isr(&self) -> Option<IsrProposal> {
         let image = self.context.quorum.image();
         let may_enter = |broker: i32, epoch: i64| {
             let registered = image.brokers.get(&broker).filter(|broker| broker.state == BrokerState::Active);
@@ -86,11 +86,11 @@ impl Roles {
         replica.state.propose_isr(limits, self.now(), may_enter)
     }
 
-    async fn change_isr(self: Arc<Self>, mut proposal: WantedIsr) {
+    async fn change_isr(self: Arc<Self>, mut proposal: IsrProposal) {
         loop {
             tracing::debug!(partition = %self.log.topic_partition(), isr = ?proposal.isr, "requesting an ISR change");
             let response = self.context.link.alter_isr(self.topic_id, self.index, proposal).await;
-            let failed = matches!(response, IsrAnswer::Lost | IsrAnswer::Ineligible);
+            let failed = matches!(response, IsrChangeResult::Lost | IsrChangeResult::Ineligible);
             self.update(|state| state.on_isr_response(response), None);
             if failed {
                 sleep(PAUSE).await;

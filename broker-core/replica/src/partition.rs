@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_broker_log::{
-    AppendInfo, AppendOrigin, AppendRequest, FrameRoom, LogError, LogRead, PartitionLog, ReadLimits, TransactionGuard,
-    ValidationRules,
+    AppendInfo, AppendOrigin, AppendRequest, FrameReservation, LogError, LogRead, PartitionLog, ReadLimits,
+    TransactionGuard, ValidationRules,
 };
 use levada_env::time::{Duration, timeout};
 use uuid::Uuid;
@@ -226,7 +226,7 @@ impl Partition {
         self: &Arc<Self>,
         batches: Bytes,
         rules: AppendRules,
-        frame: &mut FrameRoom,
+        frame: &mut FrameReservation,
     ) -> Result<PendingAppend, ReplicaError> {
         self.append_in(None, batches, rules, frame).await
     }
@@ -238,7 +238,7 @@ impl Partition {
         guard: Option<TransactionGuard>,
         batches: Bytes,
         rules: AppendRules,
-        frame: &mut FrameRoom,
+        frame: &mut FrameReservation,
     ) -> Result<PendingAppend, ReplicaError> {
         let config = self.roles.log.config();
         let validation = ValidationRules {

@@ -53,14 +53,14 @@ impl Follower {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Pending {
     entering: Option<i32>,
-    proposal: WantedIsr,
+    proposal: IsrProposal,
     /// Whether a request is in flight. If not, the proposal is sent again.
     in_flight: bool,
 }
 
 /// The ISR that a leader proposes to the controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WantedIsr {
+pub struct IsrProposal {
     /// The epoch in which it leads.
     pub leader_epoch: i32,
     /// The partition epoch that it knows.
@@ -71,7 +71,7 @@ pub struct WantedIsr {
 
 /// The controller's response to a proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum IsrAnswer {
+pub enum IsrChangeResult {
     /// The change was accepted. The new state also arrives with the metadata.
     Changed(PartitionImage),
     /// A follower is not eligible for the ISR. The leader continues with the committed ISR.
@@ -313,7 +313,7 @@ impl ReplicaState {
         limits: Limits,
         now: Instant,
         may_enter: impl Fn(i32, i64) -> bool,
-    ) -> Option<WantedIsr> {
+    ) -> Option<IsrProposal> {
         let acknowledged = self.high_watermark.max(self.in_sync_end);
         // The controller drops the eligible replicas with any request for a set that is large enough.
         let drops_eligible = self.has_enough_in_sync(limits) && !self.image.eligible.is_empty();
@@ -343,7 +343,7 @@ impl ReplicaState {
             staying
         };
         let with_epoch = |id: i32| (id, followers.get(&id).map_or(-1, |known| known.broker_epoch));
-        let proposal = WantedIsr {
+        let proposal = IsrProposal {
             leader_epoch: self.image.leader_epoch,
             partition_epoch: self.image.partition_epoch,
             isr: isr.into_iter().map(with_epoch).collect(),
@@ -353,11 +353,11 @@ impl ReplicaState {
     }
 
     /// Applies the controller's response to the last [`Self::propose_isr`].
-    pub(crate) fn on_isr_response(&mut self, response: IsrAnswer) {
+    pub(crate) fn on_isr_response(&mut self, response: IsrChangeResult) {
         let Role::Leader { pending, followers, .. } = &mut self.role else { return };
         let Some(pending_change) = pending else { return };
         match response {
-            IsrAnswer::Changed(new) if new.leader == self.me && new.leader_epoch == self.image.leader_epoch => {
+            IsrChangeResult::Changed(new) if new.leader == self.me && new.leader_epoch == self.image.leader_epoch => {
                 if new.partition_epoch > self.image.partition_epoch {
                     // A removed replica may come back without data.
                     followers.retain(|id, _| new.replicas.contains(id));
@@ -367,13 +367,13 @@ impl ReplicaState {
             }
             // An earlier copy of the request may still be in flight and be accepted. Proposing the unchanged ISR raises
             // the partition epoch, which fences that copy. Until then the follower keeps counting.
-            IsrAnswer::Ineligible => {
+            IsrChangeResult::Ineligible => {
                 pending_change.in_flight = false;
                 pending_change.proposal.isr.retain(|(id, _)| self.image.isr.contains(id));
             }
-            IsrAnswer::Lost => pending_change.in_flight = false,
+            IsrChangeResult::Lost => pending_change.in_flight = false,
             // Newer metadata replaces the whole state. Until then the joining follower keeps counting.
-            IsrAnswer::Changed(_) | IsrAnswer::Outdated => {}
+            IsrChangeResult::Changed(_) | IsrChangeResult::Outdated => {}
         }
     }
 }

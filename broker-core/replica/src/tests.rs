@@ -15,11 +15,11 @@ use super::partition::AppendRules;
 use super::{
     ClusterLink, Partition, ReplicaError, ReplicaManager, TopicRef,
     cluster::LinkError,
-    state::{IsrAnswer, WantedIsr},
+    state::{IsrChangeResult, IsrProposal},
 };
 use levada_broker_config::BrokerConfig;
 use levada_broker_log::{
-    AppendOrigin, FrameRoom, LogConfig, LogError, LogManager, LogManagerOptions, PartitionLog, TopicPartition,
+    AppendOrigin, FrameReservation, LogConfig, LogError, LogManager, LogManagerOptions, PartitionLog, TopicPartition,
 };
 use levada_broker_quorum::{
     BoxFuture, ImageListener, MetadataImage, MetadataQuorum, MetadataRecord, PartitionImage, QuorumError,
@@ -99,7 +99,7 @@ async fn append(partition: &Arc<Partition>) -> Result<i64, ReplicaError> {
         zstd_allowed: true,
         full_validation: false,
     };
-    let pending = partition.append(Bytes::from(builder.finish()), rules, &mut FrameRoom::default()).await?;
+    let pending = partition.append(Bytes::from(builder.finish()), rules, &mut FrameReservation::default()).await?;
     Ok(pending.acknowledged(-1).await?.base_offset)
 }
 
@@ -327,8 +327,8 @@ impl ClusterLink for Alone {
         &self,
         _topic: uuid::Uuid,
         _partition: i32,
-        _wanted: WantedIsr,
-    ) -> levada_client::BoxFuture<'static, IsrAnswer> {
-        Box::pin(async { IsrAnswer::Lost })
+        _wanted: IsrProposal,
+    ) -> levada_client::BoxFuture<'static, IsrChangeResult> {
+        Box::pin(async { IsrChangeResult::Lost })
     }
 }

@@ -27,10 +27,10 @@ pub use authorizer::{Authorizer, Operation, Resource, ResourceType};
 pub use log_limit::LogLimit;
 pub use principal::{NODE_USER, Principal, is_reserved};
 pub use quotas::{Quota, QuotaKind, QuotaManager};
-pub use sasl::{Credentials, Logins};
+pub use sasl::{Credentials, SaslAuthenticator};
 
 /// How often certificate files are checked for changes. A renewed certificate applies to later connections.
-pub const LOOK_EVERY: Duration = Duration::from_secs(10);
+pub const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Maximum size of a certificate file.
 const MAX_FILE_BYTES: u64 = 16 << 20;
@@ -54,7 +54,7 @@ pub fn node_tls(env: &Env, config: &BrokerConfig) -> Result<Option<Arc<ClientTls
 
 /// Reloads the certificates for connections to other nodes whenever their files change, until `stop` is true.
 pub async fn renew_node_tls(disk: Arc<dyn Disk>, tls: Arc<ClientTls>, mut stop: watch::Receiver<bool>) {
-    while timeout(LOOK_EVERY, stop.wait_for(|stop| *stop)).await.is_err() {
+    while timeout(CERTIFICATE_CHECK_INTERVAL, stop.wait_for(|stop| *stop)).await.is_err() {
         let (files, renewing) = (disk.clone(), tls.clone());
         match run(&*disk, IoClass::Maintenance, move || renewing.renew(&|path| read(&*files, path))).await {
             Ok(Ok(true)) => tracing::info!("the certificates for connections to other nodes were reloaded"),

@@ -12,7 +12,7 @@ use super::topic_creation::TopicCreator;
 use levada_broker_coordinator::group::{OFFSETS_TOPIC, TopicLookup, WeakGroupCoordinator};
 use levada_broker_coordinator::runtime::{CoordinatorLog, LogChunk, LogFault};
 use levada_broker_coordinator::transaction::{TRANSACTIONS_TOPIC, WeakTransactionCoordinator};
-use levada_broker_log::{AppendOrigin, FrameRoom, ValidationError};
+use levada_broker_log::{AppendOrigin, FrameReservation, ValidationError};
 use levada_broker_quorum::{BoxFuture, ImageListener, MetadataImage, MetadataQuorum};
 use levada_broker_replica::{AppendRules, Partition, ReadOptions, ReplicaError, ReplicaManager, TopicRef};
 
@@ -55,7 +55,7 @@ impl CoordinatorTopic {
             zstd_allowed: true,
             full_validation: false,
         };
-        let pending = partition.append(batch, rules, &mut FrameRoom::default()).await.map_err(rejected)?;
+        let pending = partition.append(batch, rules, &mut FrameReservation::default()).await.map_err(rejected)?;
         Ok(pending.acknowledged(-1).await.map_err(rejected)?.base_offset)
     }
 

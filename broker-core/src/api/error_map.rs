@@ -41,7 +41,7 @@ impl ToErrorCode for TransactionError {
             Self::NeedsProducerId | Self::Unavailable => ErrorCode::CoordinatorNotAvailable,
             Self::NotCoordinator => ErrorCode::NotCoordinator,
             Self::Loading => ErrorCode::CoordinatorLoadInProgress,
-            Self::RecordRefused => ErrorCode::UnknownServerError,
+            Self::RecordRejected => ErrorCode::UnknownServerError,
         }
     }
 }

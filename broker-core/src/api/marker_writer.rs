@@ -16,7 +16,7 @@ use levada_broker_coordinator::group::{GroupCoordinator, OFFSETS_TOPIC};
 use levada_broker_coordinator::runtime::TransactionalProducer;
 use levada_broker_coordinator::transaction::machine::EPOCH_PER_TRANSACTION;
 use levada_broker_coordinator::transaction::{Marker, MarkerWriter, Partitions};
-use levada_broker_log::{AppendOrigin, FrameRoom, LogError};
+use levada_broker_log::{AppendOrigin, FrameReservation, LogError};
 use levada_broker_quorum::{BoxFuture, MetadataQuorum};
 use levada_broker_replica::{AppendRules, ReplicaError, ReplicaManager, TopicRef};
 
@@ -176,7 +176,7 @@ impl Leaders {
             zstd_allowed: true,
             full_validation: false,
         };
-        let pending = partition.append(batch.into(), rules, &mut FrameRoom::default()).await?;
+        let pending = partition.append(batch.into(), rules, &mut FrameReservation::default()).await?;
         pending.acknowledged(-1).await.map(|_| ())
     }
 }

@@ -19,7 +19,7 @@ use super::services::Services;
 use super::throttle;
 use super::transactions::admission::{self, Admitted};
 use super::{Begun, RequestOutcome, new_leader};
-use levada_broker_log::{AppendInfo, AppendOrigin, FrameRoom, TransactionGuard, ValidationError};
+use levada_broker_log::{AppendInfo, AppendOrigin, FrameReservation, TransactionGuard, ValidationError};
 use levada_broker_replica::{AppendRules, PendingAppend, ReplicaError, TopicRef};
 use levada_broker_security::{Operation, QuotaKind, Resource};
 
@@ -100,7 +100,7 @@ pub(super) async fn begin(
     let acks = request.acks;
     let mut bytes = 0;
     let mut topics = Vec::with_capacity(request.topic_data.len());
-    let mut frame = FrameRoom::new(ctx.frame_bytes);
+    let mut frame = FrameReservation::new(ctx.frame_bytes);
     let blocked = reject_all(services, ctx, &request);
     // The start of a transaction waits for its coordinator. Later requests on the connection wait too, which keeps
     // their order.
@@ -184,7 +184,7 @@ async fn append(
     data: PartitionProduceData,
     guard: Option<TransactionGuard>,
     acks: i16,
-    frame: &mut FrameRoom,
+    frame: &mut FrameReservation,
 ) -> Result<PendingAppend, Rejection> {
     services.authorize_topic(&ctx.principal, Operation::Write, topic).map_err(Rejection::plain)?;
     if ctx.client_address.is_some() && !services.cluster.takes_writes().await {

@@ -20,7 +20,7 @@ use levada_broker_coordinator::transaction::TransactionCoordinator;
 use levada_broker_log::{LogManager, RejectedBatches};
 use levada_broker_quorum::{MetadataQuorum, ProducerIdAllocator};
 use levada_broker_replica::{Counter, ReplicaManager, TopicRef, Traffic};
-use levada_broker_security::{Authorizer, Logins, Operation, Principal, QuotaManager, Resource};
+use levada_broker_security::{Authorizer, Operation, Principal, QuotaManager, Resource, SaslAuthenticator};
 
 /// Everything below the APIs.
 pub(crate) struct Services {
@@ -51,7 +51,7 @@ pub(crate) struct Services {
     /// Other nodes, for the lag metrics. These connections are separate, so that a scrape never delays a transaction.
     pub lag_peers: Arc<Peers>,
     /// Authenticates connections.
-    pub authenticator: Logins,
+    pub authenticator: SaslAuthenticator,
     /// Authorizes access to each resource.
     pub authorizer: Arc<dyn Authorizer>,
     /// Tracks the clients' usage against their quotas.

@@ -74,9 +74,9 @@ pub struct LogDirMetrics {
     /// Bytes of batches that wait to be written.
     pub queued_bytes: usize,
     /// Writes rejected so far for lack of space.
-    pub refused_writes: u64,
+    pub rejected_writes: u64,
     /// Whether they are rejected at the moment.
-    pub refusing: bool,
+    pub rejecting: bool,
 }
 
 /// Problems of the log as a whole, each as a message for the operator.
@@ -85,18 +85,18 @@ pub struct LogHealth {
     /// It takes no writes until a restart.
     pub offline: Option<String>,
     /// It takes no writes at the moment.
-    pub refusing: Option<String>,
+    pub rejecting: Option<String>,
 }
 
 impl LogHealth {
     pub(crate) fn of(services: &Services) -> Self {
         let dirs: Vec<_> = services.logs.log_dirs().into_iter().map(|(dir, _)| dir).collect();
-        let refusing = dirs.iter().find(|dir| dir.is_refusing()).map(|dir| {
+        let rejecting = dirs.iter().find(|dir| dir.is_full()).map(|dir| {
             format!("The disk of {} is full: records are rejected until there is space. Enlarge the disk, delete a topic, or empty a topic \
                  with retention.ms=0.", dir.path().display())
         });
         let offline = dirs.iter().find_map(|dir| dir.offline_cause());
-        Self { offline: offline.map(|cause| format!("The log rejects writes: {cause}")), refusing }
+        Self { offline: offline.map(|cause| format!("The log rejects writes: {cause}")), rejecting }
     }
 }
 
@@ -128,7 +128,7 @@ pub struct BrokerMetrics {
     /// Incremental fetch sessions kept.
     pub fetch_sessions: usize,
     /// Bytes that responses hold until they are written.
-    pub answer_memory: usize,
+    pub response_memory: usize,
     /// Topics.
     pub topics: usize,
     /// Segment files that are open.
@@ -177,7 +177,7 @@ impl BrokerMetrics {
             malformed_requests: metrics.malformed_requests.get(),
             request_memory_free: 0,
             fetch_sessions: services.sessions.len(),
-            answer_memory: services.response_memory.used(),
+            response_memory: services.response_memory.used(),
             topics: services.quorum.image().topics().count(),
             open_log_files: services.logs.open_files(),
             new_cluster: services.logs.is_new_cluster(),
@@ -194,7 +194,7 @@ fn log_dir_metrics(dir: &LogDir) -> LogDirMetrics {
         path: dir.path().display().to_string(),
         offline: dir.offline_cause().is_some(),
         queued_bytes: dir.queued_bytes(),
-        refused_writes: dir.refused_writes(),
-        refusing: dir.is_refusing(),
+        rejected_writes: dir.rejected_writes(),
+        rejecting: dir.is_full(),
     }
 }

@@ -24,8 +24,8 @@ use crate::api::HeldMemory;
 use levada_broker_cluster::{EmptyNode, JoinSecret};
 use levada_broker_config::BrokerConfig;
 use levada_broker_quorum::{BoxFuture, ImageListener, MetadataImage, MetadataQuorum, MetadataRecord, QuorumError};
-use levada_broker_security::Logins;
-use levada_broker_security::sasl::{Exchange, Step};
+use levada_broker_security::SaslAuthenticator;
+use levada_broker_security::sasl::{Exchange, SaslStep};
 
 /// Invariant 9: further connections are closed at once.
 const MAX_CONNECTIONS: usize = 256;
@@ -40,8 +40,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 struct BootstrapListener {
     env: Env,
     node: Arc<EmptyNode>,
-    authenticator: Logins,
-    failed_login_delay: Duration,
+    authenticator: SaslAuthenticator,
+    failed_authentication_delay: Duration,
     listener: Arc<str>,
     tls: Option<Arc<TlsListener>>,
 }
@@ -57,8 +57,8 @@ pub(crate) async fn serve_bootstrap_listener(
     let bootstrap = Arc::new(BootstrapListener {
         env: env.clone(),
         node,
-        authenticator: Logins::new(env, &config.security, Arc::new(NoMetadata), secret),
-        failed_login_delay: config.security.failed_login_delay,
+        authenticator: SaslAuthenticator::new(env, &config.security, Arc::new(NoMetadata), secret),
+        failed_authentication_delay: config.security.failed_authentication_delay,
         listener: listener.name.clone(),
         tls: listener.tls.clone(),
     });
@@ -85,7 +85,7 @@ impl BootstrapListener {
             Some(tls) => timeout(TIMEOUT, tls.accept(socket)).await.ok()?.ok()?.0,
             None => Stream::from(socket),
         };
-        let mut is_trusted = is_local && !self.authenticator.are_required(&self.listener);
+        let mut is_trusted = is_local && !self.authenticator.is_required(&self.listener);
         let (mut exchange, opened) = (None::<Exchange>, self.env.clock.now());
         while is_trusted || self.env.clock.now() < opened + TIMEOUT {
             let frame = RequestFrame::decode(timeout(TIMEOUT, read_frame(&stream)).await.ok()??).ok()?;
@@ -101,12 +101,13 @@ impl BootstrapListener {
                     let mut begun = exchange.take()?;
                     let mut response = SaslAuthenticateResponse::default();
                     match self.authenticator.step(&mut begun, &request.auth_bytes).await {
-                        Step::Continue(bytes) => (exchange, response.auth_bytes) = (Some(begun), bytes.into()),
-                        Step::Done(accepted) => {
-                            (is_trusted, response.auth_bytes) = (accepted.principal.is_node(), accepted.answer.into());
+                        SaslStep::Continue(bytes) => (exchange, response.auth_bytes) = (Some(begun), bytes.into()),
+                        SaslStep::Done(accepted) => {
+                            (is_trusted, response.auth_bytes) =
+                                (accepted.principal.is_node(), accepted.response.into());
                         }
-                        Step::Denied(denied) => {
-                            sleep(self.failed_login_delay).await;
+                        SaslStep::Denied(denied) => {
+                            sleep(self.failed_authentication_delay).await;
                             // Users are not known yet. A client gives up after a rejection, but retries after a closed connection.
                             denied.user.filter(|user| user == levada_broker_security::NODE_USER)?;
                             response.error_code = ErrorCode::SaslAuthenticationFailed.code();

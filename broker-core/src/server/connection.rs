@@ -94,7 +94,7 @@ impl Connection {
     pub(super) fn new(services: Arc<Services>, budget: MemoryBudget, stream: Stream, ctx: RequestContext) -> Self {
         let session = Session::new(services.clone(), ctx.listener.clone());
         let largest = services.config.request_max_bytes;
-        let first = if session.is_closed() { largest.min(services.config.security.max_login_bytes) } else { largest };
+        let first = if session.is_closed() { largest.min(services.config.security.max_sasl_bytes) } else { largest };
         let reader = FrameReader::new(services.logs.buf_pool().clone(), budget, first);
         Self {
             last_activity: services.env.clock.now(),
@@ -198,7 +198,7 @@ impl Connection {
         let knows_users = self.services.cluster.has_caught_up();
         let Reply { response, principal, mut failure } = self.session.respond(request, frame.api_version).await;
         if failure.is_some() {
-            sleep(self.services.config.security.failed_login_delay).await;
+            sleep(self.services.config.security.failed_authentication_delay).await;
         }
         // Users are stored in the metadata. A client gives up after a rejection, but retries after a closed connection.
         if let Some(failure) = failure.take_if(|failure| !knows_users && !failure.is_of_node()) {
@@ -215,7 +215,7 @@ impl Connection {
     async fn bare_token(&mut self, token: &[u8]) -> Result<(), Ended> {
         let Reply { response, principal, failure } = self.session.token(token).await;
         if failure.is_some() {
-            sleep(self.services.config.security.failed_login_delay).await;
+            sleep(self.services.config.security.failed_authentication_delay).await;
         } else if let ResponseKind::SaslAuthenticate(reply) = response {
             self.output.push_sized(reply.auth_bytes);
             self.flush().await?;

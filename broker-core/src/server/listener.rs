@@ -23,7 +23,7 @@ use levada_broker_config::BrokerConfig;
 use levada_broker_config::listeners::Endpoint;
 use levada_broker_log::DescriptorShares;
 use levada_broker_security::LogLimit;
-use levada_broker_security::{LOOK_EVERY, Principal};
+use levada_broker_security::{CERTIFICATE_CHECK_INTERVAL, Principal};
 
 /// How long to wait when the system has no descriptor for a new connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -273,7 +273,7 @@ async fn serve(
 async fn renew(tls: Option<&TlsListener>, listener: &str) {
     let Some(tls) = tls else { return std::future::pending().await };
     loop {
-        sleep(LOOK_EVERY).await;
+        sleep(CERTIFICATE_CHECK_INTERVAL).await;
         tls.renew(listener).await;
     }
 }

@@ -133,7 +133,7 @@ mod tests {
     }
 
     fn correlation(outcome: Outcome) -> i32 {
-        let Outcome::Send(encoded, _) = outcome else { panic!("no answer") };
+        let Outcome::Send(encoded, _) = outcome else { panic!("no response") };
         let bytes = encoded.into_bytes().unwrap();
         i32::from_be_bytes(bytes[4..8].try_into().unwrap())
     }

@@ -9,8 +9,8 @@ use levada_wire::messages::{
 use levada_wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
 
 use crate::api::Services;
-use levada_broker_security::sasl::{Accepted, CannotBegin, Denied, Exchange, Step};
-use levada_broker_security::{Logins, NODE_USER, Principal};
+use levada_broker_security::sasl::{Accepted, CannotBegin, Denied, Exchange, SaslStep};
+use levada_broker_security::{NODE_USER, Principal, SaslAuthenticator};
 
 /// Characters of a user's name in the log.
 const LONGEST_NAME: usize = 100;
@@ -83,7 +83,7 @@ impl Session {
         Self { services, listener, exchange: None, bare: false, user: None, expires: None }
     }
 
-    fn authenticator(&self) -> &Logins {
+    fn authenticator(&self) -> &SaslAuthenticator {
         &self.services.authenticator
     }
 
@@ -94,7 +94,7 @@ impl Session {
 
     /// Whether only authentication is allowed. Requests must then be short.
     pub(super) fn is_closed(&self) -> bool {
-        self.user.is_none() && self.authenticator().are_required(&self.listener)
+        self.user.is_none() && self.authenticator().is_required(&self.listener)
     }
 
     /// Whether a request of this API may be served now.
@@ -133,7 +133,7 @@ impl Session {
                 self.bare = version == 0;
                 Reply::stay(SaslHandshakeResponse { error_code: 0, mechanisms })
             }
-            Err(CannotBegin::NoLogins) => Reply::stay(reject(ErrorCode::IllegalSaslState, Vec::new())),
+            Err(CannotBegin::SaslDisabled) => Reply::stay(reject(ErrorCode::IllegalSaslState, Vec::new())),
             Err(CannotBegin::NotEnabled(enabled)) => {
                 let reason = "the mechanism is not enabled".to_owned();
                 let failure = AuthenticationFailure { user: None, mechanism, reason };
@@ -157,11 +157,11 @@ impl Session {
             session_lifetime_ms,
         };
         match self.authenticator().step(&mut exchange, token).await {
-            Step::Continue(bytes) => {
+            SaslStep::Continue(bytes) => {
                 self.exchange = Some((mechanism, exchange));
                 Reply::stay(said(bytes, 0))
             }
-            Step::Done(Accepted { principal, answer: reply, lifetime }) => {
+            SaslStep::Done(Accepted { principal, response: reply, lifetime }) => {
                 if let Some((_, before)) =
                     self.user.as_ref().filter(|before| *before != &(mechanism.clone(), principal.clone()))
                 {
@@ -175,7 +175,7 @@ impl Session {
                 let lifetime_ms = lifetime.map_or(0, |lifetime| lifetime.as_millis() as i64);
                 Reply { response: said(reply, lifetime_ms).into(), principal: Some(principal), failure: None }
             }
-            Step::Denied(reason) => denied(mechanism, reason),
+            SaslStep::Denied(reason) => denied(mechanism, reason),
         }
     }
 }

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 
 use super::{Server, bind};
 use levada_broker_config::BrokerConfig;
-use levada_broker_security::{Credentials, Logins, NODE_USER};
+use levada_broker_security::{Credentials, NODE_USER, SaslAuthenticator};
 
 /// A cluster with this join secret.
 struct Secret(&'static str);
@@ -43,8 +43,12 @@ async fn start() -> Running {
     let bound = bind(&config).await.unwrap();
     let address = bound[0].address.to_string();
     let mut services = crate::broker::open(Env::real(), config, Vec::new()).await.unwrap();
-    let authenticator =
-        Logins::new(&Env::real(), &services.config.security, services.quorum.clone(), Arc::new(Secret("join")));
+    let authenticator = SaslAuthenticator::new(
+        &Env::real(),
+        &services.config.security,
+        services.quorum.clone(),
+        Arc::new(Secret("join")),
+    );
     Arc::get_mut(&mut services).expect("nobody else has them").authenticator = authenticator;
     let (stop, stopping) = watch::channel(false);
     let server = Server::start(&services, bound, &stopping);
@@ -112,7 +116,7 @@ async fn request_in_the_wrong_sasl_state_gets_an_error_or_a_disconnect() {
     let mut stream = connect().await;
     assert_eq!(code(ask(&mut stream, handshake("SCRAM-SHA-256"), 1).await.unwrap()), 0);
     assert_eq!(code(ask(&mut stream, SaslAuthenticateRequest::default().into(), 2).await.unwrap()), 58);
-    assert!(frame(&mut stream).await.is_err(), "closed after the answer");
+    assert!(frame(&mut stream).await.is_err(), "closed after the response");
     // Clients that predate SaslAuthenticate send bare tokens.
     let mut stream = connect().await;
     assert_eq!(code(ask(&mut stream, handshake("SCRAM-SHA-256"), 0).await.unwrap()), 0);
@@ -121,6 +125,6 @@ async fn request_in_the_wrong_sasl_state_gets_an_error_or_a_disconnect() {
     stream.write_all(token.as_bytes()).await.unwrap();
     assert!(frame(&mut stream).await.unwrap().starts_with(b"r=abc"));
     stream.write_all(&[0, 0, 0, 1, b'x']).await.unwrap();
-    assert!(frame(&mut stream).await.is_err(), "closed without an answer");
+    assert!(frame(&mut stream).await.is_err(), "closed without a response");
     running.end().await;
 }

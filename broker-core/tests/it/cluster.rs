@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use levada_broker::cluster::{ClusterStatus, Links, NodeAnswer, NodeRequest};
+use levada_broker::cluster::{ClusterStatus, Links, NodeRequest, NodeResponse};
 use levada_broker::quorum::{BrokerState, PartitionImage};
 use levada_broker::{Broker, StartError};
 use levada_env::Env;
@@ -58,7 +58,7 @@ async fn restart(old: TestBroker) -> TestBroker {
 async fn status(node: &TestBroker) -> ClusterStatus {
     let address = format!("127.0.0.1:{}", port(node));
     match Links::new("test", None).ask(&address, NodeRequest::Status, TIMEOUT).await.unwrap() {
-        NodeAnswer::Status(status) => *status,
+        NodeResponse::Status(status) => *status,
         _ => panic!("another answer"),
     }
 }
@@ -176,11 +176,11 @@ async fn node_that_lost_its_data_and_starts_standalone_is_claimed_by_its_cluster
     two.broker.shutdown().await;
     drop(two);
     let alone = node(tempfile::tempdir().unwrap(), lost, None).await.unwrap();
-    let text = timeout(TIMEOUT, alone.broker.misplaced()).await.expect("it is told");
+    let text = timeout(TIMEOUT, alone.broker.shutdown_reason()).await.expect("it is told");
     assert!(text.contains("--join"), "{text}");
     // A service manager starts it again, and now it finds data.
     let alone = restart(alone).await;
-    timeout(TIMEOUT, alone.broker.misplaced()).await.expect("the cluster claims the node again");
+    timeout(TIMEOUT, alone.broker.shutdown_reason()).await.expect("the cluster claims the node again");
     let request = produce_request(alone.create("t", 1, &[]).await, 0, -1, batch(&["lost"]));
     let response = alone.connect().await.ask(request, 13).await;
     assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::NotLeaderOrFollower.code());

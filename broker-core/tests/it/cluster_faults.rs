@@ -1,7 +1,7 @@
 //! Three nodes under power cuts, restored backups and lost disks. No acknowledged record is lost, and the cluster
 //! recovers.
 
-use levada_broker::cluster::{Links, NodeAnswer, NodeRequest};
+use levada_broker::cluster::{Links, NodeRequest, NodeResponse};
 use levada_broker::quorum::ConfigResource;
 use levada_env::Disk;
 use levada_env::sim::SimFaults;
@@ -224,11 +224,11 @@ async fn deleted_records_stay_deleted_when_the_leader_is_lost_in_a_power_cut() {
 #[tokio::test]
 async fn a_node_gives_no_sign_of_life_for_the_node_that_had_its_address() {
     let node = TestBroker::start().await;
-    let (links, address) = (Links::new("test", node.broker.node_login()), node.broker.listeners()[0].address());
+    let (links, address) = (Links::new("test", node.broker.node_credentials()), node.broker.listeners()[0].address());
     for (to, is_alive) in [(Some(1), true), (None, true), (Some(2), false)] {
         let watch = || NodeRequest::Watch { to, hold_millis: 0, lease: None };
         let ask = async || links.ask(&address, watch(), Duration::from_secs(30)).await.ok();
-        assert_eq!(matches!(eventually("the node responds", ask).await, NodeAnswer::Watched(_)), is_alive);
+        assert_eq!(matches!(eventually("the node responds", ask).await, NodeResponse::Watched(_)), is_alive);
     }
     node.broker.shutdown().await;
 }
@@ -367,7 +367,7 @@ async fn metrics_and_status_show_one_lost_node_and_then_a_lost_majority() {
     let status = eventually("the survivor reports that it has no quorum", async || {
         nodes[1].broker().quorum_problem()?;
         match links.ask(&address, NodeRequest::Status, Duration::from_secs(30)).await.ok()? {
-            NodeAnswer::Status(status) if status.nodes[2].state == "away" => Some(status),
+            NodeResponse::Status(status) if status.nodes[2].state == "away" => Some(status),
             _ => None,
         }
     });

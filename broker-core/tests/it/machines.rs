@@ -121,7 +121,7 @@ impl Machine {
     /// Starts the node again if it has ended, as a service manager does. Returns the broker if it is ready.
     pub(crate) async fn supervise(&mut self) -> Option<&Broker> {
         let has_ended = match (&self.broker, &self.starting) {
-            (Some(broker), _) => timeout(Duration::ZERO, broker.misplaced()).await.is_ok(),
+            (Some(broker), _) => timeout(Duration::ZERO, broker.shutdown_reason()).await.is_ok(),
             (_, Some(starting)) => starting.is_finished() && self.ready().await.is_err(),
             _ => true,
         };

@@ -71,7 +71,7 @@ async fn a_recovered_node_serves_its_records_and_regains_replicas_and_old_nodes_
     let (one, two) = tokio::join!(node(dir_1, port_1, None), node(dir_2, port_2, None));
     let three = node(survivor, 0, None).await.unwrap();
     for old in [one.unwrap(), two.unwrap()] {
-        let advice = timeout(TIMEOUT, old.broker.misplaced()).await.expect("the old node is fenced");
+        let advice = timeout(TIMEOUT, old.broker.shutdown_reason()).await.expect("the old node is fenced");
         assert!(advice.contains("--join"), "{advice}");
         let (dir, port) = stop(old).await;
         assert!(matches!(node(dir, port, None).await, Err(StartError::Fenced(_))));

@@ -104,12 +104,12 @@ async fn consumers_that_do_not_read_hold_no_more_memory_than_their_share_and_oth
         client.stream.readable().await.unwrap();
         stalled.push(client);
     }
-    let held = t.broker.metrics().answer_memory;
+    let held = t.broker.metrics().response_memory;
     assert!((8 << 20..=9_000_000).contains(&held), "{held}");
     let response: FetchResponse = t.connect().await.ask(fetch_all(id), 16).await;
     assert_eq!(one_partition(response).records.unwrap().len(), t.broker.metrics().partitions[0].size as usize);
     drop(stalled);
-    while t.broker.metrics().answer_memory > 0 {
+    while t.broker.metrics().response_memory > 0 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     t.broker.shutdown().await;

@@ -77,7 +77,7 @@ async fn serve(env: Env, config: BrokerConfig, ready: Arc<Mutex<Option<Broker>>>
     tracing::info!("the broker is ready");
     *ready.lock() = Some(broker.clone());
     tokio::select! {
-        cause = broker.misplaced() => tracing::warn!(cause, "the broker ends"),
+        cause = broker.shutdown_reason() => tracing::warn!(cause, "the broker ends"),
         () = terminate.notified() => broker.hand_over().await,
     }
     broker.shutdown().await;

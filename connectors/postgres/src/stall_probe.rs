@@ -25,11 +25,11 @@ const PART: &str = "answer";
 
 /// The server to probe, and the session that is waiting.
 #[derive(Clone)]
-pub(crate) struct Asked {
+pub(crate) struct ProbeTarget {
     /// Where the server is.
     pub dialer: Dialer,
     /// The probe's credentials.
-    pub login: Credentials,
+    pub credentials: Credentials,
     /// What the server is called in reports.
     pub server: String,
     /// The backend process id of the waiting session; 0 while there is none.
@@ -46,7 +46,7 @@ impl Drop for Clear<'_> {
 }
 
 /// Waits for `response`, and meanwhile reports why it is delayed.
-pub(crate) async fn watched<T>(target: &Asked, problems: &Problems, response: impl Future<Output = T>) -> T {
+pub(crate) async fn watched<T>(target: &ProbeTarget, problems: &Problems, response: impl Future<Output = T>) -> T {
     let _clear = Clear(problems);
     Box::pin(raised_while(target, problems, response)).await
 }
@@ -57,14 +57,14 @@ pub(crate) fn clear(problems: &Problems) {
 }
 
 /// Like [`watched`], but the report stays until [`clear`] is called: a wait may also end by a time-out.
-pub(crate) async fn raised_while<T>(target: &Asked, problems: &Problems, response: impl Future<Output = T>) -> T {
+pub(crate) async fn raised_while<T>(target: &ProbeTarget, problems: &Problems, response: impl Future<Output = T>) -> T {
     tokio::select! {
         response = response => response,
         never = watch(target, problems) => match never {},
     }
 }
 
-async fn watch(target: &Asked, problems: &Problems) -> Infallible {
+async fn watch(target: &ProbeTarget, problems: &Problems) -> Infallible {
     loop {
         sleep(AFTER).await;
         let found = probe(target).await;
@@ -73,11 +73,11 @@ async fn watch(target: &Asked, problems: &Problems) -> Infallible {
 }
 
 /// Why there is no response; `None` if the server is working on the request.
-async fn probe(target: &Asked) -> Option<String> {
+async fn probe(target: &ProbeTarget) -> Option<String> {
     let pid = target.pid.load(Ordering::Relaxed);
     let server = &target.server;
     let question = async {
-        let sql = Sql::connect_with(&target.dialer, &target.login, None, LEVADA, "").await?;
+        let sql = Sql::connect_with(&target.dialer, &target.credentials, None, LEVADA, "").await?;
         let query = format!(
             "SELECT array_to_string(pg_blocking_pids({pid}), ', '), \
              (SELECT string_agg(DISTINCT relation::regclass::text, ', ') FROM pg_locks WHERE pid = {pid} AND NOT granted)"

@@ -109,13 +109,13 @@ fn signal(rest: &RestState, name: &str, kind: &str, data: Map<String, Value>) ->
         }
     }
     if !taken {
-        if let SignalError::Refused(reason) = rejection {
+        if let SignalError::Rejected(reason) = rejection {
             return Err(RestError::bad_request(format!("Connector {name} rejected the request: {reason}.")));
         }
         let (status, fix) = match rejection {
             SignalError::NotTaken => (StatusCode::NOT_IMPLEMENTED, "only sources that read tables do"),
             SignalError::NotRunning => (StatusCode::CONFLICT, "resume or restart it first"),
-            SignalError::Full | SignalError::Refused(_) => (StatusCode::CONFLICT, "try again later"),
+            SignalError::Full | SignalError::Rejected(_) => (StatusCode::CONFLICT, "try again later"),
         };
         return Err(RestError::new(status, format!("Connector {name} can't be signalled: {rejection}; {fix}.")));
     }

@@ -11,7 +11,7 @@ use super::{
     remote::{Rest, Target, block_on},
 };
 use crate::config::{Settings, keys};
-use levada_broker::cluster::{ClusterStatus, JoinSecret, Links, NodeAnswer, NodeRequest};
+use levada_broker::cluster::{ClusterStatus, JoinSecret, Links, NodeRequest, NodeResponse};
 use levada_client::SaslCredentials;
 use levada_env::{Env, time::Duration};
 use std::{
@@ -51,12 +51,12 @@ pub(super) fn run(arguments: &ClusterArgs) -> Result<(), CliError> {
         }
     };
     match block_on(ask(arguments, request))? {
-        NodeAnswer::Status(status) => output(&status).print(arguments.access.output),
-        NodeAnswer::Done => {
+        NodeResponse::Status(status) => output(&status).print(arguments.access.output),
+        NodeResponse::Done => {
             say(&done);
             Ok(())
         }
-        NodeAnswer::Refused { reason, .. } => Err(CliError::runtime(reason)),
+        NodeResponse::Rejected { reason, .. } => Err(CliError::runtime(reason)),
         _ => Err(CliError::runtime("the node sent an unexpected response")),
     }
 }
@@ -93,14 +93,14 @@ fn target(arguments: &ClusterArgs) -> Result<Target, CliError> {
     access.target()
 }
 
-async fn ask(arguments: &ClusterArgs, request: NodeRequest) -> Result<NodeAnswer, CliError> {
+async fn ask(arguments: &ClusterArgs, request: NodeRequest) -> Result<NodeResponse, CliError> {
     let target = target(arguments)?;
     let address = if target.url.is_some() {
         let status = Rest::new(&target)?.get(&["v1", "cluster", "status"]).await?;
         let status: ClusterStatus = serde_json::from_value(status)
             .map_err(|cause| CliError::runtime(format!("the cluster's status cannot be read: {cause}")))?;
         if matches!(request, NodeRequest::Status) {
-            return Ok(NodeAnswer::Status(Box::new(status)));
+            return Ok(NodeResponse::Status(Box::new(status)));
         }
         let running = status.nodes.into_iter().find(|node| node.state == "running");
         Some(running.ok_or_else(|| CliError::runtime("no node of the cluster is running"))?.address)

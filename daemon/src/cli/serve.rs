@@ -47,7 +47,7 @@ pub(super) fn run(arguments: &ServeArgs) -> Result<(), CliError> {
         .worker_threads(threads)
         .thread_name("levada")
         .max_blocking_threads(512)
-        .on_thread_park(give_back_now_and_then)
+        .on_thread_park(release_memory_periodically)
         .enable_all()
         .build()
         .map_err(|cause| CliError::environment(format!("the runtime could not be started: {cause}")))?;
@@ -58,14 +58,14 @@ pub(super) fn run(arguments: &ServeArgs) -> Result<(), CliError> {
 }
 
 /// Returns freed memory when a worker thread parks, but not on each of the many short parks under load.
-fn give_back_now_and_then() {
+fn release_memory_periodically() {
     thread_local! {
         static LAST: Cell<Option<Instant>> = const { Cell::new(None) };
     }
     let now = Instant::now();
     if LAST.get().is_none_or(|last| now.saturating_duration_since(last) >= GIVE_BACK_EVERY) {
         LAST.set(Some(now));
-        memory::give_back();
+        memory::release_memory();
     }
 }
 
@@ -86,7 +86,7 @@ async fn serve(env: Env, settings: Settings, logs: LogControl, flags: &Flags) ->
     let name = loop {
         tokio::select! {
             name = signals.recv() => break name,
-            text = node.misplaced() => {
+            text = node.shutdown_reason() => {
                 let _ = time::timeout(limit, node.stop()).await;
                 return Err(CliError::environment(text));
             }

@@ -16,7 +16,7 @@ pub(super) fn transports(broker: &Broker, runtime: &tokio::runtime::Handle) -> (
         let options = TcpOptions {
             client_id: client_id.to_owned(),
             connect_timeout: Duration::from_secs(2),
-            login: broker.node_login(),
+            login: broker.node_credentials(),
             tls: broker.node_tls(),
             ..TcpOptions::default()
         };

@@ -206,9 +206,9 @@ impl Node {
     }
 
     /// Resolves with a message for the operator when the node must shut down.
-    pub(crate) async fn misplaced(&self) -> String {
+    pub(crate) async fn shutdown_reason(&self) -> String {
         match &self.broker {
-            Some(broker) => broker.misplaced().await,
+            Some(broker) => broker.shutdown_reason().await,
             None => std::future::pending().await,
         }
     }
@@ -240,7 +240,7 @@ fn log_health(broker: Option<Broker>, herder: HerderHandle) -> Arc<dyn Fn() -> L
     Arc::new(move || match &broker {
         Some(broker) => {
             let health = broker.log_health();
-            LogHealth { failed: health.offline, rejecting: health.refusing.or_else(|| broker.quorum_problem()) }
+            LogHealth { failed: health.offline, rejecting: health.rejecting.or_else(|| broker.quorum_problem()) }
         }
         None => {
             let text = "The worker is not a member of its group; its log names the cause.";

@@ -84,7 +84,7 @@ fn restart_without(hung: &[PathBuf]) -> io::Error {
     let names: Option<Vec<&str>> = hung.iter().map(|path| path.to_str().filter(|path| !path.contains(','))).collect();
     let Some(names) = names else { return io::Error::other("its path has a comma or is not UTF-8") };
     let key = keys::worker::PLUGIN_PATH_HANGS.name;
-    levada_env::process::start_anew(["--set".to_owned(), format!("worker.{key}={}", names.join(","))])
+    levada_env::process::reexec(["--set".to_owned(), format!("worker.{key}={}", names.join(","))])
 }
 
 /// The databases of the JDBC-compatible classes in this build.

@@ -1,6 +1,6 @@
 //! Fetches the cluster's status from the broker for the REST API.
 
-use levada_broker::cluster::{NodeAnswer, NodeCall, NodeRequest};
+use levada_broker::cluster::{NodeCall, NodeRequest, NodeResponse};
 use levada_client::{BoxFuture, Transport, call};
 use levada_rest::admin::{AdminError, StatusSource};
 use levada_wire::messages::envelope::EnvelopeRequest;
@@ -22,8 +22,8 @@ impl StatusSource for NodeStatus {
             let response = call(transport, EnvelopeRequest { request_data, ..Default::default() }, deadline).await?;
             levada_rest::admin::check("cluster status", response.error_code, None)?;
             match serde_json::from_slice(&response.response_data.unwrap_or_default()).map_err(failed)? {
-                NodeAnswer::Status(status) => serde_json::to_value(status).map_err(failed),
-                NodeAnswer::Refused { reason, .. } => Err(AdminError::Log(reason)),
+                NodeResponse::Status(status) => serde_json::to_value(status).map_err(failed),
+                NodeResponse::Rejected { reason, .. } => Err(AdminError::Log(reason)),
                 _ => Err(AdminError::Log("cluster status: the node sent an unexpected response".to_owned())),
             }
         })

@@ -8,14 +8,14 @@ use std::sync::OnceLock;
 
 static GIVE_BACK: OnceLock<fn()> = OnceLock::new();
 
-/// Sets the implementation of [`give_back`]. Only the first call has an effect.
-pub fn set_give_back(how: fn()) {
+/// Sets the implementation of [`release_memory`]. Only the first call has an effect.
+pub fn set_release_memory(how: fn()) {
     // The first caller is the one that chose the allocator.
     let _ = GIVE_BACK.set(how);
 }
 
 /// Releases the calling thread's freed memory. Call it when the thread becomes idle; it may take a millisecond.
-pub fn give_back() {
+pub fn release_memory() {
     if let Some(how) = GIVE_BACK.get() {
         how();
     }

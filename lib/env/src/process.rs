@@ -136,7 +136,7 @@ fn ended(status: ExitStatus) -> Ended {
 
 /// Replaces this process with a new instance of the same program, with the same arguments plus `more`. All threads end
 /// immediately, and all files are closed. Returns only if that fails.
-pub fn start_anew(more: impl IntoIterator<Item = impl AsRef<OsStr>>) -> io::Error {
+pub fn reexec(more: impl IntoIterator<Item = impl AsRef<OsStr>>) -> io::Error {
     match current_program() {
         Ok(program) => Command::new(program).args(std::env::args_os().skip(1)).args(more).exec(),
         Err(cause) => cause,

@@ -151,13 +151,13 @@ impl Credentials {
         let more = [STANDARD.encode(login)];
         match error {
             GrantError::Transport(error) => {
-                CallError::NoAnswer(self.hide(format!("no OAuth token: {place} {error}"), &more))
+                CallError::NoResponse(self.hide(format!("no OAuth token: {place} {error}"), &more))
             }
             GrantError::Rejected(response) => {
                 let response = HttpResponse { body: self.hide_in(&response.body, &more), ..*response };
                 let text = format!("no OAuth token: {place} responds with {}", response.text());
                 if is_transient {
-                    CallError::NoAnswer(text)
+                    CallError::NoResponse(text)
                 } else {
                     CallError::Credentials(format!(
                         "{text}; check the oauth2 keys for the client id, secret, scope and token URL"

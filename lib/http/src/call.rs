@@ -76,7 +76,7 @@ pub struct Call {
 pub enum CallError {
     /// The server is unreachable, the connection broke, or the request timed out.
     #[error("{0}")]
-    NoAnswer(String),
+    NoResponse(String),
     /// The credentials are wrong, which only the user can fix.
     #[error("{0}")]
     Credentials(String),
@@ -85,7 +85,7 @@ pub enum CallError {
 impl From<CallError> for ConnectorError {
     fn from(error: CallError) -> Self {
         match error {
-            CallError::NoAnswer(text) => Self::retriable(text),
+            CallError::NoResponse(text) => Self::retriable(text),
             CallError::Credentials(text) => Self::config(text),
         }
     }
@@ -171,7 +171,7 @@ impl HttpClient {
             }
             let (request, token) = self.credentials.apply(&self.client, request).await?;
             let failed = |error| {
-                CallError::NoAnswer(format!(
+                CallError::NoResponse(format!(
                     "{} {}",
                     shown(&call.url),
                     self.credentials.hide(format!("{error}"), &self.secrets_of(call, true))

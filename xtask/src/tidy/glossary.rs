@@ -27,10 +27,14 @@ const TERMS: [(&[&str], &str); 18] = [
     (&["stranger", "strangers"], "unknown client, unauthenticated peer"),
 ];
 /// Standard phrases, and paths of public items, that contain one of the terms.
-const ALLOWED: [&str; 3] = ["connection refused", "one pass over", "client error refused"];
+const ALLOWED: [&str; 4] = ["connection refused", "one pass over", "client error refused", "token error refused"];
 /// Variants and fields of the public crates, with the code that may use them. They cannot have a deprecated alias, so they stay.
-const PUBLIC_NAMES: [(&str, &str); 4] =
-    [("Refused", "client"), ("WrongAnswer", "client"), ("trouble", "client/src/consumer/member.rs"), ("mend", "streams")];
+const PUBLIC_NAMES: [(&str, &str); 4] = [
+    ("Refused", "client"),
+    ("WrongAnswer", "client"),
+    ("trouble", "client/src/consumer/member.rs"),
+    ("mend", "streams"),
+];
 
 /// One finding for each nonstandard term in a Markdown file.
 pub(super) fn check_markdown(page: &SourceFile) -> Vec<String> {
@@ -53,7 +57,8 @@ pub(super) fn check_rust(file: &SourceFile) -> Vec<String> {
 
 fn findings<'a>(file: &SourceFile, lines: impl Iterator<Item = &'a str>) -> Vec<String> {
     let mut findings = Vec::new();
-    let exempt: Vec<_> = PUBLIC_NAMES.iter().filter(|(_, scope)| file.path.starts_with(scope)).map(|(name, _)| *name).collect();
+    let exempt: Vec<_> =
+        PUBLIC_NAMES.iter().filter(|(_, scope)| file.path.starts_with(scope)).map(|(name, _)| *name).collect();
     let words = lines.map(|line| words(line, &exempt)).collect::<Vec<_>>().join("\n");
     let words = ALLOWED.iter().fold(words, |text, phrase| text.replace(phrase, "-"));
     for (form, standard) in TERMS.iter().flat_map(|(forms, standard)| forms.iter().map(move |form| (form, standard))) {

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::decision::{Decision, Poll, Report, decide, may_found};
 use super::markers::Markers;
-use crate::calls::{EmptyNodeStatus, NodeAnswer, NodeCall, NodeRequest, RejectionKind};
+use crate::calls::{EmptyNodeStatus, NodeCall, NodeRequest, NodeResponse, RejectionKind};
 use crate::join::{JOIN_TIMEOUT, JoinError, join};
 use crate::links::Links;
 use crate::local_node::is_local;
@@ -76,21 +76,21 @@ impl EmptyNode {
     pub async fn respond(&self, request: &[u8]) -> Bytes {
         let response = match serde_json::from_slice(request) {
             Ok(NodeCall { request: NodeRequest::Poll { claim }, .. }) => self.report(claim).await,
-            _ => NodeAnswer::retriable_error("this node is empty, and has not joined a cluster yet"),
+            _ => NodeResponse::retriable_error("this node is empty, and has not joined a cluster yet"),
         };
         serde_json::to_vec(&response).unwrap_or_default().into()
     }
 
-    async fn report(&self, claim: Option<usize>) -> NodeAnswer {
+    async fn report(&self, claim: Option<usize>) -> NodeResponse {
         let mut stored = self.electorate.lock().await;
         let electorate = *stored;
         if let Some(listed) = claim.filter(|listed| *listed > electorate) {
             if let Err(error) = self.markers.record_vote(listed).await {
-                return NodeAnswer::retriable_error(error);
+                return NodeResponse::retriable_error(error);
             }
             *stored = listed;
         }
-        NodeAnswer::Empty(EmptyNodeStatus {
+        NodeResponse::Empty(EmptyNodeStatus {
             incarnation: self.incarnation.into_bytes(),
             initial_nodes: self.config.initial_nodes,
             is_busy: self.is_busy.load(Ordering::SeqCst),
@@ -154,9 +154,9 @@ impl EmptyNode {
             let links = links.clone();
             calls.spawn(async move {
                 let report = match links.ask(&address, NodeRequest::Poll { claim }, TIMEOUT).await {
-                    Ok(NodeAnswer::Empty(status)) => Report::Empty(status),
-                    Ok(NodeAnswer::Occupied { admits }) => Report::Occupied { admits },
-                    Ok(NodeAnswer::Refused { reason, kind, .. }) if kind != RejectionKind::OtherRelease => {
+                    Ok(NodeResponse::Empty(status)) => Report::Empty(status),
+                    Ok(NodeResponse::Occupied { admits }) => Report::Occupied { admits },
+                    Ok(NodeResponse::Rejected { reason, kind, .. }) if kind != RejectionKind::OtherRelease => {
                         Report::Silent(reason)
                     }
                     // A release that does not know the request responds only once it has data.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use levada_env::time::{Duration, sleep};
 
 use crate::admission::Admission;
-use crate::calls::{CommittedHistory, NodeAnswer, NodeCall, NodeRequest, Nodes};
+use crate::calls::{CommittedHistory, NodeCall, NodeRequest, NodeResponse, Nodes};
 use crate::discovery::Discovery;
 use crate::disk_health::DiskMonitor;
 use crate::elections::Elections;
@@ -44,11 +44,11 @@ impl RequestHandler {
             Ok(NodeCall {
                 request: NodeRequest::Consensus { .. } | NodeRequest::Watch { .. } | NodeRequest::Announce(_),
                 ..
-            }) if !is_node => NodeAnswer::rejected("only nodes with the cluster's join secret may ask for that"),
+            }) if !is_node => NodeResponse::rejected("only nodes with the cluster's join secret may ask for that"),
             Ok(call) => self.act(call, is_node).await,
-            Err(error) => NodeAnswer::other_release(self.node.id(), error),
+            Err(error) => NodeResponse::other_release(self.node.id(), error),
         };
-        if let NodeAnswer::Joined { secret, .. } = &mut response
+        if let NodeResponse::Joined { secret, .. } = &mut response
             && self.secret.has_secondary()
         {
             // During a rotation, a caller that holds one secret must not learn the other.
@@ -57,50 +57,50 @@ impl RequestHandler {
         serde_json::to_vec(&response).unwrap_or_default().into()
     }
 
-    async fn act(&self, call: NodeCall, is_node: bool) -> NodeAnswer {
+    async fn act(&self, call: NodeCall, is_node: bool) -> NodeResponse {
         let image = self.node.quorum.image();
         let ours = self.node.links.cluster_name().unwrap_or_default();
         if let Some(theirs) = call.cluster_id.filter(|theirs| *theirs != ours) {
             return if supersedes(&ours, &theirs) {
-                NodeAnswer::Superseded
+                NodeResponse::Superseded
             } else if supersedes(&theirs, &ours) {
                 if is_node {
                     self.node.links.set_superseded();
                 }
-                NodeAnswer::rejected("this node belongs to an earlier generation of the cluster")
+                NodeResponse::rejected("this node belongs to an earlier generation of the cluster")
             } else if matches!(call.request, NodeRequest::Fence) {
                 // The caller does not claim this address. One of its former nodes had it.
-                NodeAnswer::Done
+                NodeResponse::Done
             } else {
                 self.reject_other_cluster(&theirs, &image)
             };
         }
         match call.request {
-            NodeRequest::Fence => NodeAnswer::Done,
+            NodeRequest::Fence => NodeResponse::Done,
             NodeRequest::Consensus { to, request } => match self.node.quorum.raft() {
                 Some(raft) if raft.id() != to => {
-                    NodeAnswer::rejected("that member is gone: this node has lost its disk since")
+                    NodeResponse::rejected("that member is gone: this node has lost its disk since")
                 }
-                Some(raft) => NodeAnswer::Consensus(respond_to_peer(&raft, request).await),
-                None => NodeAnswer::rejected("this node is not in a cluster"),
+                Some(raft) => NodeResponse::Consensus(respond_to_peer(&raft, request).await),
+                None => NodeResponse::rejected("this node is not in a cluster"),
             },
-            NodeRequest::Nodes => NodeAnswer::Nodes(nodes(&image)),
+            NodeRequest::Nodes => NodeResponse::Nodes(nodes(&image)),
             NodeRequest::Status => self.reporter.current_status().await,
-            NodeRequest::LogEnds(partitions) => NodeAnswer::LogEnds(self.reporter.log_ends(&partitions)),
+            NodeRequest::LogEnds(partitions) => NodeResponse::LogEnds(self.reporter.log_ends(&partitions)),
             NodeRequest::LogPositions(request) => self.elections.report_positions(&request).await,
             NodeRequest::Announce(node) => self.discovery.respond_to_announcement(&node),
             NodeRequest::CommittedHistory => self.committed_history(),
-            NodeRequest::Poll { .. } => NodeAnswer::Occupied { admits: self.node.may_lead(&self.lease) },
+            NodeRequest::Poll { .. } => NodeResponse::Occupied { admits: self.node.may_lead(&self.lease) },
             NodeRequest::Join(joining) => self.admission.admit(joining).await,
             NodeRequest::Watch { .. } if self.node.quorum.raft().is_some_and(|raft| raft.failure().is_some()) => {
-                NodeAnswer::rejected("this node has left the metadata quorum, and is about to exit")
+                NodeResponse::rejected("this node has left the metadata quorum, and is about to exit")
             }
             // The controller then fences this node. The node cannot do so itself if its metadata log is on that disk.
             NodeRequest::Watch { .. } if self.disk.withdraws_for_hung_disk() => {
-                NodeAnswer::retriable_error("the disk of this node hangs")
+                NodeResponse::retriable_error("the disk of this node hangs")
             }
             NodeRequest::Watch { to: Some(to), .. } if to != self.node.id() => {
-                NodeAnswer::misdirected(self.node.id(), to)
+                NodeResponse::misdirected(self.node.id(), to)
             }
             NodeRequest::Watch { hold_millis, lease, .. } => {
                 if let Some(grant) = lease {
@@ -108,7 +108,7 @@ impl RequestHandler {
                     self.lease.take(grant, applied, self.node.now());
                 }
                 sleep(Duration::from_millis(hold_millis).min(LONGEST_WATCH)).await;
-                NodeAnswer::Watched(self.lease.stamp(self.node.now()))
+                NodeResponse::Watched(self.lease.stamp(self.node.now()))
             }
             NodeRequest::Drain { broker_id, drain } => self.admission.drain(broker_id, drain).await,
             NodeRequest::Remove { broker_id } => self.admission.remove(broker_id).await,
@@ -117,7 +117,7 @@ impl RequestHandler {
 
     /// Handles a call from another cluster that has a node registered at this address. If this start found no data,
     /// this is that node, and it has lost its data.
-    fn reject_other_cluster(&self, theirs: &str, image: &MetadataImage) -> NodeAnswer {
+    fn reject_other_cluster(&self, theirs: &str, image: &MetadataImage) -> NodeResponse {
         let ours = &image.cluster_id;
         tracing::error!(ours = &**ours, theirs, "another cluster has a node registered at this address");
         if self.startup_guard.applies() && self.node.quorum.raft().is_none() {
@@ -129,7 +129,7 @@ impl RequestHandler {
             );
             self.lifecycle.request_shutdown(text);
         }
-        NodeAnswer::rejected(format!("node {} belongs to cluster {ours}", self.node.id()))
+        NodeResponse::rejected(format!("node {} belongs to cluster {ours}", self.node.id()))
     }
 
     /// Checks whether a rejected request comes from a cluster in which this node is missing.
@@ -141,11 +141,11 @@ impl RequestHandler {
         }
     }
 
-    fn committed_history(&self) -> NodeAnswer {
+    fn committed_history(&self) -> NodeResponse {
         let Some(raft) = self.node.quorum.raft().filter(|raft| raft.failure().is_none()) else {
-            return NodeAnswer::retriable_error("this node is not in the metadata quorum");
+            return NodeResponse::retriable_error("this node is not in the metadata quorum");
         };
-        NodeAnswer::CommittedHistory(CommittedHistory {
+        NodeResponse::CommittedHistory(CommittedHistory {
             history: raft.committed_history(),
             has_quorum: self.lease.is_held(self.node.now()),
             leads_in_term: raft.is_leader().then(|| raft.term()),

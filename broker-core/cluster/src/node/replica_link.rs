@@ -11,7 +11,7 @@ use crate::lease::Lease;
 use crate::local_node::LocalNode;
 use levada_broker_quorum::cluster::{InSyncReplica, IsrChange, reclaim, resign};
 use levada_broker_quorum::{BoxFuture, MetadataImage, MetadataQuorum, MetadataRecord, QuorumError, change};
-use levada_broker_replica::state::{IsrAnswer, WantedIsr};
+use levada_broker_replica::state::{IsrChangeResult, IsrProposal};
 use levada_broker_replica::{ClusterLink, LinkError};
 
 /// The [`ClusterLink`] of this node's replica manager.
@@ -51,7 +51,7 @@ impl ClusterLink for ReplicaLink {
         Box::pin(async move { connected })
     }
 
-    fn alter_isr(&self, topic: Uuid, partition: i32, wanted: WantedIsr) -> BoxFuture<'static, IsrAnswer> {
+    fn alter_isr(&self, topic: Uuid, partition: i32, wanted: IsrProposal) -> BoxFuture<'static, IsrChangeResult> {
         let member = |(broker_id, broker_epoch)| InSyncReplica { broker_id, broker_epoch };
         let change = IsrChange {
             topic_id: topic,

@@ -33,14 +33,14 @@ impl GroupError {
             Self::NotCoordinator => ErrorCode::NotCoordinator,
             Self::CoordinatorLoadInProgress => ErrorCode::CoordinatorLoadInProgress,
             Self::NoTransaction => ErrorCode::InvalidTxnState,
-            Self::RecordRefused => ErrorCode::UnknownServerError,
+            Self::RecordRejected => ErrorCode::UnknownServerError,
         }
     }
 
     /// The error code for OffsetCommit, where the client can fix an oversized record.
     pub(super) fn commit_code(self) -> i16 {
         match self {
-            Self::RecordRefused => ErrorCode::InvalidCommitOffsetSize as i16,
+            Self::RecordRejected => ErrorCode::InvalidCommitOffsetSize as i16,
             other => other.code(),
         }
     }

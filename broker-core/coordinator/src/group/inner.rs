@@ -190,7 +190,7 @@ impl Inner {
                     }
                     Err(error) => {
                         tracing::warn!(group = entry.group.id(), %error, "the group cannot be encoded as a record");
-                        let outputs = entry.group.persisted(token, Err(GroupError::RecordRefused), self.now());
+                        let outputs = entry.group.persisted(token, Err(GroupError::RecordRejected), self.now());
                         self.apply_outputs(entry, outputs);
                     }
                 },

@@ -58,7 +58,7 @@ impl Journal {
     pub(super) fn encode(&self, group: &AnyGroup) -> Result<Vec<EncodedRecord>, GroupError> {
         encode_records(group, &self.unwritten).map_err(|error| {
             tracing::warn!(group = group.id(), %error, "the group cannot be encoded as a record");
-            GroupError::RecordRefused
+            GroupError::RecordRejected
         })
     }
 

@@ -41,7 +41,7 @@ impl From<Fault> for GroupError {
     fn from(fault: Fault) -> Self {
         match fault {
             Fault::Unavailable => Self::CoordinatorNotAvailable,
-            Fault::Rejected => Self::RecordRefused,
+            Fault::Rejected => Self::RecordRejected,
             Fault::NotCoordinator => Self::NotCoordinator,
             Fault::Loading => Self::CoordinatorLoadInProgress,
         }

@@ -45,14 +45,14 @@ pub enum TransactionError {
     Loading,
     /// The record would not fit the log.
     #[error("the state of the transaction is too large for a record")]
-    RecordRefused,
+    RecordRejected,
 }
 
 impl From<Fault> for TransactionError {
     fn from(fault: Fault) -> Self {
         match fault {
             Fault::Unavailable => Self::Unavailable,
-            Fault::Rejected => Self::RecordRefused,
+            Fault::Rejected => Self::RecordRejected,
             Fault::NotCoordinator => Self::NotCoordinator,
             Fault::Loading => Self::Loading,
         }

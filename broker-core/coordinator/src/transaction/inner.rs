@@ -207,7 +207,7 @@ impl Inner {
         reply: Option<oneshot::Sender<Result<(), TransactionError>>>,
     ) -> Result<(), TransactionError> {
         assert!(!entry.is_writing, "invariant 6: two decisions about {} at once", entry.id);
-        let record = encode(&entry.id, next.as_ref()).map_err(|_| TransactionError::RecordRefused)?;
+        let record = encode(&entry.id, next.as_ref()).map_err(|_| TransactionError::RecordRejected)?;
         entry.is_writing = true;
         let write = TransitionWrite { id: entry.id.clone(), next, record, reply };
         enqueue(self, &self.shard_of(&entry.id), Box::new(write));

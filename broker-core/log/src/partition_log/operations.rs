@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::PartitionLog;
 use crate::aborted::AbortedTransaction;
-use crate::append_request::{AppendInfo, AppendPermit, AppendRequest, FrameRoom};
+use crate::append_request::{AppendInfo, AppendPermit, AppendRequest, FrameReservation};
 use crate::error::LogError;
 use crate::partition_log::components::Components;
 use crate::producer_state::KnownProducer;
@@ -32,11 +32,11 @@ impl PartitionLog {
     /// Reserves `bytes` in the log directory's append queue. Waits while the queue is full, which is how a slow disk
     /// applies backpressure. Internal topics have their own share.
     pub async fn reserve(&self, bytes: usize) -> Result<AppendPermit, LogError> {
-        self.reserve_in(&mut FrameRoom::default(), bytes).await
+        self.reserve_in(&mut FrameReservation::default(), bytes).await
     }
 
     /// Like [`Self::reserve`], for a batch of `bytes` in the buffer of `frame`.
-    pub async fn reserve_in(&self, frame: &mut FrameRoom, bytes: usize) -> Result<AppendPermit, LogError> {
+    pub async fn reserve_in(&self, frame: &mut FrameReservation, bytes: usize) -> Result<AppendPermit, LogError> {
         frame.reserve(&self.parts.context, bytes).await
     }
 

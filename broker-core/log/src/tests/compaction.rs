@@ -230,9 +230,9 @@ async fn compaction_spares_the_reserve_and_resumes_when_there_is_space() {
 async fn a_disk_that_fills_up_under_compaction_has_no_half_cleaned_file_left() {
     let (sim, manager, log, model) = reopened(5, 0).await;
     manager.checkpoint().await;
-    sim.disk.faults(|faults| faults.refuse_writes = 1000);
+    sim.disk.faults(|faults| faults.reject_writes = 1000);
     assert!(matches!(log.compact().await, Err(LogError::StorageFull { .. })));
-    sim.disk.faults(|faults| faults.refuse_writes = 0);
+    sim.disk.faults(|faults| faults.reject_writes = 0);
     assert!(!names(&sim).iter().any(|name| name.ends_with(".cleaned")), "{:?}", names(&sim));
     assert!(log.compact().await.unwrap() > 0);
     assert_eq!(replay(&log).await.0, alive(&model));

@@ -160,7 +160,7 @@ async fn remains_of_a_failed_write_never_become_part_of_the_log() {
     sim.disk.faults(|faults| faults.capacity = Some(1 << 30));
     let left = sim.disk.available_space(DIR.as_ref()).unwrap();
     let one = batch_of(&[value(5)], 0).len() as u64;
-    sim.disk.faults(|faults| (faults.capacity, faults.refuse_truncations) = (Some((1 << 30) - left + one * 5 / 2), 2));
+    sim.disk.faults(|faults| (faults.capacity, faults.reject_truncations) = (Some((1 << 30) - left + one * 5 / 2), 2));
     let (config, permit) = (log.config(), log.reserve(1).await.unwrap());
     let rules = ValidationRules::new(&config, 0, AppendOrigin::Client);
     let queue = |i| {
@@ -247,7 +247,7 @@ async fn the_last_space_is_for_metadata_and_lowered_retention_applies_at_once() 
     sim.disk.faults(|faults| faults.capacity = Some(100_000));
     let fill_up = async |log: &PartitionLog| {
         while append(log, batch_of(&[value(0)], 0)).await.is_ok() {}
-        assert!(log.log_dir().is_refusing());
+        assert!(log.log_dir().is_full());
     };
     fill_up(&ordinary).await;
     fill_up(&offsets).await;
@@ -261,7 +261,7 @@ async fn the_last_space_is_for_metadata_and_lowered_retention_applies_at_once() 
     levada_env::time::sleep(Duration::from_secs(8)).await;
     append(&offsets, batch_of(&[value(0)], 0)).await.unwrap();
     append(&ordinary, batch_of(&[value(0)], 0)).await.unwrap();
-    assert!(!ordinary.log_dir().is_refusing());
+    assert!(!ordinary.log_dir().is_full());
 }
 
 #[tokio::test(start_paused = true)]

@@ -61,7 +61,7 @@ async fn a_hung_disk_applies_backpressure_and_keeps_abandoned_appends() {
 #[tokio::test(start_paused = true)]
 async fn batches_of_one_frame_hold_its_size_once_and_as_long_as_one_of_them_waits() {
     let (sim, _manager, log, _) = stalled().await;
-    let mut frame = FrameRoom::new(600 << 10);
+    let mut frame = FrameReservation::new(600 << 10);
     let first = log.reserve_in(&mut frame, 1000).await.unwrap();
     let second = log.reserve_in(&mut frame, 1000).await.unwrap();
     assert_eq!(log.log_dir().queued_bytes(), 600 << 10);

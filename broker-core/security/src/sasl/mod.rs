@@ -24,7 +24,7 @@ use levada_broker_config::security::{ListenerSecurity, SecurityConfig};
 use levada_broker_quorum::MetadataQuorum;
 
 /// Authenticates the clients of all listeners.
-pub struct Logins {
+pub struct SaslAuthenticator {
     listeners: BTreeMap<Arc<str>, Arc<Listener>>,
     nodes: Arc<dyn Credentials>,
     quorum: Arc<dyn MetadataQuorum>,
@@ -61,13 +61,13 @@ enum State {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CannotBegin {
     /// This listener does not use SASL.
-    NoLogins,
+    SaslDisabled,
     /// The mechanism is not enabled. Holds the enabled ones.
     NotEnabled(Vec<String>),
 }
 
 /// The result of evaluating a token.
-pub enum Step {
+pub enum SaslStep {
     /// Send this challenge to the client, and expect another token.
     Continue(Vec<u8>),
     /// Authentication succeeded.
@@ -81,7 +81,7 @@ pub struct Accepted {
     /// The authenticated principal.
     pub principal: Principal,
     /// The final message for the client.
-    pub answer: Vec<u8>,
+    pub response: Vec<u8>,
     /// How long the session is valid, or `None` if it does not expire.
     pub lifetime: Option<Duration>,
 }
@@ -97,7 +97,7 @@ pub struct Denied {
     pub message: String,
 }
 
-impl Logins {
+impl SaslAuthenticator {
     /// Creates the authenticator. `nodes` provides the credentials of the cluster's nodes.
     pub fn new(
         env: &Env,
@@ -116,19 +116,19 @@ impl Logins {
     }
 
     /// Whether clients of a listener must authenticate.
-    pub fn are_required(&self, listener: &str) -> bool {
+    pub fn is_required(&self, listener: &str) -> bool {
         self.listeners.get(listener).is_some_and(|listener| listener.security.protocol.has_sasl())
     }
 
     /// Begins an exchange. Other nodes may authenticate on every listener.
     pub fn begin(&self, listener: &str, mechanism: &str) -> Result<Exchange, CannotBegin> {
-        let listener = self.listeners.get(listener).cloned().ok_or(CannotBegin::NoLogins)?;
+        let listener = self.listeners.get(listener).cloned().ok_or(CannotBegin::SaslDisabled)?;
         let enabled = &listener.security.mechanisms;
         let is_enabled = enabled.iter().any(|known| known == mechanism);
         let for_nodes = || mechanism == ScramMechanism::Sha256.name() && self.nodes.scram(NODE_USER).is_some();
         if !is_enabled && !for_nodes() {
             let none = !listener.security.protocol.has_sasl();
-            return Err(if none { CannotBegin::NoLogins } else { CannotBegin::NotEnabled(enabled.clone()) });
+            return Err(if none { CannotBegin::SaslDisabled } else { CannotBegin::NotEnabled(enabled.clone()) });
         }
         let state = match ScramMechanism::from_name(mechanism) {
             Some(mechanism) => State::Scram { mechanism, exchange: ScramExchange::default(), users: is_enabled },
@@ -139,7 +139,7 @@ impl Logins {
     }
 
     /// Evaluates the client's next token.
-    pub async fn step(&self, exchange: &mut Exchange, token: &[u8]) -> Step {
+    pub async fn step(&self, exchange: &mut Exchange, token: &[u8]) -> SaslStep {
         let Exchange { mechanism, listener, state } = exchange;
         let step = match state {
             State::Plain => self.plain(&listener.security, token),
@@ -147,7 +147,7 @@ impl Logins {
             State::Oauth(exchange) => match &listener.jwks {
                 // Boxed, because the future is large and few connections need it.
                 Some(jwks) => Box::pin(exchange.step(jwks, token)).await,
-                None => Step::Denied(Denied {
+                None => SaslStep::Denied(Denied {
                     user: None,
                     reason: "there are no keys to verify tokens with".to_owned(),
                     message: "OAUTHBEARER is not configured".to_owned(),
@@ -155,20 +155,20 @@ impl Logins {
             },
         };
         match step {
-            Step::Done(accepted)
+            SaslStep::Done(accepted)
                 if is_reserved(&accepted.principal.name) && !self.is_proven_node(mechanism, &accepted) =>
             {
-                Step::Denied(Denied {
+                SaslStep::Denied(Denied {
                     user: Some(accepted.principal.name.to_string()),
                     reason: "this user name is reserved for Levada".to_owned(),
                     message: "Authentication failed".to_owned(),
                 })
             }
-            Step::Done(accepted) => {
+            SaslStep::Done(accepted) => {
                 let max =
                     listener.security.max_reauth.get(mechanism).copied().filter(|_| !accepted.principal.is_node());
                 let lifetime = [accepted.lifetime, max].into_iter().flatten().min();
-                Step::Done(Accepted { lifetime, ..accepted })
+                SaslStep::Done(Accepted { lifetime, ..accepted })
             }
             other => other,
         }
@@ -181,7 +181,7 @@ impl Logins {
             && self.nodes.scram(NODE_USER).is_some()
     }
 
-    fn scram(&self, mechanism: ScramMechanism, exchange: &mut ScramExchange, users: bool, token: &[u8]) -> Step {
+    fn scram(&self, mechanism: ScramMechanism, exchange: &mut ScramExchange, users: bool, token: &[u8]) -> SaslStep {
         let find = |user: &str| -> Vec<ScramCredential> {
             if user == NODE_USER {
                 let accepted = self.nodes.scram(user).into_iter().chain(self.nodes.secondary());
@@ -193,11 +193,11 @@ impl Logins {
         let mut nonce = [0; 18];
         self.rng.fill(&mut nonce);
         match exchange.step(mechanism, token, &nonce, &self.salt_key, find) {
-            Ok(scram::Progress::Challenge(response)) => Step::Continue(response),
+            Ok(scram::Progress::Challenge(response)) => SaslStep::Continue(response),
             Ok(scram::Progress::Proven { user, response }) => {
-                Step::Done(Accepted { principal: Principal::user(&user), answer: response, lifetime: None })
+                SaslStep::Done(Accepted { principal: Principal::user(&user), response, lifetime: None })
             }
-            Err(scram::Failure { user, reason }) => Step::Denied(Denied {
+            Err(scram::Failure { user, reason }) => SaslStep::Denied(Denied {
                 user,
                 reason: reason.to_owned(),
                 message: format!(
@@ -209,21 +209,21 @@ impl Logins {
     }
 
     /// Checks a user name and password against the configuration, or against the user's SCRAM credential.
-    fn plain(&self, security: &ListenerSecurity, token: &[u8]) -> Step {
+    fn plain(&self, security: &ListenerSecurity, token: &[u8]) -> SaslStep {
         let message = "Authentication failed: Invalid username or password".to_owned();
         let (user, password) = match plain::parse(token) {
             Ok(given) => given,
-            Err(reason) => return Step::Denied(Denied { user: None, reason: reason.to_owned(), message }),
+            Err(reason) => return SaslStep::Denied(Denied { user: None, reason: reason.to_owned(), message }),
         };
         let is_right = match security.plain_users.get(user) {
             Some(known) => same(known.as_bytes(), password.as_bytes()),
             None => self.has_password(user, password),
         };
         if is_right {
-            Step::Done(Accepted { principal: Principal::user(user), answer: Vec::new(), lifetime: None })
+            SaslStep::Done(Accepted { principal: Principal::user(user), response: Vec::new(), lifetime: None })
         } else {
             let reason = "there is no such user, or the password is another one".to_owned();
-            Step::Denied(Denied { user: Some(user.to_owned()), reason, message })
+            SaslStep::Denied(Denied { user: Some(user.to_owned()), reason, message })
         }
     }
 

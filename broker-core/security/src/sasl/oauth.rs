@@ -2,7 +2,7 @@
 //! before the exchange fails.
 
 use super::jwks::Jwks;
-use super::{Accepted, Denied, Step};
+use super::{Accepted, Denied, SaslStep};
 use crate::Principal;
 
 /// The error message for an invalid token.
@@ -17,7 +17,7 @@ pub(super) struct OauthExchange {
 
 impl OauthExchange {
     /// Evaluates the client's next message.
-    pub(super) async fn step(&mut self, jwks: &Jwks, message: &[u8]) -> Step {
+    pub(super) async fn step(&mut self, jwks: &Jwks, message: &[u8]) -> SaslStep {
         let reason = match self.failed.take() {
             Some(reason) => return denied(reason),
             None => match parse(message) {
@@ -25,7 +25,11 @@ impl OauthExchange {
                 Ok((authorization, token)) => match jwks.check(token).await {
                     Ok(claims) if authorization.is_none_or(|name| name == claims.subject) => {
                         let principal = Principal::user(&claims.subject);
-                        return Step::Done(Accepted { principal, answer: Vec::new(), lifetime: Some(claims.lifetime) });
+                        return SaslStep::Done(Accepted {
+                            principal,
+                            response: Vec::new(),
+                            lifetime: Some(claims.lifetime),
+                        });
                     }
                     Ok(_) => "the client requests the authorization id of another user".to_owned(),
                     Err(reason) => reason,
@@ -33,12 +37,12 @@ impl OauthExchange {
             },
         };
         self.failed = Some(reason);
-        Step::Continue(INVALID.as_bytes().to_vec())
+        SaslStep::Continue(INVALID.as_bytes().to_vec())
     }
 }
 
-fn denied(reason: String) -> Step {
-    Step::Denied(Denied { user: None, reason, message: INVALID.to_owned() })
+fn denied(reason: String) -> SaslStep {
+    SaslStep::Denied(Denied { user: None, reason, message: INVALID.to_owned() })
 }
 
 /// Returns the authorization id and the token.

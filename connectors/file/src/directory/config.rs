@@ -6,7 +6,7 @@ use levada_connector_api::{
 };
 use levada_connector_kit::sink::{
     Settings,
-    keys::{self, ContentKeys, LayoutKeys, OwnKeys, Packing},
+    keys::{self, ContentKeys, FileCompression, LayoutKeys, OwnKeys},
 };
 use levada_formats::Compression;
 use std::{path::PathBuf, time::Duration};
@@ -52,7 +52,8 @@ pub(super) fn config_def() -> ConfigDef {
 /// Parses the output directory and the sink's settings.
 pub(super) fn read(config: &Config) -> Result<(PathBuf, Settings), ConfigErrors> {
     let parsed = DirectorySinkConfig::parse(config)?;
-    let compression = Packing { compression: parsed.compression, level: (parsed.level >= 0).then_some(parsed.level) };
+    let compression =
+        FileCompression { compression: parsed.compression, level: (parsed.level >= 0).then_some(parsed.level) };
     let settings = keys::settings(&parsed.content, &parsed.layout, &parsed.own, compression, config)?;
     Ok((PathBuf::from(parsed.path), Settings { retry_backoff: parsed.retry_backoff, ..settings }))
 }

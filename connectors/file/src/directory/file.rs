@@ -4,7 +4,7 @@ use super::target::part;
 use levada_connector_api::{ConnectorError, Result};
 use levada_connector_kit::{
     local_files,
-    sink::{Origin, Output, Patience, Range},
+    sink::{Origin, Output, Range, RetryPolicy},
 };
 use std::{
     fs::{self, File},
@@ -93,18 +93,18 @@ impl OpenFile {
 
     fn persist(
         &mut self,
-        retry_policy: &Patience<'_>,
+        retry_policy: &RetryPolicy<'_>,
         mut step: impl FnMut(&mut Self) -> io::Result<()>,
     ) -> Result<()> {
         loop {
             match step(self) {
                 Ok(()) => {
-                    retry_policy.is_well();
+                    retry_policy.clear_error();
                     return Ok(());
                 }
                 Err(error) if is_transient(&error) => {
                     let message = format!("{} can't be written: {error}; free some space", self.place.display());
-                    if !retry_policy.again(message.clone()) {
+                    if !retry_policy.wait_before_retry(message.clone()) {
                         return Err(ConnectorError::retriable(message));
                     }
                 }
@@ -115,7 +115,7 @@ impl OpenFile {
 }
 
 impl Output for OpenFile {
-    fn write(&mut self, bytes: &mut Vec<u8>, retry_policy: &Patience<'_>) -> Result<()> {
+    fn write(&mut self, bytes: &mut Vec<u8>, retry_policy: &RetryPolicy<'_>) -> Result<()> {
         if bytes.len() < CHUNK {
             return Ok(());
         }
@@ -123,7 +123,7 @@ impl Output for OpenFile {
         self.persist(retry_policy, |file| file.append(&ready))
     }
 
-    fn finish(mut self: Box<Self>, last: Vec<u8>, _range: Range, retry_policy: &Patience<'_>) -> Result<()> {
+    fn finish(mut self: Box<Self>, last: Vec<u8>, _range: Range, retry_policy: &RetryPolicy<'_>) -> Result<()> {
         self.persist(retry_policy, |file| file.append(&last))?;
         let published = self.persist(retry_policy, |file| file.publish());
         if published.is_err() {

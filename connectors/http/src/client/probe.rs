@@ -54,7 +54,7 @@ fn with_client(
     match result {
         Ok(Some(response)) => Ok(Probed::HttpResponse(response)),
         Ok(None) => Ok(Probed::Transient(String::new())),
-        Err(CallError::NoAnswer(text)) => Err(Probed::Transient(text)),
+        Err(CallError::NoResponse(text)) => Err(Probed::Transient(text)),
         Err(error @ CallError::Credentials(_)) => Err(Probed::Permanent(ConnectorError::from(error).into())),
     }
 }

@@ -159,7 +159,7 @@ impl Sender {
                 let text = format!("{} responds with {}", shown(&request.url), response.text());
                 (Some(response.status.as_u16()), response.retry_after(SystemTime::now()), text)
             }
-            Err(CallError::NoAnswer(text)) => (None, None, text.clone()),
+            Err(CallError::NoResponse(text)) => (None, None, text.clone()),
             Err(CallError::Credentials(text)) => return Err(ConnectorError::config(text.clone())),
         };
         let retries = &self.settings.retries;

@@ -283,7 +283,7 @@ impl Reader {
         let response = match result {
             Ok(response) => response,
             Err(CallError::Credentials(text)) => return Err(ConnectorError::config(text)),
-            Err(CallError::NoAnswer(text)) => return self.failed(settings, text, None),
+            Err(CallError::NoResponse(text)) => return self.failed(settings, text, None),
         };
         let retry_after = requested_wait(&response, SystemTime::now());
         let status = response.status;

@@ -40,5 +40,5 @@ pub use content::{Content, Field};
 pub use headers::restored_headers;
 pub use record_keys::restored_key;
 pub use settings::{FileKind, Layout, Nulls, Rotation, SchemaAffix, Settings};
-pub use target::{Origin, Output, Patience, Range, Target};
+pub use target::{Origin, Output, Range, RetryPolicy, Target};
 pub use task::{FilesTask, preview::preview};

@@ -23,7 +23,7 @@ pub struct Range {
 }
 
 /// The storage that holds the files. Its errors fail the task, so it retries transient errors itself, with
-/// [`Patience`].
+/// [`RetryPolicy`].
 pub trait Target: Send + Sync {
     /// Starts a file, which is invisible until it is finished.
     fn begin(&self, name: String, origin: Origin) -> Box<dyn Output>;
@@ -36,27 +36,27 @@ pub trait Target: Send + Sync {
 /// A file that is being written.
 pub trait Output: Send {
     /// Consumes what it can from the front of `bytes`. The rest is passed again, with more appended.
-    fn write(&mut self, bytes: &mut Vec<u8>, retry_policy: &Patience<'_>) -> Result<()>;
+    fn write(&mut self, bytes: &mut Vec<u8>, retry_policy: &RetryPolicy<'_>) -> Result<()>;
 
     /// Writes the last bytes, and makes the file visible, complete and durable. The same file may already exist from
     /// before a crash.
-    fn finish(self: Box<Self>, last: Vec<u8>, range: Range, retry_policy: &Patience<'_>) -> Result<()>;
+    fn finish(self: Box<Self>, last: Vec<u8>, range: Range, retry_policy: &RetryPolicy<'_>) -> Result<()>;
 
     /// Aborts the file.
     fn abort(self: Box<Self>) -> Result<()>;
 }
 
 /// The retry policy for a target's transient errors. It retries until the task stops.
-pub struct Patience<'a> {
+pub struct RetryPolicy<'a> {
     pub(super) shared: &'a WriterContext,
     /// The index of the writer thread.
     pub(super) thread: usize,
 }
 
-impl Patience<'_> {
+impl RetryPolicy<'_> {
     /// Reports the error in the connector's health, and waits before the next attempt. Returns false if the task is
     /// stopping.
-    pub fn again(&self, transient_error: String) -> bool {
+    pub fn wait_before_retry(&self, transient_error: String) -> bool {
         let stops = || self.shared.stop.load(Ordering::Relaxed);
         if stops() {
             return false;
@@ -72,13 +72,13 @@ impl Patience<'_> {
         true
     }
 
-    /// Reports that the target has not responded for a while, without waiting. [`Patience::is_well`] withdraws the report.
+    /// Reports that the target has not responded for a while, without waiting. [`RetryPolicy::clear_error`] withdraws the report.
     pub fn stalled(&self, cause: String) {
         self.shared.set_transient_error(self.thread, Some(cause));
     }
 
     /// Withdraws the report, because the target has responded.
-    pub fn is_well(&self) {
+    pub fn clear_error(&self) {
         self.shared.set_transient_error(self.thread, None);
     }
 }

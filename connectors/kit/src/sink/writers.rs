@@ -4,8 +4,8 @@
 //! same name. Transient errors are retried until the task stops, and are reported in the connector's health meanwhile.
 
 use super::{
-    Content, Field, FileKind, NameRange, NativeTypes, Origin, Output, Patience, Range, Settings, Target, batch::Batch,
-    content::Rows, partition::OpenFile, pool::Pool, record_keys::KeyWriter,
+    Content, Field, FileKind, NameRange, NativeTypes, Origin, Output, Range, RetryPolicy, Settings, Target,
+    batch::Batch, content::Rows, partition::OpenFile, pool::Pool, record_keys::KeyWriter,
 };
 use crate::native::Rewriter;
 use levada_connector_api::{ConnectorError, Problem, Result, SinkRecord, SinkTaskContext};
@@ -272,7 +272,7 @@ impl Written {
     }
 
     /// A file without records is not created.
-    fn finish(mut self, range: Range, retry_policy: &Patience<'_>) -> Result<()> {
+    fn finish(mut self, range: Range, retry_policy: &RetryPolicy<'_>) -> Result<()> {
         if let Some(keys) = &mut self.keys {
             keys.finish(&mut self.encoder, &mut self.bytes)?;
         }
@@ -339,7 +339,7 @@ impl Worker {
             Some(files) => files,
             None => kinds.iter().map(|kind| self.begin(kind, &job)).collect::<Result<_>>()?,
         };
-        let retry_policy = Patience { shared: &shared, thread: self.number };
+        let retry_policy = RetryPolicy { shared: &shared, thread: self.number };
         let bytes = job.batch.bytes();
         let written = job.batch.each(|records| {
             for record in &records {

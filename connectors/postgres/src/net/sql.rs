@@ -105,7 +105,7 @@ impl Sql {
 
     /// Waits for the next data of a COPY, with a timeout. The whole COPY may take long, but a vanished peer never sends
     /// anything.
-    async fn patiently<T>(&self, action: &str, sign: impl Future<Output = T>) -> Result<T> {
+    async fn with_idle_timeout<T>(&self, action: &str, sign: impl Future<Output = T>) -> Result<T> {
         let Some(timeout) = self.timeout else { return Ok(sign.await) };
         tokio::time::timeout(timeout, sign).await.map_err(|_| {
             let text = format!("{action}: no row for {} ms (database.query.timeout.ms)", timeout.as_millis());
@@ -115,7 +115,7 @@ impl Sql {
 
     /// Describes the columns of a query without running it. The server accepts only one statement.
     pub(crate) async fn describe(&self, action: &str, sql: &str) -> Result<Statement> {
-        self.patiently(action, self.client.prepare(sql)).await?.map_err(|error| Error::sql(action, &error))
+        self.with_idle_timeout(action, self.client.prepare(sql)).await?.map_err(|error| Error::sql(action, &error))
     }
 
     /// Whether the server has ended it.
@@ -130,14 +130,14 @@ impl Sql {
         sql: &str,
         mut each: impl AsyncFnMut(Bytes) -> Result<()>,
     ) -> Result<()> {
-        let stream = self.patiently(action, self.client.copy_out(sql)).await?;
+        let stream = self.with_idle_timeout(action, self.client.copy_out(sql)).await?;
         let stream = stream.map_err(|error| Error::sql(action, &error))?;
         let mut stream = pin!(stream);
         loop {
             // Most rows are already buffered, and need no timer.
             let next = match poll_fn(|cx| Poll::Ready(stream.as_mut().poll_next(cx))).await {
                 Poll::Ready(next) => next,
-                Poll::Pending => self.patiently(action, poll_fn(|cx| stream.as_mut().poll_next(cx))).await?,
+                Poll::Pending => self.with_idle_timeout(action, poll_fn(|cx| stream.as_mut().poll_next(cx))).await?,
             };
             let Some(row) = next else { break };
             let row = row.map_err(|error| Error::sql(action, &error))?;

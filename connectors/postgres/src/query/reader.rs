@@ -15,7 +15,7 @@ use crate::{
     jdbc::messages,
     net::{Dialer, Sql},
     problems::Problems,
-    stall_probe::{self, Asked},
+    stall_probe::{self, ProbeTarget},
 };
 use levada_connector_api::{ErrorKind, Problem, SourceTaskContext};
 use levada_connector_kit::jdbc::query::{Batch, Gathering, Job};
@@ -42,7 +42,7 @@ pub(super) struct Reader {
     sql: Option<Sql>,
     problems: Arc<Problems>,
     /// Used to diagnose a long wait for the server.
-    probe: Asked,
+    probe: ProbeTarget,
 }
 
 impl Reader {
@@ -53,9 +53,9 @@ impl Reader {
         problems: Arc<Problems>,
         out: SyncSender<Batch>,
     ) -> Result<Self> {
-        let probe = Asked {
+        let probe = ProbeTarget {
             dialer: Dialer::new(&settings.connection)?,
-            login: settings.login.clone(),
+            credentials: settings.login.clone(),
             server: settings.connection.hostname.clone(),
             pid: Arc::default(),
         };

@@ -10,7 +10,7 @@ use crate::{
     error::Error,
     net::Dialer,
     problems::Problems,
-    stall_probe::{self, Asked},
+    stall_probe::{self, ProbeTarget},
 };
 use levada_connector_api::{Config, SinkTaskContext};
 use levada_connector_kit::jdbc::sink::{
@@ -51,7 +51,7 @@ pub(super) struct Connection {
 
 /// Opens a task's sessions, and can diagnose or cancel the current one from a second session.
 pub(super) struct Supervisor {
-    probe: Asked,
+    probe: ProbeTarget,
     problems: Arc<Problems>,
     cancel_token: RefCell<Option<CancelToken>>,
 }
@@ -73,9 +73,9 @@ impl Database for Postgres {
     }
 
     fn dialer(&self, problems: Arc<Problems>) -> Result<Supervisor, Failure> {
-        let probe = Asked {
+        let probe = ProbeTarget {
             dialer: Dialer::new(&self.settings.connection)?,
-            login: self.settings.login.clone(),
+            credentials: self.settings.login.clone(),
             server: self.settings.connection.hostname.clone(),
             pid: Arc::default(),
         };

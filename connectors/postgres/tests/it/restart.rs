@@ -10,7 +10,7 @@ use serde_json::json;
 use std::time::Duration;
 
 /// Whether the worker's restart policy retries a final error.
-pub(crate) fn is_passing(error: &ConnectorError) -> bool {
+pub(crate) fn is_restartable(error: &ConnectorError) -> bool {
     let cause = error.source.as_ref().and_then(|cause| cause.downcast_ref::<ConnectorError>());
     cause.is_some_and(|cause| cause.kind == ErrorKind::Retriable)
 }
@@ -108,7 +108,7 @@ fn exhausted_retries_defer_to_the_restart_policy() {
     assert_eq!(run.take_error().kind, ErrorKind::Retriable);
     let error = run.take_error();
     assert!(error.kind == ErrorKind::Fatal && error.message.contains("errors.max.retries=1"), "{error}");
-    assert!(is_passing(&error), "{error:?}");
+    assert!(is_restartable(&error), "{error:?}");
     run.stop();
 }
 

@@ -15,7 +15,7 @@ use levada_connector_kit::{
     partition::Zone,
     sink::{
         Compatibility, Content, Field, FileKind, Layout, Nulls, Rotation, Settings,
-        keys::{self, Errors, Packing},
+        keys::{self, Errors, FileCompression},
     },
     template::NameTemplate,
 };
@@ -93,7 +93,7 @@ impl SinkSettings {
 fn confluent(parsed: &ConfluentSinkConfig, config: &Config) -> Result<SinkSettings, ConfigErrors> {
     let ConfluentSinkConfig { store, objects, content, layout, own, uploads } = parsed;
     let compression =
-        Packing { compression: objects.compression, level: (objects.level >= 0).then_some(objects.level) };
+        FileCompression { compression: objects.compression, level: (objects.level >= 0).then_some(objects.level) };
     let mut files = keys::settings(content, layout, own, compression, config)?;
     if let Layout::Directories { topics_dir, directory_delimiter, .. } = &mut files.layout
         && directory_delimiter.as_str() == "/"

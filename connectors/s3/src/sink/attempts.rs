@@ -1,19 +1,19 @@
 //! The retry policies of the sink's requests, and the health that is reported during retries.
 
 use crate::{config::StoreSettings, doctor};
-use levada_connector_kit::sink::Patience;
+use levada_connector_kit::sink::RetryPolicy;
 use levada_s3::{Observer, Result};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// For requests that write an object: they are repeated until the task stops.
 pub(super) struct Attempts<'a> {
-    retry_policy: &'a Patience<'a>,
+    retry_policy: &'a RetryPolicy<'a>,
     stop: &'a AtomicBool,
     store: &'a StoreSettings,
 }
 
 impl<'a> Attempts<'a> {
-    pub(super) fn new(retry_policy: &'a Patience<'a>, stop: &'a AtomicBool, store: &'a StoreSettings) -> Self {
+    pub(super) fn new(retry_policy: &'a RetryPolicy<'a>, stop: &'a AtomicBool, store: &'a StoreSettings) -> Self {
         Self { retry_policy, stop, store }
     }
 
@@ -21,10 +21,11 @@ impl<'a> Attempts<'a> {
     pub(super) fn persist<T>(&self, call: impl Fn() -> Result<T>) -> Result<T> {
         loop {
             match call() {
-                Err(error) if error.is_transient() && self.retry_policy.again(doctor::with_fix(self.store, &error)) => {
-                }
+                Err(error)
+                    if error.is_transient()
+                        && self.retry_policy.wait_before_retry(doctor::with_fix(self.store, &error)) => {}
                 other => {
-                    self.retry_policy.is_well();
+                    self.retry_policy.clear_error();
                     return other;
                 }
             }
@@ -38,7 +39,7 @@ impl Observer for Attempts<'_> {
     }
 
     fn resumed(&self) {
-        self.retry_policy.is_well();
+        self.retry_policy.clear_error();
     }
 
     fn cancelled(&self) -> bool {

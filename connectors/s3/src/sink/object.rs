@@ -6,7 +6,7 @@ use crate::{
     doctor,
 };
 use levada_connector_api::{Bytes, ConnectorError, Result};
-use levada_connector_kit::sink::{NameRange, Origin, Output, Patience, Range, Target};
+use levada_connector_kit::sink::{NameRange, Origin, Output, Range, RetryPolicy, Target};
 use levada_s3::{Client, Error, ObjectInfo, OpenUpload, Result as StoreResult, UploadedPart, WriteOptions};
 use std::{
     collections::BTreeSet,
@@ -95,13 +95,13 @@ struct Object {
 }
 
 impl Output for Object {
-    fn write(&mut self, bytes: &mut Vec<u8>, retry_policy: &Patience<'_>) -> Result<()> {
+    fn write(&mut self, bytes: &mut Vec<u8>, retry_policy: &RetryPolicy<'_>) -> Result<()> {
         let bucket = Arc::clone(&self.bucket);
         self.send_parts(bytes, &Attempts::new(retry_policy, &bucket.stop, &bucket.store))
             .map_err(|error| bucket.failed(error))
     }
 
-    fn finish(mut self: Box<Self>, last: Vec<u8>, range: Range, retry_policy: &Patience<'_>) -> Result<()> {
+    fn finish(mut self: Box<Self>, last: Vec<u8>, range: Range, retry_policy: &RetryPolicy<'_>) -> Result<()> {
         let bucket = Arc::clone(&self.bucket);
         if let Err(error) = self.complete(last, range, &Attempts::new(retry_policy, &bucket.stop, &bucket.store)) {
             if let Err(error) = self.abort_upload() {

@@ -145,9 +145,9 @@ impl SchemaRegistry {
             self.settle(&mut replay).await?;
             let (state, offset) = (Arc::clone(&replay.state), replay.end_offset());
             drop(replay);
-            let Change { records, response: answer } = decide(state).await?;
+            let Change { records, response } = decide(state).await?;
             if records.is_empty() {
-                return Ok(answer);
+                return Ok(response);
             }
             let proposal = Proposal { offset, records };
             // Only the read that encounters the proposal learns whether it was accepted, so hold the lock until then.
@@ -157,7 +157,7 @@ impl SchemaRegistry {
                 if replay.open.as_ref() == Some(&proposal) {
                     self.write(proposal.completion()).await?;
                 }
-                return Ok(answer);
+                return Ok(response);
             }
             drop(replay);
             time::sleep(Duration::from_millis(attempt)).await;

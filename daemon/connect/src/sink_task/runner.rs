@@ -276,7 +276,7 @@ impl Runner {
         if RELEASE_AT_IDLE_POLLS.contains(&self.idle_polls) {
             self.spare = Vec::new();
             self.task.release_thread();
-            memory::give_back();
+            memory::release_memory();
         }
     }
 

@@ -268,7 +268,7 @@ impl Runner {
             self.task.release_thread();
             self.producer.release_idle_memory();
             self.sender.release_idle_memory();
-            memory::give_back();
+            memory::release_memory();
         }
     }
 

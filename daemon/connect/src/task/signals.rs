@@ -21,7 +21,7 @@ pub enum SignalError {
     Full,
     /// The connector rejected this signal.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
 }
 
 /// The signals of one task.
@@ -59,7 +59,7 @@ impl Signals {
         // This is connector code, so run it without the lock and contain its panic (invariant 10).
         let checked = check.map(|check| catch_unwind(AssertUnwindSafe(|| check(&signal))));
         if let Some(Ok(Err(error))) = checked {
-            return Err(SignalError::Refused(error.to_string()));
+            return Err(SignalError::Rejected(error.to_string()));
         }
         self.push(signal)
     }
@@ -117,7 +117,7 @@ mod tests {
             2 => Err(levada_connector_api::ConnectorError::data("too long")),
             _ => panic!("much too long"),
         }));
-        assert_eq!(signals.push_checked(signal(2)), Err(SignalError::Refused("too long".to_owned())));
+        assert_eq!(signals.push_checked(signal(2)), Err(SignalError::Rejected("too long".to_owned())));
         assert_eq!((signals.push_checked(signal(1)), signals.push_checked(signal(3))), (Ok(()), Ok(())));
         assert_eq!(
             signals.push(signal(2)),

@@ -53,7 +53,7 @@ fn run(shared: Arc<SharedTaskState>, body: Body) {
     });
     match result {
         Ok(Next::Suspended(woken)) => {
-            memory::give_back();
+            memory::release_memory();
             shared.runtime.tokio.clone().spawn(resume(shared, woken));
         }
         Ok(Next::Ended) => shared.thread_returned(Ok(())),
@@ -67,7 +67,7 @@ async fn resume(shared: Arc<SharedTaskState>, woken: BoxFuture<'static, Body>) {
     let woken = match time::timeout(LATE_RELEASE, &mut woken).await {
         Ok(early) => early,
         Err(_) => {
-            memory::give_back();
+            memory::release_memory();
             woken.await
         }
     };

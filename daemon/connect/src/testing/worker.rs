@@ -253,7 +253,7 @@ impl RunningTask for FakeTask {
             return Err(SignalError::NotTaken);
         }
         if signal.text.contains("surrogate-key") {
-            return Err(SignalError::Refused("it has no such keys".to_owned()));
+            return Err(SignalError::Rejected("it has no such keys".to_owned()));
         }
         self.log.lock().push(format!("signal {}: {}", self.id, signal.text));
         Ok(())

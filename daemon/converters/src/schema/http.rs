@@ -80,7 +80,7 @@ impl HttpRegistry {
                     }
                     failures.push(format!("{place} responded with {}", raw.text()));
                 }
-                Err(CallError::NoAnswer(text) | CallError::Credentials(text)) => failures.push(text),
+                Err(CallError::NoResponse(text) | CallError::Credentials(text)) => failures.push(text),
             }
         }
         Err(ConvertError::retriable(format!("the schema registry does not respond: {}", failures.join("; "))))

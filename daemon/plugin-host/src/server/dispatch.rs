@@ -164,7 +164,7 @@ impl Server {
                 // A check may own the context that owns the link.
                 drop(link.signal_check.lock().take());
                 self.peer.respond(id, "release", outcome);
-                return memory::give_back();
+                return memory::release_memory();
             }
             let call = AssertUnwindSafe(|| match &panic {
                 Some(message) if request.method != "stop" => Err(ConnectorError::fatal(message.clone())),
@@ -183,7 +183,7 @@ impl Server {
 
 fn next(requests: &Receiver<(u32, Message)>) -> Option<(u32, Message)> {
     requests.recv_timeout(IDLE).ok().or_else(|| {
-        memory::give_back();
+        memory::release_memory();
         requests.recv().ok()
     })
 }

@@ -46,8 +46,8 @@ pub(super) fn write(metrics: &BrokerMetrics, disk: &dyn Disk, page: &mut Metrics
             page.add(&FREE, [&dir.path], free);
         }
         page.add(&OFFLINE, [&dir.path], dir.offline);
-        page.add(&REJECTING, [&dir.path], dir.refusing);
-        page.add(&REJECTED, [&dir.path], dir.refused_writes);
+        page.add(&REJECTING, [&dir.path], dir.rejecting);
+        page.add(&REJECTED, [&dir.path], dir.rejected_writes);
         page.add(&QUEUED, [&dir.path], dir.queued_bytes);
     }
     let mut lost: BTreeMap<(String, i32, &str), i64> = BTreeMap::new();

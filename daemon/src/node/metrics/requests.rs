@@ -50,7 +50,7 @@ pub(super) fn write(metrics: &BrokerMetrics, page: &mut MetricsPage) {
     page.add(&BATCHES, [], metrics.produced_batches);
     page.add(&FETCH_SESSIONS, [], metrics.fetch_sessions);
     page.add(&REQUEST_MEMORY, [], metrics.request_memory_free);
-    page.add(&RESPONSE_MEMORY, [], metrics.answer_memory);
+    page.add(&RESPONSE_MEMORY, [], metrics.response_memory);
 }
 
 /// `NOT_LEADER_OR_FOLLOWER` for `NotLeaderOrFollower`.

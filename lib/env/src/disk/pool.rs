@@ -114,7 +114,7 @@ fn work(shared: &Shared) {
                     return;
                 }
                 rested = true;
-                MutexGuard::unlocked(&mut state, memory::give_back);
+                MutexGuard::unlocked(&mut state, memory::release_memory);
             }
         }
     }

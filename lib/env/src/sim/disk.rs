@@ -36,9 +36,9 @@ pub struct SimFaults {
     /// Syncs succeed without doing anything, to show that a test detects lost data.
     pub ignore_syncs: bool,
     /// This many of the next writes fail with ENOSPC, regardless of the reported free space.
-    pub refuse_writes: u32,
+    pub reject_writes: u32,
     /// This many of the next truncations fail with ENOSPC, as they may on copy-on-write file systems.
-    pub refuse_truncations: u32,
+    pub reject_truncations: u32,
     /// Append jobs wait while this is set: a disk that hangs.
     pub stall_appends: bool,
     /// All jobs that use the disk wait while this is set.
@@ -431,7 +431,7 @@ impl DiskFile for SimFile {
         let data: Vec<u8> = slices.iter().flat_map(|slice| slice.iter().copied()).collect();
         self.inner.alive("write", &self.path, offset, data.len() as u64)?;
         self.inner.fail(|faults| &mut faults.fail_writes)?;
-        self.inner.fail(|faults| &mut faults.refuse_writes).map_err(|_| io::ErrorKind::StorageFull)?;
+        self.inner.fail(|faults| &mut faults.reject_writes).map_err(|_| io::ErrorKind::StorageFull)?;
         let short = self.inner.faults.lock().short_writes && self.inner.rng.below(4) == 0;
         let mut state = self.inner.state.lock();
         let size = state.inodes.get(&self.id).map_or(0, |inode| inode.current.len() as u64);
@@ -465,7 +465,7 @@ impl DiskFile for SimFile {
 
     fn truncate(&self, len: u64) -> io::Result<()> {
         self.inner.alive("truncate", &self.path, len, 0)?;
-        self.inner.fail(|faults| &mut faults.refuse_truncations).map_err(|_| io::ErrorKind::StorageFull)?;
+        self.inner.fail(|faults| &mut faults.reject_truncations).map_err(|_| io::ErrorKind::StorageFull)?;
         if let Some(inode) = self.inner.state.lock().inodes.get_mut(&self.id) {
             inode.truncate(len as usize);
         }

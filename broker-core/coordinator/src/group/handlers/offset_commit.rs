@@ -182,7 +182,7 @@ fn value_of(partition: &OffsetCommitRequestPartition, now_ms: i64, expires: Opti
 
 fn encode(group: &str, accepted: &[Commit]) -> Result<Vec<EncodedRecord>, GroupError> {
     let encode = |((topic, partition), value): &Commit| encode_offset(group, topic, *partition, Some(value));
-    accepted.iter().map(encode).collect::<Result<_, _>>().map_err(|_| GroupError::RecordRefused)
+    accepted.iter().map(encode).collect::<Result<_, _>>().map_err(|_| GroupError::RecordRejected)
 }
 
 /// The error for a commit to a missing group. Older clients understand only ILLEGAL_GENERATION.

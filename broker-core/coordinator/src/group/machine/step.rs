@@ -273,7 +273,7 @@ pub enum GroupError {
     NoTransaction,
     /// The record would not fit the log.
     #[error("the group's record was rejected by the log")]
-    RecordRefused,
+    RecordRejected,
 }
 
 /// The state of a classic group, with Kafka's names.

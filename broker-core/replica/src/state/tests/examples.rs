@@ -3,7 +3,7 @@
 use levada_env::Instant;
 use levada_env::time::Duration;
 
-use crate::state::{IsrAnswer, Limits, ReplicaState};
+use crate::state::{IsrChangeResult, Limits, ReplicaState};
 use levada_broker_quorum::PartitionImage;
 
 fn limits(min_insync: usize) -> Limits {
@@ -32,7 +32,7 @@ fn a_lowered_minimum_commits_nothing_while_an_absent_replica_may_lead() {
     assert_eq!(state.advance(limits(1), now), None);
     assert_eq!(state.propose_isr(limits(1), now, |_, _| true).unwrap().isr, [(1, -1)]);
     let agreed = PartitionImage { eligible: Vec::new(), partition_epoch: 1, ..state.image().clone() };
-    state.on_isr_response(IsrAnswer::Changed(agreed));
+    state.on_isr_response(IsrChangeResult::Changed(agreed));
     assert_eq!(state.advance(limits(1), now), Some(10));
 }
 

@@ -10,7 +10,7 @@ use levada_env::time::Duration;
 use levada_env::{Instant, Rng, SeededRng};
 use uuid::Uuid;
 
-use crate::state::{IsrAnswer, Limits, ReplicaState, Transition, WantedIsr};
+use crate::state::{IsrChangeResult, IsrProposal, Limits, ReplicaState, Transition};
 use levada_broker_quorum::cluster::{
     ElectionMode, InSyncReplica, IsrChange, IsrError, LogPosition, Registration, ReplicaReport, TopicRules, alter_isr,
     change_states, elect_by_logs, reassign, register,
@@ -55,8 +55,8 @@ enum Message {
     Fetch { from: i32, to: i32, leader_epoch: i32, end: usize, last_epoch: i32, broker_epoch: i64 },
     Fetched { to: i32, leader_epoch: i32, at: usize, entries: Vec<Entry>, starts: Vec<(i32, usize)>, watermark: i64 },
     Diverges { to: i32, leader_epoch: i32, asked: (usize, i32), epoch: i32, end: usize },
-    IsrRequest { from: i32, wanted: WantedIsr },
-    IsrResponse { to: i32, response: IsrAnswer },
+    IsrRequest { from: i32, wanted: IsrProposal },
+    IsrResponse { to: i32, response: IsrChangeResult },
 }
 
 struct World {
@@ -354,7 +354,7 @@ impl World {
         }
         match message {
             Message::IsrRequest { from, .. } if fate == 1 => {
-                self.network.push_back(Message::IsrResponse { to: from, response: IsrAnswer::Lost });
+                self.network.push_back(Message::IsrResponse { to: from, response: IsrChangeResult::Lost });
             }
             _ if fate == 1 => {}
             message => self.receive(message),
@@ -438,10 +438,10 @@ impl World {
                 let response = match alter_isr(self.image(), &self.rules, &change) {
                     Ok(record) => {
                         self.commit(&[record]);
-                        IsrAnswer::Changed(self.image().topic("t").unwrap().partition(0).unwrap().clone())
+                        IsrChangeResult::Changed(self.image().topic("t").unwrap().partition(0).unwrap().clone())
                     }
-                    Err(IsrError::IneligibleReplica(_)) => IsrAnswer::Ineligible,
-                    Err(_) => IsrAnswer::Outdated,
+                    Err(IsrError::IneligibleReplica(_)) => IsrChangeResult::Ineligible,
+                    Err(_) => IsrChangeResult::Outdated,
                 };
                 self.network.push_back(Message::IsrResponse { to: from, response });
             }

@@ -5,7 +5,7 @@ mod read;
 pub mod rules;
 
 pub use advice::advice;
-pub use read::{Errors, Packing, TASKS, settings};
+pub use read::{Errors, FileCompression, TASKS, settings};
 
 use super::SchemaAffix;
 use levada_connector_api::ConnectorConfig;

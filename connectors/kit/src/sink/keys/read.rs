@@ -21,7 +21,7 @@ const MAX_LEVEL: i32 = 19;
 
 /// The compression of files whose format has none of its own.
 #[derive(Clone, Copy, Debug)]
-pub struct Packing {
+pub struct FileCompression {
     /// The codec.
     pub compression: Compression,
     /// Its level; `None` for its default.
@@ -67,7 +67,7 @@ pub fn settings(
     content: &ContentKeys,
     layout: &LayoutKeys,
     own: &OwnKeys,
-    compression_settings: Packing,
+    compression_settings: FileCompression,
     config: &Config,
 ) -> Result<Settings, ConfigErrors> {
     let mut errors = Errors::new(config);
@@ -189,7 +189,7 @@ fn partitioner(layout: &LayoutKeys, iso_times: bool, errors: &mut Errors<'_>) ->
     Some(Partitioner::Time(Box::new(TimeRule::new(pattern, duration, zone, extractor))))
 }
 
-fn kinds(content: &ContentKeys, compression_settings: Packing) -> Vec<FileKind> {
+fn kinds(content: &ContentKeys, compression_settings: FileCompression) -> Vec<FileKind> {
     let kind = |class: &str, middle: &str, part: Content| {
         let json = JsonOptions { decimals: content.decimals, array: false };
         let parquet = ParquetOptions { codec: content.parquet_codec, ..ParquetOptions::default() };

@@ -3,7 +3,7 @@
 use super::{FilesTask, now};
 use crate::{
     preview::text_or_size,
-    sink::{NameRange, Nulls, Origin, Output, Patience, Range, Settings, Target},
+    sink::{NameRange, Nulls, Origin, Output, Range, RetryPolicy, Settings, Target},
 };
 use levada_connector_api::{
     Committed, Config, ConnectorError, PlannedWrite, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
@@ -137,11 +137,11 @@ struct MemoryFile {
 
 impl Output for MemoryFile {
     /// Consumes nothing, so that `finish` gets all bytes.
-    fn write(&mut self, _bytes: &mut Vec<u8>, _retry_policy: &Patience<'_>) -> Result<()> {
+    fn write(&mut self, _bytes: &mut Vec<u8>, _retry_policy: &RetryPolicy<'_>) -> Result<()> {
         Ok(())
     }
 
-    fn finish(self: Box<Self>, content: Vec<u8>, range: Range, _retry_policy: &Patience<'_>) -> Result<()> {
+    fn finish(self: Box<Self>, content: Vec<u8>, range: Range, _retry_policy: &RetryPolicy<'_>) -> Result<()> {
         self.recorder.recorded().files.push(((self.name, range.last), content));
         Ok(())
     }

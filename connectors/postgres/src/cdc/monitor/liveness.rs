@@ -8,7 +8,7 @@ use crate::{
     error::{Error, Result},
     net::{Credentials, Dialer, Sql},
     problems::Problems,
-    stall_probe::{self, Asked},
+    stall_probe::{self, ProbeTarget},
 };
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -21,7 +21,7 @@ const TIMED_OUT: &str = "57014";
 
 /// Watches the queries of one session.
 pub(super) struct Liveness {
-    target: Asked,
+    target: ProbeTarget,
     problems: Arc<Problems>,
     last_query: Instant,
 }
@@ -30,9 +30,9 @@ impl Liveness {
     /// For the task's server.
     pub(super) fn new(settings: &Settings) -> Result<Self> {
         let connection = &settings.config.connection;
-        let target = Asked {
+        let target = ProbeTarget {
             dialer: Dialer::new(connection)?,
-            login: Credentials::of(connection),
+            credentials: Credentials::of(connection),
             server: connection.hostname.clone(),
             pid: Arc::default(),
         };

@@ -2,7 +2,7 @@
 
 use super::world::{Class, int, record, row, text, tombstone};
 use crate::{
-    restart::is_passing,
+    restart::is_restartable,
     server::{Server, other_user},
 };
 use levada_connector_api::{ErrorKind, Schema, SchemaType, SinkRecord, Value, testkit::SinkRun};
@@ -188,7 +188,7 @@ fn retries_transient_errors_up_to_the_limit() {
     let error = sink.put(&batch).unwrap_err();
     assert_eq!(error.kind, ErrorKind::Fatal);
     assert!(error.message.contains("53300") && error.message.contains("max.retries=3"), "{error}");
-    assert!(is_passing(&error), "the worker's restart policy tries it again: {error:?}");
+    assert!(is_restartable(&error), "the worker's restart policy tries it again: {error:?}");
     server.psql("postgres", "ALTER DATABASE d CONNECTION LIMIT -1");
     sink.put(&batch).unwrap();
     assert_eq!(state(&server), "3 6");

@@ -133,7 +133,7 @@ impl RestClient {
 
     fn exchange(&self, request: &Request<'_>, headers: &HeaderMap) -> Result<HttpResponse, CatalogError> {
         let failed = |effect: Effect, error| match error {
-            CallError::NoAnswer(cause) => effect.undecided(format!("{} failed: {cause}", request.operation)),
+            CallError::NoResponse(cause) => effect.undecided(format!("{} failed: {cause}", request.operation)),
             CallError::Credentials(cause) => CatalogError::Config(format!(
                 "{cause} (iceberg.catalog.credential, iceberg.catalog.scope, iceberg.catalog.oauth2-server-uri)"
             )),
@@ -190,7 +190,7 @@ impl RestClient {
         if let Some(task) = task {
             task.abort();
         }
-        Err(CallError::NoAnswer(format!("{} has not responded, and the request was abandoned", shown(url))))
+        Err(CallError::NoResponse(format!("{} has not responded, and the request was abandoned", shown(url))))
     }
 }
 
