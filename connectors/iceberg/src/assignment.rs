@@ -6,9 +6,9 @@ use std::{collections::BTreeMap, sync::Arc};
 /// A small number that stands for an owned partition. It is reused after the partition is closed.
 pub(crate) type Slot = u32;
 
-/// Metadata of a group offset at which the tombstone of a delete event may follow.
+/// Offset metadata that marks a committed offset at which the next record may be the tombstone of a delete event.
 pub(crate) const AFTER_DELETE: &str = "after-delete";
-/// Table offsets that fit into the 4096 bytes of that metadata.
+/// The number of table offsets that fit into the 4096 bytes of offset metadata.
 const MAX_TABLE_OFFSETS: usize = 140;
 
 /// What the last record of a partition was.
@@ -26,25 +26,26 @@ pub(crate) struct Owned {
     pub topic_id: Option<String>,
     /// Where this task began to read; `None` for the start of the log.
     pub start: Option<i64>,
-    /// The offset that the group has.
+    /// The consumer group's committed offset.
     pub group: Option<i64>,
     /// The offset after the last handled record.
     pub next: i64,
-    /// The offset after the last `put` that succeeded. Only later records may be delivered twice.
+    /// The offset after the last successful `put`. Only records from this offset on may be redelivered.
     pub acknowledged: i64,
     /// The first record that some table may not have committed.
     pub first_buffered: Option<i64>,
     /// The highest timestamp of the records that this task has read.
     pub max_timestamp: Option<i64>,
     pub previous: Previous,
-    /// The offsets that the tables had when the group last committed, by their fingerprints.
+    /// The offset of each table at the last consumer group commit, by table fingerprint.
     pub table_offsets: BTreeMap<u32, i64>,
 }
 
 impl Owned {
     /// The metadata for the group offset `safe`.
     pub(crate) fn metadata(&self, safe: i64) -> String {
-        // Where it is not known what precedes `safe`, a tombstone there must not fail the next owner.
+        // If the record before `safe` is unknown, it may be a delete event. Set the marker, so that its tombstone does
+        // not fail the partition's next owner.
         let marker = (safe < self.next || self.previous != Previous::Other).then(|| AFTER_DELETE.to_owned());
         let tables = self.table_offsets.iter().take(MAX_TABLE_OFFSETS).map(|(table, next)| format!("{table:x}:{next}"));
         marker.into_iter().chain(tables).collect::<Vec<_>>().join(" ")

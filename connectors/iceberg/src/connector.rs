@@ -93,7 +93,8 @@ fn alter_table_offsets(
     for _ in 0..MAX_ATTEMPTS {
         let loaded = match catalog.load_table(ident) {
             Err(CatalogError::NotFound(_)) => return Ok(()),
-            // The listing includes tables that this connector may not read, and so cannot have written.
+            // With dynamic routing, the listing includes tables that this connector has no permission to read, and so
+            // cannot have written.
             Err(CatalogError::Rejected(_)) if settings.keys.dynamic => return Ok(()),
             loaded => loaded?,
         };
@@ -109,7 +110,7 @@ fn alter_table_offsets(
         match catalog.commit(ident, &staged.commit.requirements, &staged.commit.updates) {
             Ok(_) => return Ok(()),
             Err(CatalogError::Conflict(_)) => table.discard(staged),
-            // The change can be applied twice.
+            // The change is idempotent, so it is safe to retry.
             Err(CatalogError::Unknown(_)) => {}
             Err(error) => return Err(error.into()),
         }

@@ -15,11 +15,11 @@ pub(crate) enum Action {
     Upsert,
     /// Deletes the row with the id.
     Delete,
-    /// A null value. It deletes by the record key if the table takes changes.
+    /// A null value. It deletes the row with the record key, unless the table is append-only.
     Tombstone,
     /// Deletes all rows.
     Truncate,
-    /// None: a heartbeat, a transaction marker or a logical message.
+    /// No effect: the record is a heartbeat, a transaction marker or a logical message.
     Skip,
 }
 
@@ -111,7 +111,7 @@ impl<'a> Event<'a> {
         Datum::new(&self.record.key, self.record.key_schema.as_deref())
     }
 
-    /// The other key of a key change, which Debezium sends as a delete and an insert.
+    /// For a key change, which Debezium sends as a delete and an insert, the key of the other event.
     pub(crate) fn other_key(&self) -> Option<Datum<'a>> {
         let name = if self.has_row() { "__debezium.oldkey" } else { "__debezium.newkey" };
         let header = self.record.headers.iter().find(|header| header.key == name)?;

@@ -1,7 +1,8 @@
 //! The offsets that a table stores for a connector (invariant 7). Pure.
 //!
-//! Each commit writes the offsets of all partitions twice. The snapshot's summary says what that snapshot contains, so it
-//! follows a rollback. The table property says what was committed last, so it survives snapshot expiry and reveals a rollback.
+//! Each commit stores the offsets of all partitions in two places. The snapshot summary describes that snapshot's
+//! content, so a rollback also rolls these offsets back. The table property holds the latest committed offsets, so it
+//! survives snapshot expiry and reveals a rollback.
 
 use levada_connector_api::{ConnectorError, OffsetChange, TopicPartition};
 use levada_iceberg::{Change, Snapshot, TableMetadata};
@@ -11,20 +12,22 @@ use std::collections::BTreeMap;
 /// The range of one topic partition that a table contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Position {
-    /// The first record that the table ever got.
+    /// The offset of the first record that was ever written to the table.
     pub first: i64,
-    /// The table has all its records below this offset.
+    /// The table contains all of its records from this partition below this offset.
     pub next: i64,
-    /// After a rollback: the table had the records below this offset, so the group's offset may be too high.
+    /// Set after a rollback. The table used to contain the records below this offset, so the consumer group's offset
+    /// may be too high.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_until: Option<i64>,
-    /// No record that the table has is newer than this.
+    /// An upper bound on the timestamps of the records in the table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_timestamp: Option<i64>,
 }
 
 impl Position {
-    /// Whether the table has another record of this offset, because the log was truncated and has grown again.
+    /// Whether the table contains a different record for this offset, because the log was truncated and has grown
+    /// again.
     pub(crate) fn has_other_record(&self, offset: i64, timestamp: i64) -> bool {
         (self.first..self.next).contains(&offset) && self.max_timestamp.is_some_and(|max| timestamp > max)
     }
@@ -41,7 +44,7 @@ struct Topic {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Offsets {
-    /// Counts the changes through the REST API, which fence the tasks that ran before.
+    /// Incremented by each offset change through the REST API. It fences the tasks that started before the change.
     pub epoch: u64,
     /// Whether Debezium events were applied, so that a tombstone means a delete.
     pub has_changes: bool,
@@ -70,7 +73,7 @@ impl From<OffsetsError> for ConnectorError {
 
 /// The name of the summary entry and of the table property.
 pub(crate) fn key(connector: &str, branch: &str) -> String {
-    // A connector's name cannot be confused with the suffix, since a slash in it is escaped as two.
+    // Slashes in the connector name are doubled, so that they cannot be confused with the branch suffix.
     let key = format!("levada.offsets.{}", connector.replace('/', "//"));
     if branch == "main" { key } else { format!("{key}/{branch}") }
 }
@@ -81,7 +84,7 @@ pub(crate) fn history<'a>(metadata: &'a TableMetadata, branch: &'a str) -> impl 
 }
 
 impl Offsets {
-    /// What the head of the branch contains.
+    /// Reads the offsets that the head of the branch contains.
     pub(crate) fn read(metadata: &TableMetadata, branch: &str, key: &str) -> Result<Self, OffsetsError> {
         let parse = |text: &String| {
             serde_json::from_str::<Self>(text).map_err(|source| OffsetsError::Invalid { key: key.to_owned(), source })
@@ -94,7 +97,8 @@ impl Offsets {
         let current = match (in_summary, history(metadata, branch).last()) {
             (Some(current), _) => current,
             (None, None) => Self::default(),
-            // Everything retained is newer. Either the history has expired, or `REPLACE TABLE` has started a new one.
+            // All retained snapshots are newer than the last commit. Either older snapshots have expired, or `REPLACE
+            // TABLE` has started a new history.
             (None, Some(oldest)) if oldest.sequence_number > last.sequence => {
                 let is_retained = metadata.snapshots.iter().any(|snapshot| snapshot.summary.contains_key(key));
                 if oldest.parent_snapshot_id.is_some() || !is_retained {
@@ -108,13 +112,13 @@ impl Offsets {
         Ok(current.noting_losses(&last))
     }
 
-    /// What was committed last, as the base of a manual change when [`Self::read`] fails.
+    /// The latest committed offsets. A manual offset change starts from them if [`Self::read`] fails.
     pub(crate) fn last_committed(metadata: &TableMetadata, key: &str) -> Self {
         metadata.properties.get(key).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
     }
 
-    /// Marks the partitions in which `last` was further. The mark is carried along by every task's commits until the
-    /// partition's owner has written the records again.
+    /// Sets `lost_until` for the partitions in which `last` was ahead of these offsets. Every task's commits preserve
+    /// that value until the partition's owner has written the records again.
     fn noting_losses(mut self, last: &Self) -> Self {
         self.epoch = self.epoch.max(last.epoch);
         self.has_changes |= last.has_changes;
@@ -131,7 +135,7 @@ impl Offsets {
         self
     }
 
-    /// Differs after each commit.
+    /// The sequence number of the snapshot that stored these offsets. It changes with each commit.
     pub(crate) fn sequence(&self) -> i64 {
         self.sequence
     }
@@ -146,7 +150,7 @@ impl Offsets {
         stored.zip(id).is_some_and(|(stored, id)| stored != id)
     }
 
-    /// Whether any other partition has fed the table.
+    /// Whether the table has records from any other partition.
     pub(crate) fn has_other_than(&self, partition: &TopicPartition) -> bool {
         let count: usize = self.topics.values().map(|topic| topic.partitions.len()).sum();
         count > usize::from(self.get(partition).is_some())
@@ -174,7 +178,7 @@ impl Offsets {
         position.lost_until = position.lost_until.filter(|reached| *reached > next);
     }
 
-    /// Applies a request of the REST API. No changes at all mean a reset.
+    /// Applies an offset change from the REST API. An empty list of changes resets the offsets.
     pub(crate) fn alter(&mut self, changes: &[OffsetChange]) {
         self.epoch += 1;
         if changes.is_empty() {

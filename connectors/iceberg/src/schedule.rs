@@ -4,7 +4,7 @@ use levada_backoff::Backoff;
 use std::time::{Duration, Instant};
 
 const AFTER_FAILURE: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(15));
-/// For records that wait for another task's commit. The interval is the upper limit.
+/// The retry backoff while records wait for another task's commit. It is capped at the commit interval.
 const WHILE_WAITING: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(3600));
 
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ impl Schedule {
         self.failures > 0
     }
 
-    /// Makes the next commit due at once, because it may be the last chance.
+    /// Makes the next commit due immediately, because the task may be about to end.
     pub(crate) fn hurry(&mut self) {
         self.sooner = Some(Duration::ZERO);
     }

@@ -24,7 +24,7 @@ use std::{
 
 /// With more tables, their metadata is not kept between commits.
 const MAX_CACHED_TABLES: usize = 64;
-/// Names of missing tables are forgotten each time that this many more are known (invariant 9).
+/// The names of missing tables are evicted each time this many more have accumulated (invariant 9).
 const MAX_MISSING_TABLES: usize = 1024;
 /// Once a commit of all tables has taken this long, the remaining tables are not maintained in that round.
 const MAX_MAINTENANCE: Duration = Duration::from_secs(30);
@@ -107,7 +107,7 @@ impl SinkTask for IcebergTask {
     fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
         let running = self.running()?;
         let result = running.put(records);
-        // The runtime commits once more before the task fails.
+        // The runtime commits offsets once more before it fails the task, so make the table commit due now.
         if result.as_ref().is_err_and(|error| error.kind == ErrorKind::Data) {
             running.schedule.hurry();
         }
@@ -145,7 +145,8 @@ impl SinkTask for IcebergTask {
     }
 }
 
-/// A table has lost committed records. A task cannot seek outside `open`, so it lowers the group's offsets and restarts.
+/// A pending rewind after a table has lost committed records. A task can seek only in `open`, so it lowers the group's
+/// offsets and restarts.
 struct Rewind {
     offsets: Vec<(Slot, i64)>,
     message: String,
@@ -181,7 +182,8 @@ impl Running {
         }
     }
 
-    /// Resumes from the group's offsets. Every table has the records before them, and skips any later ones that it has.
+    /// Resumes from the group's offsets. Every table contains all records before them, and skips the later records that
+    /// it already contains.
     fn open(&mut self, added: &[Committed]) -> Result<()> {
         let slots: Vec<Slot> = added.iter().map(|added| self.add(added)).collect();
         if self.services.settings.keys.dynamic || slots.is_empty() {
@@ -199,7 +201,7 @@ impl Running {
                         seeks.entry(slot).and_modify(|least| *least = offset.min(*least)).or_insert(offset);
                     }
                 }
-                // An error would fail the task. The first record loads the table again.
+                // Returning the error from `open` would fail the task. The table is loaded again for its first record.
                 Err(Failure::Task(error)) if error.kind == ErrorKind::Retriable => break,
                 Err(failure) => return Err(failure.of_table(name)),
             }
@@ -262,7 +264,7 @@ impl Running {
                 record.offset
             )));
         }
-        // A `put` that failed is repeated from its start.
+        // A failed `put` is retried from its first record, so skip the records that were already handled.
         if record.offset < owned.next {
             return Ok(());
         }
@@ -276,7 +278,8 @@ impl Running {
         let may_repeat_delete = action == Some(Action::Tombstone) && owned.previous == Previous::Delete(None);
         let rejection = match event {
             Ok(event) if event.action == Action::Skip || repeats_delete => None,
-            // A tombstone that can be applied does no harm after its delete, and one that cannot is then redundant.
+            // This tombstone may follow a delete event that was already applied. Applying it again is harmless, and a
+            // rejection of it can be ignored.
             Ok(event) => self.distribute(&event, slot)?.filter(|_| !may_repeat_delete),
             Err(reason) => Some(ConnectorError::data(reason.to_string())),
         };
@@ -353,7 +356,8 @@ impl Running {
                 }
                 Err(Failure::Task(error)) if error.kind == ErrorKind::Retriable => {
                     transient.get_or_insert(Failure::Task(error).of_table(name));
-                    // While the catalog is down, every table would wait for its timeout.
+                    // Stop early, because while the catalog is unavailable each remaining table would wait for its own
+                    // timeout.
                     if started.elapsed() >= self.services.settings.keys.commit_timeout {
                         break;
                     }
@@ -374,7 +378,7 @@ impl Running {
         let is_complete = self.buffered_bytes() == 0;
         self.schedule.succeeded(Instant::now(), is_complete);
         self.assignment.values_mut().for_each(|owned| owned.first_buffered = None);
-        // What remains waits for the delete of a key change.
+        // The records that are still buffered are waiting for the delete event of a key change.
         for (slot, offset) in self.tables.values().flat_map(TableSink::buffered_offsets) {
             if let Some(owned) = self.assignment.get_mut(slot) {
                 owned.first_buffered = Some(owned.first_buffered.map_or(offset, |first| first.min(offset)));
@@ -420,11 +424,11 @@ impl Running {
         Ok(offsets)
     }
 
-    /// The group offsets to lower. If there are none, the task can restart at once.
+    /// Returns the lowered group offsets to commit. If there are none, fails so that the task restarts immediately.
     fn offer_rewind(&mut self) -> Result<Vec<(TopicPartition, i64, String)>> {
         let lowered = self.rewind.iter().flat_map(|rewind| &rewind.offsets).filter_map(|(slot, offset)| {
             let owned = self.assignment.get(*slot).filter(|owned| owned.group > Some(*offset))?;
-            // After a seek in `open`, the runtime allows no more than what was consumed since.
+            // After a seek in `open`, the runtime accepts no offset beyond the records consumed since that seek.
             let allowed = if owned.acknowledged > 0 { owned.acknowledged } else { i64::MAX };
             Some((owned.partition.clone(), allowed.min(*offset), AFTER_DELETE.to_owned()))
         });
@@ -447,8 +451,9 @@ impl Running {
         Ok(())
     }
 
-    /// The last `pre_commit` of a rebalance looks like any other, so the tables are committed here. The next owner reads those
-    /// records again and skips them. It also writes whatever cannot be committed now.
+    /// Commits the tables, because the last `pre_commit` before a rebalance cannot be distinguished from any other. The
+    /// next owner reads the committed records again and skips them, and writes the records that could not be committed
+    /// here.
     fn close(&mut self, partitions: &[TopicPartition], lost: bool) -> Result<()> {
         let has_buffered = self
             .assignment

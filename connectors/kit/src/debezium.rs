@@ -16,7 +16,7 @@ pub fn is_envelope(schema: &Schema) -> bool {
         && (named || (schema.field("after").is_some() && schema.field("source").is_some()))
 }
 
-/// Whether a schema belongs to Debezium's records about the capture itself, which hold no rows.
+/// Whether a schema is that of Debezium's metadata records, which hold no rows.
 pub fn is_about_capture(schema: &Schema) -> bool {
     let Some(name) = schema.name.as_deref() else { return false };
     let known = ["Heartbeat", "TransactionMetadataValue", "SchemaChangeValue", "MessageValue"];
@@ -38,8 +38,8 @@ pub struct Placeholder {
     base64: Str,
 }
 
-/// The fields that the source did not receive and that hold no placeholder. They come from the header that Levada's
-/// source adds, in any form that a header converter may give it.
+/// The names of the fields that the CDC source did not receive and that hold no placeholder. They are read from the
+/// header that Levada's source adds, in any form that a header converter may produce.
 pub fn unsent(record: &SinkRecord) -> Vec<&str> {
     let Some(header) = record.headers.iter().find(|header| header.key == *UNSENT) else { return Vec::new() };
     match &header.value {

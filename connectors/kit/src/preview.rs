@@ -39,7 +39,8 @@ impl Collector {
         self.records.len() >= self.max_records || self.bytes_left == 0
     }
 
-    /// Adds records until there are enough. The record that exceeds the size limit is kept, so that the worker sees the excess.
+    /// Adds records until a limit is reached. The record that exceeds the size limit is kept, so that the worker can
+    /// detect that the limit was exceeded.
     pub fn extend(&mut self, records: impl IntoIterator<Item = SourceRecord>) {
         for record in records {
             if self.is_full() {
@@ -133,8 +134,8 @@ impl SourceTaskContext for Context {
         self.cancelled()
     }
 
-    /// With a waker, a task waits through [`Self::wait`], which detects that it is idle. Waits are so short that waking
-    /// does nothing.
+    /// Providing a waker makes the task wait through [`Self::wait`], which detects that it is idle. The waits are
+    /// short, so the waker does nothing.
     fn waker(&self) -> Option<Arc<dyn Fn() + Send + Sync>> {
         Some(Arc::new(|| ()))
     }

@@ -148,7 +148,8 @@ impl NameTemplate {
     }
 }
 
-/// Bytes that are not UTF-8 are percent-encoded: keys that shared a name would replace each other's files.
+/// Appends the record's key. Bytes that are not valid UTF-8 are percent-encoded, because two keys with the same file
+/// name would overwrite each other's files.
 fn write_key(record: &SinkRecord, name: &mut String) -> std::fmt::Result {
     let schema = record.key_schema.as_deref();
     match &record.key {

@@ -84,7 +84,8 @@ impl Masks {
     }
 }
 
-/// The masks of a configuration, as the family of the key and the list of patterns. The key itself may hold a salt.
+/// Lists the masks of a configuration as pairs of key family and pattern list. The key itself is not returned, because
+/// it may contain a salt.
 pub(crate) fn families(config: &Config) -> impl Iterator<Item = (&'static str, &str)> {
     config.iter().filter_map(|(key, patterns)| {
         let family = match mask(key)?.ok()? {
@@ -164,8 +165,8 @@ impl Mask {
     }
 }
 
-/// What Java's object stream writes before the text. Characters that Java's form of UTF-8 writes its own way
-/// (NUL and those beyond the first plane) are digested as plain UTF-8.
+/// The header that Java's object serialization writes before a string. Java's modified UTF-8 encodes NUL and
+/// supplementary characters differently, but here they are hashed as standard UTF-8.
 fn java_header(text: &str) -> Vec<u8> {
     let mut header = vec![0xac, 0xed, 0, 5];
     match u16::try_from(text.len()) {

@@ -63,7 +63,7 @@ impl Endpoint<'_> {
     pub(crate) fn file(&self) -> Result<PathBuf> {
         let name = &self.url.database;
         let unusable = |error: io::Error| Error::setup(URL_KEY, format!("{name} cannot be used: {error}"));
-        // Absolute, so that SQLite cannot take it for a URI.
+        // Make the path absolute, so that SQLite cannot interpret it as a URI.
         let path = std::path::absolute(name).map_err(unusable)?;
         local_files::check(&path).map_err(unusable)?;
         match path.parent().filter(|directory| !directory.is_dir()) {
@@ -190,11 +190,11 @@ async fn prepare_session(connection: &mut Connection, access: Access) -> Result<
     if access != Access::Read {
         return connection.run(ACTION, WRITE_SESSION).await.map(drop);
     }
-    // A user's query keeps the server's dialect, but zero dates must be comparable.
+    // Keep the server's `sql_mode` for the user's query, except for the modes that prevent comparisons with zero dates.
     let modes = row.text(2);
     let modes: Vec<_> =
         modes.split(',').filter(|mode| !mode.starts_with("NO_ZERO_") && *mode != "TRADITIONAL").collect();
-    // The server drops a client that does not read, which a paused task does not.
+    // Raise `net_write_timeout`, because the server disconnects a client that stops reading, as a paused task does.
     let sql = format!(
         "SET SESSION sql_mode = '{}', autocommit = 1, net_write_timeout = 86400; SET SESSION TRANSACTION READ ONLY",
         modes.join(",")

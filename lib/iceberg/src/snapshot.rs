@@ -43,7 +43,8 @@ impl Table {
         self.delete_locations(staged.written.iter().map(String::as_str));
     }
 
-    /// With any `replaced` files, which must be live, the snapshot claims to leave the table's rows unchanged.
+    /// Stages a snapshot that removes the `replaced` files, which must be live. If there are any, the snapshot is a
+    /// rewrite, which declares that the table's rows are unchanged.
     pub(crate) fn stage_replacing(
         &self,
         branch: &str,
@@ -95,7 +96,8 @@ impl Table {
         }
         snapshot.summary = summary::of(change, &removed, !replaced.is_empty(), parent);
 
-        // A new branch also depends on the main branch, whose head could otherwise expire with its files.
+        // A new branch also requires that the main branch has not moved. Otherwise the snapshot that it starts from
+        // could expire, and its files be deleted.
         let source = (branch != MAIN_BRANCH && metadata.head_id(branch).is_none()).then_some(MAIN_BRANCH);
         let mut staged =
             Staged { commit: Commit::on(metadata, [branch].into_iter().chain(source)), written: Vec::new() };
@@ -115,7 +117,8 @@ impl Table {
         Ok(staged)
     }
 
-    /// A delete for a file that a compaction has replaced would be lost, and its row would reappear.
+    /// Checks that the position deletes refer to live data files. A delete for a file that compaction has replaced
+    /// would be lost, and its row would reappear.
     fn check_targets(&self, change: &Change, manifests: &[Manifest]) -> Result<()> {
         let mut targets: HashSet<&str> = change.added.iter().filter_map(DataFile::only_target).collect();
         for file in &change.added {
@@ -183,12 +186,12 @@ impl Table {
         Ok(location)
     }
 
-    /// Moves small manifests to those that are rewritten anyway, so that merging costs no further file.
+    /// Adds small manifests to the set that is rewritten anyway, so that merging them needs no additional file.
     fn choose_merges(&self, group: &mut Group) -> Result<()> {
         if (group.unaffected.len() as u64 + 1) < self.properties().manifests_to_merge()? {
             return Ok(());
         }
-        // Entries compress to about a quarter, so larger manifests are more than half full.
+        // Entries compress to about a quarter, so a manifest above an eighth of the limit is more than half full.
         let small_bytes = self.properties().manifest_bytes()? as u64 / 8;
         let is_small = |manifest: &Manifest| manifest.length < small_bytes && manifest.key_metadata.is_none();
         group.unaffected.sort_by_key(|manifest| (!is_small(manifest), manifest.live_files()));

@@ -84,7 +84,7 @@ pub(crate) fn of(
 
 /// Whether this crate built the snapshot. Each of its files is then new, or live in its parent.
 pub(crate) fn is_ours(snapshot: &Snapshot) -> bool {
-    // A cherry-pick may copy the summary of its source.
+    // A cherry-picked snapshot may copy the summary of its source, so it does not count.
     snapshot.summary.get(ENGINE.0).is_some_and(|name| name == ENGINE.1)
         && !snapshot.summary.contains_key("source-snapshot-id")
 }

@@ -105,12 +105,14 @@ impl Table {
         RowReader::open(Arc::clone(&self.storage), &self.metadata, file, fields)
     }
 
-    /// Deletes files that no commit names, not even one whose outcome is unknown. A failure only leaves an orphan.
+    /// Deletes files that no commit references, including commits whose outcome is unknown. A failure only leaves
+    /// orphan files.
     pub fn delete_files(&self, files: &[DataFile]) {
         self.delete_locations(files.iter().map(|file| file.path.as_str()));
     }
 
-    /// Returns how many were deleted. It stops at a failure, which the remaining files would probably repeat.
+    /// Deletes files and returns how many were deleted. Stops at the first failure, because the remaining deletions
+    /// would probably fail too.
     pub(crate) fn delete_locations<'a>(&self, locations: impl IntoIterator<Item = &'a str>) -> usize {
         let delete = |location: &&str| {
             let outcome = self.storage.delete(location);

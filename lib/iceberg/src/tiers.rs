@@ -2,8 +2,8 @@
 
 /// How many of the ascending `sizes` to merge with something of size `start`.
 ///
-/// The merge extends to the last piece that is at most twice as large as all before it together, or that leaves the result
-/// within `floor`. The result never exceeds `limit`.
+/// The merge extends to the last piece that meets one of two conditions: it is at most twice as large as the sum of all
+/// before it, or the result stays within `floor`. The result never exceeds `limit`.
 pub(crate) fn mergeable(sizes: impl IntoIterator<Item = u64>, start: u64, floor: u64, limit: u64) -> usize {
     let (mut sum, mut count) = (start, 0);
     for (index, size) in sizes.into_iter().enumerate() {

@@ -99,7 +99,8 @@ fn hash(kind: &Type, value: &Value) -> Option<u32> {
     }
 }
 
-/// A result that wrapped around would hide its rows from range filters, so there is none.
+/// Applies the `truncate` transform. Returns `None` on overflow, because a wrapped result would hide its rows from
+/// range filters.
 fn truncate(kind: &Type, value: &Value, width: u32) -> Option<Value> {
     let floor = |number: i128| number.checked_sub(number.checked_rem_euclid(i128::from(width))?);
     Some(match (kind, value) {

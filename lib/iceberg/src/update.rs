@@ -173,7 +173,7 @@ impl TableMetadata {
     pub fn apply(&self, updates: &[TableUpdate], previous_location: &str, now_ms: i64) -> Result<Self> {
         self.check_version()?;
         let mut next = self.clone();
-        // Java rejects logs that run backwards, which they would with the clocks of two nodes.
+        // Keep the timestamps monotonic despite clock skew between nodes, because Java rejects logs that run backwards.
         next.last_updated_ms = now_ms.max(self.last_updated_ms);
         let mut added_schema = None;
         for update in updates {

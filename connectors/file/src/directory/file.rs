@@ -139,7 +139,7 @@ impl Output for OpenFile {
 }
 
 impl OpenFile {
-    /// If this fails, the next start removes the file.
+    /// Removes the temporary file. If that fails, the next task start removes it.
     fn remove(&self) {
         if let Some((path, _)) = &self.part {
             let _ = fs::remove_file(path);

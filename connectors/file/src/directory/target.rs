@@ -99,13 +99,14 @@ pub(super) fn part(parts: &Path) -> io::Result<(PathBuf, File)> {
     }
 }
 
-/// The relative path for a name. The name may contain record data, so the path never leaves the directory.
+/// Converts a name to a relative path. The name may contain record data, so it is escaped to keep the path inside the
+/// directory.
 pub(super) fn relative(name: &str) -> PathBuf {
     let component = |part: &str| match part {
         "." => "%2E".to_owned(),
         ".." => "%2E%2E".to_owned(),
         part if part.len() > MAX_NAME_BYTES => {
-            // Keep the start and the end, which show what the file is and its extension.
+            // Keep the start and the end of the name: the start identifies the file, and the end has the extension.
             let (start, end) = (
                 part.floor_char_boundary(MAX_NAME_BYTES / 2),
                 part.ceil_char_boundary(part.len() - MAX_NAME_BYTES / 3),

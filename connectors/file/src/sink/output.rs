@@ -114,7 +114,7 @@ fn checksum(file: &File, len: u64) -> io::Result<u64> {
     Ok(hash(&bytes))
 }
 
-/// Some file systems have no locks. There, the length check before each write is the only protection.
+/// Locks the file. On file systems without locks, the length check before each write is the only protection.
 fn lock(file: &File, alone: bool) -> std::result::Result<(), TryLockError> {
     match if alone { file.try_lock() } else { file.try_lock_shared() } {
         Err(TryLockError::Error(error)) if error.kind() == io::ErrorKind::Unsupported => Ok(()),
@@ -191,12 +191,12 @@ impl Destination {
         let mut was = self.location_status()?;
         loop {
             if was != FileLocationStatus::Here {
-                // Its last lines may be covered by the next commit.
+                // Sync the old file before switching, because the next offset commit may cover its last lines.
                 self.sync()?;
                 *self = Self::open(self.key, &self.path, false, None)?;
             }
             self.write(bytes)?;
-            // If it was deleted during the write, no reader has seen these lines.
+            // If the file was deleted during the write, no reader has seen these lines, so write them again.
             match self.location_status()? {
                 FileLocationStatus::Deleted => was = FileLocationStatus::Deleted,
                 _ => return Ok(was),
@@ -305,7 +305,7 @@ impl Destination {
 }
 
 impl Target {
-    /// Writes whole records, and returns the status of the file that received the previous ones.
+    /// Writes whole records. Returns whether the previously written file was still at its path, renamed or deleted.
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<FileLocationStatus> {
         match self {
             Self::File(file) if file.len.is_none() => file.write_at_path(bytes),

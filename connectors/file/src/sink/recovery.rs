@@ -26,7 +26,7 @@ pub(super) struct Mark {
     pub id: FileId,
     /// The checksum of up to [`TAIL`] trailing bytes.
     pub tail: u64,
-    /// The hash of the path, to recognize the mark of a file that the configuration no longer names.
+    /// The hash of the path. It reveals that a mark belongs to a previously configured path.
     pub path: u64,
 }
 
@@ -128,7 +128,7 @@ pub(super) enum Mismatch {
     /// The marks of the partitions contradict each other.
     #[error("the committed offsets of its partitions refer to different files")]
     Conflict,
-    /// Some partitions have a mark of the file, another has an offset without one.
+    /// Some partitions have a mark for this file, but another partition has an offset without a mark.
     #[error("some of its partitions have a committed offset that does not refer to this file, while others do")]
     Unmarked,
     /// The mark can't be read.

@@ -114,7 +114,7 @@ impl SinkTask for FileSinkTask {
     }
 
     fn committed(&mut self) -> Result<()> {
-        // The runtime does not call `put` between `pre_commit` and this.
+        // The runtime does not call `put` between `pre_commit` and `committed`.
         self.running()?.committed();
         Ok(())
     }
@@ -347,8 +347,9 @@ impl Running {
         Destination::open(key, &path, true, truncate_to).map(Target::File)
     }
 
-    /// Searches the directory for the renamed file of the committed offsets, as a rotation leaves it, and truncates its
-    /// uncommitted bytes. Returns true if it is found intact. A new file at the path then continues where it ends.
+    /// Searches the directory for the file that the committed offsets refer to, in case a rotation renamed it, and
+    /// truncates its uncommitted bytes. Returns true if the file is found intact. Output then continues in a new file
+    /// at the configured path.
     fn end_moved_file(&self, stored: &[Stored], path: &Path) -> Result<bool> {
         let hash = path_hash(&path.to_string_lossy());
         let Some(mark) = newest(stored, hash) else { return Ok(false) };

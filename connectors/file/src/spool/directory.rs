@@ -125,8 +125,8 @@ impl InputFile {
         offset
     }
 
-    /// The position of a stored offset in this file, and whether the file is finished. A different file with the same
-    /// name starts at 0. An offset that SpoolDir stored has only the position.
+    /// Returns the position in this file that a stored offset refers to, and whether the file is finished. A different
+    /// file with the same name starts at 0. Offsets written by SpoolDir have only the position.
     pub(super) fn progress(&self, offset: &SourceOffset) -> (u64, bool) {
         let number = |name: &str| offset.get(name).and_then(serde_json::Value::as_i64);
         let same = |name: &str, own: i64| number(name).is_none_or(|stored| stored == own);

@@ -26,7 +26,7 @@ impl FileHeaders {
         let is_full = self.issued.len() >= MAX_KEPT;
         let oldest = self.issued.pop_front_if(|oldest| is_full || !oldest.is_shared());
         let mut headers = oldest.unwrap_or_else(|| self.template.clone().into());
-        // This copies a list that a record still uses.
+        // `to_mut` clones the list if a record still references it.
         if let Some(last) = headers.to_mut().last_mut() {
             last.value = Value::Int64(offset as i64);
         }

@@ -33,7 +33,7 @@ const STRIDE: usize = 256;
 const BATCH_BYTES: usize = 8 * 1024 * 1024;
 /// The approximate memory of a record besides its key and value, mostly for its headers.
 const RECORD_OVERHEAD_BYTES: usize = 1024;
-/// Only a file with a larger record is worth a request for the topic's limit.
+/// The topic's size limit is only requested for files that have a record above this size.
 const SMALL_RECORD_BYTES: usize = 16 * 1024;
 /// The minimum overhead of a record batch with one record.
 const BATCH_HEADER_BYTES: usize = 61;
@@ -201,7 +201,7 @@ impl Running {
         }
         while let Some(file) = self.found.pop_front() {
             if !file.is_unchanged() {
-                // The next scan finds its new state, if it still exists.
+                // If the file still exists, the next scan picks up its new state.
                 continue;
             }
             let mut partition = SourcePartition::new();
@@ -230,7 +230,7 @@ impl Running {
                         headers,
                     });
                 }
-                // Formats that end with their index cannot be opened while they are being written.
+                // Formats with a trailing index cannot be opened until the file is completely written.
                 Err(_) if !file.is_unchanged() => {}
                 Err(reason) => self.reject(&file, &reason, from > 0),
             }
@@ -262,7 +262,7 @@ impl Running {
         }
     }
 
-    /// Rejects a record that the topic would reject: that would fail the task in the middle of the file.
+    /// Rejects a record that is too large for the topic. Producing it would fail the task in the middle of the file.
     fn check_size(&self, current: &Current, size: ValueSize) -> levada_formats::Result<()> {
         if size.bytes <= SMALL_RECORD_BYTES {
             return Ok(());
@@ -287,7 +287,8 @@ impl Running {
                 done = true;
                 break;
             };
-            // Records that are skipped after a restart count too, so that the poll returns.
+            // Records that are skipped after a restart also count toward the batch size, so that the poll returns in
+            // time.
             bytes += item.size().memory() + RECORD_OVERHEAD_BYTES;
             let place = current.reader.offset();
             if place > current.from {
@@ -330,7 +331,8 @@ impl Running {
             Ok(_) => {
                 self.read.remove(&file.path);
                 self.problems.remove(&file.path);
-                // A later file with the same name starts at 0, even if it is this file again.
+                // Reset the offset, so that a later file with the same name is read from the start, even if it is
+                // identical.
                 let mut start = SourceOffset::new();
                 start.insert("offset".into(), json!(0));
                 self.checkpoints.push(Checkpoint::new(0, Arc::clone(partition), start));

@@ -37,8 +37,9 @@ impl Trail {
         }
     }
 
-    /// Adds the middle of the first batch, whose `bytes` start at `position`. Otherwise a copy that ends inside that
-    /// batch would contain no known position. A middle within the first [`HEAD`] bytes adds no information.
+    /// Adds the midpoint of the first batch, whose `bytes` start at `position`. Without it, a copy that ends inside
+    /// that batch would contain no known position. A midpoint within the first [`HEAD`] bytes is skipped, because it
+    /// adds no information.
     pub(super) fn begin(&mut self, position: u64, bytes: &[u8]) {
         let half = bytes.len() / 2;
         let middle = position + half as u64;
@@ -52,15 +53,15 @@ impl Trail {
     }
 }
 
-/// What is known about a file that was read, for comparisons with other files.
+/// The fingerprints and positions of a file that was read, used to detect copies of it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Original {
     /// How far it was read.
     pub progress: Progress,
     /// Its first bytes, [`HEAD`] at most; empty where only their fingerprint is known.
     pub first: Vec<u8>,
-    /// The number of leading zeros; 0 if there are none or it is unknown. All files of a writer that does not append
-    /// start with zeros, so only this length distinguishes their beginnings.
+    /// The number of leading zero bytes; 0 if there are none or the number is unknown. If the writer does not open its
+    /// log in append mode, every file starts with zeros, and only this length distinguishes their beginnings.
     pub hole: u64,
     /// Earlier read positions.
     pub trail: Trail,
@@ -73,7 +74,7 @@ pub(super) enum CopyMatch {
     Different,
     /// The file is too short to decide.
     Unclear,
-    /// It is a copy, and this much of it was read from the original.
+    /// The file is a copy. The progress is how much of its content was already read from the original.
     Copy(Progress),
 }
 
@@ -139,8 +140,8 @@ impl Original {
         if passed == places.len() && input.reaches(self.progress.position)? {
             return Ok(CopyMatch::Copy(self.progress.clone()));
         }
-        // The file ends before the read position of the original. If it contains no known position, only its whole
-        // content can decide.
+        // The file ends before the original's read position. If it contains no known position, it counts as a copy only
+        // if its whole content is a prefix of the original.
         let len = input.len()?;
         let first = input.first()?;
         let is_start = first.len() as u64 == len && self.first.starts_with(&first);

@@ -1,7 +1,7 @@
 //! One thread that scans for all suspended tasks, and wakes a task whose files have changed.
 //!
-//! It finds what no notification reports, such as a write to the target of a symbolic link. Only tasks with few files on local file
-//! systems use it, so that no scan can delay the others.
+//! This scan detects changes that produce no notification, such as a write to the target of a symbolic link. Only tasks
+//! with few files, all on local file systems, use it, so that one task's scan cannot delay the others.
 
 use super::discovery::{Discovery, Found};
 use std::{

@@ -1,7 +1,7 @@
 //! Reads the bytes of one open file, and decompresses them if necessary.
 //!
-//! Plain files are read by position, so a turn leaves no state behind and a partial line is read again. A compressed
-//! file is a stream, so the unused bytes of a turn are kept for the next.
+//! Files are read in turns of one buffer. A plain file is read by position, so no state is kept between turns and a
+//! partial line is read again. A compressed file is a stream, so the unused bytes of a turn are kept for the next turn.
 
 use super::identity::{FileId, HEAD};
 use rustix::{
@@ -31,7 +31,7 @@ pub(super) enum Kind {
     Xz,
 }
 
-/// The first bytes of a hole. No text starts like this.
+/// The first bytes of a hole in a sparse file. No text starts with them.
 pub(crate) const HOLE: &[u8] = &[0; 4];
 /// The maximum number of bytes that are read to count lines.
 const MAX_COUNTED_BYTES: u64 = 64 * 1024 * 1024;

@@ -9,8 +9,8 @@ use std::{
 /// The name that all files of a rotation share: the path without a compression suffix and without a rotation suffix
 /// (`.1`, `-20260131`, `.2026-01-31`, `.old`).
 ///
-/// A number after a dash counts as rotation only where a name with an extension is left
-/// (`a.log-20260131`), so that `part-00001` and `part-00002` stay different files.
+/// A number after a dash is a rotation suffix only if the remaining name has an extension (`a.log-20260131`).
+/// `part-00001` and `part-00002` thus remain unrelated files.
 pub(crate) fn rotation_stem(path: &Path) -> String {
     let text = path.to_string_lossy();
     let (directory, mut name) = match text.rfind('/') {
@@ -50,7 +50,7 @@ fn shortened(name: &str) -> &str {
     }
 }
 
-/// Whether something with a letter follows a dot: an extension, or the date of `a.2026-01-31`.
+/// Whether the name has a dot that is followed by an extension, or by a date as in `a.2026-01-31`.
 fn has_extension(name: &str) -> bool {
     name.rfind('.').is_some_and(|dot| dot > 0 && dot + 1 < name.len())
 }
@@ -80,9 +80,9 @@ fn middle_number(name: &str) -> Option<(&str, &str, &str)> {
     (!base.is_empty()).then(|| (base, rest.get(base.len()..).unwrap_or_default(), extension))
 }
 
-/// Whether the file at `path` may be a copy of the one that was read at `original`: of a log that was copied before it
-/// was truncated, or compressed after it was renamed. A copy has the longer name (`a.log.1` of `a.log`, `a.log.2.gz` of
-/// `a.log.1`). A new file with the shorter name is never a copy, even if it starts with the same lines.
+/// Whether the file at `path` may be a copy of the file that was read at `original`. Rotation creates copies by copying
+/// a log before truncating it, or by compressing it after a rename. A copy has the longer name: `a.log.1` for `a.log`,
+/// `a.log.2.gz` for `a.log.1`. A new file with the shorter name is never a copy, even if it starts with the same lines.
 pub(crate) fn may_be_copy(path: &Path, original: &Path) -> bool {
     has_longer_name(path, original) && family(path) == family(original)
 }

@@ -22,7 +22,8 @@ static SHARED: Mutex<Weak<Shared>> = Mutex::new(Weak::new());
 /// Called for each hint.
 type Wake = Arc<dyn Fn() + Send + Sync>;
 
-/// The flags of the tasks by the canonical path of the directory: the kernel has one watch for all its names.
+/// The flags of the listening tasks, by canonical directory path. The kernel has one watch per directory, even if
+/// several paths lead to it.
 type Listeners = Mutex<HashMap<PathBuf, Vec<Arc<Flag>>>>;
 
 struct Flag {
@@ -42,7 +43,8 @@ impl Flag {
 }
 
 struct Shared {
-    /// Its methods wait for its thread, which locks `listeners`. Never call them while `listeners` is locked.
+    /// The watcher's methods wait for its event thread, which locks `listeners`. Never call them while holding that
+    /// lock.
     watcher: Mutex<RecommendedWatcher>,
     listeners: Arc<Listeners>,
 }
@@ -92,7 +94,8 @@ impl Shared {
     }
 }
 
-/// An event names a watched directory or a file in it. One without a path says that events were lost.
+/// Notifies the tasks that watch the event's directory. An event names a watched directory or a file in it; an event
+/// without a path means that events were lost.
 fn raise(listeners: &Listeners, event: &Event) {
     let listeners = lock(listeners);
     if event.paths.is_empty() {

@@ -44,12 +44,13 @@ impl Siblings {
         Self(siblings)
     }
 
-    /// The newest sibling that holds all that was read of `original`, opened at the first unread line.
+    /// Finds the newest sibling that contains everything that was read from `original`, and opens it at the first
+    /// unread line.
     pub(crate) fn rest_of(&self, original: &Original) -> Option<TrackedFile> {
         self.0.iter().find_map(|sibling| sibling.rest_of(original).ok().flatten())
     }
 
-    /// A sibling that was written later than the sibling `id`: the path was rotated more than once.
+    /// Finds a sibling that was modified after the sibling `id`. If there is one, the path was rotated more than once.
     pub(crate) fn newer_than(&self, id: FileId) -> Option<&Path> {
         let known = self.0.iter().find(|sibling| sibling.id == id)?;
         self.0.first().filter(|newest| newest.modified > known.modified).map(|newest| newest.path.as_path())

@@ -73,8 +73,8 @@ pub(super) struct Slot {
     pub unreadable: Option<String>,
     /// Why lines that were written while the task was stopped may be missing.
     pub gap: Option<String>,
-    /// Whether a file from this path continues under another path. The next offset of this path drops that file, so it
-    /// must not be committed before the offset of the other path.
+    /// Whether a file was renamed from this path to another tracked path. This path's next offset no longer refers to
+    /// that file, so it must not be committed before the other path's offset.
     pub moved: bool,
 }
 
@@ -110,7 +110,7 @@ impl Slot {
         }
     }
 
-    /// Committed progress that no file of this path resumes from.
+    /// The committed progress of this path, if none of its queued files resumes from it.
     pub(crate) fn unmatched(&self) -> Option<&Progress> {
         let continues = |stored: &Progress| {
             self.tracked_files
@@ -120,8 +120,8 @@ impl Slot {
         self.stored.as_ref().filter(|stored| stored.position > 0 && !continues(stored))
     }
 
-    /// A checkpoint of this path that is valid once all earlier records are acknowledged, because the file may have
-    /// been read under another path.
+    /// Creates a checkpoint for this path that waits for all earlier records to be acknowledged, because the file may
+    /// have been read under another path.
     pub(super) fn checkpoint(&self, after: usize, progress: &Progress) -> Checkpoint {
         Checkpoint::new(after, Arc::clone(&self.partition), progress.to_offset())
     }
@@ -198,9 +198,9 @@ impl Slot {
             && let Some(original) = outcome.retired.last()
             && let Some(mut copy) = Siblings::of(&self.path).rest_of(original)
         {
-            // The copy was complete before the file was emptied, so no late lines are waited for.
+            // The copy was complete before the file was truncated, so there is no need to wait for late lines.
             copy.finishing = true;
-            // The offset goes back to 0 only once the copy is read.
+            // The path's offset is reset to 0 only after the copy has been read.
             outcome.checkpoints = vec![self.checkpoint(0, copy.progress())];
             self.tracked_files.push_front(copy);
         }

@@ -44,9 +44,9 @@ pub(super) struct TrackedFile {
     pub quiet_since: Duration,
     /// The modification time of the examined content.
     pub modified: (i64, i64),
-    /// Whether its unterminated last line is emitted, after which the file is finished.
+    /// Whether to emit the unterminated last line and then finish the file.
     pub finishing: bool,
-    /// Whether its unterminated last line is emitted once.
+    /// Whether to emit the unterminated last line once, and keep following the file.
     pub flushing: bool,
     /// Turn in which it was last used.
     pub used: u64,
@@ -192,8 +192,8 @@ impl TrackedFile {
         Ok(Held { id: self.id, position, seen: self.seen, now })
     }
 
-    /// Whether this file has unread lines and now starts like `copy`. [`TrackedFile::original`] cannot show that while
-    /// nothing is read, or if the last read preceded a truncation.
+    /// Whether this file has unread lines and currently starts with the same bytes as `copy`. [`TrackedFile::original`]
+    /// cannot detect this case if nothing was read yet, or if the file was truncated after the last read.
     pub(crate) fn is_about_to_emit(&self, copy: &mut Input) -> io::Result<bool> {
         let Some(own) = self.input.as_ref().filter(|_| self.kind == Kind::Plain && !self.is_at_end()) else {
             return Ok(false);
@@ -205,7 +205,8 @@ impl TrackedFile {
         Ok(Original { progress, first, hole, trail: Trail::default() }.begins_as(copy)? != CopyMatch::Different)
     }
 
-    /// Whether all of `copy` was read from this file: it ends before the position, and has the same bytes.
+    /// Whether the whole content of `copy` was already read from this file: the copy ends before the read position and
+    /// has the same bytes.
     pub(super) fn holds(&self, copy: &mut Input) -> io::Result<bool> {
         let Some(own) = self.input.as_ref().filter(|_| self.kind == Kind::Plain) else { return Ok(false) };
         let len = copy.len()?;
@@ -217,8 +218,8 @@ impl TrackedFile {
         Ok(copy.bytes(at, tail)? == own.plain_bytes(at, tail)?)
     }
 
-    /// The position in this file at which `copy` ends, if this file was deleted and `copy` has the same content. The
-    /// lines up to there can be read from either, but only the copy survives a restart.
+    /// If this file was deleted and `copy` has the same content, returns the position in this file at which the copy
+    /// ends. The lines up to that position can be read from either file, but only the copy survives a restart.
     pub(crate) fn is_survived_by(&self, copy: &mut Input) -> io::Result<Option<Progress>> {
         let Some(own) = self.input.as_ref().filter(|_| self.kind == Kind::Plain) else { return Ok(None) };
         let metadata = own.metadata()?;
@@ -230,8 +231,8 @@ impl TrackedFile {
             return Ok(None);
         }
         let whole = all_of(copy)?;
-        // A plain copy may still grow, and a partial line at its end would wait there. So it must be complete, and
-        // fully read from this file.
+        // An uncompressed copy may still grow, and a partial line at its end would remain pending. So the copy counts
+        // only if it is complete and all its content was already read from this file.
         let is_done = whole.position == metadata.len() && whole.position == self.progress.position;
         if copy.kind()? == Kind::Plain && !is_done {
             return Ok(None);
@@ -466,7 +467,7 @@ impl TrackedFile {
             if ended && at_end {
                 return Ok(Some(at + window.len() as u64));
             }
-            // The last code unit stays: it may be the first half of a line end.
+            // Keep the last code unit, because it may be the first half of a line terminator.
             let keep = (window.len() % unit.size()) + unit.size().min(window.len());
             let done = window.len() - keep.min(window.len());
             window.drain(..done);

@@ -1,8 +1,8 @@
 //! Finds, identifies and reads all files of a task, in turns.
 //!
-//! The task calls [`Tracker::scan`] after a notification or an interval, and [`Tracker::read`] for a batch. `scan` has
-//! the scan and `report` the messages. Memory is bounded (invariant 9): an idle file keeps no bytes, handles and files
-//! have limits, and a turn reads one buffer.
+//! The task calls [`Tracker::scan`] after a notification or an interval, and [`Tracker::read`] for a batch. The module
+//! `scan` implements the scan, and `report` builds the messages. Memory is bounded (invariant 9): an idle file buffers
+//! no bytes, the numbers of handles and files are limited, and a file reads one buffer per turn.
 
 mod matching;
 mod report;
@@ -148,9 +148,10 @@ impl Tracker {
         self.buffers.release();
     }
 
-    /// Hands the periodic scan over to the shared thread, if only a change of the files can give the task work.
+    /// Delegates the periodic scan to the shared scan thread, if the task has no work until a file changes.
     pub(crate) fn suspend(&mut self, interval: Duration, hints: &Notifications) -> Option<Arc<IdleScan>> {
-        // An unterminated line is flushed or reported after a while, and only the task's own scan does that (invariant 11).
+        // A file with an unterminated line is not idle: only the task's own scan flushes or reports that line
+        // (invariant 11).
         let is_idle = |slot: &Slot| {
             slot.tracked_files.len() <= 1
                 && slot.unreadable.is_none()
@@ -182,7 +183,7 @@ impl Tracker {
             let Some(path) = self.queue.pop_front() else { break };
             match self.take_turn(&path, now, limits, &mut batch, &mut bytes) {
                 Ok(Turn::Done) => self.queue.push_back(path),
-                // It goes first again, so that at most one file has lines waiting in memory.
+                // The file returns to the front of the queue, so that at most one file has pending lines in memory.
                 Ok(Turn::Cut) => self.queue.push_front(path),
                 Ok(Turn::Idle) => {}
                 Err(error) => {

@@ -91,7 +91,7 @@ pub(crate) struct Block {
     cursor: usize,
     /// Whether the bytes end with a line, or with the end of the file.
     at_end: bool,
-    /// Where the next line starts, when these are the first bytes of a line to truncate.
+    /// The position of the next line, if this block holds the start of a line that is being truncated.
     jump: Option<u64>,
     jumped: bool,
     /// The first bytes that are not valid in the encoding.
@@ -112,8 +112,8 @@ pub(crate) struct Damage {
 }
 
 impl Block {
-    /// A block of lines. With `at_end`, the last line ends with the bytes. Without it, the last line is over-long and
-    /// continues after them, and its last bytes are not emitted.
+    /// Creates a block of lines. With `at_end`, the end of `raw` also ends the last line. Otherwise the last line
+    /// exceeds the limit and continues after `raw`, and its trailing bytes are not emitted.
     pub(crate) fn of_lines(raw: Bytes, base: u64, rules: &LineRules, at_end: bool) -> Self {
         let text = (rules.encoding == Encoding::Utf8).then(|| Str::from_utf8(raw.clone()).ok()).flatten();
         let mark = rules.encoding.byte_order_mark();

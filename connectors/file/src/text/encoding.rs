@@ -25,7 +25,7 @@ pub(crate) enum Encoding {
     Utf16Be,
     /// ISO-8859-1: each byte is the character of that number.
     Latin1,
-    /// Another one whose line ends are those of ASCII.
+    /// Any other encoding with ASCII line terminators.
     Other(&'static encoding_rs::Encoding),
 }
 

@@ -129,7 +129,7 @@ fn compressed_files_are_read_whole() {
 
 #[test]
 fn skips_a_hole_at_the_start() {
-    // What `copytruncate` leaves of a log whose writer does not append.
+    // The file that `copytruncate` leaves if the writer does not use append mode.
     let world = World::new();
     let mut content = vec![0; 700_000];
     content.extend(b"one\ntwo\n");
@@ -146,7 +146,7 @@ fn skips_a_hole_at_the_start() {
 
 #[test]
 fn a_copy_with_a_hole_does_not_wait_for_the_next_file_with_a_hole() {
-    // While a copy waits it has no offset, and a restart would send all its lines again.
+    // A postponed copy has no offset, so a restart would resend all its lines.
     let world = World::new();
     let behind = |hole: usize, text: &str| [vec![0; hole], text.into()].concat();
     world.write("a.log", behind(4000, "one\n"));

@@ -175,7 +175,8 @@ fn records_retried_after_a_full_disk_are_written_once() {
         ("buffer.memory.bytes", "16777216"),
         ("buffer.spill.directory", spill.as_str()),
     ];
-    // Each is a file of its own, too small to be written before it is closed; a quarter of the memory holds four.
+    // Each record gets its own file, which is too small to be written before it is closed. A quarter of the memory
+    // holds four records.
     let large = |id: i64| {
         let fields = [("id", Value::Int64(id)), ("text", Value::string("x".repeat(900_000)))];
         record("t", 0, id, Value::Map(fields.map(|(name, value)| (Value::string(name), value)).into()))

@@ -280,7 +280,7 @@ table! {
         write("a.log", "one\nhalf"),
         comes(&["one"]),
         Remove("a.log"),
-        // The end of a file that is gone needs no line end.
+        // The last line of a deleted or replaced file is emitted even without a terminator.
         comes(&["half"]),
         Nothing,
         Warned(1, "does not exist"),

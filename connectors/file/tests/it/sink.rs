@@ -147,7 +147,7 @@ fn never_truncates_a_replaced_or_changed_file() {
     };
     let content = read(&world);
     world.write("other", content.clone() + "and more\n");
-    // In the same directory it would count as rotated.
+    // Move the file to another directory, because a rename within the directory would count as a rotation.
     fs::create_dir(world.path("away")).unwrap();
     world.rename("out", "away/kept");
     rejected("does not exist");
@@ -356,7 +356,7 @@ fn can_mount() -> bool {
 #[test]
 #[ignore = "run by the test above, on a disk of its own"]
 fn on_a_small_disk() {
-    // When it is run directly with the ignored tests, it has no disk. The test above provides one.
+    // The small disk exists only when the test above runs this test, and not when the ignored tests are run directly.
     let Some(disk) = std::env::var_os(SMALL_DISK).map(std::path::PathBuf::from) else { return };
     let out = disk.join("out").to_str().unwrap().to_owned();
     fs::write(disk.join("ballast"), vec![0; 32 * 1024]).unwrap();

@@ -300,7 +300,7 @@ fn passes_the_acceptance_suite() {
     let mut fed = 0;
     accept_source(&mut SourceCase {
         new: &|| Box::new(SpoolDir::lines()) as Box<dyn SourceConnector>,
-        // The suite reads files again that were read before.
+        // Keep the files, because the acceptance suite reads them again.
         config: spool.config(&[("cleanup.policy", "NONE")]),
         broken: config([("batch.size", "0"), ("cleanup.policy", "BURN")]),
         wrong: &["topic", "input.path", "error.path", "input.file.pattern", "batch.size", "cleanup.policy"],

@@ -130,7 +130,7 @@ impl Lane {
         }
         let at = self.requests.len();
         if delete {
-            // Later records may have the same key.
+            // Close the open requests, because later records may have the deleted key and must follow the deletion.
             self.open.clear();
         } else if settings.batch.max > 1 {
             self.open.insert(group, at);

@@ -101,7 +101,8 @@ impl Sender {
                 let (records, url) = (request.records.clone(), shown(&call.url));
                 outcomes.borrow_mut().push(Outcome { records, url, response, is_success });
             };
-            // A missing resource counts as deleted: the request may have been sent before a crash.
+            // A DELETE of a missing resource counts as a success, because the request may already have been sent before
+            // a crash.
             let gone = |status: u16| request.method == Method::DELETE && matches!(status, 404 | 410);
             if matches!(&result, Ok(response) if response.status.is_success() || gone(response.status.as_u16())) {
                 report(request, true);

@@ -21,7 +21,8 @@ pub(super) enum Filter {
     None,
     /// Those newer than the last one that was read.
     Timestamp,
-    /// Those too, and the records with the same timestamp that follow it.
+    /// The newer records, and also those that have the same timestamp as the last record read and follow it in the
+    /// list.
     Offset,
 }
 

@@ -85,7 +85,7 @@ impl SourceConnector for HttpSource {
         Box::new(HttpSourceTask::new(self.dialect))
     }
 
-    /// Other methods than GET may have side effects.
+    /// Only GET requests are previewed, because other methods may have side effects.
     fn preview(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
         if Settings::read(self.dialect, config, now_ms())?.request.method != Method::GET {
             return Ok(None);

@@ -1,8 +1,9 @@
 //! Keeps secrets out of source offsets, which the role `read` can see (invariant 12).
 //!
-//! The source partition is the configured URL, with placeholders of config providers unresolved and credentials hidden. So a
-//! rotated credential keeps its position, and another URL starts over. A stored next-page URL has the secrets of the
-//! configured URL hidden too, and gets the current ones back when it is read.
+//! The source partition is the configured URL, with config provider placeholders unresolved and credentials hidden.
+//! Rotating a credential therefore keeps the position, whereas changing the URL starts over. In a stored next-page URL,
+//! the secrets of the configured URL are hidden too, and are replaced with their current values when the offset is
+//! read.
 
 use super::position::Position;
 use levada_connector_api::{Result, SourceOffset, SourcePartition, SourceTaskContext, config::HIDDEN};
@@ -13,8 +14,8 @@ use serde_json::Value as Json;
 const URL: &str = "url";
 const ENTITY: &str = "entityName";
 
-/// A URL template without secrets; one that has none is unchanged. What only looks like a secret may be the id of a resource,
-/// so it is replaced by a hash. Applying this twice changes nothing.
+/// Removes the secrets from a URL template. A value that merely looks like a token may be a resource id, so it is
+/// replaced with its hash. A template without secrets is unchanged, and the function is idempotent.
 fn public_url(url: &str) -> String {
     let public = |text: &str| {
         if !looks_like_token(text) {
@@ -57,7 +58,7 @@ fn parameters(url: &Url) -> impl Iterator<Item = (String, String, &str)> {
 pub(super) struct UrlSecrets {
     /// The configured URL, with the configured parameters.
     configured: Option<Url>,
-    /// The configuration as written. What is in the URL and not here came from a config provider.
+    /// The unresolved configuration. A value that occurs in the URL but not here came from a config provider.
     written: String,
 }
 
@@ -113,7 +114,8 @@ impl UrlSecrets {
         let mut own = configured.path().split('/');
         let path: Vec<&str> =
             url.path().split('/').map(|segment| own.next().filter(|_| segment == HIDDEN).unwrap_or(segment)).collect();
-        // A name may repeat, so each configured parameter is used once, in order. Those that `hide` replaces come first.
+        // A name may repeat, so each configured parameter is used once, in order. Secret parameters, which `hide`
+        // replaces, are matched first.
         let mut unused: Vec<_> = parameters(configured).collect();
         unused.sort_by_key(|(name, value, _)| !self.is_secret_parameter(name, value));
         let pair = |(name, value, raw): (String, String, &str)| {
@@ -124,14 +126,14 @@ impl UrlSecrets {
             Some(unused.remove(index).2.to_owned())
         };
         let query = parameters(&url).filter_map(pair).collect::<Vec<_>>().join("&");
-        // With the configured host and user: a config provider may have changed them.
+        // Start from the configured URL, because a config provider may have changed its host or user.
         let mut restored = configured.clone();
         restored.set_path(&path.join("/"));
         restored.set_query(url.query().map(|_| query.as_str()));
         Some(restored.into())
     }
 
-    /// `None` for a position that is not a URL.
+    /// Returns the position as a URL, and the configured URL. `None` if the position is not a URL.
     fn both(&self, at: &str) -> Option<(Url, &Url)> {
         Url::parse(at).ok().filter(|_| super::paging::is_url(at)).zip(self.configured.as_ref())
     }

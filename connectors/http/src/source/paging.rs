@@ -58,7 +58,7 @@ pub(super) struct Page<'a> {
     pub root: Option<&'a RawValue>,
     /// The number of its records, including those that were already emitted.
     pub count: u64,
-    /// The last of them, if it is JSON.
+    /// The page's last record, if it is JSON.
     pub last: Option<&'a RawValue>,
     /// When it was requested, in milliseconds since 1970.
     pub now: i64,
@@ -80,7 +80,7 @@ impl Paging {
     /// Otherwise the last page is read again, skipping the records that were emitted.
     pub(crate) fn advance(&self, position: &Position, page: &Page<'_>, restart: bool) -> Result<PageStep, BodyError> {
         let next = self.next(position, page)?;
-        // A server that repeats the cursor has nothing new yet. Only a missing cursor is the end.
+        // A repeated cursor means that the server has nothing new yet. Only a missing cursor marks the last page.
         let restart = restart && !(matches!(self, Self::Cursor(_)) && next.is_some());
         if let Some(next) = next.filter(|next| position.at.as_ref() != Some(next)) {
             let position = Position { at: Some(next), previous: page.count, ..Position::default() };

@@ -9,7 +9,7 @@ use super::{paging::Paging, position::Position};
 pub(super) struct ShortPages {
     /// The largest number of records in a final page.
     full: u64,
-    /// The page that had records before its predecessor was requested again.
+    /// The non-empty page that is postponed while the page before it is read again.
     postponed: Option<String>,
 }
 

@@ -65,7 +65,7 @@ struct Reader {
     due: Instant,
     /// The number of consecutive failures.
     failures: u32,
-    /// The positions of the current walk through the pages, to detect cycles.
+    /// The positions visited in the current pass through the pages, to detect cycles.
     walk: HashSet<String>,
     short_pages: ShortPages,
     /// Why the endpoint yields no records.
@@ -83,11 +83,11 @@ struct InFlightRequest {
 /// A response whose records are being handed over, a batch at a time.
 struct PendingPage {
     topic: Arc<str>,
-    /// For errors.
+    /// The request URL, for error messages.
     url: String,
     body: String,
     rows: std::vec::IntoIter<Span>,
-    /// Follows the last record.
+    /// The checkpoint to emit after the last record.
     checkpoint: Option<Checkpoint>,
 }
 
@@ -260,7 +260,7 @@ impl Running {
         let taken = reader.take(settings, &**context, &self.client, in_flight, result);
         let mut problems: Vec<_> = self.readers.iter().filter_map(|reader| reader.problem.clone()).collect();
         if self.readers.iter().any(|reader| reader.problem.is_none()) {
-            // Other endpoints are still being read.
+            // Other endpoints are still being read, so the task is at most degraded.
             for problem in &mut problems {
                 problem.severity = problem.severity.min(Severity::Degraded);
             }
@@ -301,7 +301,7 @@ impl Reader {
                 return self.failed(settings, text, retry_after);
             }
             if !settings.ignore_errors {
-                // A cursor is kept for as long as the connector is idle, but many servers let it expire.
+                // The connector keeps its cursor for as long as it is idle, but many servers expire cursors.
                 let kept = matches!(settings.paging, Paging::Cursor(_) | Paging::Link | Paging::NextUrl(_));
                 let fix = if kept && self.position.at.is_some() {
                     "; if the server does not know this page any more, stop the connector, DELETE its offsets, and \
@@ -331,7 +331,7 @@ impl Reader {
         let wait = self.advance(settings, context, step, last_time);
         self.due = now + wait.max(retry_after.unwrap_or_default());
         let mut checkpoint = None;
-        // Between the pages of a walk without records nothing needs to be stored.
+        // While paging through empty pages, store no offset until the last page.
         if self.position != self.stored && (!rows.is_empty() || self.walk.is_empty()) {
             self.stored = self.position.clone();
             let (partition, offset) = (Arc::clone(&self.endpoint.partition), self.secrets.offset(&self.position));
@@ -390,7 +390,7 @@ impl Reader {
         };
         let mut step = settings.paging.advance(&self.position, &page, settings.restart)?;
         if step.position.at.is_none() {
-            // A new walk starts at the configured start.
+            // The next pass through the pages begins at the configured start position.
             step.position.at.clone_from(&settings.start.at);
         }
         let mut seen = std::mem::take(&mut self.position.seen);

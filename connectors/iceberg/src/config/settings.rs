@@ -126,7 +126,8 @@ impl Settings {
         self.overrides.get(name).unwrap_or(&self.defaults)
     }
 
-    /// How long the delete of a key change may take to show in a table: an interval for its task to read it, and one to commit it.
+    /// The maximum time until the delete event of a key change appears in a table: one commit interval for its task to
+    /// read it, another to commit it, and the commit timeout.
     pub(crate) fn wait_limit(&self) -> Duration {
         self.keys.commit_interval.saturating_mul(2).saturating_add(self.keys.commit_timeout)
     }

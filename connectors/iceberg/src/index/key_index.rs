@@ -1,4 +1,4 @@
-//! Keeps the runs in step with a table's data files, and finds the live rows of keys.
+//! Keeps the index's sorted runs consistent with a table's data files, and finds the live rows for given keys.
 
 use super::{Entry, Location, Pages, runs::Runs};
 use crate::{
@@ -56,7 +56,7 @@ impl KeyIndex {
         }
     }
 
-    /// The data file of a location that a lookup has returned since the last [`Self::retain`].
+    /// The data file with this number. The number must come from a lookup since the last [`Self::retain`].
     pub(crate) fn file(&self, number: u32) -> Result<&DataFile, ConnectorError> {
         let file = self.files.get(&number).map(|indexed| &*indexed.file);
         file.ok_or_else(|| ConnectorError::retriable("the key index was dropped during a commit"))
@@ -106,7 +106,7 @@ impl KeyIndex {
         Ok(found)
     }
 
-    /// Adds the files of an own commit with the keys of their rows, so that they need not be read.
+    /// Indexes the files that this task has just committed from the keys of their rows, so that they need not be read.
     pub(crate) fn add_written<'a>(&mut self, files: impl Iterator<Item = (&'a DataFile, &'a [Key])>) -> io::Result<()> {
         for (file, keys) in files {
             let file = self.register(Arc::new(file.clone()));
@@ -117,7 +117,7 @@ impl KeyIndex {
         self.flush()
     }
 
-    /// Adds a delete file of an own commit, so that it need not be read.
+    /// Registers a delete file that this task has just committed, so that it need not be read.
     pub(crate) fn add_deletes(&mut self, number: u32, delete_file: &DataFile, positions: &RoaringTreemap) {
         if let Some(indexed) = self.files.get_mut(&number) {
             indexed.delete_files.insert(delete_file.path.clone());
@@ -130,7 +130,7 @@ impl KeyIndex {
         self.number_until_retain(file)
     }
 
-    /// Gives any file a number without indexing it.
+    /// Assigns a number to a file without indexing its keys.
     pub(crate) fn number_until_retain(&mut self, file: Arc<DataFile>) -> u32 {
         self.next_number += 1;
         let indexed = IndexedFile { file, delete_files: HashSet::new(), deleted: RoaringTreemap::new() };
@@ -172,7 +172,8 @@ impl KeyIndex {
         Ok(())
     }
 
-    /// After a failure, entries of any file may be missing, so the whole index is dropped.
+    /// Writes the pending entries to a run. After a failure, entries of any file may be missing, so the whole index is
+    /// dropped.
     fn flush(&mut self) -> io::Result<()> {
         self.runs.add(&mut self.pending, &|number| self.files.contains_key(&number)).inspect_err(|_| {
             self.runs.clear();
@@ -183,7 +184,7 @@ impl KeyIndex {
 }
 
 impl IndexedFile {
-    /// Reads the delete files that are new, or all of them if one is gone.
+    /// Reads the new delete files of a data file. If a known delete file was removed, all are read again.
     fn follow_deletes(&mut self, live: &LiveFile, table: &Table) -> Result<(), Failure> {
         let deletes = || live.deletes.iter().filter(|file| file.content == Content::PositionDeletes);
         if deletes().filter(|file| self.delete_files.contains(&file.path)).count() < self.delete_files.len() {

@@ -57,7 +57,7 @@ impl Runs {
         self.runs.clear();
     }
 
-    /// Moves `entries` into a run. A merge drops the entries of the files that `is_known` denies.
+    /// Moves `entries` into a run. A merge drops the entries of files for which `is_known` returns false.
     pub(super) fn add(&mut self, entries: &mut Vec<Entry>, is_known: &dyn Fn(u32) -> bool) -> io::Result<()> {
         if entries.is_empty() {
             return Ok(());

@@ -21,7 +21,7 @@ impl Hash for Key {
     }
 }
 
-/// What the delete and the insert of one key change have in common.
+/// Identifies a key change. Its delete event and its insert event have the same id.
 pub(crate) type MoveId = NonZeroU64;
 
 /// A map that does not hash its keys a second time.

@@ -30,12 +30,12 @@ pub(crate) enum Effect {
         replaces: Option<Key>,
         /// The ids of the columns that keep their values.
         unavailable: Vec<i32>,
-        /// Set if the row had another key before.
+        /// Set if this is the insert of a key change.
         move_id: Option<MoveId>,
     },
     Delete {
         key: Key,
-        /// Set if the row continues under another key.
+        /// Set if this is the delete of a key change.
         move_id: Option<MoveId>,
     },
     Truncate,
@@ -47,7 +47,7 @@ pub(crate) struct Mapper {
     schema: Arc<Schema>,
     columns: Columns,
     configured_ids: Vec<String>,
-    /// The indexes of the id columns. Empty until an event needs them; after that they denote the same fields for good.
+    /// The indexes of the id columns. Empty until an event needs them. Once set, they always refer to the same fields.
     id_columns: Vec<usize>,
     hasher: KeyHasher,
     placeholder: Placeholder,
@@ -149,7 +149,7 @@ impl Mapper {
 
     fn other_key(&mut self, event: &Event<'_>, keys: &Keys) -> Option<Key> {
         let header = event.other_key()?;
-        // A header converter that guesses types takes the base64 of a binary key for a string.
+        // A header converter that infers types parses the base64 of a binary key as a string.
         let untyped = Datum::new(header.value, None);
         self.key_of_object(header, keys).or_else(|_| self.key_of_object(untyped, keys)).ok()?
     }
@@ -188,7 +188,8 @@ impl Mapper {
                 Vec::new()
             };
         }
-        // If the source's primary key has gained a column, distinct rows would replace each other.
+        // Detect a column that was added to the source's primary key. Without it in the id, distinct rows would replace
+        // each other.
         if event.is_envelope && self.configured_ids.is_empty() && key.is_object() {
             let is_id = |name: &str| {
                 self.id_columns.iter().any(|index| is_same_name(name, &fields[*index].name, keys.case_insensitive))

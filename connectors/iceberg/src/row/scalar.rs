@@ -181,7 +181,8 @@ fn temporal(value: &Value, logical: Logical, target: NativeType, unit: EpochUnit
         (Logical::Time(_) | Logical::Decimal(_), _) => return Err(Misfit::Type),
         (_, None) if matches!(value, Value::String(_)) => (target, None),
         (_, None) => return Err(Misfit::Type),
-        // Connect and Debezium both count dates in days. A larger number is in another unit.
+        // Connect and Debezium both count dates in days. A number that is too large for a date is in another unit, and
+        // is rejected.
         (_, Some(days)) if target == NativeType::Date => {
             return i32::try_from(days).map(Value::Int32).map_err(|_| Misfit::InexactTime);
         }

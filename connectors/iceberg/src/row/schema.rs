@@ -43,7 +43,8 @@ pub(crate) fn create(
             identifiers.push(fields[column].id);
         }
     }
-    // Iceberg forbids floats as identifier fields, and a part of the id columns would identify the wrong rows.
+    // Iceberg forbids floats as identifier fields. A subset of the id columns would identify the wrong rows, so none is
+    // declared in that case.
     if identifiers.len() < names.len() {
         identifiers.clear();
     }
@@ -64,7 +65,7 @@ pub(crate) fn create(
     Ok((schema, spec))
 }
 
-/// The schema that `row` needs; `None` if `schema` needs no change or no change helps.
+/// Evolves `schema` so that it can hold `row`. Returns `None` if no change is needed, or if no supported change helps.
 pub(crate) fn evolve(schema: &Schema, last_id: i32, row: Datum<'_>, keys: &Keys) -> Result<Option<Schema>, Rejection> {
     let identifiers = &schema.identifier_field_ids;
     let mut fields = schema.fields.clone();
@@ -104,7 +105,7 @@ struct Builder<'a> {
     last_id: i32,
     /// Whether a required field gets a required column. A column that is added later cannot be required.
     keeps_required: bool,
-    /// These stay required.
+    /// The identifier fields, which stay required.
     identifiers: &'a [i32],
 }
 
@@ -264,7 +265,7 @@ impl Builder<'_> {
     }
 }
 
-/// The elements of an array or the values of an object, after a null that carries their schema if there is one.
+/// The elements of an array or the values of an object. If they have a schema, a null with that schema comes first.
 fn items(datum: Datum<'_>) -> Vec<Datum<'_>> {
     let schema = datum.inner_schema();
     let mut items: Vec<_> = schema.map(Datum::of_type).into_iter().collect();

@@ -25,17 +25,17 @@ pub(super) enum Kind {
     Upsert,
     Delete,
     Truncate,
-    /// Went to the error handling during a commit. Only its offset counts.
+    /// The record was passed to the error handling during a commit. Only its offset is stored.
     Rejected,
 }
 
-/// What a row lacks.
+/// The unchanged values that an event omitted from its row.
 #[derive(Debug)]
 pub(super) struct Incomplete {
-    /// Field ids.
+    /// The field ids of the omitted columns.
     pub columns: Vec<i32>,
     pub buffered_at: Instant,
-    /// For the dead letter queue, should no row have these values.
+    /// The original record. It goes to the dead letter queue if no previous version of the row is found.
     pub record: SinkRecord,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct Operation {
     pub key: Key,
     pub slot: Slot,
     pub offset: i64,
-    /// Set in the delete and the insert of a key change.
+    /// Set for both the delete and the insert of a key change.
     pub move_id: Option<MoveId>,
     pub incomplete: Option<Box<Incomplete>>,
     /// The chunk of its row, and the row's start in it.
@@ -104,7 +104,7 @@ impl Buffer {
         self.chunks.extend(self.open.take().map(|(bytes, schema)| (bytes.into_boxed_slice().into(), schema)));
     }
 
-    /// Memory is only released with the last operation.
+    /// Keeps the operations that `keep` selects. Row memory is released only when no operation is left.
     pub(super) fn retain(&mut self, keep: impl FnMut(&Operation) -> bool) {
         self.operations.retain(keep);
         if self.operations.is_empty() {

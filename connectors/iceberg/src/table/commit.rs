@@ -32,29 +32,30 @@ use std::{
 };
 
 const CONFLICT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
-/// Retries after conflicts that are made even if they exceed the commit timeout, unless the table sets its own number.
+/// The number of retries after conflicts that are allowed even past the commit timeout. A table property can override
+/// it.
 const MIN_RETRIES: u32 = 4;
 /// After this long, building the index pauses, so that the call stays within `task.call.timeout.ms`.
 const MAX_INDEXING: Duration = Duration::from_secs(60);
-/// From this many operations, a task writes its files before it waits for its turn.
+/// With at least this many operations, a task writes its files before it waits for its turn to commit.
 const LARGE_COMMIT: usize = if cfg!(test) { 4 } else { 10_000 };
-/// The input of one rewrite, which runs on the task's thread.
+/// The maximum input size of one compaction, which runs on the task's thread.
 const MAX_REWRITE_BYTES: u64 = 64 << 20;
 
-/// The files that earlier attempts have written. The next one reuses those that its plan still needs.
+/// The files that earlier commit attempts have written. The next attempt reuses those that its plan still needs.
 #[derive(Default)]
 struct Draft {
-    /// The rows that `data` was written for, and a hash of the records that their indexes denote.
+    /// The rows that `data` was written for, with a hash of the records that these row indexes refer to.
     rows: Option<(u64, Rows)>,
     data: Vec<Written>,
     deletes: BTreeMap<u32, (RoaringTreemap, DataFile)>,
-    /// Files that no later attempt will name.
+    /// Files that no later attempt will reference.
     obsolete: Vec<DataFile>,
-    /// Whether a commit that may have been applied has named any of these files. None is deleted then.
+    /// Whether a commit with an unknown outcome references any of these files. If so, no file is deleted.
     is_exposed: bool,
 }
 
-/// What a commit of the draft's files consists of.
+/// A commit of the draft's files, ready to be sent.
 struct Prepared {
     /// The number of operations that it covers.
     ready: usize,
@@ -66,13 +67,14 @@ struct Prepared {
 /// How an attempt ended.
 enum Outcome {
     Committed,
-    /// All operations wait for the deletes of key changes.
+    /// Nothing was committed, because all operations are waiting for the delete event of a key change.
     Waiting,
     Retry(String),
 }
 
 impl Target {
-    /// Empties the buffer, except for what waits for the other half of a key change. Returns whether this call created a snapshot.
+    /// Commits the buffered operations, except those that are waiting for the other event of a key change. Returns
+    /// whether this call created a snapshot.
     pub(super) fn commit(&mut self, services: &Services, assignment: &Assignment) -> Result<bool, Failure> {
         self.buffer.seal();
         let mut draft = Draft::default();
@@ -163,7 +165,8 @@ impl Target {
         else {
             return Ok(Outcome::Waiting);
         };
-        // No offset may pass a record that is not safe in the dead letter queue.
+        // Flush the dead letter queue first, so that no offset is committed past a rejected record that is not yet
+        // durable there.
         services.context.flush_reports()?;
         let table = loaded(self.table.as_ref())?;
         let files = draft.data.iter().flat_map(Written::files).chain(draft.deletes.values().map(|(_, file)| file));
@@ -179,14 +182,15 @@ impl Target {
         let committed = match services.catalog.commit(&self.ident, &staged.commit.requirements, &staged.commit.updates)
         {
             Ok(committed) => committed,
-            // It may still be applied later, but only in place of the next attempt: both require the same head.
+            // This commit may still be applied later. It and the next attempt require the same branch head, so at most
+            // one of them succeeds.
             Err(CatalogError::Unknown(reason)) => {
                 draft.is_exposed = true;
                 return Ok(Outcome::Retry(reason));
             }
             Err(error) => {
                 table.discard(staged);
-                // The next load reports a dropped table.
+                // `NotFound` is retried too: if the table was dropped, the next load reports that.
                 let is_retried = matches!(error, CatalogError::Conflict(_) | CatalogError::NotFound(_));
                 return if is_retried { Ok(Outcome::Retry(error.to_string())) } else { Err(error.into()) };
             }
@@ -205,7 +209,8 @@ impl Target {
         Ok(Outcome::Committed)
     }
 
-    /// Whether the buffer has upserts or deletes. Rows that were appended then get keys too, so that those can replace them.
+    /// Returns whether the buffer has upserts or deletes. If so, assigns keys to the appended rows too, so that those
+    /// operations can replace them.
     fn assign_keys_to_appends(&mut self) -> Result<bool, Failure> {
         let is_keyed = self.buffer.operations.iter().any(plan::is_keyed);
         for index in (0..self.buffer.operations.len()).filter(|_| is_keyed) {
@@ -243,7 +248,8 @@ impl Target {
                 found.moved.extend(notes.map(|note| (note.id, Location { file, position: note.position })));
             }
         }
-        // While any task commits, the delete may still come. Otherwise the plan rejects the insert in the end.
+        // The delete may still arrive as long as some task keeps committing. Otherwise the insert stops waiting after
+        // the limit, and the plan rejects it.
         let limit = services.settings.wait_limit();
         let is_quiet = self.offsets_changed_at.elapsed() >= limit;
         let overdue = if is_quiet { moves::overdue(&self.buffer.operations, &missing, limit) } else { Vec::new() };
@@ -349,13 +355,14 @@ impl Target {
         Ok(offsets.into_change(loaded(self.table.as_ref())?.metadata(), &self.offsets_key))
     }
 
-    /// Runs one bounded step of compaction and expiry. The index follows at the next lookup.
+    /// Runs one bounded step of compaction and snapshot expiry. The key index is updated at the next lookup.
     pub(super) fn maintain(&mut self, services: &Services) -> Result<(), Failure> {
         let keys = &services.settings.keys;
         let Some(table) = self.table.as_mut().filter(|_| keys.rewrite || keys.expire) else { return Ok(()) };
         let _turn = self.turns.wait(services.context.cancelled());
         if Arc::strong_count(&self.turns) > 1 {
-            // Others may have committed during the wait. The next commit reports a table that was replaced.
+            // Reload the table, because other tasks may have committed during the wait. If it was replaced, the next
+            // commit reports that.
             let LoadedTable { metadata, storage, .. } = services.catalog.load_table(&self.ident)?;
             if metadata.table_uuid != table.metadata().table_uuid {
                 return Ok(());
@@ -365,7 +372,8 @@ impl Target {
         let options = Maintenance {
             branch: &self.branch,
             now_ms: now_ms(),
-            // Another task may commit meanwhile, so a copy of the offsets could be stale. Readers walk to the parent.
+            // The summary gets no offsets, because a concurrent commit could make them stale. They are read from the
+            // parent snapshot instead.
             summary: BTreeMap::new(),
             rewrite: keys.rewrite,
             expire: keys.expire,

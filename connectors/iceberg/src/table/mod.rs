@@ -1,8 +1,9 @@
 //! One table of a task: buffers its rows and commits them.
 //!
-//! No file is written before a commit. Each attempt loads the table, drops the buffered records that its offsets cover, looks
-//! up the rows that the rest replace, and commits on the condition that the branch has not moved. So it does not matter who
-//! wrote the covered records: a former owner of the partition, a later one, or an attempt whose response was lost.
+//! No file is written before a commit. Each commit attempt loads the table, drops the buffered records that the table's
+//! offsets already cover, looks up the rows that the remaining records replace, and commits on the condition that the
+//! branch has not moved. This is correct whether the covered records were written by a previous owner of the partition,
+//! by a later owner, or by an attempt whose response was lost.
 
 mod buffer;
 mod commit;

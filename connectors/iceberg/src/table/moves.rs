@@ -1,9 +1,10 @@
 //! Key changes whose new row omits unchanged values. Pure.
 //!
-//! Debezium sends a key change as a delete and an insert, often to different partitions. The omitted values are those that
-//! the old row had at its delete. So the insert waits until that delete is in the buffer or committed, and a commit that has
-//! the delete without the insert notes in its summary where the old row is. No value is guessed from a row with the old key,
-//! which may be an earlier version or a later row.
+//! Debezium sends a key change (a "move") as a delete and an insert, often to different partitions. The values that the
+//! insert omits must be taken from the old row as of its delete. The insert therefore waits until that delete is
+//! buffered or committed. A commit that contains the delete but not the insert records the old row's location in its
+//! snapshot summary. Values are never taken from just any row with the old key, because that may be an earlier version
+//! or a later row.
 
 use super::buffer::{Kind, Operation};
 use crate::{assignment::Slot, row::MoveId};
@@ -15,10 +16,10 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// The summary entry.
 pub(super) const SUMMARY_KEY: &str = "levada.moved-rows";
-/// Rows that one summary notes.
+/// The maximum number of moved rows that one snapshot summary records.
 pub(super) const MAX_NOTES: usize = 500;
 
-/// Where the last version of a moved row is, in a file that is live in the snapshot with this note.
+/// The location of the last version of a moved row. Its file is live in the snapshot whose summary has this note.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Note {
     pub id: MoveId,
@@ -49,12 +50,12 @@ impl Note {
     }
 }
 
-/// The move whose delete an operation needs.
+/// The id of the key change whose delete this operation waits for, if any.
 pub(super) fn awaited(operation: &Operation) -> Option<MoveId> {
     operation.move_id.filter(|_| operation.kind == Kind::Upsert && operation.incomplete.is_some())
 }
 
-/// The moves of the buffered deletes.
+/// The key change ids of the buffered deletes.
 pub(super) fn departing(operations: &[Operation]) -> HashSet<MoveId> {
     operations
         .iter()
@@ -63,7 +64,8 @@ pub(super) fn departing(operations: &[Operation]) -> HashSet<MoveId> {
         .collect()
 }
 
-/// For each partition, the first insert that awaits one of the `missing` moves, if it has been buffered for `limit`.
+/// For each partition, finds the first insert that waits for one of the `missing` key changes, if it has been buffered
+/// for at least `limit`.
 pub(super) fn overdue(operations: &[Operation], missing: &HashSet<MoveId>, limit: Duration) -> Vec<MoveId> {
     let mut partitions = HashSet::new();
     let blocked = operations.iter().filter(|operation| awaited(operation).is_some_and(|id| missing.contains(&id)));
@@ -71,8 +73,8 @@ pub(super) fn overdue(operations: &[Operation], missing: &HashSet<MoveId>, limit
     first.filter(|operation| operation.has_waited(limit)).filter_map(awaited).collect()
 }
 
-/// Puts each delete before the insert that awaits it, and keeps the order within each partition. Returns how many operations
-/// are ready; the others follow them. The moves in `settled` need no delete.
+/// Moves each delete before the insert that waits for it, and keeps the order within each partition. Returns the number
+/// of ready operations, which come first. Inserts whose key change is in `settled` do not wait for a delete.
 pub(super) fn order(operations: &mut Vec<Operation>, mut settled: HashSet<MoveId>) -> usize {
     if operations.iter().all(|operation| awaited(operation).is_none()) {
         return operations.len();

@@ -24,14 +24,16 @@ pub(super) enum Source {
 pub(super) struct Rows {
     /// The operations whose rows are written, in order.
     pub operations: Vec<u32>,
-    /// Those among them whose positions the summary notes for a key change, and whether the same commit deletes each.
+    /// The written rows whose position the snapshot summary records for a key change. The flag says whether the same
+    /// commit deletes the row.
     pub departed: BTreeMap<u32, bool>,
-    /// For incomplete rows among them: the field id and source of each missing value.
+    /// The field id and the source of each omitted value, for the written rows that are incomplete.
     pub fills: HashMap<u32, Vec<(i32, Source)>>,
 }
 
 impl Rows {
-    /// A value that the previous row lacks too comes from that row's source.
+    /// Takes a row's omitted `columns` from its `previous` version. If that version omitted a value too, its source is
+    /// used instead.
     fn fill(&mut self, index: u32, columns: &[i32], previous: Source) {
         let inherited = if let Source::Buffered(row) = previous { self.fills.get(&row) } else { None };
         let fill = |column: &i32| {
@@ -52,20 +54,20 @@ pub(super) struct Plan {
     pub deletes: BTreeMap<u32, RoaringTreemap>,
     /// The last versions of the rows whose key has changed and whose insert is not in this commit.
     pub departures: Vec<(MoveId, Source)>,
-    /// The first ready delete whose key change would not be noted anywhere, because the summary is full.
+    /// The first ready delete whose key change cannot be recorded, because the snapshot summary is full.
     pub first_unnoted: Option<u32>,
     /// Incomplete operations whose row has no previous version. They have no effect.
     pub unresolved: Vec<u32>,
 }
 
-/// What the table has for the operations.
+/// The committed rows that the buffered operations refer to.
 #[derive(Debug, Default)]
 pub(super) struct Found {
     /// The live rows of their keys, sorted by key, and newest last.
     pub live: Vec<Entry>,
     /// The last versions of the moved rows whose deletes are committed.
     pub moved: HashMap<MoveId, Location>,
-    /// The moves of buffered deletes that a snapshot has noted already.
+    /// The key changes of buffered deletes that a snapshot summary has already recorded.
     pub noted: HashSet<MoveId>,
 }
 
@@ -80,8 +82,8 @@ pub(super) fn is_keyed(operation: &Operation) -> bool {
     matches!(operation.kind, Kind::Upsert | Kind::Delete)
 }
 
-/// The operations that a plan considers, with their indexes: the `ready` ones after their last truncate, and the waiting ones
-/// before their first.
+/// The operations that a plan considers, with their indexes. They start after the last truncate among the first `ready`
+/// operations, and end before the first truncate among the waiting ones.
 fn effective(operations: &[Operation], ready: usize) -> impl Iterator<Item = (u32, &Operation)> {
     let start = operations[..ready].iter().rposition(is_truncate).map_or(0, |index| index + 1);
     (0_u32..).zip(operations).skip(start).take_while(|(_, operation)| !is_truncate(operation))
@@ -103,14 +105,17 @@ pub(super) fn keys_to_find(operations: &[Operation], ready: usize) -> Vec<Key> {
     keys
 }
 
-/// Only the first `ready` operations take effect. The others wait, but their key changes are noted as far as their rows are
-/// known, so that tasks which wait for each other's deletes do not advance by one record at a time.
+/// Plans a commit of the first `ready` operations. The other operations stay buffered, but the old rows of their key
+/// changes are recorded if they are known. Otherwise tasks that wait for each other's deletes would advance by only one
+/// record per commit.
 ///
-/// The key of an `Append` only matters if keyed operations follow: they replace that row like a committed one.
+/// The key of an `Append` matters only if upserts or deletes follow. They replace the appended row as they would a
+/// committed row.
 pub(super) fn plan(operations: &[Operation], ready: usize, found: &Found) -> Plan {
     let mut plan = Plan { truncates: operations[..ready].iter().any(is_truncate), ..Plan::default() };
     let is_ready = |index: u32| (index as usize) < ready;
-    // The last ready upsert or delete of each key, and its row after the waiting ones, if it has one and that is known.
+    // `last` has the last ready upsert or delete of each key. `ahead` has each key's row after the waiting operations,
+    // or `None` if that row is deleted or unknown.
     let (mut last, mut ahead) = (KeyMap::<u32>::default(), KeyMap::<Option<Source>>::default());
     let (mut departures, mut arrivals) = (BTreeMap::<MoveId, (u32, Source)>::new(), HashMap::new());
     for (index, operation) in effective(operations, ready).filter(|(_, operation)| is_keyed(operation)) {

@@ -16,7 +16,7 @@ pub(crate) struct Services {
     pub catalog: Arc<dyn Catalog>,
     pub context: Arc<dyn SinkTaskContext>,
     pub pages: Arc<Pages>,
-    /// The name by which the task writes to each table UUID and branch.
+    /// The table name that the task uses for each table UUID and branch.
     pub names: Mutex<BTreeMap<(String, String), TableIdent>>,
 }
 

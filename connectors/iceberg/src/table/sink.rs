@@ -32,14 +32,14 @@ const MAX_EVOLUTIONS: usize = 10;
 /// Record schemas that are remembered as needing no evolution.
 const MAX_CHECKED_SCHEMAS: usize = 16;
 
-/// The ways in which records have recently not fitted the table, although its schema was current.
+/// The recent kinds of mismatch between records and the table that reloading the table did not fix.
 struct Mismatches {
     signatures: Vec<u64>,
     since: Instant,
 }
 
 impl Mismatches {
-    /// Whether it is worth loading the table. That happens at most 32 times in five seconds.
+    /// Whether this mismatch justifies reloading the table. At most 32 reloads happen in five seconds.
     fn is_new(&mut self, signature: u64) -> bool {
         if self.since.elapsed() >= Duration::from_secs(5) {
             *self = Self { signatures: Vec::new(), since: Instant::now() };
@@ -190,7 +190,8 @@ impl TableSink {
         if target.and_then(|target| target.cursors.get(&slot)).is_some_and(|cursor| offset < cursor.next) {
             return self.check_skipped(event.record, slot, assignment);
         }
-        // A mirrored table can have such columns too.
+        // A table that mirrors a source table can also have the columns of an envelope, so its columns alone do not
+        // decide.
         let is_log = |target: &Target| {
             target.stores_envelopes && !target.offsets.has_changes && event.row.member("op").is_none()
         };
@@ -207,7 +208,8 @@ impl TableSink {
         result
     }
 
-    /// A restored broker keeps its topic ids and gives new records offsets that the table has passed. Skipping them would lose them.
+    /// Fails if a record below the table's offset is not the one that was written. A broker that is restored from a
+    /// backup keeps its topic ids and reuses offsets, so skipping such a record would lose it.
     fn check_skipped(&self, record: &SinkRecord, slot: Slot, assignment: &Assignment) -> Result<(), Failure> {
         let stored = self.target.as_ref().zip(assignment.get(slot));
         let stored = stored.and_then(|(target, owned)| target.offsets.get(&owned.partition));
@@ -225,7 +227,8 @@ impl TableSink {
         ))))
     }
 
-    /// `false` if there is certainly nothing to delete. A tombstone in a table that is only appended to is an error.
+    /// Whether a tombstone deletes a row. Returns `false` if there is certainly nothing to delete, and an error if the
+    /// table is append-only.
     fn deletes_by_tombstone(&self, record: &SinkRecord, keys: &Keys) -> Result<bool, Rejection> {
         let target = self.target.as_ref();
         let has_changes = self.has_changes || target.is_some_and(|target| target.offsets.has_changes);
@@ -251,7 +254,8 @@ impl TableSink {
         let mut properties = settings.create_properties.clone();
         default_properties(&mut properties);
         let new = NewTable { schema, spec, properties };
-        // A principal that may create tables need not be allowed to create namespaces.
+        // A principal may have permission to create tables but not namespaces, so this error counts only if creating
+        // the table fails too.
         let namespace = services.catalog.create_namespace(&self.ident.namespace);
         let loaded = match (services.catalog.create_table(&self.ident, &new), namespace) {
             (Ok(loaded), _) => loaded,
@@ -261,7 +265,8 @@ impl TableSink {
         let has_skipped = assignment.iter().any(|(_, owned)| owned.start > Some(0));
         let is_empty = loaded.metadata.snapshots.is_empty();
         self.adopt(loaded, services, assignment)?;
-        // With routing, only the group's offsets show that earlier records went to a table of this name.
+        // With routing, only the consumer group's offset metadata shows that earlier records went to a table of this
+        // name.
         let has_existed = self.target.as_ref().is_some_and(|target| {
             assignment.iter().any(|(_, owned)| owned.table_offsets.contains_key(&target.fingerprint))
         });
@@ -289,13 +294,14 @@ impl TableSink {
         let unknown = target.mapper.unknown_fields().map(|unknown| unknown.signature);
         let mismatch = effect.as_ref().err().map(|reason| xxh3_64(reason.to_string().as_bytes())).or(unknown);
         if let Some(mismatch) = mismatch.filter(|mismatch| self.mismatches.is_new(*mismatch)) {
-            // Someone may have changed the table for this record.
+            // Reload the table, because another writer may have changed its schema so that this record fits.
             target.reload(services, assignment)?;
             self.mismatches.signatures.push(mismatch);
             effect = target.mapper.map(event, keys);
         }
         if keys.evolve && event.has_row() {
-            // A new record schema can need a change although this record fits, as when a new field is null.
+            // A new record schema may require schema evolution even if this record fits, for example if its new field
+            // is null.
             let is_new =
                 |schema: &&Arc<connect::Schema>| !self.checked_schemas.iter().any(|known| Arc::ptr_eq(known, schema));
             let new_schema = record.value_schema.as_ref().filter(is_new);
@@ -419,7 +425,7 @@ impl TableSink {
         result
     }
 
-    /// A failure loses nothing, so it is only reported.
+    /// Runs table maintenance. A failure loses no data, so it is only reported.
     pub(crate) fn maintain(&mut self, services: &Services) {
         let result = self.target.as_mut().map_or(Ok(()), |target| target.maintain(services));
         self.findings.remove("maintenance");
@@ -434,7 +440,7 @@ impl TableSink {
     }
 }
 
-/// Whether another partition has fed the table, or belongs to the same topic.
+/// Whether the table has records from another partition, or this partition's topic has other partitions.
 fn has_other_sources(target: &Target, slot: Slot, assignment: &Assignment) -> bool {
     let Some(own) = assignment.get(slot).map(|owned| &owned.partition) else { return false };
     own.partition > 0

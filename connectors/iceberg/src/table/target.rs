@@ -31,7 +31,7 @@ pub(super) struct Target {
     pub branch: String,
     pub offsets_key: String,
     uuid: String,
-    /// Stands for the table and branch in the metadata of the group's offsets.
+    /// Identifies the table and branch in the consumer group's offset metadata.
     pub fingerprint: u32,
     pub turns: Arc<Turns>,
     /// The metadata of the last load, unless it was released to save memory.
@@ -47,16 +47,17 @@ pub(super) struct Target {
     pub partitioner: Option<Partitioner>,
     /// Whether the table's columns are those of a Debezium envelope, so that events are stored as they are.
     pub stores_envelopes: bool,
-    /// Whether a record has omitted values. Only then is it worth several commits to note every key change.
+    /// Whether any record has omitted unchanged values. Only then is a commit split so that every key change can be
+    /// recorded.
     pub has_omitted_values: bool,
-    /// The first column that was written as null for lack of its unchanged value.
+    /// The first column that was written as null because its unchanged value could not be found.
     pub incomplete_column: OnceCell<String>,
     pub buffer: Buffer,
     pub index: KeyIndex,
 }
 
 impl Target {
-    /// [`Self::refresh`] must follow.
+    /// Creates the state of a table. The caller must call [`Self::refresh`] next.
     pub(super) fn new(
         ident: TableIdent,
         settings: &TableSettings,
@@ -65,7 +66,8 @@ impl Target {
     ) -> Result<Self, Failure> {
         loaded.metadata.check_version()?;
         let uuid = &loaded.metadata.table_uuid;
-        // Both names would share one set of offsets, so the commit of one would drop the other's records.
+        // Reject a second name for the same table. Both names would share one set of offsets, so a commit under one
+        // name would drop the other's buffered records.
         let mut names = services.names.lock();
         let other = names.entry((uuid.clone(), settings.branch.clone())).or_insert_with(|| ident.clone());
         if *other != ident {
@@ -150,7 +152,8 @@ impl Target {
         Ok(())
     }
 
-    /// Checks that no record lies between the stored offsets and the first that this task has or will get.
+    /// Checks that there is no gap between the table's stored offsets and the first record that this task has buffered
+    /// or will receive.
     fn check_offsets(&mut self, offsets: &Offsets, assignment: &Assignment, connector: &str) -> Result<(), Failure> {
         if *self.epoch.get_or_insert(offsets.epoch) != offsets.epoch {
             return Err(restart("its offsets were changed while this task was running".to_owned()).into());
@@ -168,7 +171,8 @@ impl Target {
             let seen = self.cursors.get(&slot).and_then(|cursor| cursor.committed);
             match offsets.get(&owned.partition) {
                 Some(stored) => {
-                    // A table that is restored from a backup does not know what it had, but the group does.
+                    // A table that was restored from a backup has no trace of its lost commits, but the group's offset
+                    // metadata does.
                     let had = owned.table_offsets.get(&self.fingerprint).copied();
                     let has_lost = stored.lost_until.is_some() || had > Some(stored.next);
                     let begins_at = seen.or(owned.start.filter(|_| has_lost));
@@ -193,7 +197,8 @@ pub(super) fn loaded(table: Option<&Table>) -> Result<&Table, ConnectorError> {
     table.ok_or_else(|| ConnectorError::retriable("its metadata is not loaded"))
 }
 
-/// No automatic restart: the task would resume from the group's offsets, and nobody would notice the missing rows.
+/// The error for a dropped or replaced table. It prevents an automatic restart, because the task would resume from the
+/// group's offsets and the missing rows would go unnoticed.
 fn gone(how: &str) -> Failure {
     Failure::Task(ConnectorError::fatal(format!(
         "it was {how} while the connector was writing to it. A restart continues with the uncommitted records; to write \

@@ -1,7 +1,7 @@
 //! Lets the tasks of one process commit to a table in turn.
 //!
-//! Commits are correct without this. But when an attempt takes longer than the pause between the other tasks' commits, it
-//! would lose every race.
+//! This is not needed for correctness. It prevents starvation: an attempt that takes longer than the interval between
+//! other tasks' commits would always conflict.
 
 use parking_lot::{Mutex, MutexGuard};
 use std::{
@@ -28,7 +28,8 @@ impl Turns {
         turns
     }
 
-    /// `None` if the wait was too long, so that a task that hangs does not stop the others (invariant 10).
+    /// Waits for this task's turn. Returns `None` on a timeout, so that a hung task does not block the others
+    /// (invariant 10).
     pub(super) fn wait(&self, is_stopping: bool) -> Option<MutexGuard<'_, ()>> {
         self.0.try_lock_for(Duration::from_secs(if is_stopping { 2 } else { 60 }))
     }

@@ -28,7 +28,8 @@ use std::{
 pub(super) struct Written {
     pub file: DataFile,
     pub keys: Vec<Key>,
-    /// The operation and position of each departed row, and the file that deletes those that do not survive.
+    /// The operation index and position of each row whose key has changed. `departed_deletes` deletes those rows that
+    /// this commit removes.
     pub departed: Vec<(u32, u32)>,
     pub departed_deletes: Option<DataFile>,
 }
@@ -39,7 +40,7 @@ impl Written {
     }
 }
 
-/// The unchanged values of committed rows. They are large by nature, so they wait in a spill file.
+/// The unchanged values that were read from committed rows. They are typically large, so they are kept in a spill file.
 pub(super) struct OldValues {
     /// The columns that were read.
     fields: Vec<Field>,
@@ -109,7 +110,7 @@ pub(super) struct RowWriter<'a> {
     pub rows: &'a Rows,
     pub old_values: OldValues,
     pub keeps_keys: bool,
-    /// The first column whose unchanged value the previous version of a row lacked.
+    /// The first column whose omitted value was also missing from the previous version of the row.
     pub incomplete_column: &'a OnceCell<String>,
 }
 
@@ -172,7 +173,8 @@ impl RowWriter<'_> {
                 Source::Buffered(other) => self.buffer.row(other, self.schema)?.swap_remove(column),
                 Source::Committed(location) => self.old_values.value(location, *id)?,
             };
-            // The source never omits a null, so the row is older than the column, as after a rename.
+            // The source omits only non-null values. A null here means that the previous row was written before this
+            // column existed, for example before a column rename.
             if row[column].is_null() {
                 self.incomplete_column.get_or_init(|| self.schema.fields[column].name.clone());
             }

@@ -130,7 +130,7 @@ fn a_dropped_or_replaced_table_fails_the_task() {
         run.put(&numbers(2..3)).unwrap();
         let error = run.commit(&mut group).unwrap_err();
         assert!(error.kind == ErrorKind::Fatal && error.source.is_none() && error.message.contains(message), "{error}");
-        // As after a take-over from Java, a table without offsets continues from the group's.
+        // A table without offsets resumes from the group's offsets, as after a migration from the Java sink.
         let mut run = warehouse.start(&[], &group);
         deliver(&mut run, 2..3, &mut group);
         assert!(warehouse.rows(TABLE) == ["2"] && run.context.seeks().is_empty());

@@ -55,7 +55,7 @@ impl Catalog for FaultyCatalog {
     ) -> Result<LoadedTable, CatalogError> {
         let delayed = self.delayed.lock().take();
         if let Some((table, requirements, updates)) = delayed {
-            // Nobody waits for its outcome.
+            // The outcome of the delayed commit is ignored, because its caller has already timed out.
             let _ = self.inner.commit(&table, &requirements, &updates);
         }
         let (fault, unknown) = (self.faults.lock().pop_front(), CatalogError::Unknown("timeout".to_owned()));

@@ -30,7 +30,7 @@ pub(super) struct Warehouse {
 
 impl Warehouse {
     pub(super) fn new() -> Self {
-        // Memory spares the tests their syncs.
+        // Use a memory file system if there is one, so that syncs are cheap.
         let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
         Self { catalog: Arc::new(FaultyCatalog::new(directory.path())), directory: Arc::new(directory) }
     }

@@ -176,7 +176,7 @@ fn mirror(seed: u64) {
         }
     }
     warehouse.catalog.faults.lock().clear();
-    // A restart notices the rollbacks that no commit has met.
+    // Restart the tasks, so that they detect the rollbacks that no commit has detected yet.
     let mut tasks = tasks.map(|task| Task::start(&warehouse, &task.partitions(), &group));
     for round in 0.. {
         for task in &mut tasks {

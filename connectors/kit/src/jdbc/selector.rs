@@ -7,7 +7,7 @@ pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The key that selects a driver.
 pub(super) const URL_KEY: &str = "connection.url";
 
-/// Returns part of the driver for a configuration, or fails if this build has no such driver.
+/// Returns one component of the driver that a configuration selects. Fails if this build has no such driver.
 pub(super) type Selector<T> = fn(&Config) -> Result<T>;
 
 /// Converts a [`Selector`]'s error for validation.

@@ -77,7 +77,7 @@ impl Planner {
         let Some((new, step)) = planned else { return Ok(None) };
         let new = Schema { optional: schema.optional, default: None, ..new };
         let mut plan = Plan { schema: Arc::new(new), step };
-        // A default that the new type cannot hold is dropped: the file has every value anyway.
+        // Drop a default that the new type cannot hold. Readers do not need it, because the file stores every value.
         if let Some(default) = schema.default.as_ref().and_then(|default| plan.apply(default).ok()) {
             Arc::make_mut(&mut plan.schema).default = Some(default);
         }
@@ -91,7 +91,7 @@ impl Planner {
             (_, native) => native,
         };
         let mut new = to.schema();
-        // Where the numbers stay the same, Avro files keep the name for a restore.
+        // If the numbers are unchanged, keep the original schema name, so that a restore from Avro files recovers it.
         if to == from.native && new.kind == schema.kind {
             (new.name, new.version) = (schema.name.clone(), schema.version);
         }
@@ -182,7 +182,8 @@ impl Plan {
             (Step::DecimalText(from), _) => Value::string(from.text(value)?),
             (Step::Rescale(from, scale), _) => from.rescaled(value, *scale)?,
             (Step::Json, Value::String(text)) if is_json(text) => value.clone(),
-            // Such as Debezium's placeholder for an unchanged value. Readers reject a JSON column that holds anything else.
+            // Quote a string that is not valid JSON, such as Debezium's placeholder for an unchanged value. Readers
+            // reject a JSON column that holds invalid JSON.
             (Step::Json, Value::String(_)) => {
                 let mut quoted = Vec::new();
                 write_json(None, value, DecimalFormat::default(), &mut quoted).map_err(|_| Unfit::Type)?;

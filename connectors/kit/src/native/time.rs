@@ -149,7 +149,7 @@ impl Moment {
                 }
                 let in_range = match native {
                     NativeType::Time(..) => (0..DAY).contains(&nanos),
-                    // Readers convert milliseconds to microseconds.
+                    // Readers convert milliseconds to microseconds, so the converted value must fit too.
                     NativeType::Timestamp(TimeUnit::Millis, _) => number.abs() <= i128::from(largest / 1000),
                     _ => number.abs() < i128::from(largest),
                 };

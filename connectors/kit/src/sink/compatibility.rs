@@ -42,7 +42,8 @@ impl Compatibility {
                 false
             }
             (Self::Backward | Self::Full, Some(Ordering::Less)) | (Self::Forward, Some(Ordering::Greater)) => true,
-            // Inferred schemas have no version, and change events keep theirs when the table gets a column.
+            // Versions do not decide here: inferred schemas have none, and the schema of a change event keeps its
+            // version when a column is added.
             _ => has_fields_of(file, given),
         };
         if !allowed || !means_the_same(file, given, self) {
@@ -277,7 +278,8 @@ mod tests {
         let mut given = record("t", 0, 0, value);
         given.value_schema = Some(Arc::clone(&new));
         assert!(matches!(Compatibility::Full.fit(Some(&old), &given), Fit::Other));
-        // Inferred schemas have no version: a record with a new field keeps it, in another file.
+        // Inferred schemas have no version. A record with a new field starts another file, so that the field is not
+        // lost.
         let unversioned = |schema: &Schema| Arc::new(Schema { version: None, ..schema.clone() });
         let narrow = unversioned(&schema(1, &[("id", SchemaType::Int64, false)]));
         given.value_schema = Some(unversioned(&new));

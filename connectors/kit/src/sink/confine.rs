@@ -4,7 +4,7 @@
 
 use std::{fmt::Write as _, sync::Arc};
 
-/// S3 accepts 1,024 bytes, and the extension is still to come.
+/// The maximum length of a name. S3 accepts 1,024 bytes, and the extension is appended later.
 const MAX_BYTES: usize = 990;
 /// The bytes of a longer name that are kept: the prefix at its start, and the topic and offset at its end.
 const KEPT_START: usize = 600;

@@ -6,11 +6,12 @@ use levada_formats::{Datum, DecimalFormat, write_json};
 use levada_java::calendar;
 use std::sync::{Arc, LazyLock};
 
-/// Precedes the Base64 of a value that is not UTF-8, or that starts with this prefix itself. A prefix keeps the schema of
-/// the files the same as Confluent's.
+/// The prefix of a header value that is stored in Base64. Base64 is used for values that are not valid UTF-8, and for
+/// values that start with this prefix. Marking them by a prefix, instead of an additional field, keeps the file schema
+/// identical to Confluent's.
 const BINARY: &str = "levada:base64:";
 
-/// The entry of a record in a file of headers.
+/// Converts a record's headers to their entry in a headers file.
 pub(super) fn stored_headers(headers: &Headers) -> Datum {
     static SCHEMA: LazyLock<(Arc<Schema>, Arc<Schema>)> = LazyLock::new(|| {
         let text = |optional| Arc::new(Schema { optional, ..Schema::new(SchemaType::String) });
@@ -26,7 +27,8 @@ pub(super) fn stored_headers(headers: &Headers) -> Datum {
     (Some(Arc::clone(all)), Value::structure(Arc::clone(all), vec![Value::Array(each.collect())]))
 }
 
-/// The value of a header as a string. What the default header converter has parsed gets the form that it parses.
+/// Formats a header value as a string. A value that the default header converter has parsed, such as a date or a map,
+/// is written in the format that this converter accepts.
 pub(super) fn header_text(header: &Header) -> Str {
     let schema = header.schema.as_deref();
     let encoded = |bytes: &[u8]| Str::from(format!("{BINARY}{}", BASE64_STANDARD.encode(bytes)));

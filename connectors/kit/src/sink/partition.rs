@@ -88,7 +88,7 @@ pub(super) struct Partition {
     /// The offset of the oldest record that is not in a complete file.
     base: Option<i64>,
     committed: Option<Position>,
-    /// What `pre_commit` last returned, and how many boundaries of closed files it contains.
+    /// The last result of `pre_commit`, and the number of boundaries of closed files in it.
     offered: Option<(Position, usize)>,
     /// Boundaries that an earlier task has committed and this one has not reached yet.
     plan: VecDeque<Boundary>,
@@ -102,7 +102,8 @@ struct Open {
     files: HashMap<(Arc<str>, u32), OpenFile>,
     /// Maps each file's id to its key in `files`.
     keys: HashMap<u64, (Arc<str>, u32)>,
-    /// The generation of each path's file. It increases whenever a schema does not fit before a planned boundary.
+    /// The generation of each path's file. It increases when a record's schema does not fit the file and a planned
+    /// boundary prevents closing it.
     generations: HashMap<Arc<str>, u32>,
     records: u64,
     start: i64,
@@ -181,7 +182,7 @@ impl Partition {
         self.base.get_or_insert(offset);
         let clock = self.clock_of(offset, now);
         let placed = match (self.layout.place(&record, clock), tombstone) {
-            // A null value has no field to take a time from.
+            // Ignore an error for a tombstone, because a null value has no field to extract a time from.
             (placed, Some(path)) => Placed { path: path.into(), time: placed.ok().and_then(|placed| placed.time) },
             (placed, None) => placed?,
         };
@@ -200,7 +201,7 @@ impl Partition {
                     self.close_open(offset);
                     generation = 0;
                 }
-                // While a planned boundary is pending, files must not be closed anywhere else.
+                // Files may be closed only at the pending planned boundary, so start an additional file instead.
                 Fit::Other => {
                     generation += 1;
                     self.open.generations.insert(Arc::clone(&placed.path), generation);
@@ -243,7 +244,8 @@ impl Partition {
         let file = open.files.entry((Arc::clone(&placed.path), generation)).or_insert_with(|| {
             *id += 1;
             open.keys.insert(*id, (Arc::clone(&placed.path), generation));
-            // Templates name the offset at which the files of the partition begin, unless each key has its own.
+            // In a name template, the start offset is that of all open files of the partition, unless each key has its
+            // own file.
             let start = if generation == 0 && layout.names_partition_start() { start } else { offset };
             OpenFile {
                 id: *id,

@@ -21,7 +21,7 @@ pub(super) fn admits_null_keys(first: &SinkRecord) -> bool {
 pub(super) struct KeyWriter {
     nullable: bool,
     parquet: bool,
-    /// Null keys that wait for a key to reveal the type, and the schema that they came with.
+    /// The number of null keys that are held back until a non-null key determines the type, and their schema.
     pending: (u64, Option<Arc<Schema>>),
     /// The file's schema, and whether keys are wrapped in [`KEY_COLUMN`].
     settled: Option<(Arc<Schema>, bool)>,
@@ -76,7 +76,7 @@ pub fn restored_key((schema, entry): Datum) -> Datum {
     let (schema, key) = match &entry {
         Value::Struct(row) => match (row.schema.fields.as_slice(), row.values.as_slice()) {
             ([field], [key]) if field.name == KEY_COLUMN => (Some(Arc::clone(&field.schema)), key.clone()),
-            // The file's schema may be optional, unlike the key's own.
+            // Use the struct's own schema. The file's schema may be optional although the key's schema is not.
             _ => (Some(Arc::clone(&row.schema)), entry.clone()),
         },
         _ => (schema, entry),

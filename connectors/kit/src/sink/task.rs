@@ -115,7 +115,7 @@ impl SinkTask for FilesTask {
         for record in records {
             running.take(record, now)?;
         }
-        // These records are accepted. An error here occurs again before the next records are accepted.
+        // These records are already accepted, so ignore an error here. It recurs before the next records are accepted.
         let _ = running.enforce_memory_limit();
         running.release();
         Ok(())
@@ -126,7 +126,8 @@ impl SinkTask for FilesTask {
         running.shared.failure()?;
         running.tick(now());
         let positions = running.positions(consumed);
-        // The files of a boundary from before a crash need no new commit, so `committed` may not follow.
+        // A boundary that was committed before a crash needs no new commit, so the runtime may not call `committed` for
+        // its files.
         running.hand_over();
         // A stopping task gets one last commit, so it waits for the files in flight.
         if running.context.cancelled() && running.shared.is_busy() {
@@ -298,7 +299,7 @@ impl Running {
         let mut free = 4_usize.saturating_sub(streams);
         let mut files: Vec<_> = Vec::new();
         for partition in self.partitions.values_mut() {
-            // Both borrow the partition, one after the other.
+            // `open_files` and `closed_files` both borrow the partition mutably, so they cannot be chained.
             let place = partition.place().clone();
             files.extend(partition.open_files().map(|file| (file.batch.bytes(), place.clone(), file.id)));
             files.extend(partition.closed_files().map(|file| (file.batch.bytes(), place.clone(), file.id)));
@@ -311,7 +312,8 @@ impl Running {
             let Some(partition) = self.partitions.get_mut(&place) else { continue };
             let latest_only = self.settings.latest_only;
             let Some(file) = partition.file(id) else { continue };
-            // A large file is encoded as it grows; small ones would need an encoder each.
+            // Stream a large file to its encoder. Spill small files instead, because each streamed file needs its own
+            // encoder.
             if file.streaming || (free > 0 && bytes >= self.settings.memory / 16 && !latest_only) {
                 free = free.saturating_sub(usize::from(!file.streaming));
                 self.writers.stream(file);

@@ -316,7 +316,8 @@ impl Worker {
         }
     }
 
-    /// The rest of a broken file can still arrive: it was queued already, or the failed task's last commit releases it.
+    /// Discards further data for a file whose write has failed. Such data may already be queued, or may be released by
+    /// the failed task's last commit.
     fn write_unless_broken(&mut self, job: Job) -> Result<()> {
         let id = job.id;
         if self.broken.contains(&id) {
@@ -356,7 +357,8 @@ impl Worker {
             self.files.insert(job.id, files);
             return Ok(());
         };
-        // The values come last: a source that finds them must also find their keys, headers and timestamps.
+        // Finish the values file last, so that a source that finds it also finds the files with its keys, headers and
+        // timestamps.
         files.into_iter().rev().try_for_each(|file| file.finish(range, &retry_policy))?;
         if left.fetch_sub(1, Ordering::AcqRel) == 1 {
             shared.context.request_commit();
@@ -389,7 +391,8 @@ impl Worker {
                     let error = ConnectorError::data(format!("{place} can't be written: {text}"));
                     return self.shared.context.report(record, error);
                 }
-                // Readers pair these files record by record: one that is short gives all later values the wrong keys.
+                // Readers pair the entries of these files by position. A missing entry would give all later values the
+                // wrong keys.
                 Err(ConnectorError::data(format!(
                     "the key or the headers of {place} can't be written beside its value: {text}; set keys.format.class and \
                      headers.format.class to JsonFormat, which needs no schema"

@@ -55,9 +55,9 @@ impl Publication {
         self.number
     }
 
-    /// Whether it still has to be created, or replaces a dropped publication with the OID `before`.
+    /// Whether the publication does not exist yet, or replaces a dropped publication with the OID `before`.
     pub(crate) async fn is_new(&self, sql: &Sql, before: Option<u32>) -> Result<bool> {
-        // If the old one still exists, it was not dropped: the configuration just names another one.
+        // If the publication with the old OID still exists, the configuration was just changed to name another one.
         let query = format!(
             "SELECT oid = {0}, EXISTS (SELECT FROM pg_publication WHERE oid = {0}) FROM pg_publication WHERE pubname = {1}",
             before.unwrap_or(0),
@@ -87,8 +87,8 @@ impl Publication {
         row.as_ref().map(state).transpose()
     }
 
-    /// Whether changes of partitions are published as those of their root table. An existing publication overrides
-    /// `publish.via.partition.root`, unless the start alters it.
+    /// Whether changes of partitions are published as those of their root table. The setting of an existing publication
+    /// overrides `publish.via.partition.root`, unless the connector alters the publication at startup.
     pub(crate) fn shows_roots(&self, version: u32, state: Option<PublicationState>) -> bool {
         state.map_or(self.via_root && version >= 130_000, |state| state.via_root || self.turns_to_roots(version, state))
     }
@@ -221,10 +221,10 @@ impl Publication {
         sql.execute(&format!("publication {} can't be altered", self.name), &set).await
     }
 
-    /// The partitioned ancestors of captured tables. With these in the publication, partitions that are attached later
-    /// are published from their first row, and detached ones stay published individually. Excluded are ancestors with
-    /// uncaptured partitions, those without a primary key (writes to a published table need a key), and those of other
-    /// owners.
+    /// The partitioned ancestors of the captured tables. Adding them to the publication publishes partitions that are
+    /// attached later from their first row, while detached partitions stay published individually. An ancestor is left
+    /// out if it has uncaptured partitions, has no primary key (writes to a published table need a key), or belongs to
+    /// another role.
     async fn roots(&self, sql: &Sql, version: u32, captured: &[TableId]) -> Result<Vec<TableId>> {
         // Older servers cannot publish partitioned tables.
         if self.via_root || version < 130_000 {

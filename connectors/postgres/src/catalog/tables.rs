@@ -102,7 +102,7 @@ impl TableInfo {
         let brought = match self.replica {
             b'd' => self.primary.is_empty() || key.iter().all(|name| has(&self.primary, name)),
             b'i' => key.iter().all(|name| has(&self.identity, name)),
-            // Old rows are either complete or not sent at all.
+            // With the other replica identities, the old row is either complete or not sent at all.
             _ => true,
         };
         let unique = [&self.primary, &self.identity, &self.unique];
@@ -110,9 +110,9 @@ impl TableInfo {
     }
 }
 
-/// The OID and name of every table that could be captured. A partitioned table is listed as its partitions, or as
-/// itself with `by_root`. In that case `alone` is a query for the `oid`s of partitions that are published individually
-/// anyway.
+/// The OID and name of every table that could be captured. A partitioned table is listed as its partitions, or as one
+/// table if `by_root` is set. With `by_root`, `alone` is a query for the `oid`s of the partitions that are still
+/// published individually.
 pub(super) async fn list_tables(sql: &Sql, by_root: bool, alone: Option<&str>) -> Result<Vec<(u32, TableId)>> {
     let alone = alone.map(|query| format!(" OR c.oid IN (SELECT oid FROM ({query}) alone)")).unwrap_or_default();
     let kinds = if by_root {
@@ -148,9 +148,9 @@ pub(crate) async fn above(sql: &Sql, oid: u32) -> Result<Vec<TableId>> {
     rows.iter().map(|row| Ok(TableId { schema: text(row, 0)?.to_owned(), name: text(row, 1)?.to_owned() })).collect()
 }
 
-/// Tables that have neither a primary key nor another replica identity, in themselves or in one of their partitions.
-/// The server rejects UPDATE and DELETE on such a table once it is in `publication`, unless that publishes neither
-/// operation.
+/// Finds the tables that lack both a primary key and another replica identity, or have a partition that lacks them.
+/// Once such a table is in `publication`, the server rejects UPDATE and DELETE on it, unless the publication publishes
+/// neither operation.
 pub(crate) async fn unidentified(sql: &Sql, publication: &str) -> Result<HashMap<u32, TableId>> {
     let query = format!(
         "SELECT DISTINCT o.oid, n.nspname, o.relname {} \
@@ -161,8 +161,8 @@ pub(crate) async fn unidentified(sql: &Sql, publication: &str) -> Result<HashMap
     numbered(&sql.rows("the tables' replica identities can't be read", &query).await?)
 }
 
-/// Every user table without a replica identity, as the second of a pair. The first is a table whose publication would
-/// publish it: itself, or one that it is a partition of.
+/// Finds the user tables without a replica identity. Returns pairs of `(published, keyless)`, where `published` is the
+/// keyless table itself or one of its partitioned ancestors. Publishing the first table also publishes the second.
 pub(crate) async fn keyless(sql: &Sql) -> Result<Vec<(TableId, TableId)>> {
     let query = format!(
         "SELECT DISTINCT n.nspname, o.relname, (SELECT nspname FROM pg_namespace WHERE oid = c.relnamespace), c.relname {} \
@@ -176,7 +176,8 @@ pub(crate) async fn keyless(sql: &Sql) -> Result<Vec<(TableId, TableId)>> {
     rows.iter().map(|row| Ok((id(row, 0)?, id(row, 2)?))).collect()
 }
 
-/// `FROM` and `WHERE` for tables `c` without a replica identity, each with itself and its ancestors as `o`, in schema `n`.
+/// The `FROM` and `WHERE` clauses that select the tables without a replica identity as `c`. Each is joined with itself
+/// and its partitioned ancestors as `o`, whose schema is `n`.
 fn without_identity() -> String {
     let has = |which: &str| {
         format!(

@@ -19,7 +19,7 @@ const INITIAL_STATEMENTS: &str = "database.initial.statements";
 /// The configuration with sessions that cannot write, and whose queries end on the server when the preview's time is over.
 pub(crate) fn read_only(config: &Config, limits: &PreviewLimits) -> Config {
     let own = config.get(INITIAL_STATEMENTS).map_or("", String::as_str);
-    // The server's limit is the later one, so that the rows which were read are still shown.
+    // The statement timeout is longer than the preview's timeout, so that the rows read so far are still shown.
     let millis = (limits.timeout + Duration::from_secs(1)).as_millis();
     let statements = format!("SET default_transaction_read_only = on; SET statement_timeout = {millis}; {own}");
     let mut config = config.clone();

@@ -95,7 +95,8 @@ impl Shared {
         *self.published.lock().unwrap_or_else(PoisonError::into_inner) = Some(published);
     }
 
-    /// The OIDs of the publication's captured tables, unless it cannot lose a table.
+    /// The OIDs of the publication's captured tables. `None` if the publication is not set up yet, or includes all
+    /// tables.
     pub(crate) fn published_numbers(&self) -> Option<Arc<BTreeSet<u32>>> {
         let published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
         published.as_ref().and_then(Published::numbers).cloned()

@@ -32,8 +32,8 @@ pub(crate) fn default_value(codec: &Codec, type_name: &str, scale: Option<i32>, 
     }
 }
 
-/// Whether a default is an expression in parentheses that is more than a constant, such as `('a'::text || 'b'::text)`.
-/// [`default_value`] would take its first literal, or its own text, for the value.
+/// Whether a default is a parenthesized expression other than a constant, such as `('a'::text || 'b'::text)`.
+/// [`default_value`] would mistake its first literal, or its SQL text, for the value.
 pub(crate) fn is_computed(expression: &str) -> bool {
     let is_constant = |c: char| c == '\'' || c == '-' || c.is_ascii_digit();
     let has_operator = |code: &str| code.contains(['|', '+', '*', '/', '%', '<', '>', '=']) || code.contains(" - ");
@@ -42,8 +42,9 @@ pub(crate) fn is_computed(expression: &str) -> bool {
             || expression.split('\'').step_by(2).any(has_operator))
 }
 
-/// Gives the field of a NOT NULL column that the server fills in a default, or else makes it optional. A required field without
-/// a default could not be added to an Avro schema, nor to a sink's table, although the column can be added to its own.
+/// Gives a field a default, or else makes it optional. This is for NOT NULL columns whose values the server generates.
+/// Such a column can be added to the source table, but a required field without a default could not be added to an Avro
+/// schema or to a sink's table.
 pub(crate) fn make_addable(field: &mut Schema, codec: &Codec, expression: Option<&str>) {
     if field.default.is_some() {
         return;
@@ -78,7 +79,7 @@ fn literal(expression: &str) -> Option<String> {
             out.push('\'');
         } else {
             let tail: String = rest.collect();
-            // Anything after it except a cast makes it an expression.
+            // A literal that is followed by anything but a cast is part of a larger expression.
             return (tail.is_empty() || tail.starts_with("::") || tail.starts_with(")::")).then_some(out);
         }
     }

@@ -54,7 +54,7 @@ impl Interval {
     fn clock(&mut self, word: &str) -> Option<()> {
         let sign = if word.starts_with('-') { -1 } else { 1 };
         let mut parts = word.trim_start_matches(['+', '-']).split(':');
-        // Narrow types keep the arithmetic on the parts within 64 bits.
+        // Parse into narrow integer types, so that later arithmetic cannot overflow 64 bits.
         self.hours = sign * i64::from(parts.next()?.parse::<u32>().ok()?);
         self.minutes = sign * i64::from(parts.next()?.parse::<u8>().ok()?);
         let seconds = parts.next()?;

@@ -114,7 +114,8 @@ fn numeric(mode: DecimalMode, modifier: i32) -> Mapped {
             (schema.clone(), Decode::VariableDecimal(Arc::new(schema)))
         }
         (DecimalMode::Precise, modifier) => {
-            // Precision above, scale in the lower 11 bits with a sign (PostgreSQL 15).
+            // The upper 16 bits hold the precision. The lower 11 bits hold the scale, which is signed since PostgreSQL
+            // 15.
             let modifier = modifier - 4;
             let (precision, scale) = (modifier >> 16 & 0xffff, ((modifier & 0x7ff) ^ 1024) - 1024);
             (schemas::decimal(scale, Some(precision)), Decode::Decimal(scale))

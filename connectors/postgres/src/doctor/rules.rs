@@ -287,7 +287,7 @@ pub(crate) fn too_many(tables: usize, max: usize) -> String {
 /// Checks the signal table.
 fn signals(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     let Some(table) = &facts.missing_signals else { return };
-    // Only in that case does the publication include it.
+    // The table is required only if the connector adds it to a filtered publication.
     let of_all = facts.publication.is_some_and(|state| state.all_tables);
     let needed = config.streaming.publication_mode == PublicationMode::Filtered && !of_all;
     let text = format!(

@@ -143,7 +143,7 @@ impl Dialer {
         let address = if local { format!("{host}/.s.PGSQL.{port}") } else { format!("{host}:{port}") };
         let failed = |cause| Error::Connect { address: address.clone(), cause };
         if local {
-            // As with libpq: TLS is not used there, whatever the mode.
+            // As in libpq, a Unix socket never uses TLS, whatever `sslmode` is.
             return in_time(UnixStream::connect(&address)).await.map(Stream::Unix).map_err(failed);
         }
         let mut tcp = in_time(TcpStream::connect((host, port))).await.map_err(failed)?;

@@ -176,7 +176,7 @@ impl Replication {
                 () = std::future::ready(()) => return Ok(Some(std::mem::take(&mut self.burst))),
             };
             if read.is_err() {
-                // The next read reports it, after the data that the server sent before.
+                // The next read reports the error, after the data that was already received is processed.
                 return Ok(None);
             }
         }

@@ -65,8 +65,8 @@ impl LogPosition {
         let within = |processed: u64| match processed.cmp(&from) {
             Ordering::Greater => true,
             Ordering::Equal => of_change,
-            // Levada moves `processed` at each commit, so this is a row of a transaction that began before the last commit.
-            // Debezium may not, so its transaction is sent whole.
+            // Levada advances `processed` at each commit, so this is a row of a transaction that began before the last
+            // commit. Debezium does not guarantee that, so with a Debezium offset the whole transaction is resent.
             Ordering::Less => ours,
         };
         let until = self.processed.filter(|processed| self.commit.is_some() && within(*processed));

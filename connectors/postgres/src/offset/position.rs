@@ -29,7 +29,7 @@ pub(crate) struct Current {
     pub file: u32,
     /// First page that is not read.
     pub page: u64,
-    /// The oldest transaction whose end the read did not see.
+    /// The xmin of the read: the oldest transaction that was still running for it.
     pub xmin: u64,
 }
 

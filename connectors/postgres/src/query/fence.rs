@@ -1,10 +1,10 @@
 //! Determines how far a table can be read without missing a row that is committed later.
 //!
-//! A row gets its id or timestamp when it is written, but becomes visible only when it is committed, so it can appear
-//! before rows that were already read. A fence is a value that new transactions will exceed, together with the
+//! A row gets its id or timestamp when it is written, but becomes visible only when it is committed. It can therefore
+//! appear before rows that were already read. A fence consists of a value that new transactions will exceed, and of the
 //! transactions that are in progress. Once those have ended, every row up to that value is visible. Two cases are not
-//! covered: a transaction that takes its timestamp or id long before its first write, which is when it gets a
-//! transaction id, and ids that are not assigned in order.
+//! covered. One is a transaction that obtains its timestamp or id long before its first write, because it has no
+//! transaction id until then. The other is ids that are not assigned in order.
 
 use super::{
     config::Settings,
@@ -58,7 +58,8 @@ impl Fence {
             } else {
                 last_id(sql, keys, target).await?
             };
-            // Read after the bound, so that every transaction that wrote up to it is either in progress or has ended.
+            // Read the next transaction id after the bound, so that every transaction that wrote rows up to the bound
+            // has a lower id.
             let (_, next) = in_progress(sql).await?;
             self.pending = Some((value, next, began));
         }

@@ -169,7 +169,7 @@ impl Convert {
             Self::ZonedTime => {
                 let (time, offset) = datatype::zoned(raw)?;
                 let millis = time.micros_of_day().div_euclid(1000) - offset * 1000;
-                // 24:00 is preserved.
+                // Wrap around only if an offset was applied, so that 24:00 in UTC is preserved.
                 let day = if offset == 0 { millis } else { millis.rem_euclid(86_400_000) };
                 Ok(Value::Int32(i32::try_from(day).unwrap_or(0)))
             }

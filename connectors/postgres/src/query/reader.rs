@@ -196,7 +196,7 @@ impl Reader {
         let Running { job: Job { target, position, .. }, reported_columns, .. } = running;
         let settings = &self.settings;
         sql.execute("a transaction can't be begun", &format!("BEGIN{}", settings.isolation.sql())).await?;
-        // Described again, because the table now cannot change until it is read.
+        // Describe the table again inside the transaction, where it cannot be altered before it is read.
         let (columns, keys) = self.describe(sql, target).await?;
         let plan = Plan::new(settings, target, &columns, &keys);
         if plan.left_out != *reported_columns {

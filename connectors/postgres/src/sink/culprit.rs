@@ -7,8 +7,8 @@ use super::{
 };
 use crate::error::{Error, Result};
 
-/// The message of `error`, with the column if the first row of `rows` has a value that its column's type rejects in the same way.
-/// Needs an open transaction.
+/// Returns the message of `error`, and names the responsible column if it can be found. Each value of the first row is
+/// tested against its column's type until the same error occurs. Needs an open transaction.
 pub(super) async fn explain(session: &Session, rows: &Rows, error: &Error) -> Result<String> {
     let mut message = error.to_string();
     if !error.code().is_some_and(|code| code.starts_with("22")) {

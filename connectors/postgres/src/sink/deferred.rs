@@ -89,7 +89,8 @@ impl Deferred {
             return Vec::new();
         }
         let mut bad: Vec<_> = std::mem::take(&mut self.failed).into_iter().collect();
-        // The other failed records may reference a later version of a blocked row.
+        // Reject only the records that block later ones. The other failed records may reference a later version of a
+        // blocked row, and succeed once it is written.
         if bad.iter().any(|(at, _)| self.awaited.contains(at)) {
             bad.retain(|(at, _)| self.awaited.contains(at));
         }

@@ -69,8 +69,8 @@ pub(super) fn classify(error: &Error) -> ErrorClass {
 
 fn classify_code(code: &str) -> ErrorClass {
     match code {
-        // A dropped or changed table, column, type, staging table or prepared statement, or one that another client has left in a
-        // pooled session.
+        // A table, column, type, staging table or prepared statement was dropped or changed, or another client has left
+        // one behind in a pooled session.
         "42P01" | "42703" | "42704" | "0A000" | "26000" | "42P05" | "3F000" => ErrorClass::Schema,
         // An exception from a trigger, a row too large for its index, or a view's check option.
         "P0001" | "54000" | "44000" => ErrorClass::Row,

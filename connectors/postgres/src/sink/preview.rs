@@ -29,7 +29,7 @@ impl Preview for Postgres {
         for field in fields {
             columns.push(match new_column(field, &self.settings, &extensions) {
                 Ok(column) => column,
-                // An existing table may have a JSON column for a nested value.
+                // Without auto-creation the table must already exist, and may have a JSON column for this nested value.
                 Err(_) if !self.settings.create => {
                     NewColumn { name: field.name.clone(), sql: "jsonb".to_owned(), not_null: false, default: None }
                 }
@@ -68,7 +68,8 @@ fn catalog_type(declared: &str) -> ColumnType {
     if let Some(element) = &kind.element {
         kind.sql = format!("{}[]", element.sql);
     }
-    // The catalog encodes the lengths of other types, and a new column holds every value of its field.
+    // Drop the length, except for `bit`. The catalog uses an encoded modifier for other types, and no check is needed
+    // because a new column holds every value of its field.
     if kind.name != "bit" {
         kind.modifier = -1;
     }

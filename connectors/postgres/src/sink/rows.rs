@@ -251,7 +251,8 @@ impl Rows {
         }
     }
 
-    /// The row that already has this key. Otherwise the key is assigned to the next row.
+    /// Returns the buffered row with the same key as the encoded values. If there is none, registers the key for the
+    /// next row.
     fn place(&mut self) -> Result<Option<usize>, String> {
         self.key.clear();
         for column in &*self.keys {

@@ -23,7 +23,8 @@ use std::{ops::Range, sync::Arc};
 const MAX_BYTES: usize = 16 << 20;
 /// The maximum number of records in one transaction.
 const MAX_RECORDS: usize = 50_000;
-/// A stricter isolation level would hide from [`Versions`] an `ALTER TABLE` that a write has waited for.
+/// Under a stricter isolation level, [`Versions`] would not see an `ALTER TABLE` that committed while a write waited
+/// for its lock.
 pub(super) const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
 
 impl WritePath for Postgres {
@@ -124,7 +125,7 @@ impl Transaction<'_, '_, '_> {
     }
 
     async fn bisect(&mut self) -> Result<(), Failure> {
-        // A constraint that fails only at the commit could not be attributed to a record.
+        // Constraints are not left to the commit, because a violation there could not be attributed to a record.
         let mode = if self.database.settings.defer { "DEFERRED" } else { "IMMEDIATE" };
         let begin = format!("{BEGIN}; SET CONSTRAINTS ALL {mode}");
         self.connection.session.run("a transaction can't begin", &begin).await?;

@@ -71,7 +71,7 @@ impl StatementLayout<'_> {
         self.rows.table.columns.get(column).map_or("text", |column| &column.kind.sql)
     }
 
-    /// Whether `unnest` would flatten the values themselves.
+    /// Whether the column has an array or composite type, whose values `unnest` would flatten.
     fn is_apart(&self, column: usize) -> bool {
         let apart = |kind: &super::encode::ColumnType| kind.element.is_some() || kind.composite;
         self.rows.table.columns.get(column).is_some_and(|column| apart(&column.kind))

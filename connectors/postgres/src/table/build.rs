@@ -182,7 +182,7 @@ impl Builder {
             field.default =
                 default_value(&codec, type_name, scale, expression).filter(|_| in_key || !is_computed(expression));
         }
-        // Keys keep Debezium's schemas, because another schema would move their records to other partitions.
+        // Key fields keep Debezium's schemas, because a different schema would change the partition of their records.
         if let Some(known) =
             known.filter(|known| known.not_null && !in_key && (known.default.is_some() || known.counts))
         {
@@ -191,7 +191,7 @@ impl Builder {
         let mut key_schema = None;
         let type_name = types.get(column.type_oid).map_or("", |info| info.name.as_str());
         if self.filters.propagates(schema, table, &column.name, type_name) {
-            // Key fields do not get this change, as in Debezium.
+            // As in Debezium, the key schema does not get the source type parameters.
             key_schema = in_key.then(|| field.clone());
             parameters::propagate(&mut field, types, &column.name, column.type_oid, column.modifier);
         }
@@ -199,8 +199,8 @@ impl Builder {
         let mask = self.masks.of(schema, table, &column.name, length.and_then(|length| usize::try_from(length).ok()));
         let texts = |mask: &Mask| field.kind == SchemaType::String || matches!(mask, Mask::Truncate(_));
         let mask = mask.filter(texts);
-        // A NOT NULL column is never null, although `make_addable` may have made its field optional: the row of a delete
-        // event must still fit a sink's NOT NULL column.
+        // A missing value of a NOT NULL column is never replaced with null, even if `make_addable` has made its field
+        // optional. The row of a delete event must still fit a sink's NOT NULL column.
         let absent = missing(&Schema { optional: !known.is_some_and(|known| known.not_null), ..field.clone() });
         let plan = ColumnPlan {
             missing: absent.clone(),

@@ -66,7 +66,8 @@ impl Labels {
                 };
                 let elements = text.strip_prefix(b"{").and_then(|text| text.strip_suffix(b"}"));
                 let all = match elements {
-                    // A quoted element with commas is split into parts here, and is learned in the same parts.
+                    // A quoted element that contains commas is split here. That is harmless, because `learn` splits it
+                    // in the same way.
                     Some(elements) => elements.split(|byte| *byte == b',').all(|element| {
                         let bare = element.strip_prefix(b"\"").and_then(|element| element.strip_suffix(b"\""));
                         element.is_empty() || element == b"NULL" || fine(known, bare.unwrap_or(element))

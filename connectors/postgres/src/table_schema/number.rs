@@ -1,6 +1,6 @@
-//! Derives a table schema from an announcement. The announcement dates from the time of the change and has no column
-//! numbers; the catalog has them, but shows the present. Details are taken from the catalog where the two agree, and
-//! otherwise from the previous schema.
+//! Derives a table schema from an announcement (a Relation message). The announcement describes the table at the time
+//! of the change, but has no column numbers. The catalog has them, but describes the current table. Details are taken
+//! from the catalog where the two agree, and otherwise from the previous schema.
 
 use super::{CatalogPart, SchemaColumn, TableSchema};
 use crate::{
@@ -41,15 +41,15 @@ pub(crate) fn schema_of(
     }
 }
 
-/// The primary key. With the default replica identity, the announcement has it as of its own time. Otherwise it comes
-/// from the catalog.
+/// The primary key. With the default replica identity, the announcement has the key as of the change. Otherwise the key
+/// comes from the catalog.
 fn key(relation: &Relation, info: Option<&TableInfo>, before: Option<&TableSchema>) -> Vec<String> {
     let catalog = info.map(|info| info.primary.as_slice()).unwrap_or_default();
     if relation.identity == b'd' {
         let announced = relation.columns.iter().filter(|column| column.in_identity).map(|column| column.name.clone());
         let announced: Vec<_> = announced.collect();
         let same = announced.len() == catalog.len() && announced.iter().all(|name| catalog.contains(name));
-        // The catalog has them in the key's own order.
+        // Prefer the catalog's list, which is in key order.
         return if same { catalog.to_vec() } else { announced };
     }
     let there = |name: &String| relation.columns.iter().any(|column| column.name == *name);
@@ -103,8 +103,8 @@ fn ascending(parts: &[Option<CatalogPart>]) -> bool {
     numbers.is_sorted_by(|a, b| a < b)
 }
 
-/// Matches a name that neither side knows to a missing known column of the same type between the same neighbours. That
-/// column was renamed, and has been renamed again since.
+/// Identifies a column that was renamed twice, so that neither the previous schema nor the catalog has its announced
+/// name. It is matched to an unmatched known column of the same type between the same neighbouring columns.
 fn renamed_since(columns: &[RelationColumn], parts: &mut [Option<CatalogPart>], known: &[SchemaColumn]) {
     for index in 0..parts.len() {
         let Some(column) = columns.get(index).filter(|_| parts.get(index).is_some_and(Option::is_none)) else {

@@ -19,7 +19,8 @@ pub(crate) struct Origin {
 pub(crate) struct StoredSchema {
     /// The schema.
     pub table_schema: TableSchema,
-    /// The positions of the commit, and of the announcement within it. Replayed announcements from before are ignored.
+    /// The positions of the commit, and of the announcement within its transaction. Replayed announcements with an
+    /// earlier position are ignored.
     pub at: (u64, u64),
     /// The server and timeline of these positions.
     pub of: Option<Origin>,

@@ -84,7 +84,7 @@ impl SinkSettings {
                 aiven(&AivenSinkConfig::parse(&config)?, &config)
             }
         }?;
-        // Several parts must fit at the same time.
+        // Limit the part size, so that several parts fit in memory at the same time.
         settings.objects.part_size = settings.objects.part_size.min((settings.files.memory / 8).max(5 * 1024 * 1024));
         Ok(settings)
     }

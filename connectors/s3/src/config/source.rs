@@ -331,7 +331,7 @@ fn confluent(config: &ConfluentSourceConfig, in_directory: bool) -> Result<Sourc
     Ok(SourceSettings {
         store: config.store.settings(),
         customer_key: config.customer_key.as_ref().and_then(|key| CustomerKey::parse(key.reveal())),
-        // The default is the sink's directory, which would exclude all other objects.
+        // The default of `topics.dir` is the sink's directory. Using it as the prefix would exclude all other objects.
         prefix: if restore || in_directory { prefix } else { String::new() },
         after: String::new(),
         selection,

@@ -37,7 +37,7 @@ struct BucketClient {
     stop: Arc<AtomicBool>,
     /// Set once the store has rejected `If-None-Match` as not implemented.
     lacks_conditional_writes: AtomicBool,
-    /// Open uploads that may still be in use. They are aborted once their object is complete.
+    /// Recent multipart uploads, which another task may still be using. Each is aborted once its object is complete.
     young: Mutex<Vec<OpenUpload>>,
 }
 
@@ -172,7 +172,7 @@ impl Object {
         let BucketClient { client, settings, .. } = &*self.bucket;
         let mut options = settings.write.clone();
         if settings.range_tags {
-            // All tags are set together, once the range is known.
+            // The tags are set all at once later, when the object's offset range is known.
             options.tags.clear();
         }
         let id = match &self.upload {
@@ -260,15 +260,16 @@ impl Object {
             return Ok(false);
         }
         attempts.persist(|| write(&options))?;
-        // Only now is it certain that the condition, and no other header, was not implemented.
+        // The write succeeded without the condition. That proves that the condition, and not another header, was
+        // unsupported.
         if emulated && !lacks_conditional_writes.swap(true, Ordering::Relaxed) {
             tracing::info!("the store has no conditional writes; each object is looked up before it is written");
         }
         Ok(true)
     }
 
-    /// Whether the existing object is this one, written before a crash. An object with the same start but other
-    /// records, or without record metadata, must be overwritten.
+    /// Whether an identical object already exists, written before a crash. An object with the same start offset but
+    /// other records, or without record metadata, must be overwritten.
     fn exists(&self, attempts: &Attempts<'_>, same: &dyn Fn(&ObjectInfo) -> bool) -> StoreResult<bool> {
         let BucketClient { client, settings, .. } = &*self.bucket;
         let customer_key = settings.write.customer_key.as_ref();
@@ -286,7 +287,8 @@ impl Object {
         }
     }
 
-    /// For an object that may be missing: S3 responds with 403 then, unless the credentials may list the bucket.
+    /// Like `exists`, but treats 403 as a missing object. S3 responds with 403 for a missing object unless the
+    /// credentials may list the bucket.
     fn exists_if_readable(&self, attempts: &Attempts<'_>, same: &dyn Fn(&ObjectInfo) -> bool) -> StoreResult<bool> {
         match self.exists(attempts, same) {
             Err(error) if error.status() == Some(403) => Ok(false),
@@ -329,8 +331,9 @@ impl Object {
     }
 }
 
-/// The size of the part after `sent` others, in multiples of the configured size. Later parts are larger, so that large
-/// objects stay within the part limit. Some other stores require equal parts, so there they grow only near that limit.
+/// The size of the next part after `sent` parts, as a multiple of the configured size. Later parts are larger, so that
+/// large objects stay within the limit on the number of parts. Some stores other than AWS require equal parts, so for
+/// them parts grow only near that limit.
 fn part_growth(sent: usize, is_aws: bool) -> usize {
     match sent {
         _ if is_aws => 1 + sent / 1000,

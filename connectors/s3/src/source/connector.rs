@@ -13,7 +13,8 @@ use levada_connector_api::{
 use levada_connector_kit::preview::poll_task;
 use std::time::Duration;
 
-/// How long a preview waits for records. A task leaves objects of the last second to its next listing.
+/// How long a preview waits for records. It exceeds one second, because a task defers objects written in the last
+/// second to its next listing.
 const PREVIEW_MAX_IDLE: Duration = Duration::from_secs(2);
 
 /// A source with the keys of one of the S3 source connectors.

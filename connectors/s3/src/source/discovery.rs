@@ -78,8 +78,8 @@ impl Discovery {
             }
             let sort_key = (selected.order, object.key.clone());
             if self.is_young(object.modified, now) {
-                // A long listing of a busy bucket always finds recent objects, so they alone do not trigger an
-                // immediate new listing.
+                // A long listing of a busy bucket always finds objects written since it began. Only those of the last
+                // second trigger an immediate new listing.
                 self.more |= now - object.modified < SETTLE_MS;
                 let first = self.young.entry(selected.lane).or_insert_with(|| sort_key.clone());
                 *first = sort_key.min(first.clone());
@@ -96,7 +96,7 @@ impl Discovery {
         }
         self.next = page.next;
         if self.next.is_none() {
-            // All tasks list the same objects, so one reports.
+            // All tasks list the same objects, so only one task reports the mismatch.
             let unmatched = self.unmatched.as_ref().filter(|_| !self.matched && settings.task == 0);
             bucket.health.set_mismatch(unmatched.map(|key| settings.selection.mismatch(key)));
             let young = &self.young;
@@ -105,15 +105,16 @@ impl Discovery {
         Ok(self.next.is_none())
     }
 
-    /// Whether an object that was written at `modified` waits for the next listing. A listing misses objects that are written
-    /// to pages which it has passed, and a lane would take those as done once it has read enough younger ones from later pages.
-    /// An object from the future does not wait: the store's clock may be far ahead.
+    /// Whether an object that was written at `modified` is deferred to the next listing. A listing misses objects that
+    /// are added to pages it has already fetched. A lane would treat those as finished once it had read enough newer
+    /// objects from later pages. An object with a future timestamp is not deferred, because the store's clock may be
+    /// far ahead.
     fn is_young(&self, modified: i64, now: i64) -> bool {
         self.began - SETTLE_MS < modified && modified <= now
     }
 
-    /// The next object; `None` until the listing is complete. Pages come in key order, and a lane treats objects that
-    /// sort far before those it has read as finished.
+    /// The next object, or `None` until the listing is complete. Pages arrive in key order instead of read order, and a
+    /// lane treats objects that sort far before the ones it has read as finished.
     pub(super) fn take(&mut self) -> Option<(SortKey, Candidate)> {
         if self.next.is_some() { None } else { self.found.pop_first() }
     }

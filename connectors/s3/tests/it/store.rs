@@ -16,7 +16,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The server ends with its standard input, which ends with this process, however that ends.
+/// Runs moto until its standard input is closed, which happens whenever this process exits, even by a crash.
 const SERVER: &str = "
 import os, sys, threading
 threading.Thread(target=lambda: (sys.stdin.read(), os._exit(0)), daemon=True).start()

@@ -25,7 +25,8 @@ pub(super) async fn columns(connection: &mut Connection, settings: &Settings, ta
         None if connection.is_sqlite() => of_sqlite_query(connection, target).await?,
         None => of_mysql_query(connection, target).await?,
     };
-    // SQLite knows no type for an expression, so its first value decides. A view calls such a column a BLOB.
+    // SQLite declares no type for an expression, so the type is inferred from its first value. A view reports such a
+    // column as a BLOB.
     let is_view = connection.is_sqlite() && target.table.is_none();
     for column in
         columns.iter_mut().filter(|column| column.kind.kind == Kind::Any || is_view && column.kind.kind == Kind::Blob)
@@ -75,7 +76,8 @@ async fn of_mysql_query(connection: &mut Connection, target: &Target) -> Result<
         let declared = match kind.name() {
             "DECIMAL" => {
                 let scale = row.text(index * 2 + 1).split_once('.').map_or(0, |(_, fraction)| fraction.len());
-                // The width counts the sign and the point. An unsigned decimal has no sign, and so one digit more.
+                // The display width includes the sign and the decimal point. An unsigned decimal has no sign, so it has
+                // one more digit.
                 let others = usize::from(scale > 0) + usize::from(!format!("{kind:?}").contains("UNSIGNED"));
                 format!("decimal({},{scale})", width.map_or(65, |width| width.saturating_sub(others)))
             }

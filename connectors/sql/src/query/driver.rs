@@ -71,7 +71,7 @@ async fn examine(connection: &mut Connection, settings: &Settings, config: &Conf
 
 async fn examine_target(connection: &mut Connection, settings: &Settings, target: &Target) -> Result<Vec<Finding>> {
     let columns = describe::columns(connection, settings, target).await?;
-    // The catalog hides the columns that the user may not read.
+    // Check the permission for `SELECT *`, because the catalog hides the columns that the user may not read.
     connection.prepare(&target.action(), format!("SELECT * FROM {} AS _q", target.from)).await?;
     if let Err(findings) = select::keys(settings, target, &columns) {
         return Ok(findings);
@@ -97,7 +97,8 @@ async fn first_rows(connection: &mut Connection, settings: &Settings, jobs: &[Jo
         let columns = describe::columns(connection, settings, target).await?;
         let select = Select::new(settings, target, &columns)?;
         let sql = select.sql(*position, Upper::Open);
-        // MariaDB ignores the order of a subquery without a limit, so there is one only where the suffix may have a limit.
+        // MariaDB ignores the order of a subquery without a limit, so use a subquery only if the suffix may contain a
+        // limit.
         let has_limit = settings.suffix.to_ascii_uppercase().contains("LIMIT");
         let sql = if has_limit {
             format!("SELECT * FROM ({sql}\n) AS _p LIMIT {remaining_rows}")

@@ -98,7 +98,7 @@ async fn read(input: &ReaderInput, connection: &mut Connection, index: usize, jo
         return Ok(false);
     }
     let select = Select::new(settings, target, &columns)?;
-    // Whole seconds, like the clock.
+    // Round the bound down to whole seconds, like the database clock.
     let whole = |upper: Instant| Instant::of_micros(upper.micros().div_euclid(1_000_000).saturating_mul(1_000_000));
     let upper = now.map_or(Upper::Open, |now| Upper::Time(whole(now.minus(settings.delay))));
     let (action, mut gathering) = (target.action(), Gathering::new(target, settings, index));

@@ -70,7 +70,8 @@ pub(super) async fn tables(connection: &mut Connection, settings: &Settings) -> 
     Ok(tables)
 }
 
-/// The database's time, rounded down to the second. Rows of the current second may still be written with its start as their time.
+/// The database's time, rounded down to the second. A row that is written later in the current second may still get the
+/// start of that second as its timestamp.
 pub(super) async fn clock(connection: &mut Connection) -> Result<Instant> {
     let sql = if connection.is_sqlite() { "SELECT unixepoch()" } else { "SELECT UNIX_TIMESTAMP()" };
     let seconds =

@@ -65,7 +65,7 @@ pub(super) fn column(
     let keys = all.iter().filter(|other| other.key).count().max(1);
     let key_length = field.key.then_some((KEY_CHARACTERS / keys).min(255));
     let is_own = schema.name.as_deref().is_some_and(|name| name.starts_with("io.debezium."));
-    // Without auto-creation this is a preview, and the existing table may have a JSON column.
+    // Without auto-creation or evolution, only a preview gets here, and the existing table may have a JSON column.
     let may_nest = target.settings.nested || !(target.settings.create || target.settings.evolve);
     if matches!(schema.kind, SchemaType::Map | SchemaType::Struct) && !is_own && !may_nest {
         return Err(Error::Record(format!(
@@ -99,7 +99,7 @@ fn default(backend: Backend, target: &Target, field: &FieldSelection, column: &C
     // MariaDB cannot read back a stored default that is a hexadecimal string with an introducer.
     let literal =
         literal.strip_prefix("_utf8mb4 ").map(|hex| format!("CONVERT({hex} USING utf8mb4)")).unwrap_or(literal);
-    // MySQL takes only an expression as the default of a large type.
+    // MySQL accepts a default for a TEXT or BLOB column only as an expression.
     let is_expression = if backend == Backend::Sqlite {
         literal.starts_with("CAST")
     } else {
@@ -138,7 +138,7 @@ fn precision_and_scale(schema: &Schema) -> (Option<i32>, i32) {
 fn mysql_type(backend: Backend, schema: &Schema, key_length: Option<usize>, settings: &Settings) -> String {
     let name = schema.name.as_deref().unwrap_or_default();
     let varchar = |length| format!("VARCHAR({length}){}", exact_collation(backend));
-    // The table's own character set may not hold every string.
+    // Specify the character set, because the table's default may not represent every string.
     let text = || key_length.map_or_else(|| "LONGTEXT CHARACTER SET utf8mb4".to_owned(), varchar);
     let bits =
         schema.parameters.get("length").and_then(|text| text.parse::<u8>().ok()).filter(|bits| (1..=64).contains(bits));

@@ -115,7 +115,7 @@ impl Encoder {
         text.clear();
         match (&self.form, value) {
             (Form::Plain, Value::String(string)) => self.string(string.as_bytes(), out),
-            // A shorter key would not match the row that it was stored as.
+            // Pad the value as the column does. An unpadded key would not match its stored row.
             (Form::Plain, Value::Bytes(bytes)) if bytes.len() < self.padded_bytes => {
                 text.extend_from_slice(bytes);
                 text.resize(self.padded_bytes, 0);
@@ -129,7 +129,8 @@ impl Encoder {
             (Form::Plain, value) => {
                 match value {
                     Value::Boolean(value) => text.push(b'0' + u8::from(*value)),
-                    // The server compares a FLOAT with a literal as a DOUBLE.
+                    // Write all digits of the DOUBLE value, because the server compares a FLOAT column with a literal
+                    // as a DOUBLE.
                     Value::Float32(value) if self.column == Kind::Float => {
                         number::float(f64::from(*value), f64::from(*value), text);
                     }
@@ -152,7 +153,7 @@ impl Encoder {
                 self.date(text, out)
             }
             (Form::Clock(unit), value) => {
-                // Not a time of day: MySQL's TIME may be negative, or longer than a day.
+                // Encode it as a duration, because MySQL's TIME may be negative or longer than a day.
                 encode::time::duration(self.micros(whole(value)?, *unit)?, text);
                 self.string(text, out)
             }
@@ -197,7 +198,7 @@ impl Encoder {
                         json.extend_from_slice(b"null");
                         continue;
                     }
-                    // These forms leave their text in the scratch space, and it needs no escapes.
+                    // The element's encoder leaves its unquoted text in `text`. These types need no JSON escaping.
                     element.write(item, text, out)?;
                     out.truncate(start);
                     json.push(b'"');
@@ -217,7 +218,7 @@ impl Encoder {
 
     fn check(&self, text: &[u8]) -> Result<(), EncodeError> {
         let Some(exact) = self.exact else { return Ok(()) };
-        // Any 15 digits survive a double, and SQLite stores an integer of 64 bits as it is.
+        // A double preserves any 15 digits, and SQLite stores a 64-bit integer exactly.
         let is_integer =
             || self.column != Kind::Double && std::str::from_utf8(text).is_ok_and(|text| text.parse::<i64>().is_ok());
         if exact == Exact::Double && (text.len() <= 15 && !text.contains(&b'e') || is_integer()) {
@@ -231,7 +232,7 @@ impl Encoder {
 
     fn string(&self, mut text: &[u8], out: &mut Vec<u8>) -> Result<(), EncodeError> {
         if self.is_number {
-            // MySQL would compare any other string with a number as 0.
+            // Accept only numeric strings. MySQL would convert any other string to 0 in a comparison.
             if is_numeric(text.trim_ascii()) {
                 return self.number(text.trim_ascii(), out);
             } else if self.backend != Backend::Sqlite {
@@ -254,7 +255,7 @@ impl Encoder {
             b"NaN" | b"Infinity" | b"-Infinity" if self.backend != Backend::Sqlite => {
                 return Err(EncodeError::new("MySQL and MariaDB cannot store NaN or infinity in a numeric column"));
             }
-            // SQLite would turn the number into null.
+            // Store NaN as a string, because SQLite would turn the number into null.
             b"NaN" => b"'NaN'",
             b"Infinity" => b"9e999",
             b"-Infinity" => b"-9e999",
@@ -268,7 +269,7 @@ impl Encoder {
         if !self.is_number {
             return self.string(text, out);
         }
-        // A literal has limited digits, and a scale of 127 is common.
+        // Remove trailing zeros, because a numeric literal has a limited number of digits and a scale of 127 is common.
         if text.contains(&b'.') {
             while let [rest @ .., b'0'] = text {
                 text = rest;

@@ -60,7 +60,7 @@ pub(super) struct Script {
 impl Script {
     pub(super) fn new(backend: Backend, max_packet_bytes: usize) -> Self {
         let max_packet_bytes = max_packet_bytes.saturating_sub(PACKET_MARGIN);
-        // SQLite copies the rest of a request for each of its statements.
+        // Keep SQLite's requests small, because it copies the rest of the request for each statement.
         let request_bytes = max_packet_bytes.min(if backend == Backend::Sqlite { 32 << 10 } else { 512 << 10 });
         let (steps, request, piece) = Default::default();
         Self { backend, max_packet_bytes, request_bytes, steps, step_bytes: 0, request, table: None, open: None, piece }

@@ -140,9 +140,9 @@ impl Values {
         let mut set: Vec<_> = others.map(|name| format!("{name}=VALUES({name})")).collect();
         let first = keys.first().map_or("", |key| &key.encoder.quoted);
         if may_collide(plan) {
-            // The clause fires on any unique index, and on keys that are equal only under the collation. If it has hit
-            // another row, an integer overflow fails the statement, and the writer retries that record with an UPDATE
-            // and an INSERT.
+            // The clause fires on any unique index, and on keys that are equal only under the collation. If it matches
+            // a row with a different key, a deliberate integer overflow fails the statement. The writer then retries
+            // that record with an UPDATE and an INSERT.
             let same = |key: &PlanColumn| {
                 let ColumnWriter { quoted, loose, .. } = &key.encoder;
                 if *loose {

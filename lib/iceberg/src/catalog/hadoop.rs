@@ -68,7 +68,8 @@ impl HadoopCatalog {
     fn current(&self, table: &TableIdent, location: &str) -> Result<(Version, TableMetadata), CatalogError> {
         let version = Versions::new(&*self.storage, location).current()?.ok_or_else(|| self.missing(table))?;
         let metadata = TableMetadata::parse(&version.content, &version.location).map_err(translate)?;
-        // Paths in metadata are absolute: maintenance of a copy would delete the original's files.
+        // Reject a copied or moved table. Paths in its metadata are absolute, so maintenance would delete the
+        // original's files.
         if !is_same_place(&metadata.location, location) {
             return Err(CatalogError::Config(format!(
                 "the table {table} in {location} was moved or copied from {}, which its metadata still refers to; \
@@ -84,7 +85,8 @@ impl HadoopCatalog {
         LoadedTable { metadata: Arc::new(metadata), metadata_location: Some(version.location), storage }
     }
 
-    /// Some S3 stores ignore `If-None-Match`. Two commits would then overwrite each other.
+    /// Fails if the store ignores `If-None-Match`, as some S3 stores do. Concurrent commits would overwrite each other
+    /// there.
     fn require_exclusive_writes(&self, location: &str) -> Result<(), CatalogError> {
         if self.is_exclusive.load(Ordering::Relaxed) {
             return Ok(());
@@ -116,7 +118,8 @@ impl HadoopCatalog {
         self.require_exclusive_writes(location)?;
         let has =
             |name: &str, value: &str| metadata.properties.get(name).is_some_and(|set| set.eq_ignore_ascii_case(value));
-        // Java derives the file's name from the codec, and writers exclude each other only by using the same name.
+        // Java derives the metadata file's name from the codec. Do the same, because concurrent writers conflict only
+        // if they use the same name.
         let is_compressed = has("write.metadata.compression-codec", "gzip");
         let content = encode(metadata, is_compressed)
             .map_err(|error| CatalogError::Rejected(format!("the metadata of {location} can't be written: {error}")))?;

@@ -54,7 +54,8 @@ fn namespace_fault(namespace: &[String]) -> Option<&'static str> {
     namespace.iter().find_map(|level| name_fault(level))
 }
 
-/// Names become parts of paths, here or in a catalog server, and may come from records.
+/// Returns why a name is invalid, if it is. Names may come from records, and become parts of paths, locally or in a
+/// catalog server.
 fn name_fault(name: &str) -> Option<&'static str> {
     if name.is_empty() || name.len() > MAX_NAME_BYTES {
         Some("each part between dots has 1 to 255 bytes")

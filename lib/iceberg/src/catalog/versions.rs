@@ -3,8 +3,9 @@
 //! The highest number is the current version, and creating the next file is the commit. The hint is only written, for other
 //! readers. There is no lock, so a frozen writer blocks nobody.
 //!
-//! Old versions are deleted, so a stalled writer may create a file whose number was used before. They are deleted in ascending
-//! order: if the version that a writer built on still exists afterwards, its own number was new.
+//! Old versions are deleted, so a stalled writer may succeed in creating a file whose number was used before. Versions
+//! are deleted in ascending order. So if the writer's base version still exists after the write, the number that it
+//! used was new.
 
 use crate::{
     catalog_error::CatalogError,
@@ -97,7 +98,8 @@ impl<'a> Versions<'a> {
         };
         let is_new_number = match base {
             Some(base) => self.read(&base.location).map(|found| found.as_ref() == Some(&base.content)),
-            // A stalled creator's file is harmless: the next load returns the real table.
+            // If a stalled writer creates the first version again, that file is harmless: the next load returns the
+            // highest version.
             None => Ok(true),
         };
         match is_new_number {
@@ -109,7 +111,8 @@ impl<'a> Versions<'a> {
 
     /// Points the hint to the newest version, which is at least `number`. Returns the versions as last listed.
     ///
-    /// DuckDB reads exactly the hinted version. Writers may overtake each other, so each checks again after its write.
+    /// DuckDB reads exactly the hinted version. Concurrent writers may overwrite the hint with an older number, so each
+    /// lists the versions again after its write.
     pub(super) fn publish(&self, mut number: u64) -> Result<BTreeMap<u64, String>, StorageError> {
         let mut versions = BTreeMap::new();
         for _ in 0..MAX_ATTEMPTS {
@@ -130,13 +133,13 @@ impl<'a> Versions<'a> {
         if hinted == Some(number) { Ok(()) } else { self.publish(number).map(drop) }
     }
 
-    /// Deletes all but the newest of `versions` and `earlier` ones before it.
+    /// Deletes old versions. The newest version and at least `earlier` versions before it are kept.
     pub(super) fn delete_old(&self, versions: &BTreeMap<u64, String>, earlier: usize) -> Result<(), StorageError> {
         let surplus = versions.len().saturating_sub(earlier.max(MIN_KEPT) + 1);
         versions.values().take(surplus).try_for_each(|location| self.storage.delete(location))
     }
 
-    /// Returns whether there was a table.
+    /// Deletes all versions and the hint. Returns whether the table existed.
     pub(super) fn delete_all(&self) -> Result<bool, StorageError> {
         let versions = self.list()?;
         versions.values().chain([&self.at(HINT)]).try_for_each(|location| self.storage.delete(location))?;

@@ -58,7 +58,7 @@ fn upper_bound(kind: &Type, greatest: &Value, length: usize) -> Option<Bytes> {
         (_, Value::String(text)) if literal::prefix(text, length).len() < text.len() => {
             let mut bound = literal::prefix(text, length).to_owned();
             loop {
-                // The range skips surrogates.
+                // Increment the last character. A `char` range skips the surrogate code points.
                 if let Some(next) = (bound.pop()?..=char::MAX).nth(1) {
                     bound.push(next);
                     return Some(bound.into());

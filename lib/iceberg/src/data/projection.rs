@@ -29,9 +29,10 @@ pub(super) enum Plan {
     Primitive(usize),
     Nested {
         cursors: Range<usize>,
-        /// The definition level from which it is not null.
+        /// The lowest definition level at which the field is not null.
         definition: i16,
-        /// For a list or map, the repetition level of its further items. For a struct, that of the list around it.
+        /// For a list or map, the repetition level of its items after the first. For a struct, that of the enclosing
+        /// list.
         repetition: i16,
         shape: Shape,
     },
@@ -39,7 +40,7 @@ pub(super) enum Plan {
 
 pub(super) enum Shape {
     Struct(Arc<ConnectSchema>, Vec<Plan>),
-    /// None of its fields is in the file. Another of its columns shows whether it is null.
+    /// A struct none of whose requested fields is in the file. Another column of the struct shows whether it is null.
     ConstantStruct(Value),
     List(Box<Plan>),
     Map(Box<(Plan, Plan)>),

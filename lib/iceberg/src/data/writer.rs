@@ -33,7 +33,7 @@ pub struct DataWriter {
     file: DataFile,
     row_group_bytes: usize,
     buffered_bytes: usize,
-    /// The memory that the encoded row groups took before.
+    /// The memory that the already encoded row groups used before they were encoded.
     drained_bytes: u64,
     failed: bool,
 }
@@ -57,12 +57,13 @@ impl DataWriter {
             .set_created_by(concat!("levada version ", env!("CARGO_PKG_VERSION")).to_owned());
         if file.content == Content::Data {
             for (index, column) in columns.iter_mut().enumerate() {
-                // Fields inside lists and maps have no full name, and readers use no metrics of them.
+                // Fields inside lists and maps have no full name, and readers do not use their metrics.
                 if let Some(name) = schema.full_name(column.id) {
                     column.mode = properties.metrics(&name, index)?;
                 }
             }
-            // Java compares a row group's bounds of UUIDs as signed numbers, and would skip matching rows.
+            // Write no statistics for UUIDs. Java compares their bounds as signed numbers, and would skip matching row
+            // groups.
             let descriptor = SchemaDescriptor::new(Arc::clone(&root));
             for (column, leaf) in columns.iter().zip(descriptor.columns()) {
                 if column.kind == Type::Uuid {
@@ -70,7 +71,8 @@ impl DataWriter {
                 }
             }
         } else {
-            // Readers match a delete file to its data file by the complete bounds of the path.
+            // Do not truncate the bounds, because readers use the bounds of the path column to match a delete file to
+            // its data file.
             for column in &mut columns {
                 column.mode = MetricsMode::FULL;
             }

@@ -1,4 +1,4 @@
-//! Expires snapshots, and deletes the files that only they named.
+//! Expires snapshots, and deletes the files that no remaining snapshot references.
 
 use super::{retention, step::Step};
 use crate::{
@@ -35,7 +35,7 @@ impl Step<'_> {
             Err(CatalogError::Conflict(_)) => return self.reload(),
             outcome => outcome??,
         }
-        // The catalog's response decides, since it also shows concurrent commits.
+        // Use the metadata from the catalog's response, because it also reflects concurrent commits.
         let after = Arc::clone(&self.table.metadata);
         due.retain(|snapshot| after.snapshot(snapshot.snapshot_id).is_none());
         self.done.expired_snapshots = due.len();
@@ -55,7 +55,7 @@ impl Step<'_> {
         [root, &data, &metadata].into_iter().any(is_below) && location.split('/').all(|segment| segment != "..")
     }
 
-    /// The data files, manifests and lists of `expired` that no snapshot of the current metadata names.
+    /// The data files, manifests and manifest lists of `expired` that no snapshot of the current metadata references.
     fn unreachable_files(&self, expired: &[&Snapshot]) -> Result<Vec<String>> {
         let table = &*self.table;
         let mut lists: HashSet<&String> = expired.iter().filter_map(|it| it.manifest_list.as_ref()).collect();
@@ -67,8 +67,9 @@ impl Step<'_> {
             );
         }
 
-        // Most snapshots need not be read. One of ours has only its parent's files and new ones, and new ones cannot be
-        // in a snapshot with a lower sequence number. So reading its retained parent is enough.
+        // Most retained snapshots need not be read. A snapshot that this crate built has only its parent's files and
+        // new files, and new files cannot be in a snapshot with a lower sequence number. So it is enough to read its
+        // parent, if that is retained.
         let newest = expired.iter().map(|snapshot| snapshot.sequence_number).max().unwrap_or(i64::MAX);
         let sequence_numbers: HashMap<i64, i64> =
             table.metadata.snapshots.iter().map(|it| (it.snapshot_id, it.sequence_number)).collect();

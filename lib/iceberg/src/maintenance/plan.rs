@@ -9,15 +9,16 @@ use std::{
 
 /// The minimum cost of a row, in bytes: it has to be moved, and the writer has to index it again.
 const ROW_BYTES: u64 = 16;
-/// This much data is cheap to rewrite however unequal its files are. The partitions with several files share this
-/// budget.
+/// Up to this many bytes are cheap to rewrite, even if the files differ greatly in size. The partitions that have
+/// several files share this budget.
 const CHEAP_BYTES: u64 = 2 << 20;
 const MIN_CHEAP_BYTES: u64 = 64 << 10;
 /// Small data files are merged once they and their delete files reach this number.
 const FILES_TO_MERGE: usize = 4;
 /// A data file is rewritten when this share of its rows is deleted.
 const DELETED_PERCENT: u64 = 30;
-/// Delete files are merged when a data file has this many of a similar size, or within `CHEAP_POSITIONS` together.
+/// The delete files of a data file are merged once this many have a similar size, or together have at most
+/// `CHEAP_POSITIONS` positions.
 const DELETE_FILES_TO_MERGE: usize = 3;
 const CHEAP_POSITIONS: u64 = 32_768;
 /// The maximum number of files that one step opens, apart from the delete files of its first data file.
@@ -54,7 +55,8 @@ fn is_mostly_deleted(file: &LiveFile) -> bool {
     u128::from(deleted_rows(file)) * 100 >= u128::from(file.file.record_count) * u128::from(DELETED_PERCENT)
 }
 
-/// A rewritten file gets a new sequence number, so equality deletes would stop applying to its rows.
+/// Whether a file can be rewritten. A file with equality deletes cannot: it would get a new sequence number, and the
+/// deletes would stop applying to its rows.
 fn is_rewritable(file: &LiveFile) -> bool {
     file.file.is_readable() && !file.has_equality_deletes() && file.deletes.iter().all(|delete| delete.is_readable())
 }
@@ -115,11 +117,14 @@ impl Plan {
         let small = files.iter().map(|file| cost(file)).take_while(|cost| *cost < file_bytes / 2);
         let mut count = tiers::mergeable(small, 0, cheap_bytes, file_bytes.min(budget.bytes));
         let merged_bytes: u64 = files[..count].iter().map(|file| cost(file)).sum();
-        // Delete files count only where the rewrite is cheap. Elsewhere they are merged with each other.
+        // Delete files count toward the threshold only if the rewrite is cheap. Otherwise they are merged with each
+        // other.
         let pieces = if merged_bytes <= cheap_bytes { file_count(&files[..count]) } else { count };
-        // A single delete slows PyIceberg down for every row of its file, so a small partition keeps none.
+        // In PyIceberg, a single delete slows down the read of every row of its file, so a small partition is rewritten
+        // to remove all deletes.
         let clears_deletes = count == files.len() && pieces > count;
-        // Three files of just under half the full size can never be joined by a fourth.
+        // Merge fewer files if the result is large enough. Three files of just under half the target size would never
+        // fit with a fourth.
         let is_full = count > 1 && merged_bytes >= file_bytes / 2;
         if pieces < FILES_TO_MERGE && !clears_deletes && !is_full {
             count = 0;

@@ -3,7 +3,8 @@
 use crate::{MAIN_BRANCH, RefKind, Snapshot, SnapshotRef, TableMetadata, properties::Retention};
 use std::collections::HashSet;
 
-/// A query in progress still needs its snapshot's files, so the limit on the count spares the last minute.
+/// Snapshots younger than this are exempt from the limit on the snapshot count, because running queries still need
+/// their files.
 const GRACE_MS: i64 = 60_000;
 /// The maximum number of snapshots that one step expires.
 const MAX_EXPIRED: usize = 200;
@@ -32,13 +33,13 @@ pub(super) fn due<'a>(metadata: &'a TableMetadata, policy: &Retention, branch: &
         }
     }
     retained.extend(metadata.current_snapshot_id);
-    // A snapshot on no branch may be staged for a later publication.
+    // A snapshot that is on no branch may be staged to be published later, so it expires only by age.
     let is_due = |snapshot: &&Snapshot| {
         let id = snapshot.snapshot_id;
         !retained.contains(&id) && (on_branches.contains(&id) || age(snapshot) > policy.max_age_ms)
     };
     let mut due: Vec<&Snapshot> = metadata.snapshots.iter().filter(is_due).collect();
-    // Expiry is a commit of its own, so it waits until a tenth of the history is due.
+    // Expiry needs its own commit, so it is postponed until a tenth of the snapshots are due.
     if due.len() < (metadata.snapshots.len() / 10).min(MAX_EXPIRED) {
         return Vec::new();
     }

@@ -90,7 +90,7 @@ impl Step<'_> {
                 }
                 Err(CatalogError::Conflict(_)) => {
                     self.reload()?;
-                    // A proxy that repeats the request turns a success into a conflict.
+                    // The commit may have succeeded: if a proxy resends the request, it conflicts with itself.
                     if self.table.metadata.snapshot(change.snapshot_id).is_some() {
                         *may_be_committed = true;
                         break;
@@ -109,7 +109,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Whether the commits since snapshot `base` left the rewritten rows and the caller's summary entries alone.
+    /// Whether the rewrite is still valid: no commit since snapshot `base` has changed the rewritten rows or the
+    /// caller's summary entries.
     fn still_holds(&self, plan: &Plan, base: i64) -> Result<bool> {
         let (table, options) = (&*self.table, self.options);
         let contradicts = |snapshot: &Snapshot| {

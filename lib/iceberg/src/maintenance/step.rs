@@ -12,7 +12,8 @@ pub struct Maintenance<'a> {
     pub branch: &'a str,
     /// The current time.
     pub now_ms: i64,
-    /// Entries for the summary of a rewrite's snapshot. It is abandoned if another commit changes one of them meanwhile.
+    /// Entries for the summary of a rewrite's snapshot. The rewrite is abandoned if a concurrent commit changes one of
+    /// them.
     pub summary: BTreeMap<String, String>,
     /// Whether files are rewritten.
     pub rewrite: bool,

@@ -179,7 +179,8 @@ impl<'a> ManifestWriter<'a> {
     /// Ends the manifest, which `snapshot` adds at `path`, and begins the next.
     pub(crate) fn finish(&mut self, path: String, snapshot: &Snapshot) -> Result<(Manifest, Vec<Entry>, Bytes)> {
         let (entries, spec) = (std::mem::take(&mut self.entries), self.metadata.spec(self.spec_id)?);
-        // Readers bind the spec to this schema, so it must still have the spec's source columns.
+        // Readers bind the partition spec to the manifest's schema, so choose a schema that has all the spec's source
+        // columns.
         let binds = |schema: &&Schema| spec.fields.iter().all(|field| schema.field(field.source_id).is_some());
         let table_schema = self.metadata.schemas_by_recency().find(binds).map_or_else(|| self.metadata.schema(), Ok)?;
         let header = [
@@ -196,7 +197,8 @@ impl<'a> ManifestWriter<'a> {
         let summaries =
             self.partition.iter().zip(&mut self.partitions).map(|(field, seen)| summary(field, &std::mem::take(seen)));
         let summaries: Vec<_> = summaries.collect();
-        // Readers disagree about the order of UUIDs, and a summary without bounds would mean that all values are null.
+        // Omit the partition summaries for UUIDs. Readers disagree about their order, and a summary without bounds
+        // would mean that all values are null.
         let is_ordered = self.partition.iter().all(|field| field.kind != Type::Uuid);
         let manifest = Manifest {
             path,
@@ -232,7 +234,7 @@ pub(super) fn decode_entries(manifest: &Manifest, partition: &[Field], content: 
             .into_iter()
             .find(|it| record.long(0) == Some(*it as i64));
         let status = record.need("status", status)?;
-        // Manifests of format version 1 have the sequence number 0, and their entries none.
+        // In format version 1, manifests have sequence number 0 and their entries have no sequence number.
         let inherited = (status == Status::Added || manifest.sequence_number == 0).then_some(manifest.sequence_number);
         let sequence_number = record.long(3).or(inherited).or((status == Status::Deleted).then_some(0));
         Ok(Entry {

@@ -84,7 +84,8 @@ impl ManifestStore<'_> {
         }
         let partition = self.metadata.partition_fields(manifest.spec_id)?;
         let entries = decode_entries(manifest, &partition, self.storage.read(&manifest.path)?)?;
-        // A file that was cut between two blocks is still valid Avro, and merging it would drop the remaining files for good.
+        // Detect a truncated manifest. One that is cut between two blocks is still valid Avro, and merging it would
+        // permanently drop the files of the missing entries.
         let live = entries.iter().filter(|entry| entry.is_live()).count() as u64;
         if manifest.counts.is_some() && live < manifest.live_files() {
             return Err(Error::corrupt(&manifest.path, "it has fewer entries than its manifest list says"));

@@ -67,7 +67,7 @@ impl LocalStorage {
     fn create_directory(&self, directory: &Path) -> io::Result<()> {
         let missing: Vec<&Path> = directory.ancestors().take_while(|path| !path.exists()).collect();
         for path in missing.into_iter().rev() {
-            // `a/../b` would create `a`, wherever that is.
+            // Reject `..`, because creating `a/../b` would also create the directory `a`, which may be anywhere.
             if directory.components().any(|part| part == std::path::Component::ParentDir) {
                 (self.access.check)(path)?;
             }
@@ -118,7 +118,8 @@ fn read_at(file: &File, range: Range<u64>) -> io::Result<Bytes> {
     Ok(content.into())
 }
 
-/// Fails with `AlreadyExists` where a plain rename would replace `to`. NFS lacks the flag, but has hard links.
+/// Renames a file, but fails with `AlreadyExists` if `to` exists. NFS does not support `RENAME_NOREPLACE`, so a hard
+/// link is the fallback.
 fn rename_unless_present(from: &Path, to: &Path) -> io::Result<()> {
     match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
         Err(Errno::INVAL | Errno::NOSYS | Errno::NOTSUP) => fs::hard_link(from, to),
@@ -172,7 +173,8 @@ impl Directories for LocalStorage {
     fn replace(&self, location: &str, content: Bytes) -> Result<(), StorageError> {
         at(location, |path| {
             self.write_atomically(path, &content, |from, to| {
-                // Hadoop's local file system would compare the new content with the checksum of the old one.
+                // Remove the stale checksum file, against which Hadoop's local file system would verify the new
+                // content.
                 let name = to.file_name().unwrap_or_default().to_string_lossy();
                 let _ = fs::remove_file(to.with_file_name(format!(".{name}.crc")));
                 fs::rename(from, to)

@@ -7,7 +7,7 @@ use std::{
     ops::RangeInclusive,
 };
 
-/// What the connector's keys have before the names of the properties.
+/// The prefix that turns a catalog property's name into the connector's configuration key.
 const KEY_PREFIX: &str = "iceberg.catalog.";
 
 /// Properties by name. `Debug` hides the values, since some are secrets (invariant 12).
@@ -15,7 +15,8 @@ const KEY_PREFIX: &str = "iceberg.catalog.";
 pub(crate) struct Properties(pub BTreeMap<String, String>);
 
 impl Properties {
-    /// These properties, with those of `other` in their place. Access keys are replaced as a whole.
+    /// Merges two sets of properties, with `other` taking precedence. If `other` has an access key, this set's session
+    /// token is dropped.
     pub(crate) fn overlaid(&self, other: &Self) -> Self {
         let mut merged = self.0.clone();
         if other.get("s3.access-key-id").is_some() {
@@ -37,7 +38,8 @@ impl fmt::Debug for Properties {
     }
 }
 
-/// An invalid value is recorded as an error and read as none, so that one pass finds all errors.
+/// Reads typed properties. An invalid value is recorded as an error and treated as absent, so that one pass finds all
+/// errors.
 pub(crate) struct PropertyReader<'a> {
     properties: &'a Properties,
     used: BTreeSet<&'a str>,

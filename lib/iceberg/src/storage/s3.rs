@@ -38,7 +38,7 @@ type ClientCache = Mutex<HashMap<(Address, String, String), Arc<Client>>>;
 pub(crate) struct S3Clients {
     observer: Arc<dyn Observer + Send + Sync>,
     role: Option<AssumeRole>,
-    /// The owner of the thread.
+    /// The first client, which owns the shared thread.
     first: Mutex<Option<Arc<Client>>>,
     shared: ClientCache,
 }
@@ -232,7 +232,7 @@ impl Directories for S3Storage {
             listing.directories.extend(page.directories.iter().filter_map(|key| name_of(key)));
             next = page.next;
         }
-        // Some tools mark a directory with an object of its name.
+        // Some tools create a marker object with the directory's own name. Omit it.
         listing.files.retain(|name| !name.is_empty());
         listing.directories.retain(|name| !name.is_empty());
         Ok(listing)
@@ -267,7 +267,7 @@ impl NewObject {
         let id = self.send_part()?;
         let Object { client, observer, key, options, .. } = &self.object;
         match client.complete_upload(&**observer, key, &id, &self.parts, options) {
-            // The response to an earlier attempt was lost.
+            // The object exists, so an earlier attempt completed the upload and its response was lost.
             Err(Error::UploadLost(_)) if self.object.size() == Ok(self.size) => {}
             other => other?,
         }

@@ -123,7 +123,8 @@ impl Issuer {
         Self { grants, prefix, issued: Mutex::new(Weak::new()) }
     }
 
-    /// Each load of the table brings a grant, so the catalog is asked only if there was no load since the last call.
+    /// Returns fresh keys. Each load of the table yields a grant, so a new one is requested only if the latest has
+    /// expired or was already issued.
     fn next_keys(&self) -> Result<SessionKeys, StorageError> {
         let keys_of = |grant: &Grant| grant.scope(&self.prefix).settings.keys.clone();
         let (mut grant, mut issued) = (self.grants.latest()?, self.issued.lock());

@@ -26,7 +26,7 @@ enum Message {
     End,
 }
 
-/// Dropping it ends its thread.
+/// Reads a worksheet on a separate thread, which ends when the reader is dropped.
 pub(in crate::spool) struct ExcelReader {
     messages: Receiver<Result<Message>>,
     rows: std::vec::IntoIter<SheetRow>,

@@ -71,7 +71,7 @@ impl Sheet {
             let (row_index, column) = found.get_position();
             let Some(cell) = Cell::new(found.get_value()).filter(|_| row_index >= self.skip_rows) else { continue };
             let number = row_index.saturating_add(1);
-            // Row numbers are the offsets.
+            // Row numbers serve as source offsets, so cells must be in ascending order.
             if previous.replace((number, column)) >= Some((number, column)) || column as usize >= MAX_COLUMNS {
                 return Err(invalid(format_args!("a cell in row {number} is out of order or out of range")));
             }

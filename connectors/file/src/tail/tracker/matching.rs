@@ -152,12 +152,12 @@ fn replaced(
 
 /// Decides whether a file without a stored offset is a copy of another file.
 ///
-/// An apparent copy of a file that is still being read has to wait. Most of its unread lines will come from the
-/// original, and the remainder is read once the original is truncated or deleted. `quiet` means that the file has not
-/// changed for a while.
+/// An apparent copy of a file that is still being read is postponed. Most of its unread lines will be read from the
+/// original, and the remainder once the original is truncated or deleted. `quiet` means that the file has not changed
+/// for a while.
 ///
-/// A copy of a deleted file does not wait. The next file of the rotation may already have taken over the deleted file's
-/// path and offset, so after a restart nothing else would show that the copy was read.
+/// A copy of a deleted file is not postponed. The next file of the rotation may already have taken over the deleted
+/// file's path and offset, so after a restart only the copy's own offset shows that it was read.
 fn copied(tracker: &Tracker, path: &Path, input: &mut Input, quiet: bool) -> io::Result<Copied> {
     // A compressor may write nothing for a long time, and until it does there is nothing to read.
     if same_rotation(tracker, path).next().is_some() && input.is_blank()? {
@@ -191,7 +191,8 @@ fn copied(tracker: &Tracker, path: &Path, input: &mut Input, quiet: bool) -> io:
     let mut unclear = false;
     for original in gone(tracker, path) {
         match original.compare(input)? {
-            // If it is longer than what was read of this file, it may be a copy of the file that is still being read.
+            // If the candidate is longer than what was read of this retired file, it may instead be a copy of the file
+            // that is still being read.
             CopyMatch::Copy(progress) if living && input.len()? > progress.position => {}
             CopyMatch::Copy(progress) => best = farthest(best, progress),
             CopyMatch::Unclear => unclear = true,

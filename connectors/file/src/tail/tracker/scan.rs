@@ -36,8 +36,8 @@ impl Tracker {
             self.scan_path(&path, found.files.get(&path), now)?;
         }
         if !self.waiting.is_empty() && retired != self.retired.back().map(|retired| retired.original.progress.clone()) {
-            // The original that a copy waited for was just truncated. The copy's offset must be committed together with
-            // the offset that drops the original.
+            // A postponed copy can now be added, because its original was just truncated. The copy's offset must be
+            // committed together with the offset that resets the original.
             self.add_new_files(&found.files, now)?;
         }
         self.forget_empty(&found.files);
@@ -145,7 +145,8 @@ impl Tracker {
                         known.insert(tracked.id);
                         let progress = tracked.progress();
                         if progress.position > 0 && slot.stored.as_ref() != Some(progress) {
-                            // It is known from another path, whose own offset will advance.
+                            // The progress comes from another path, whose offset will advance. Store it under this path
+                            // too.
                             outcome.checkpoints.push(slot.checkpoint(0, progress));
                         }
                         slot.push(tracked, &mut outcome);
@@ -160,11 +161,12 @@ impl Tracker {
             }
         }
         self.waiting = waiting;
-        // Do this last, because a file may be the one that an earlier path in the order had.
+        // Clear the stored progress last, because a file may match the stored progress of a path that was processed
+        // before its own.
         for path in placed {
             let Some(slot) = self.slots.get_mut(path) else { continue };
             let mut outcome = Outcome::default();
-            // A copy of what was here may appear later.
+            // Remember the previous file at this path, because a copy of it may appear later.
             let known = slot.unmatched().map(|progress| Original { progress: progress.clone(), ..Original::default() });
             outcome.retired.extend(known);
             (slot.stored, slot.earlier) = (None, Vec::new());
@@ -173,8 +175,8 @@ impl Tracker {
         Ok(())
     }
 
-    /// Since when a file that may be a copy has not changed, and whether that is long enough to decide without waiting for
-    /// its original.
+    /// Returns when a possible copy last changed, and whether it has been unchanged long enough to classify it without
+    /// waiting for its original.
     fn wait_of(&self, facts: &Facts, now: Duration) -> (Waiting, bool) {
         let (size, modified) = (facts.size, facts.modified);
         let before = self.waiting.get(&facts.id).filter(|before| (before.size, before.modified) == (size, modified));

@@ -215,7 +215,7 @@ impl CastormConfig {
 }
 
 fn check_pattern(pattern: &str) -> Result<(), String> {
-    // ISO 8601 is understood without its pattern, whatever letters that has for fractions and zones.
+    // ISO 8601 is parsed without the pattern, so the pattern's letters for fractions and zones need not be supported.
     if pattern.trim().starts_with("yyyy-MM-dd'T'HH:mm:ss") {
         return Ok(());
     }

@@ -37,7 +37,7 @@ pub(crate) enum Dialect {
 /// An endpoint that is polled independently.
 #[derive(Clone, Debug)]
 pub(crate) struct Endpoint {
-    /// The source partition. Until a task has located it, it has the resolved URL.
+    /// The source partition. It contains the resolved URL until the task replaces it with the form without secrets.
     pub partition: Arc<SourcePartition>,
     /// Topic of its records.
     pub topic: Arc<str>,
@@ -230,7 +230,7 @@ impl Settings {
         common.request.window = (keys.from_param.clone(), keys.to_param.clone(), form);
         let at = match &paging {
             Paging::Window(_) => Some(start.as_deref().and_then(instant::parse).unwrap_or(now).to_string()),
-            // Send it only if it is configured: many endpoints reject a number for the first page.
+            // Send a start position only if one is configured: many endpoints reject a page number for the first page.
             _ => start,
         };
         let reading = Reading {

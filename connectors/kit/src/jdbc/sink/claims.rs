@@ -57,12 +57,13 @@ impl Claims {
         self.held.get(&partition).is_some_and(|claim| offset < claim.next)
     }
 
-    /// Records the claim of the last unclaimed partition. Returns where to seek, if the table decides that.
+    /// Records the claim of the last unclaimed partition. Returns the offset to seek to, if the offset table determines
+    /// it.
     pub(super) fn claimed(&mut self, claim: Claim) -> Option<(TopicPartition, i64)> {
         let committed = self.unclaimed.pop()?;
         self.held.insert(committed.partition.clone(), claim);
-        // Seek even if the group agrees with the table, because the runtime enforces only an offset that it was given.
-        // A row at 0 means that nothing was written, and is not a start position.
+        // Seek even if the group's offset equals the table's, because the runtime enforces only offsets that a task has
+        // set explicitly. A row with offset 0 means that nothing was written, and is not a start position.
         let seeks = claim.next > 0 || committed.offset.is_some_and(|offset| offset != claim.next);
         seeks.then_some((committed.partition, claim.next))
     }
@@ -85,14 +86,16 @@ impl Claims {
         consumed.iter().filter(behind).cloned().collect()
     }
 
-    /// The error for an update that did not match all of its rows. `rows` is what the table has for them now.
+    /// The error for an offset update that did not match all of its rows. `rows` has the current claim of each
+    /// partition in the table.
     pub(super) fn conflict(&self, table: &TableName, rows: &[(&TopicPartition, Option<Claim>)]) -> ConnectorError {
         let (mut taken, mut lost, mut rewound) = (0, None, None);
         for &(partition, stored) in rows {
             match (self.held.get(partition), stored) {
                 (None, _) => taken += 1,
                 (Some(_), None) => lost = Some(partition),
-                // Claims only raise an epoch. One step ahead is this task's own claim, whose response was lost.
+                // A claim always raises the epoch. An epoch that is exactly `SESSION_STEP` ahead is this task's own
+                // claim, whose response was lost.
                 (Some(held), Some(stored))
                     if stored.epoch > held.epoch && stored.epoch != held.epoch + SESSION_STEP =>
                 {

@@ -46,7 +46,7 @@ pub trait Database: Sized + Send + 'static {
     /// A connection, with all state that lasts as long as it does.
     type Connection: Send;
 
-    /// The words after the number in "The batch is retried up to 10".
+    /// The words that follow the number in the message "The batch is retried up to 10".
     const RETRY_UNIT: &'static str;
 
     /// Parses a configuration, without any I/O.

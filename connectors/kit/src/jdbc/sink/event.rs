@@ -44,7 +44,8 @@ pub fn row_schema(schema: &Arc<Schema>) -> &Arc<Schema> {
 /// The change that a record represents, or the reason to reject the record.
 pub fn change<'a>(record: &'a SinkRecord, settings: &Settings) -> Result<Change<'a>, String> {
     match (&record.value, record.value_schema.as_deref()) {
-        // A tombstone does not identify its table. The preceding delete event did, and has deleted the same row.
+        // A tombstone does not identify its table, so it is skipped. The preceding delete event has already deleted the
+        // row.
         (Value::Null, _) if settings.naming.by_record() => Ok(Change::Skip),
         (Value::Null, _) => deletion(settings, "a null value"),
         (_, Some(schema)) if is_about_capture(schema) => Ok(Change::Skip),

@@ -99,7 +99,7 @@ fn selected(settings: &Settings, record: &SinkRecord) -> Result<Vec<FieldSelecti
     let Some(row) = row else { return Ok(wanted) };
     let mut add = |name: &str, schema: &Arc<Schema>, source: Source| -> Result<(), String> {
         let name = identifier(name, settings.names, "the field")?;
-        // A key column of that name has the value already.
+        // Skip the field if a key column of the same name already supplies the value.
         if !wanted.iter().any(|other| other.key && other.name == name) {
             wanted.push(FieldSelection { name, schema: Arc::clone(schema), source, key: false });
         }

@@ -1,9 +1,9 @@
 //! The offset table, which is written in the same transaction as the rows (`exactly.once.mode=transaction`).
 //!
-//! Claiming a partition raises the epoch of its row, and a transaction advances only offsets of its own epoch. So a task that has
-//! lost a partition writes nothing (invariant 8), and neither does a connection that its task has abandoned. An update also
-//! requires the offset that the task last wrote or read, which detects a restore of the target. The consumer group's committed
-//! offsets follow the table and are never ahead of it.
+//! Claiming a partition raises the epoch of its row, and a transaction can advance an offset only if it holds that
+//! epoch. This fences a task that has lost the partition (invariant 8), and a connection that its task has abandoned.
+//! An update also requires the offset that the task last wrote or read, which detects a database that was restored from
+//! a backup. The consumer group's committed offsets follow the table and are never ahead of it.
 
 use super::{
     Dialect, Settings,
@@ -121,8 +121,8 @@ impl Ledger {
         }))
     }
 
-    /// Claims new partitions and seeks to their stored offsets. After a lost connection, also reads what its last commit did.
-    /// Fails if an offset belongs to a deleted topic of the same name.
+    /// Claims new partitions and seeks to their stored offsets. After a lost connection, also determines the outcome of
+    /// its last commit. Fails if an offset belongs to a deleted topic of the same name.
     pub(super) async fn claim<D: OffsetStore>(
         &mut self,
         connection: &mut D::Connection,
@@ -205,9 +205,10 @@ impl Ledger {
         Ok(())
     }
 
-    /// The update waits for a transaction of the former connection, and then fences it. It asks for the same epoch until a
-    /// response arrives, so that a lost response does not look like another task's claim. The stored offset is ahead if a commit
-    /// with an unknown outcome succeeded, and behind only if the target has lost commits.
+    /// Claims the task's partitions again after a reconnect. The update waits for any transaction of the previous
+    /// connection, and then fences that connection. Retries request the same epoch, so that a lost response is not
+    /// mistaken for another task's claim. The stored offset is ahead of the task's if a commit with an unknown outcome
+    /// succeeded, and behind it only if the database has lost commits.
     async fn reclaim<D: OffsetStore>(&mut self, connection: &mut D::Connection) -> DriverResult<(), D> {
         for (partition, held) in self.claims.held.clone() {
             let epoch = held.epoch + SESSION_STEP;

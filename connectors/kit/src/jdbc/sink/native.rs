@@ -1,4 +1,5 @@
-//! `native.types`: gives Avro's logical types, which the converter passes as a schema parameter, names that the sink knows.
+//! `native.types`: the Avro converter passes logical types as a schema parameter. This module converts them to schema
+//! names that the sink recognizes.
 
 use super::encode::{INSTANTS, Unit};
 use levada_connector_api::{Schema, SchemaType};

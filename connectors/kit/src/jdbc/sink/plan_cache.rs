@@ -54,7 +54,7 @@ impl<P: Clone> PlanCache<P> {
         let index = entries.iter().rposition(|entry| entry.has_same_pointers(record));
         let index = index.or_else(|| entries.iter().rposition(|entry| entry.has_equal_schemas(record)))?;
         let entry = &mut entries[index];
-        // Adopt the record's pointers, so that equal schemas are compared field by field only once.
+        // Cache the record's own schema pointers, so that equal schemas are compared field by field only once.
         entry.key.clone_from(&record.key_schema);
         entry.value.clone_from(&record.value_schema);
         self.last = Some((destination, entry.clone()));

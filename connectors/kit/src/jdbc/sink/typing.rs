@@ -65,7 +65,7 @@ impl Typings {
             Value::Bytes(_) => SchemaType::Bytes,
             _ => return None,
         };
-        // Records with one schema share their plan.
+        // Reuse the schema, so that the records share a cached plan.
         if self.single.as_ref().is_none_or(|known| known.kind != kind) {
             self.single = Some(Arc::new(Schema::new(kind)));
         }

@@ -139,7 +139,7 @@ impl Settings {
         self.spill_directory = directory.map_or_else(crate::spill_directory, PathBuf::from);
         self.typing = TypingRule::of_keys(own.schema_file.as_deref(), own.infer).validating(own.validate_schema);
         self.native_types = own.native_types.then_some(NativeTypes { decimal_scale: own.decimal_scale });
-        // Several row groups must fit at the same time.
+        // Limit the row group size, so that several row groups fit in memory at the same time.
         for kind in &mut self.kinds {
             if let Format::Parquet(options) = &mut kind.format {
                 options.row_group_bytes = self.memory / 4;

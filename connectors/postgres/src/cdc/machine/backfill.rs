@@ -45,9 +45,10 @@ pub(super) struct Backfill {
     /// The chunk that waits for the stream.
     pub held: Option<HeldChunk>,
     attempt: Option<Attempt>,
-    /// Before this time no chunk is attempted, and the server's position is not requested again for the held one.
+    /// The earliest time for the next chunk attempt, or for the next request of the server's position while a chunk is
+    /// held.
     chunk_at: Option<Duration>,
-    /// Before this time the blocking snapshot is not tried again.
+    /// The earliest time for the next attempt at the blocking snapshot.
     whole_at: Option<Duration>,
     /// Since when a pending commit has been delaying the read.
     waiting_since: Option<Duration>,
@@ -89,7 +90,7 @@ impl Backfill {
         if tables.chunked().is_none() {
             tables.end_incremental();
             capture.output.inform("the incremental snapshot is complete".to_owned());
-            // Otherwise the stored offset would show a running snapshot until the WAL advances.
+            // Store an offset now. Otherwise the stored offset would show a running snapshot until the WAL advances.
             return Some(Command::Checkpoint);
         }
         let mut lock_timeout = capture.config.snapshot.lock_timeout;
@@ -120,7 +121,7 @@ impl Backfill {
         let tables = &mut capture.ledger.tables;
         match attempt {
             Attempt::Whole(moment) => {
-                // The held chunk would be emitted after newer rows, so it is read again.
+                // Discard the held chunk, because it would be emitted after newer rows. It is read again later.
                 (self.held, self.chunk_at) = (None, None);
                 tables.defer(Obstacle::BlockingSnapshot);
                 vec![Command::Deliver, Command::Query(Query::ReadWhole(moment))]
@@ -214,7 +215,7 @@ impl Backfill {
         Ok(if self.held.is_some() { TableState::ReadInChunks(cursor) } else { TableState::Streamed })
     }
 
-    /// Called when the stream has reached `lsn`. Emits the held chunk if it waited for that.
+    /// Called when the stream has reached `lsn`. Emits the held chunk if the stream has caught up with it.
     pub(crate) fn stream_reached(&mut self, capture: &mut Capture, lsn: u64, time: WallTime) {
         let Some(chunk) = self.held.take_if(|chunk| chunk.is_reached(lsn)) else { return };
         self.chunk_at = None;

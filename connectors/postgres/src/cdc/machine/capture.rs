@@ -31,7 +31,7 @@ const MAX_CHUNKED_TABLES: usize = 1000;
 pub(crate) struct Capture {
     /// The configuration.
     pub config: SourceConfig,
-    /// What a restart needs to know.
+    /// The state that is stored in offsets for a restart.
     pub ledger: Ledger,
     /// Records and notices.
     pub output: Output,
@@ -87,7 +87,7 @@ impl Capture {
         if config.new_tables == "off" {
             tables.forget_captured();
         } else {
-            // A snapshot reads the new tables with all others.
+            // Newly captured tables need no separate request if a snapshot of all tables follows.
             let (reads_all, included) = (matches!(course, StartPlan::Snapshot { .. }), config.includes());
             let wanted = |name: &str| !reads_all && config.signal_table.as_deref() != Some(name) && included(name);
             let new = tables.request_new(captured, wanted);
@@ -98,8 +98,8 @@ impl Capture {
         if matches!(course, StartPlan::Snapshot { keep_progress: false, .. }) {
             tables.start_over();
         }
-        // Changes are skipped only if a snapshot delivers their rows. An abandoned snapshot does not, and a replaced
-        // one may have been read from another server.
+        // Streamed changes may be skipped only if a snapshot delivers their rows. That excludes an abandoned snapshot,
+        // and a replaced snapshot, which may have been read from another server.
         let is_covered = match course {
             StartPlan::Snapshot { keep_progress, .. } => *keep_progress,
             _ => !self.ledger.is_in_snapshot(),
@@ -125,8 +125,8 @@ impl Capture {
         Some(captured.iter().filter(|(_, id)| meant(id)).map(|(oid, _)| *oid).collect())
     }
 
-    /// Starts such a snapshot at the ledger's position. Returns whether any table has to be read in full before the
-    /// stream starts.
+    /// Starts an initial snapshot that runs alongside the stream, at the ledger's position. Returns whether any table
+    /// has to be read in full before the stream starts.
     pub(crate) fn begin_while_streaming(&mut self, mut tables: Vec<(TableInfo, Table)>) -> bool {
         self.config.snapshot.put_in_order(&mut tables, |(info, _)| info.rows);
         let (mut in_chunks, mut whole) = (Vec::new(), Vec::new());

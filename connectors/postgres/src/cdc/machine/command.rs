@@ -69,7 +69,7 @@ pub(crate) enum Query {
     Xmin,
     /// Query which transactions are visible now: [`Response::Snapshot`].
     Snapshot,
-    /// Count those of these transactions that can't have committed before the time `since` of the server's clock:
+    /// Count how many of these transactions cannot have committed before `since`, a time on the server's clock:
     /// [`Response::Uncommitted`].
     CountUncommitted {
         /// The transaction ids.

@@ -1,13 +1,13 @@
 //! Tracks commits that were streamed but are not yet visible to queries.
 //!
-//! A commit is in the WAL before other sessions see it: its backend may be descheduled in between, or wait for a
-//! synchronous standby. Rows that are read in that time are older than events that were already sent, so reads have to
-//! wait. Once one snapshot sees a transaction, all later ones do, and the transaction is forgotten. At most one remains
-//! for each session of the server.
+//! A commit is written to the WAL before it becomes visible to other sessions, because its backend may be descheduled
+//! in between or wait for a synchronous standby. Rows that are read in that window are older than events that were
+//! already sent, so reads have to wait. Once a transaction is visible to one snapshot, it is visible to all later ones
+//! and is no longer tracked. At most one transaction per server session remains.
 
 use std::time::Duration;
 
-/// The number of commits at which a snapshot is taken just to forget them.
+/// The number of tracked commits at which a database snapshot is taken just to prune the list.
 const MANY: usize = 8192;
 /// How long a wait for a commit may last before the operator is warned.
 pub(crate) const LONG_WAIT: Duration = Duration::from_secs(10);
@@ -49,8 +49,9 @@ pub(crate) struct PendingCommits {
 }
 
 impl PendingCommits {
-    /// For a stream that starts at the server's time `since`. `in_sessions` has the transactions of all sessions just
-    /// after `snapshot`, because a snapshot does not list those that are newer than the last completed one.
+    /// Creates the tracker for a stream that starts at the server's time `since`. `in_sessions` has the transaction ids
+    /// of all sessions just after `snapshot` was taken. It is needed because a snapshot does not list running
+    /// transactions that are newer than the last completed one.
     pub(crate) fn new(snapshot: &DatabaseSnapshot, in_sessions: &[u32], since: &str) -> Self {
         let listed = snapshot.running.iter().map(|xid| *xid as u32);
         let mut inherited: Vec<_> = listed.chain(in_sessions.iter().copied()).collect();
@@ -65,7 +66,7 @@ impl PendingCommits {
         self.streamed.push(xid);
     }
 
-    /// Whether it is time to take a snapshot and forget what it sees.
+    /// Whether so many commits are tracked that a database snapshot should be taken to prune them.
     pub(crate) fn is_full(&self) -> bool {
         self.streamed.len() >= MANY
     }

@@ -1,8 +1,9 @@
 //! Keeps rare captured rows from holding on to large blocks of input.
 //!
-//! A record shares the memory of the block that its frame was read into, but queues count only the record's own bytes. If captured
-//! rows are dense, the two are about the same. If they are rare, each would keep a whole block alive. So after a stretch without a
-//! captured row, frames are copied out of their block until a captured row has come.
+//! A record shares the memory of the input block that contains its frame, but the queues count only the record's own
+//! bytes. If most frames are captured rows, the two sizes are about equal. If captured rows are rare, each would keep a
+//! whole block alive. So after a run of frames without a captured row, frames are copied out of their block until the
+//! next captured row arrives.
 
 use bytes::Bytes;
 

@@ -70,11 +70,11 @@ fn is_query(filter: &str) -> bool {
 /// The rows of a table that the shell has to read next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Range {
-    /// The rows before a page that transactions from `xmin` on have written.
+    /// The rows below `before_page` that were written by transactions from `xmin` on.
     Moved {
         /// The first page that the earlier attempt did not read.
         before_page: u64,
-        /// The oldest transaction whose end that attempt did not see.
+        /// The xmin of that attempt: the oldest transaction that was still running for it.
         xmin: u64,
     },
     /// The rows of these pages.
@@ -100,7 +100,8 @@ pub(crate) struct TableRead {
     name: String,
     moment: Moment,
     cursor: PageCursor,
-    /// Whether the cursor has passed the held row, so that the ledger gets the cursor when that row is in the batch.
+    /// Whether the cursor already covers the held row. If so, the cursor is stored in the ledger only once that row is
+    /// added to the batch.
     is_cursor_ahead: bool,
     in_ranges: bool,
     range: Option<Range>,
@@ -139,7 +140,8 @@ pub(crate) struct FullRead {
 }
 
 impl FullRead {
-    /// A read as of `moment` on a server of this `version`. `xmin` is the oldest transaction whose end it may not see.
+    /// Creates a read as of `moment`, on a server of this `version`. `xmin` is the oldest transaction that may still be
+    /// running in the read's snapshot.
     pub(super) fn new(waiting: VecDeque<TablePlan>, moment: Moment, xmin: u64, version: u32, now: Now) -> Self {
         let offset_timer = Timer::after(OFFSET_INTERVAL, now);
         Self { waiting, moment, xmin, version, has_rows: false, ended: None, owes_offset: false, offset_timer }
@@ -154,7 +156,7 @@ impl FullRead {
     pub(crate) fn next_table(&mut self, capture: &mut Capture, time: WallTime) -> Option<TableRead> {
         let plan = Arc::new(self.waiting.pop_front()?);
         let (name, file) = (plan.info.id.to_string(), plan.info.file);
-        // The rows of a query have no pages.
+        // A custom query cannot resume at a page, so it starts over.
         let stored = capture.ledger.tables.page_cursor(&name).filter(|at| at.file == file && plan.query.is_none());
         let cursor = stored.unwrap_or(PageCursor { file, page: 0, xmin: self.xmin });
         capture.ledger.tables.set_whole(&name, TableState::ReadWhole(cursor));

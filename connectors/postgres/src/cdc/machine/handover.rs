@@ -29,8 +29,8 @@ pub(crate) struct Handover {
     prefix: String,
     partition: Arc<SourcePartition>,
     restart: Restart,
-    /// Checkpoints of table schemas, which wait for the next position. An exactly-once worker may commit at any
-    /// checkpoint, and rows that no position covers would be resent.
+    /// Table schema checkpoints that are held back until the next position. An exactly-once worker may commit at any
+    /// checkpoint, and rows that no position covers would then be resent.
     table_schemas: Vec<Checkpoint>,
     /// Readers that have failed since the last progress.
     failures: i32,
@@ -38,7 +38,7 @@ pub(crate) struct Handover {
 }
 
 impl Handover {
-    /// For a task that starts at the `stored` position.
+    /// Creates the state for a task that starts at the `stored` position.
     pub(crate) fn new(config: &SourceConfig, stored: Option<Position>) -> Self {
         let prefix = config.capture.topic_prefix.clone();
         Self {
@@ -70,7 +70,8 @@ impl Handover {
         }
         if let Some(offset) = delivery.offset {
             let position = Position::from_offset(&offset).map_err(ConnectorError::fatal)?;
-            // A snapshot's first offset precedes all rows, so snapshot offsets do not count as progress.
+            // A snapshot stores its first offset before it reads any row, so snapshot offsets do not reset the failure
+            // count.
             if !position.in_snapshot() {
                 (self.failures, self.restart.again) = (0, true);
             }

@@ -1,9 +1,10 @@
 //! Skips the changes that the initial snapshot already contains. A slot that is older than the snapshot delivers such
 //! changes.
 //!
-//! Deletes are not skipped. A consumer may have the row from an earlier snapshot, or from a crashed attempt of this
-//! one, and no later snapshot says that the row is gone. After a delete, all changes of the same key are sent, so that
-//! the last event is the row's final state. If the key is unknown, all further changes of the table are sent.
+//! Deletes are never skipped. A consumer may have received the row from an earlier snapshot or from a crashed attempt
+//! of this one, and a later snapshot does not report deleted rows. After a delete, all changes of the same key are
+//! sent, so that the last event is the row's final state. If the key is unknown, all further changes of the table are
+//! sent.
 
 use super::{changes::Change, commits::DatabaseSnapshot};
 use crate::{
@@ -51,7 +52,7 @@ impl Overlap {
         let has_key = table.key_schema().is_some();
         let before = change.before().map(|row| key(table, row));
         let Some(after) = change.after().map(|row| key(table, row)) else {
-            // A row is gone, or all rows are.
+            // The change is a delete or a truncate.
             self.except(oid, before.flatten());
             return false;
         };

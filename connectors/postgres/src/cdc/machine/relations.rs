@@ -1,4 +1,5 @@
-//! The tables that the server has announced in this stream, and the steps from an announcement to a plan.
+//! The tables that the server has announced in this stream with a Relation message, and the steps from an announcement
+//! to a plan.
 //!
 //! 1. A partition that is not captured itself may belong to a captured table: [`Query::Parents`].
 //! 2. A commit is streamed before queries see it, and until then the catalog lacks what the commit has changed, such as an added

@@ -154,9 +154,9 @@ impl Signals {
     }
 }
 
-/// The `captured` tables that a request's patterns select. The request is rejected if they do not all fit into an
-/// offset. It is also rejected if a condition matches none of them, because the intended table would be read without
-/// its condition.
+/// Resolves a request's patterns to the `captured` tables that they match. The request is rejected if these tables do
+/// not all fit into an offset. It is also rejected if a condition matches no table, because the intended table would
+/// then be read without its condition.
 fn resolve(
     id: &str,
     request: Request,

@@ -126,7 +126,7 @@ impl Snapshot {
         SnapshotCommand::Checkpoint(Box::new(SnapshotCommand::Describe(self.chosen.clone())))
     }
 
-    /// Takes the chosen tables that still exist.
+    /// Receives the catalog entries of the selected tables that still exist.
     pub(crate) fn described(&mut self, capture: &mut Capture, mut tables: Vec<TableInfo>) -> SnapshotCommand {
         capture.config.snapshot.put_in_order(&mut tables, |info| info.rows);
         self.unplanned = tables.into();
@@ -140,9 +140,9 @@ impl Snapshot {
         self.lock()
     }
 
-    /// Records which changes of an older slot the snapshot already contains: those that its database snapshot sees, up
-    /// to the end of the WAL. A standby cannot report that. A partially read table is not covered, because the changes
-    /// of its other rows must be sent.
+    /// Records which changes of an older slot the snapshot already contains: those that are visible to its database
+    /// snapshot, up to the end of the WAL. A standby cannot report this. A table of which only some rows are read is
+    /// not covered, because the changes of its other rows must be sent.
     pub(crate) fn commits_listed(&self, capture: &mut Capture, seen: Option<(String, Lsn)>) -> SnapshotCommand {
         let has_all_rows = |info: &&TableInfo| {
             !self.filters.contains_key(&info.oid) && capture.planner.override_of(&info.id).is_none()
@@ -156,7 +156,7 @@ impl Snapshot {
         SnapshotCommand::Lock(self.unplanned.iter().map(|info| info.id.clone()).collect())
     }
 
-    /// Takes the oldest transaction whose end the snapshot may not see.
+    /// Receives the snapshot's xmin, which is the oldest transaction that may still be running for it.
     pub(crate) fn locked(&mut self, capture: &Capture, xmin: u64, now: Now) -> SnapshotCommand {
         self.xmin = xmin;
         self.plan_next(capture, now)
@@ -171,8 +171,8 @@ impl Snapshot {
         SnapshotCommand::Copy(Box::new(read), sessions)
     }
 
-    /// Takes a table's plan. The initial snapshot announces the table's schema; otherwise the stream does so when it
-    /// reaches the change.
+    /// Receives a table's plan. The initial snapshot announces the table's schema here. For a blocking snapshot, the
+    /// stream announces it when it reaches the schema change.
     pub(crate) fn planned(
         &mut self,
         capture: &mut Capture,
@@ -196,7 +196,8 @@ impl Snapshot {
         self.plan_next(capture, now)
     }
 
-    /// All tables are read. The stream ends a blocking snapshot, because it also ends one that fails.
+    /// Called when all tables are read. Ends only an initial snapshot: the stream ends a blocking snapshot, whether it
+    /// succeeds or fails.
     pub(crate) fn copied(&self, capture: &mut Capture, read: FullRead, time: WallTime) -> SnapshotCommand {
         read.end(capture);
         if self.first.is_none() {
@@ -207,8 +208,8 @@ impl Snapshot {
     }
 }
 
-/// The configuration may have changed since an interrupted initial snapshot began. A table that the snapshot no longer
-/// reads in full is no longer covered, so that its changes are sent.
+/// Removes the tables that the snapshot no longer reads in full from the covered set, so that their changes are sent.
+/// This is needed if the configuration has changed since an interrupted initial snapshot began.
 fn narrow_covered(capture: &mut Capture, captured: &[(u32, TableId)], chosen: &[u32]) {
     let Capture { ledger, planner, .. } = capture;
     if ledger.is_in_snapshot()

@@ -166,8 +166,8 @@ impl Start {
         Ok(if config.snapshot.streams() { StartCommand::FindHolder } else { self.publish() })
     }
 
-    /// Waits while another client reads the slot, so that no snapshot is read for a stream that cannot follow it. A
-    /// stale session of this connector is waited for later, when the stream opens.
+    /// Waits while another client reads the slot, so that no snapshot is taken unless streaming can follow it. For a
+    /// stale session of this connector, the wait happens later, when the stream is opened.
     pub(crate) fn holder_found(&mut self, holder: Option<Holder>) -> Result<StartCommand> {
         let Some(holder) = holder.filter(|holder| !holder.may_be(&self.connector)) else {
             self.slot_tries = 0;
@@ -188,8 +188,8 @@ impl Start {
             .then(|| StartCommand::Sleep(config.slot_retry_delay, Box::new(command)))
     }
 
-    /// This must follow the gap check. Otherwise the next attempt would mistake a publication that a failed attempt
-    /// created for one that always existed.
+    /// Sets up the publication. This must follow the gap check. Otherwise, if this start failed, the next one would
+    /// mistake the newly created publication for one that had always existed.
     fn publish(&self) -> StartCommand {
         let mut tables: Vec<_> = self.inspection.captured.iter().map(|(_, id)| id.clone()).collect();
         tables.extend(self.capture.config.snapshot.source_table().filter(|id| !tables.contains(id)));
@@ -211,7 +211,8 @@ impl Start {
             (StartPlan::SkipGap { to, warning }, _) => {
                 self.capture.output.warn(warning);
                 match to {
-                    // A jump would forget which part of an open transaction was sent.
+                    // The position is unchanged. Jumping to it would discard the count of events already sent from an
+                    // open transaction.
                     Some(to) if to.0 == self.capture.ledger.resume().from => self.open_stream(),
                     Some(to) => self.slot_created(to, time),
                     None => StartCommand::CreateSlot { replace: true },

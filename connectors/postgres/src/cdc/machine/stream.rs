@@ -257,7 +257,7 @@ impl Stream {
         }
         let Some(table) = table.filter(|table| !self.overlap.skips(oid, table, &change)) else { return Ok(()) };
         if self.overlap.has_exceptions() {
-            // The exceptions are not stored, so after a restart no change may be skipped.
+            // The overlap's exceptions are not stored in the offset, so no change may be skipped after a restart.
             capture.ledger.covered = None;
         }
         let moment = self.transactions.moment(&capture.ledger.log, lsn);
@@ -281,7 +281,7 @@ impl Stream {
     /// Everything that committed up to `end` was streamed.
     fn reached(&mut self, end: u64, time: WallTime) {
         self.transactions.reached(end);
-        // The first snapshot saw nothing that commits from here on.
+        // The initial snapshot contains no commit after this position.
         self.capture.ledger.covered.take_if(|covered| end > covered.until);
         self.backfill.stream_reached(&mut self.capture, end, time);
     }
@@ -336,7 +336,7 @@ impl Stream {
         [self.round_due(), checkpoint, heartbeat].into_iter().flatten().min()
     }
 
-    /// Whether the position has passed a commit without records, and no offset says so yet.
+    /// Whether the position has advanced past a commit without records, and no offset has recorded that yet.
     fn has_idle_progress(&self) -> bool {
         let moved = self.capture.ledger.log.commit.unwrap_or(0) > self.delivered_commit;
         moved && !self.is_in_transaction() && self.capture.output.batch.records.is_empty()
@@ -462,7 +462,8 @@ impl Stream {
                 Vec::new()
             }
             Response::HeartbeatFailed => {
-                // The query may have taken longer than the interval, and the changes must get their turn.
+                // Restart the timer, because the query may have taken longer than the interval and must not starve the
+                // stream.
                 if let Some(timer) = &mut self.timers.heartbeat {
                     timer.restart(now);
                 }

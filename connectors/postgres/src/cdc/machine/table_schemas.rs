@@ -67,9 +67,9 @@ impl TableSchemas {
         self.known = stored.filter_map(|(oid, offset)| Some((oid, StoredSchema::from_offset(&offset).ok()?))).collect();
     }
 
-    /// Sets the server that is read, and forgets the schemas from other servers. A schema without a server belongs to
-    /// `before`, the server of the stored position. Returns whether a schema is from another timeline, whose end
-    /// [`Self::check_positions`] then needs.
+    /// Sets the server that is being read, and discards the schemas from other servers. A schema that names no server
+    /// belongs to `before`, the server of the stored position. Returns whether any schema is from another timeline; if
+    /// so, [`Self::check_positions`] needs the end of that timeline.
     pub(crate) fn set_server(&mut self, server: Origin, before: Option<&Origin>) -> bool {
         for known in self.known.values_mut() {
             known.of = known.of.take().or_else(|| before.cloned());

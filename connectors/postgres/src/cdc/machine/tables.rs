@@ -1,4 +1,4 @@
-//! The state of each table: the one record of which rows still have to be read.
+//! The state of each table. It is the single source of truth for which rows still have to be read.
 //!
 //! Every kind of snapshot adds its tables to the same list:
 //!
@@ -70,7 +70,7 @@ pub(crate) struct PageCursor {
     pub file: u32,
     /// First page that is not read.
     pub page: u64,
-    /// The oldest transaction whose end the first attempt did not see.
+    /// The xmin of the first attempt: the oldest transaction that was still running for it.
     pub xmin: u64,
 }
 
@@ -125,9 +125,9 @@ impl Entry {
 /// Which tables a full read covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scope {
-    /// All that are captured. The offset does not list those that wait.
+    /// All captured tables. The offset does not list the tables that are still waiting.
     All,
-    /// Those that have an entry.
+    /// Only the tables that have an entry.
     Named,
 }
 
@@ -243,7 +243,7 @@ impl Tables {
             return;
         }
         if self.whole == Some(Scope::All) {
-            // A first snapshot that a later `snapshot.mode` left unfinished.
+            // Discard an initial snapshot that was left unfinished because `snapshot.mode` was changed.
             self.end_whole();
         }
         self.whole = Some(Scope::Named);
@@ -251,7 +251,8 @@ impl Tables {
             match self.whole_entry(&requested.table) {
                 Some(entry) => {
                     entry.state = TableState::Waiting;
-                    // Without a condition, the read includes the rows of both conditions.
+                    // If the two requests have different conditions, drop the condition, so that the rows of both are
+                    // read.
                     entry.requested.filter.take_if(|filter| Some(&*filter) != requested.filter.as_ref());
                 }
                 None => self.entries.push(Entry::waiting(requested, Method::Whole)),
@@ -259,8 +260,8 @@ impl Tables {
         }
     }
 
-    /// Requests chunked reads of tables. A request that is already waiting is not added again, except for the current
-    /// one, which may be half done.
+    /// Requests chunked reads of tables. A duplicate of a waiting request is ignored. A duplicate of the request in
+    /// progress is added, because part of that table may already have been read.
     pub(crate) fn request_in_chunks(&mut self, tables: Vec<TableRequest>) {
         if tables.is_empty() {
             return;

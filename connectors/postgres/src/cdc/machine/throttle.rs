@@ -1,9 +1,9 @@
 //! Pauses between reads while a local server sends a backlog. That makes catching up about a tenth faster.
 //!
-//! Such a server sends each change in a separate system call. On the loopback interface, that call also delivers the
-//! change if the reader's buffer has space, which costs the server as much as decoding the change. While the buffer is
-//! full, the call is cheap and the changes are delivered together later. So the reader drains the socket and then
-//! pauses. A reader that is slower than the server never drains it, and so never pauses.
+//! A server with a backlog sends each change in a separate system call. On the loopback interface, that call also
+//! delivers the change if the reader's socket buffer has space, which costs the server as much as decoding the change.
+//! While the buffer is full, the call is cheap and the changes are delivered together later. So the reader drains the
+//! socket and then pauses. A reader that is slower than the server never drains the socket, and so never pauses.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ const FAR_BEHIND: i64 = 1_000_000;
 const PAUSE: Duration = Duration::from_millis(20);
 /// Bytes that fill the socket's buffers about half. After a larger burst, the pause is shorter in proportion.
 const LARGE_BURST: usize = 512 << 10;
-/// The minimum burst that makes a pause worthwhile. A server that only seems to lag because of a wrong clock sends
-/// less.
+/// The minimum burst that makes a pause worthwhile. Bursts are smaller if the server only appears to lag because of
+/// clock skew.
 const MIN_BURST: usize = 32 << 10;
 /// How long pauses are disabled after a burst that was too small.
 const OFF_FOR: Duration = Duration::from_secs(1);

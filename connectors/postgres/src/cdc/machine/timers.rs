@@ -60,7 +60,8 @@ impl Timers {
         let later = |interval| Timer::after(interval, now);
         let if_set = |interval: Duration| Some(interval).filter(|interval| !interval.is_zero());
         Self {
-            // A request by REST must not wait long, whatever the interval is.
+            // Poll at least once a second, whatever is configured, so that signals from the REST API are handled
+            // promptly.
             signals: at_once(config.snapshot.signal_poll.clamp(Duration::from_millis(50), Duration::from_secs(1))),
             checkpoint: later(IDLE_CHECKPOINT),
             heartbeat: if_set(config.events.heartbeat_interval).map(later),

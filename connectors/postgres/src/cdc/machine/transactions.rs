@@ -108,7 +108,8 @@ impl Transactions {
     pub(crate) fn message_within(&mut self, capture: &mut Capture, lsn: u64, prefix: &str, content: Bytes) {
         if !self.was_sent(lsn) {
             capture.ledger.log.pass_message(lsn);
-            // A message has the position of its record's end, where the next row may begin. So it counts as an event there.
+            // A logical message has the position at which its WAL record ends, and the next row may begin at the same
+            // position. So the message counts as the first event at that position.
             (capture.ledger.log.processed, capture.ledger.log.events) = (Some(lsn), 1);
             let moment = self.moment(&capture.ledger.log, lsn);
             emit_message(capture, prefix, content, &moment);

@@ -110,7 +110,8 @@ impl NewTables {
                 continue;
             }
             match self.publication.add(sql, id).await {
-                // Its changes were already streamed, and now they continue even if it is detached.
+                // The partition was already streamed through its ancestor. It now stays published even if it is
+                // detached.
                 Ok(()) if is_streamed => drop(self.rejected.remove(oid)),
                 Ok(()) => {
                     remaining_capacity -= 1;
@@ -162,8 +163,8 @@ impl NewTables {
 }
 
 impl Rejected {
-    /// Whether a retry may have a different result. `unidentified` is the warning that no longer applies, because the
-    /// table now has a replica identity.
+    /// Whether a retry may have a different result. `unidentified` is the warning for a missing replica identity. If
+    /// that was the reason, the retry is due, because the table now has one.
     fn is_due(&self, owner: Option<u32>, unidentified: &str) -> bool {
         self.owner != owner || self.text == unidentified || self.at.elapsed() >= RETRY_INTERVAL
     }

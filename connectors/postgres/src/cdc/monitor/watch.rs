@@ -161,13 +161,14 @@ struct Tables {
 }
 
 impl Tables {
-    /// Returns the task's error if changes are missing. A table is added only once it is known to be new: one that was
-    /// removed from the publication would return without the changes in between.
+    /// Checks the captured tables, and returns the task's error if changes are missing. A table is added to the
+    /// publication only once it is known to be new. Adding back a table that was removed would silently skip its
+    /// changes in between.
     async fn check(&mut self, settings: &Settings, shared: &Shared, sql: &Sql, version: u32) -> Result<Option<Error>> {
         let config = &settings.config;
         self.locks.check(&*settings.context, sql, &self.filters, config.snapshot.lock_timeout).await?;
         if settings.problems.any(SET_UP) {
-            // The user may have fixed it meanwhile.
+            // Check the setup again, because the user may have fixed the reported problems.
             let facts = Facts::load(sql, config, &self.filters).await?;
             report_set_up(settings, &doctor::evaluate(config, &facts));
         }

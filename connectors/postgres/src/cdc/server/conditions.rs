@@ -1,8 +1,8 @@
 //! Validates the conditions and queries from signals and the configuration before they are embedded in a statement.
 //!
-//! The server's own parser does the check, so quotes and comments are handled exactly. It accepts one statement at a
-//! time here. A text that parses both within parentheses and within brackets closes neither, and so is one expression.
-//! A text that parses both alone and within parentheses is one query.
+//! The server's own parser does the check, so quotes and comments are handled exactly. Here it accepts only one
+//! statement at a time. A string that parses both inside parentheses and inside brackets cannot close either of them,
+//! so it is a single expression. A string that parses both on its own and inside parentheses is a single query.
 
 use crate::{
     catalog::TableId,

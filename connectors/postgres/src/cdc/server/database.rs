@@ -126,7 +126,7 @@ impl<'a> Database<'a> {
 
     /// The tables as the session `sql` sees them, each with the part that is published. Waits for locked tables.
     pub(crate) async fn tables_to_read(&self, sql: &Sql, oids: &[u32]) -> Result<Vec<TableInfo>> {
-        // A snapshot's transaction may be older than the publication, so this session reads that.
+        // The snapshot's transaction may be older than the publication, so the publication is read in the main session.
         self.publication.restrict(&self.sql, self.version, catalog::table_infos(sql, oids).await?).await
     }
 
@@ -183,8 +183,9 @@ impl<'a> Database<'a> {
         Ok(PendingCommits::new(&snapshot, &xids, field(0).unwrap_or("infinity")))
     }
 
-    /// Counts the transactions that cannot have committed before `since`. Such a transaction is still idle, is in a
-    /// statement that started later, or is prepared while no prepared transaction is being committed.
+    /// Counts the transactions that cannot have committed before `since`. That holds for a transaction that is still
+    /// idle, and for one whose current statement started later. It also holds for a prepared transaction, if no
+    /// prepared transaction is being committed.
     pub(crate) async fn count_uncommitted(&self, xids: &[u32], since: &str) -> Result<usize> {
         let numbers: Vec<_> = xids.iter().map(|xid| format!("'{xid}'")).collect();
         let (numbers, since) = (numbers.join(", "), literal(since));

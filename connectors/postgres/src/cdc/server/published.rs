@@ -71,7 +71,8 @@ impl Published {
         Ok(Self { number: Some(own), tables: Some(tables), by_root, numbers })
     }
 
-    /// The OIDs of its captured tables, unless it cannot lose a table.
+    /// The OIDs of its captured tables. `None` if it does not exist, or is a publication of all tables and so cannot
+    /// lose a table.
     pub(crate) fn numbers(&self) -> Option<&Arc<BTreeSet<u32>>> {
         self.numbers.as_ref()
     }
@@ -142,8 +143,8 @@ async fn became(sql: &Sql, oid: u32, table: &TableId, publication: &str, filters
     ))))
 }
 
-/// Whether a table's rows are published under another name: that of a published table that it was attached to, or those
-/// of its own partitions.
+/// Whether a table's rows are published under another name: through a published table that it was attached to, or
+/// through its own partitions.
 async fn is_published_indirectly(sql: &Sql, oid: u32, now: &BTreeMap<u32, TableId>) -> Result<bool> {
     let query = format!("SELECT relid FROM pg_partition_tree({oid}::oid) WHERE isleaf AND relid <> {oid}::oid");
     let below = sql.rows("a table's partitions can't be read", &query).await?;

@@ -100,7 +100,7 @@ impl SnapshotSession {
         Ok(Some((snapshot_text(&self.sql, database.version, "").await?, database.end_of_log().await?)))
     }
 
-    /// The oldest transaction whose end the transaction may not see.
+    /// The xmin of this transaction's snapshot: the oldest transaction that may still be running for it.
     pub(crate) async fn xmin(&self) -> Result<u64> {
         let query = "SELECT txid_snapshot_xmin(txid_current_snapshot())";
         Ok(self.value("the snapshot can't be inspected", query).await?.unwrap_or(0))

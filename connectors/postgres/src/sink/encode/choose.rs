@@ -29,8 +29,8 @@ pub(crate) struct Encoding {
     pub exact: bool,
     /// Whether that includes nanoseconds, which no time type of PostgreSQL holds.
     pub exact_nanos: bool,
-    /// Whether the sink widens columns. A record from before the source's type change then gets the value that the
-    /// source has now.
+    /// Whether the sink widens columns. If so, a record that predates the type change in the source is converted as the
+    /// source converted its stored values.
     pub widen: bool,
 }
 
@@ -53,7 +53,7 @@ impl Encode {
         })
     }
 
-    /// For a column that `widen.columns` never alters: its errors do not suggest the key.
+    /// Removes the suggestion to set `widen.columns` from errors. Used for columns that this key never alters.
     pub(crate) fn omit_widen_hint(&mut self) {
         match self {
             Self::Checked(_, _, widenable) => *widenable = false,

@@ -113,7 +113,7 @@ impl Domain {
                     [(2, 5), (4, 10)].iter().find(|(size, _)| *size == bytes).map_or(19, |(_, digits)| *digits);
                 Self::Numeric { whole: both(Some(digits), whole), scale: both(Some(0), scale) }
             }
-            // Without a precision, only the scale shows that the source has changed.
+            // If the field declares no precision, only a larger scale shows that the source column was widened.
             (Self::Numeric { scale: Some(own), .. }, Self::Numeric { whole: None, scale: Some(other) })
                 if other <= own =>
             {

@@ -108,11 +108,13 @@ pub(super) enum Encode {
     Array(Box<Encode>),
     /// A struct that has a special encoding.
     Struct(Form),
-    /// A 32-bit float with the digits that it has as a 64-bit one, which is how `ALTER TABLE` converts it.
+    /// A 32-bit float that is converted to 64 bits before it is formatted. This gives the same value as widening the
+    /// column with `ALTER TABLE`.
     Widened,
-    /// Nanoseconds that must be whole microseconds.
+    /// A time in nanoseconds, which is rejected unless it is a whole number of microseconds.
     WholeMicros(Box<Encode>),
-    /// A value that its column might round or truncate, and whether setting `widen.columns` would alter that column.
+    /// A value that is checked because its column might round or truncate it. The flag says whether setting
+    /// `widen.columns` would widen that column.
     Checked(Box<Encode>, Exact, bool),
 }
 

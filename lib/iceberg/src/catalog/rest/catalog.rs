@@ -40,7 +40,7 @@ struct TableResponse {
     storage_credentials: Json,
 }
 
-/// A table's storage outlives a load, and with it the connections to the store.
+/// A table's storage. It is reused across loads of the table, so that the connections to the store stay open.
 #[derive(Clone, Debug)]
 struct TableStorage {
     router: Arc<Router>,
@@ -84,7 +84,8 @@ impl RestCatalog {
     fn storage(&self, table: &TableIdent, url: &Url) -> TableStorage {
         let create = || {
             let (session, url, operation) = (Arc::clone(&self.session), url.clone(), format!("loading {table}"));
-            // Every catalog returns credentials with the table, and only some have the separate endpoint.
+            // Renew credentials by loading the table. Every catalog returns them there, but only some have a
+            // credentials endpoint.
             let grants = Arc::new(Grants::new(move || {
                 session.grant(&session.fetch(&Request::get(&operation, url.clone())).map_err(storage_error)?)
             }));
@@ -94,7 +95,8 @@ impl RestCatalog {
         self.storages.lock().entry(table.clone()).or_insert_with(create).clone()
     }
 
-    /// Only for responses that say how to access the table's files. The response to a commit does not.
+    /// Converts the response to a load or a creation, and stores its storage credentials. Do not use it for the
+    /// response to a commit, which has none.
     fn loaded(&self, table: &TableIdent, url: &Url, response: TableResponse) -> Result<LoadedTable, CatalogError> {
         let TableResponse { metadata, metadata_location, config, storage_credentials } = response;
         let storage = self.storage(table, url);
@@ -102,8 +104,8 @@ impl RestCatalog {
         Ok(LoadedTable { metadata: Arc::new(metadata), metadata_location, storage: storage.router })
     }
 
-    /// A proxy that resends a commit after a lost response gets a conflict with that very commit. The caller would then delete
-    /// files of a live snapshot.
+    /// Checks whether a commit was applied although the catalog reported a conflict. If a proxy resends a commit after
+    /// a lost response, the commit conflicts with itself. The caller would then delete the files of a live snapshot.
     fn verify_conflict(
         &self,
         table: &TableIdent,
@@ -117,7 +119,7 @@ impl RestCatalog {
         let loaded =
             self.load_table(table).map_err(|error| Effect::Commit.undecided(format!("{conflict}, and {error}")))?;
         let found = added["snapshot-id"].as_i64().and_then(|id| loaded.metadata.snapshot(id));
-        // An earlier attempt may have had the same id, but not the same manifest list.
+        // Also compare the manifest list, because an earlier attempt may have used the same snapshot id.
         let is_applied = found.is_some_and(|found| added["manifest-list"] == json!(found)["manifest-list"]);
         if is_applied { Ok(loaded) } else { Err(conflict) }
     }
@@ -168,7 +170,7 @@ impl Catalog for RestCatalog {
         check_namespace(namespace)?;
         let routes = self.routes()?;
         let operation = format!("creating the namespace {}", namespace.join("."));
-        // A principal may be allowed to create tables in a namespace, and not the namespace.
+        // A principal may have permission to create tables in a namespace, but not to create the namespace.
         if self.session.execute(&Request::get(&operation, routes.namespace(namespace))).is_ok() {
             return Ok(());
         }
@@ -236,11 +238,11 @@ impl Catalog for RestCatalog {
         let (mut tables, mut pending) = (BTreeSet::new(), BTreeSet::from([Vec::<String>::new()]));
         while let Some(namespace) = pending.pop_first() {
             let children = match self.list("listing namespaces", &routes.namespaces(&namespace), "namespaces") {
-                // Catalogs with a single level reject a parent.
+                // Some catalogs without nested namespaces reject the `parent` parameter.
                 Err(CatalogError::NotFound(_) | CatalogError::Rejected(_)) if !namespace.is_empty() => Vec::new(),
                 other => other?,
             };
-            // Others ignore it.
+            // Other catalogs ignore the `parent` parameter, so keep only the namespaces below this one.
             let is_below = |child: &Vec<String>| {
                 child.starts_with(&namespace) && (namespace.len() + 1..=MAX_LEVELS).contains(&child.len())
             };

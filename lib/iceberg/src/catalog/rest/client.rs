@@ -34,7 +34,7 @@ const RETRIES: u32 = 2;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 /// Time after which a request is reported as stalled (invariant 11).
 const STALL: Duration = Duration::from_secs(8);
-/// Time that a request gets although its task stops, so that a last commit can succeed.
+/// The time that a request may still take after its task is told to stop, so that a last commit can succeed.
 const GRACE: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -56,7 +56,8 @@ impl<'a> Request<'a> {
 
 pub(super) struct RestClient {
     http: Arc<HttpClient>,
-    /// Holds the token. It differs from `http` if requests are signed, since the signature needs the `Authorization` header.
+    /// The client that holds the token. It differs from `http` if requests are signed, because the signature uses the
+    /// `Authorization` header.
     authenticator: Arc<HttpClient>,
     signer: Option<RequestSigner>,
     runtime: Option<Runtime>,
@@ -112,7 +113,8 @@ impl RestClient {
 
     fn send_once(&self, request: &Request<'_>, headers: &HeaderMap) -> Result<Bytes, CatalogError> {
         let mut response = self.exchange(request, headers)?;
-        // A rejected signature has had no effect, and its credentials may have been replaced.
+        // Retry once with fresh credentials, which may have been rotated. A request with a rejected signature has no
+        // effect.
         if let Some(signer) = &self.signer
             && matches!(response.status.as_u16(), 401 | 403)
         {
@@ -138,7 +140,7 @@ impl RestClient {
                 "{cause} (iceberg.catalog.credential, iceberg.catalog.scope, iceberg.catalog.oauth2-server-uri)"
             )),
         };
-        // A failure to get a token is not an unknown commit.
+        // Fetch the token separately, so that a failure here is not reported as a commit with an unknown outcome.
         let authenticator = Arc::clone(&self.authenticator);
         let authorization = self.wait(&request.url, async move { authenticator.authorization().await });
         let authorization = authorization.map_err(|error| failed(Effect::Repeatable, error))?;
@@ -208,7 +210,8 @@ fn signing_failed(error: &levada_s3::Error) -> CatalogError {
 }
 
 impl Drop for RestClient {
-    /// A plain drop would wait for name lookups, and panic on an async thread.
+    /// Shuts the runtime down in the background. A plain drop would wait for DNS lookups, and would panic on an async
+    /// thread.
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();

@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 /// Characters of a server's message that are repeated.
 const MAX_MESSAGE_CHARS: usize = 500;
 
-/// Whether a request may take effect without its response saying so.
+/// Whether a request can change the catalog even if its response is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
     /// It changes nothing, or can be sent again safely.
@@ -16,7 +16,7 @@ pub(super) enum Effect {
 }
 
 impl Effect {
-    /// The error when nothing says whether the request was processed.
+    /// The error for a request whose outcome is unknown.
     pub(super) fn undecided(self, message: String) -> CatalogError {
         match self {
             Self::Repeatable => CatalogError::Unavailable(message),
@@ -34,7 +34,8 @@ pub(super) fn failure(operation: &str, effect: Effect, response: &HttpResponse) 
     let detail: String = detail.chars().take(MAX_MESSAGE_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect();
     let message = format!("{operation} failed: the catalog responds with {detail}");
     match response.status.as_u16() {
-        // A proxy without its backend responds with 404 too, and Java's catalogs do for a metadata file that they can't read.
+        // These 404s do not prove that the table is missing. A proxy returns 404 if its backend is down, and so do
+        // Java's catalogs for an unreadable metadata file.
         404 if body.is_none() || kind == "NotFoundException" => effect.undecided(message),
         404 => CatalogError::NotFound(message),
         409 => CatalogError::Conflict(message),

@@ -21,7 +21,7 @@ use std::{
     time::SystemTime,
 };
 
-/// What holds after the server's defaults and overrides.
+/// The effective configuration, after the server's defaults and overrides are applied.
 #[derive(Debug)]
 pub(super) struct Negotiated {
     pub routes: Routes,
@@ -29,7 +29,7 @@ pub(super) struct Negotiated {
     properties: Properties,
 }
 
-/// The part of a loaded table that concerns its storage. It is untyped so that no parser's message repeats a secret.
+/// The storage settings of a loaded table. They are untyped, so that no parse error can include a secret.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) struct Access {
@@ -131,12 +131,13 @@ fn combine(settings: &RestSettings, own: &Properties, config: &Json) -> Result<N
     let merged = defaults.overlaid(own).overlaid(&overrides);
     let mut reader = PropertyReader::new(&merged);
     let uri = settings::url(&mut reader, "uri").unwrap_or_else(|| settings.uri.clone());
-    // A server behind a TLS proxy may name its plain address, which must not get the credentials.
+    // A server behind a TLS proxy may advertise its plain HTTP address. Credentials must not be sent there.
     let uri = if uri.scheme() == "http" && settings.uri.scheme() == "https" { settings.uri.clone() } else { uri };
     let routes = Routes::new(&uri, reader.text("prefix"), reader.text("namespace-separator"));
     let mut headers = settings.headers.clone();
     for (name, value) in &settings::headers(&mut reader) {
-        // The connector's own headers are there already, in their final form.
+        // `headers` already has the connector's own headers in their final form. Only the server's overrides replace
+        // them.
         let is_from = |source: &Properties| {
             let mut names = source.0.keys().filter_map(|key| key.strip_prefix("header."));
             names.any(|given| given.eq_ignore_ascii_case(name.as_str()))

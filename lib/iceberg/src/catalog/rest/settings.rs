@@ -38,7 +38,7 @@ impl RestSettings {
             reader.require("uri", "set it to the catalog's address, such as http://HOST:8181");
         }
         let uri = url(reader, "uri")?;
-        // These are read once the server's own properties are known.
+        // Mark these properties as used. They are evaluated later, once the server's properties are known.
         let _ = (reader.text("prefix"), reader.text("namespace-separator"));
         let kind = reader.choice("rest.auth.type", &["none", "basic", "oauth2", "sigv4"]);
         let signing = (reader.flag("rest.sigv4-enabled") || kind == Some("sigv4")).then(|| signing(reader));
@@ -51,7 +51,8 @@ impl RestSettings {
             (Some("basic"), None) => basic(reader),
             (_, None) => oauth(reader, &uri, kind == Some("oauth2")),
         };
-        // A catalog that can't vend credentials may reject the request for them.
+        // Request vended credentials only if none are configured, because a catalog that cannot vend them may reject
+        // the request.
         if reader.text("s3.access-key-id").is_none() && reader.text("client.assume-role.arn").is_none() {
             headers.entry(DELEGATION).or_insert(HeaderValue::from_static("vended-credentials"));
         }
@@ -70,7 +71,7 @@ impl RestSettings {
                 keystore: store(reader, "iceberg.catalog.ssl.keystore.location", "ssl.keystore"),
             },
             auth,
-            // A signature covers the path.
+            // A signed request cannot follow a redirect, because the signature covers the path.
             redirects: if signing.is_some() { Redirects::None } else { Redirects::KeepingTheBody },
         };
         Some(Self { uri, warehouse: reader.owned("warehouse"), headers, client, signing })
@@ -130,7 +131,7 @@ fn basic(reader: &mut PropertyReader<'_>) -> Auth {
     Auth::basic(user.unwrap_or_default(), &reader.secret("rest.auth.basic.password").unwrap_or_default())
 }
 
-/// A credential takes precedence over a token, which could not be renewed.
+/// Configures OAuth. `credential` takes precedence over `token`, because a static token cannot be renewed.
 fn oauth(reader: &mut PropertyReader<'_>, uri: &Url, is_required: bool) -> Auth {
     let Some(credential) = reader.text("credential") else {
         let token = reader.secret("token");

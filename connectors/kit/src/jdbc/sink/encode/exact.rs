@@ -1,6 +1,7 @@
 //! Detects values that a database would round or truncate without an error when it stores them in their column.
 
-/// A condition on an encoded value. Values that the server rejects anyway pass it.
+/// A condition that an encoded value must meet to be stored without loss. Values that the server rejects anyway pass
+/// the check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exact {
     /// At most this many digits after the point.
@@ -11,11 +12,12 @@ pub enum Exact {
     Double,
     /// No time of day.
     Midnight,
-    /// No date, which every value of the field has.
+    /// The column stores no date, but every value of the field has one.
     Dateless,
     /// At most this many digits of a second.
     Fraction(i32),
-    /// No spaces beyond this many characters. The server rejects other excess itself.
+    /// No trailing spaces beyond this many characters, because the server silently removes them. It rejects other
+    /// excess characters itself.
     Characters(usize),
     /// At most this many bytes.
     Bytes(usize),
@@ -78,8 +80,8 @@ impl Digits {
     }
 }
 
-/// Whether the floating-point number that `parse` returns reads back as `text`: in its shortest digits, in those of a `double
-/// precision`, or in all of them.
+/// Whether `text` survives a round trip through the floating-point type that `parse` returns. It must equal the stored
+/// number's shortest form, its shortest form as a `double precision`, or its exact decimal expansion.
 fn survives<F: Copy + Into<f64> + std::fmt::LowerExp>(text: &str, parse: impl Fn(&str) -> Option<F>) -> bool {
     let (Some(given), Some(stored)) = (Digits::of(text), parse(text.trim())) else { return true };
     let wide: f64 = stored.into();

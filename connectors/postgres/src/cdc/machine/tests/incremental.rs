@@ -21,7 +21,7 @@ fn a_restart_resumes_after_the_last_chunk() {
     assert_eq!(world.take(3), ["r a 1=0", "r a 2=0", "r a 3=0"]);
     assert!(matches!(world.state("a"), TableState::ReadInChunks(cursor) if cursor.rows == 3));
     world.restart_with(&[NO_DATA]);
-    // It is above the greatest key, so only the stream delivers it.
+    // This row is above the snapshot's greatest key, so only the stream delivers it.
     world.server.run(A, [put(6, 6)]);
     assert_eq!(world.settle(), ["c a 6=6", "r a 4=0", "r a 5=0"]);
     assert_eq!(world.state("a"), TableState::Streamed);
@@ -61,7 +61,7 @@ fn a_chunk_waits_for_a_commit_that_was_streamed_and_that_queries_do_not_see() {
         let mut world = World::streaming(&[], 2);
         world.server.run(A, [put(2, 2)]);
         world.server.request_snapshot("incremental", "a");
-        // The newest transaction, so that no snapshot lists it as running.
+        // This is the newest transaction, so no snapshot lists it as running.
         let pending = world.server.pending(A, [put(1, 1)]);
         world.is_locked = true;
         // The announcement of the table also waits for the commit, but only for a limited time.

@@ -24,7 +24,7 @@ fn an_interrupted_transaction_resumes_at_its_next_event() {
     for shares_position in [false, true] {
         for cut in 1..7 {
             let mut world = World::streaming(&keys, 0);
-            // Its rows precede the commit of a shorter transaction in the WAL.
+            // This transaction's rows precede the commit of a shorter transaction in the WAL.
             let long = world.server.begin();
             (1..=3).for_each(|id| world.server.write(long, A, put(id, 0)));
             if shares_position {

@@ -459,7 +459,7 @@ impl Shell<'_> {
         })
     }
 
-    /// Reads added columns, the last row first: a join has no order.
+    /// Reads the added columns. Rows are returned in reverse, because a real join guarantees no order.
     fn reselect(&mut self, request: &ReselectRequest) -> Result<Reselected> {
         self.setup.reselect_errors.pop_front().map_or(Ok(()), Err)?;
         let (oid, _) = all_tables().find(|(_, id)| *id == request.table.id).unwrap();

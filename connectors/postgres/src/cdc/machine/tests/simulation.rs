@@ -191,7 +191,8 @@ fn a_seed_gives_the_same_history_each_time() {
     assert_eq!(events(), events());
 }
 
-/// A machine that does not wait for pending commits behaves like the right one on a server that hides them.
+/// Hiding pending commits on the server simulates a machine that does not wait for them. The simulation must detect
+/// that.
 #[test]
 fn the_simulation_finds_a_planted_bug() {
     let found = (0..500).find_map(|seed| {

@@ -227,7 +227,7 @@ fn a_longer_list_has_the_new_table_read_once_and_no_other() {
         ("public.[ab]", "incremental", 2),
         ("public.[ab]", "incremental", 0),
         ("public.a", "off", 0),
-        // What was added while the key was off is not new.
+        // A table that was added while `snapshot.new.tables` was off does not count as new.
         ("public.[ab]", "incremental", 0),
     ] {
         world.restart_with(&keys(tables, new));

@@ -178,7 +178,8 @@ impl World {
         self.runtime.warnings.iter().filter(|text| text.contains(words)).count()
     }
 
-    /// A table as a consumer that applies every event in order has it, and as the server has it.
+    /// Returns a table twice: as reconstructed by a consumer that applies every event in order, and as it is on the
+    /// server.
     pub(super) fn both(&self, oid: u32) -> (BTreeMap<i32, i32>, BTreeMap<i32, i32>) {
         let mut copy = BTreeMap::new();
         let rows = self.runtime.events.iter().filter_map(|event| event.row.as_ref());
