@@ -1,10 +1,11 @@
-//! How fast the log alone takes batches:
-//! `cargo run --release -p levada-broker --example log_append [MIB] [BATCH_BYTES] [PARTITIONS] [IN_FLIGHT] [SYNCFS_MIN_FILES...]`.
+//! Measures the append throughput of the log alone: `cargo run --release -p levada-broker --example log_append [MIB]
+//! [BATCH_BYTES] [PARTITIONS] [IN_FLIGHT] [SYNCFS_MIN_FILES...]`.
 //!
-//! Builds batches of 100-byte records and appends them to so many partitions on the real disk under `target/`, one writer each, which has
-//! up to IN_FLIGHT batches (5) on their way to durability. Once with page-cache durability, then with fsync for each of the given values of
-//! `log.syncfs.min.files` (0, which never uses it, and the default). Prints CPU seconds of this process and, for the work that the
-//! kernel's own threads do for it, of the whole machine: let nothing else run.
+//! Appends batches of 100-byte records to PARTITIONS partitions on the real disk under `target/`. Each partition has
+//! one writer, with up to IN_FLIGHT batches (default 5) that are not durable yet. It runs once with page-cache
+//! durability, then with fsync for each given value of `log.syncfs.min.files` (by default 0, which disables `syncfs`,
+//! and the broker's default). It prints the CPU seconds of this process and of the whole machine, which include the
+//! kernel's threads. So nothing else should run meanwhile.
 
 #![allow(clippy::print_stdout, clippy::unwrap_used, clippy::disallowed_methods, reason = "a measuring tool")]
 
@@ -61,7 +62,7 @@ async fn write(manager: Arc<LogManager>, log: PartitionLog, load: Arc<Load>) -> 
     records
 }
 
-/// Seconds from the `fields` of a line of `/proc`.
+/// Sums the CPU times in `fields` of the first line of a `/proc` file, in seconds.
 fn cpu_seconds(path: &str, after: &str, fields: &[usize]) -> f64 {
     let stat = std::fs::read_to_string(path).unwrap();
     let line = stat.lines().next().unwrap().rsplit(after).next().unwrap();
@@ -69,7 +70,7 @@ fn cpu_seconds(path: &str, after: &str, fields: &[usize]) -> f64 {
     fields.iter().map(|field| all[*field].parse::<f64>().unwrap()).sum::<f64>() / 100.0
 }
 
-/// Of this process, and of the machine.
+/// The CPU seconds of this process, and of the whole machine.
 fn cpu() -> [f64; 2] {
     [cpu_seconds("/proc/self/stat", ")", &[11, 12]), cpu_seconds("/proc/stat", "cpu", &[0, 1, 2, 5, 6])]
 }

@@ -263,9 +263,9 @@ impl Broker {
         LogHealth::of(&self.inner.services)
     }
 
-    /// Moves the coordination of groups to other nodes, and keeps everything else. Call it before clients in this process leave their
-    /// groups in a shutdown: a classic group's coordinator holds a departure in memory until the rebalance ends, so one that is about to
-    /// move forgets it. Does nothing on a single node.
+    /// Moves the coordination of groups to other nodes, and keeps all other leaderships. Call it during shutdown,
+    /// before in-process clients leave their groups. A classic group's coordinator keeps a departure only in memory
+    /// until the rebalance ends, so the departure is lost if the coordinator moves. Does nothing on a single node.
     pub fn hand_over_groups(&self) -> levada_client::BoxFuture<'_, ()> {
         Box::pin(self.inner.services.cluster.transfer_leadership(OFFSETS_TOPIC))
     }
@@ -440,7 +440,7 @@ fn check_memory(config: &BrokerConfig, options: &LogManagerOptions) {
         config.request_memory_bytes,
         config.fetch_memory_bytes,
         config.tail_cache_bytes,
-        // Internal topics have a quarter on top.
+        // Internal topics get an additional quarter of the append queue.
         config.append_queue_bytes.saturating_add(config.append_queue_bytes / 4),
         options.decompression_bytes,
         options.idle_buffer_bytes,

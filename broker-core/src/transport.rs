@@ -11,7 +11,7 @@ use tokio::sync::{Mutex, watch};
 use crate::api::{Begun, Cancellation, FileRecords, RequestContext, RequestOutcome, Services, begin};
 use levada_broker_log::ReadData;
 
-/// The [`Transport`] that `Broker::transport` gives.
+/// The [`Transport`] that `Broker::transport` returns.
 pub(crate) struct InProcessTransport {
     services: Arc<Services>,
     /// True once the broker stops.

@@ -42,7 +42,7 @@ pub enum NodeRequest {
     Announce(Announcement),
     /// Returns the history of the metadata log entries that the node has committed.
     CommittedHistory,
-    /// Only carries the name of the caller's cluster, which stops a node of an earlier generation.
+    /// Has no payload. The cluster name in the call stops a recipient of an earlier generation.
     Fence,
     /// Asks whether the node has data.
     Poll {
@@ -129,7 +129,7 @@ pub enum NodeResponse {
         /// Whether a retry may succeed.
         #[serde(rename = "passing")]
         retriable: bool,
-        /// What callers branch on. Earlier releases neither send nor read it.
+        /// The machine-readable category. Earlier releases neither send nor read it.
         #[serde(default)]
         kind: RejectionKind,
     },
@@ -285,7 +285,7 @@ pub struct PositionsResponse {
     pub(super) positions: Vec<LogPosition>,
 }
 
-/// What a running node has committed.
+/// The metadata log history that a running node has committed, and its quorum state.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct CommittedHistory {
     pub(super) history: History,
@@ -300,10 +300,10 @@ pub struct CommittedHistory {
 pub struct EmptyNodeStatus {
     pub(super) incarnation: [u8; 16],
     pub(super) initial_nodes: Option<usize>,
-    /// It is a candidate, or is joining a cluster.
+    /// Whether the node is a candidate founder or is joining a cluster.
     pub(super) is_busy: bool,
-    /// The longest seed list of any candidate that it voted for, or 0 before its first vote. DNS may give nodes
-    /// different lists.
+    /// The length of the longest seed list of any candidate that the node voted for, or 0 before its first vote. DNS
+    /// may give nodes different lists.
     pub(super) electorate: usize,
 }
 

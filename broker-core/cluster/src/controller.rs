@@ -207,7 +207,7 @@ impl Controller {
         tokio::join!(self.long_poll(broker), self.claim_address(broker));
     }
 
-    /// The offset of the newest metadata, if the node is fenced there.
+    /// The offset of the latest metadata image, if `broker` is fenced in that image.
     fn fenced_at(&self, broker: i32) -> Option<i64> {
         let image = self.node.quorum.image();
         (image.brokers.get(&broker)?.state == BrokerState::Fenced).then_some(image.offset)
@@ -332,7 +332,7 @@ async fn maintain_members(
 ) -> Result<(), ControllerError> {
     let members = raft.members();
     let changed = match next_change(&members, image, raft.id(), |broker| leading.is_lost(broker, now)) {
-        // An earlier controller stopped halfway.
+        // An earlier controller left a joint consensus unfinished. Complete it.
         None if raft.is_joint() => {
             raft.set_voters(members.iter().filter(|member| member.votes).map(|member| member.id).collect()).await
         }

@@ -53,8 +53,8 @@ impl Discovery {
         NodeResponse::Announced { node, others: self.node.links.addresses().into_values().collect() }
     }
 
-    /// Switches to a node's new address. Ignores a replaced disk and a clone of a running node, which must not divert
-    /// its traffic.
+    /// Redirects connections to a node's announced address. Ignores announcements from a replaced member or from a
+    /// clone of a running node, so that they cannot divert its traffic.
     fn redirect(&self, raft: &RaftQuorum, node: &Announcement) {
         let Announcement { broker_id, raft_id, address } = node;
         let is_replaced =

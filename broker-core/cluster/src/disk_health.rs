@@ -1,4 +1,4 @@
-//! Notices a disk that is full or hangs, so that other nodes lead in this node's place until it recovers.
+//! Detects a full or hung disk, so that other nodes take over this node's leaderships until the disk recovers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(super) enum DiskHealth {
 struct Stalls(BTreeMap<TopicPartition, (i64, u32)>);
 
 impl Stalls {
-    /// Takes the durable end offsets of the logs that wait now, and returns the longest stall in checks.
+    /// Takes the durable end offsets of the logs with a pending sync. Returns the longest stall, as a number of checks.
     fn check(&mut self, waiting: impl Iterator<Item = (TopicPartition, i64)>) -> u32 {
         let count = |(name, end): (TopicPartition, i64)| {
             let checks = self.0.get(&name).filter(|(before, _)| *before == end).map_or(0, |(_, checks)| checks + 1);
@@ -140,14 +140,14 @@ impl DiskMonitor {
 
 /// The state that the running node `me` should be in.
 ///
-/// With a full disk it keeps leading the partitions that no other node can lead, so that their records can be read and
-/// deleted. Disks tend to fill together, and internal topics still work from the reserved space, so the node withdraws
-/// only while at least half of the nodes remain active. The same limit applies to a hung disk, because shared storage
-/// or a common load can slow down all disks at once.
+/// A node with a full disk keeps leading the partitions that no other node can lead, so that their records can be read
+/// and deleted. It withdraws only if at least half of the nodes remain active: disks tend to fill together, and
+/// internal topics still work from the reserved space. The same limit applies to a hung disk, because shared storage or
+/// a common load can slow down all disks at once.
 pub(super) fn wanted_state(image: &MetadataImage, me: i32, disk: DiskHealth) -> BrokerState {
     let half_remain =
         || 2 * image.brokers.keys().filter(|id| **id != me && image.is_active(**id)).count() >= image.brokers.len();
-    // Only an active node is elected.
+    // Only an active node can be elected, so stay active if a leaderless partition needs this node.
     let is_needed = || {
         let mut partitions = image.topics().flat_map(|topic| &topic.partitions);
         partitions.any(|partition| partition.leader == -1 && partition.is_candidate(me))

@@ -1,7 +1,8 @@
 //! Elections for leaderless partitions: collects the log positions of their replicas and submits what [`elect_by_logs`] decides.
 //!
-//! The controller does this for all partitions, and every other node for those that it holds: during a rolling upgrade the controller may
-//! run a release that does not. Of concurrent elections only the first is committed.
+//! The controller runs elections for all partitions. Every other node runs them for the partitions that it replicates,
+//! because during a rolling upgrade the controller may run a release without these elections. If elections are
+//! concurrent, only the first is committed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -135,7 +136,8 @@ impl Elections {
     async fn positions(&self, request: &PositionsRequest) -> PositionsResponse {
         let mut broker_epoch = None;
         if let Some(raft) = self.node.quorum.raft() {
-            // Until this node has applied that metadata it may follow the previous leader, and its logs may grow.
+            // Until this node has applied `metadata_offset`, it may still follow the previous leader, and its logs may
+            // grow.
             let mut progress = raft.progress();
             let applied = progress.wait_for(|offset| *offset >= request.metadata_offset);
             if timeout(METADATA_TIMEOUT, applied).await.is_ok_and(|applied| applied.is_ok()) {
@@ -187,7 +189,7 @@ impl Elections {
         names
     }
 
-    /// One attempt. `waiting` has the time since which each partition could have had a leader.
+    /// Runs one round of elections. `waiting` maps each partition to the time when it became electable.
     async fn elect(
         self: &Arc<Self>,
         raft: &Arc<RaftQuorum>,

@@ -21,7 +21,8 @@ const MARKER: &str = "superseded";
 /// Time between two rounds of calls to the nodes of the previous generation, and the timeout of each call.
 const FENCE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How long after a recovery those calls are made. The addresses are given to other machines eventually.
+/// How long after a recovery the former nodes are sent Fence requests. Their addresses are eventually reassigned to
+/// other machines.
 const FENCE_PERIOD_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 
 fn marker(log_dir: &Path) -> PathBuf {

@@ -54,16 +54,16 @@ pub enum JoinError {
         /// Cause.
         cause: String,
     },
-    /// Others could not reach this node.
+    /// This node advertises a loopback address, which other nodes cannot reach.
     #[error(
         "this node listens on {listener}, where the other nodes can't reach it: start it with --kafka-listen 0.0.0.0:9092, or set \
          broker.advertised.listeners"
     )]
     Loopback {
-        /// Its address.
+        /// The advertised listener.
         listener: String,
     },
-    /// This node could not reach the others.
+    /// This node cannot reach a node of the cluster.
     #[error(
         "node {node} of the cluster gives {address} as its address, which can't be reached from here ({cause}): start that node with \
          --kafka-listen 0.0.0.0:9092, or set its broker.advertised.listeners to an address that other machines can reach"
@@ -133,8 +133,9 @@ pub async fn advertise_founder(config: &BrokerConfig, advertised: &mut [Endpoint
     }
 }
 
-/// Updates the host by which others reach a member that listens on all interfaces, if that IP address is no longer this machine's: a
-/// container gets another one at each start. The new one is the address by which the node reaches `--join`; without that, its host name.
+/// Updates the advertised host of a member that listens on all interfaces, if this machine no longer has the stored IP
+/// address. A container, for example, gets a new address at each start. The new host is the local address of a
+/// connection to `--join`, or else the machine's host name.
 pub async fn refresh_host(env: &Env, config: &BrokerConfig, mut identity: Identity) -> Result<Identity, JoinError> {
     let host = identity.host.as_deref().and_then(|host| host.parse().ok());
     let Some(host) = host.filter(|_| config.listeners.iter().any(|listener| needs_host(config, listener))) else {
@@ -152,8 +153,8 @@ pub async fn refresh_host(env: &Env, config: &BrokerConfig, mut identity: Identi
     Ok(identity)
 }
 
-/// The `stored` address as soon as the machine has it, or the one by which it reaches `join`. `None` if neither happens in time: a
-/// member must be able to start while the node at `join` is down.
+/// Returns the `stored` address once the machine has it, or else the local address of a connection to a seed. Returns
+/// `None` after a timeout, because a member must be able to start while its seeds are down.
 async fn current_host(
     env: &Env,
     stored: IpAddr,
@@ -162,7 +163,7 @@ async fn current_host(
 ) -> Option<IpAddr> {
     let end = env.clock.now() + if config.join.is_some() { JOIN_TIMEOUT } else { NETWORK_GRACE };
     while is_foreign(stored) {
-        // Where `join` lists this node too, loopback may be all that it reaches for now.
+        // If `node.join` also lists this node, the only reachable seed may be this node itself, over loopback.
         let is_useful = |ip: &IpAddr| !ip.is_loopback() || entries(config).count() == 1;
         if let Some(local) = local_ip(config).await.filter(is_useful) {
             return Some(local);
@@ -192,7 +193,7 @@ fn joined(response: NodeResponse) -> Option<(MemberIds, Option<String>, Generati
     }
 }
 
-/// The address by which this machine reaches the cluster.
+/// Connects to `address` with retries, and returns the local IP address of the connection.
 async fn connect(env: &Env, address: &str) -> Result<IpAddr, JoinError> {
     let end = env.clock.now() + JOIN_TIMEOUT;
     loop {
@@ -281,7 +282,7 @@ async fn check_nodes(cluster: &Nodes, local: IpAddr) -> Result<(), JoinError> {
             Ok(Err(error)) if cluster.nodes.len() > 1 && error.kind() == std::io::ErrorKind::ConnectionRefused => {
                 continue;
             }
-            // The name or the route of a stopped container disappears with it, and that must not keep its replacement out.
+            // A stopped container loses its DNS name or route. That must not prevent its replacement from joining.
             Ok(Err(error)) if cluster.nodes.len() > 1 => {
                 tracing::warn!(node, address, %error, "a node of the cluster cannot be reached from here");
                 continue;

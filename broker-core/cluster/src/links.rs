@@ -92,7 +92,7 @@ impl Links {
         *self.0.cluster.lock() = Some((id.to_owned(), generation.clone()));
     }
 
-    /// The generation of that cluster.
+    /// The generation of this node's cluster.
     pub(super) fn generation(&self) -> Generation {
         self.0.cluster.lock().as_ref().map(|(_, generation)| generation.clone()).unwrap_or_default()
     }
@@ -199,7 +199,7 @@ impl Links {
         let anonymous = Self::new("levada-node", None);
         anonymous.0.cluster.lock().clone_from(&self.0.cluster.lock());
         anonymous.set_tls(self.0.tls.lock().clone());
-        // The response is of no interest.
+        // The response is ignored.
         let _ = anonymous.ask(address, NodeRequest::Nodes, Duration::from_secs(2)).await;
     }
 

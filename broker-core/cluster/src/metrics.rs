@@ -24,7 +24,7 @@ pub struct ClusterMetrics {
     pub is_active_controller: bool,
     /// `FencedBrokerCount`.
     pub fenced_brokers: usize,
-    /// The voters on the metadata. Only the controller knows their log end offsets.
+    /// The voters of the metadata quorum. Only the controller knows their log end offsets.
     pub voters: Vec<QuorumMember>,
     /// `current-state`: this node's role in the quorum.
     pub quorum_role: &'static str,
@@ -36,11 +36,11 @@ pub struct ClusterMetrics {
     pub quorum_high_watermark: i64,
     /// `log-end-offset` of this node's metadata log.
     pub quorum_end_offset: i64,
-    /// The total behind `IsrShrinksPerSec`, in partitions that this node leads.
+    /// The counter underlying `IsrShrinksPerSec`, for partitions that this node leads.
     pub isr_shrinks: u64,
-    /// The total behind `IsrExpandsPerSec`, in partitions that this node leads.
+    /// The counter underlying `IsrExpandsPerSec`, for partitions that this node leads.
     pub isr_expands: u64,
-    /// The total behind `UncleanLeaderElectionsPerSec`: those that made this node a leader.
+    /// The counter underlying `UncleanLeaderElectionsPerSec`, for elections that made this node a leader.
     pub unclean_elections: u64,
 }
 

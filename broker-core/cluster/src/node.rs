@@ -84,7 +84,7 @@ pub struct Cluster {
     background: Background,
 }
 
-/// What only [`Cluster::run`] uses.
+/// The components that only [`Cluster::run`] uses.
 struct Background {
     controller: Arc<Controller>,
     discovery: Arc<Discovery>,
@@ -199,7 +199,7 @@ impl Cluster {
         self.handler.respond(request, is_node).await
     }
 
-    /// Checks whether a rejected request comes from a cluster in which this node is missing.
+    /// Checks whether a rejected request comes from another cluster that has a node registered at this address.
     pub fn inspect_rejected_request(&self, request: &Bytes) {
         self.handler.inspect_rejected_request(request);
     }
@@ -241,7 +241,8 @@ impl Cluster {
         }
     }
 
-    /// Gives up each leadership that another node can take, and leaves the ISRs. The node keeps serving the other partitions.
+    /// Transfers each leadership that another node can take, and leaves the ISRs. The node keeps serving the other
+    /// partitions.
     pub async fn hand_over(&self) {
         self.registrar.hand_over().await;
     }
@@ -251,7 +252,8 @@ impl Cluster {
         self.registrar.leave().await;
     }
 
-    /// Waits until this node has caught up and, if it is to vote, is a voter. Returns immediately on a standalone node.
+    /// Waits until this node has caught up and has become a voter, if the controller will promote it. Returns
+    /// immediately on a standalone node.
     pub async fn ready(&self) {
         let takes_part = || async {
             self.caught_up().await;
@@ -289,7 +291,8 @@ impl Cluster {
         is_local(&self.node.config)
     }
 
-    /// Whether clients may write here. A node that found no data first gives its former cluster a moment to claim it.
+    /// Whether this node accepts client writes. A node that started without data first waits briefly, in case a former
+    /// cluster claims it.
     pub async fn takes_writes(&self) -> bool {
         self.startup_guard.passed().await && !self.node.links.is_superseded()
     }

@@ -1,7 +1,7 @@
 //! Disaster recovery: makes a stopped node the only voter of a new [generation](super::generation) of its cluster.
 //!
-//! It gives up invariants 1 and 4 for what the node lacks, so it has two steps: [`Recovery::prepare`] reports that, and
-//! [`Recovery::commit`] carries it out. The node's logs are not rewritten.
+//! Invariants 1 and 4 do not hold for records that the node lacks. So recovery has two steps: [`Recovery::prepare`]
+//! reports the possible loss, and [`Recovery::commit`] performs the recovery. The node's logs are not rewritten.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -33,13 +33,13 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// Why a node cannot be recovered.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
-    /// The directory is empty or that of a single node.
+    /// The directory is empty or belongs to a standalone node.
     #[error(
         "{} holds no node of a cluster. Name its data directory with --data-dir; a single node needs no recovery, and starts as it is",
         .0.display()
     )]
     NotAMember(PathBuf),
-    /// A node runs on the directory.
+    /// A running node holds the lock on the directory.
     #[error("{} is in use: stop the node first", .0.display())]
     InUse(PathBuf),
     /// The node was removed, or stopped before it received any metadata.
@@ -50,10 +50,10 @@ pub enum RecoveryError {
         "the cluster needs no recovery: the node at {0} has a majority. To recover this node anyway, stop the other nodes first"
     )]
     HasQuorum(String),
-    /// A node runs that can neither report its quorum nor be fenced.
+    /// A running node has another release, so it can neither report its quorum nor be fenced.
     #[error("the node at {0} runs another release, and may have a majority: stop it first")]
     OtherRelease(String),
-    /// A node may run, and cannot be asked without TLS.
+    /// A node may be running, but querying it requires TLS.
     #[error("the node at {0} uses TLS, and may have a majority: run the command with this node's configuration")]
     NeedsTls(String),
     /// Another node was recovered first.
@@ -82,22 +82,22 @@ pub struct RecoveryReport {
     pub node_id: i32,
     /// Id and address of each node that is removed and fenced.
     pub removed_nodes: Vec<(i32, String)>,
-    /// Addresses of nodes that accept connections but cannot be asked. The cluster may still run there.
+    /// Addresses that accept connections but do not respond to the query. The cluster may still be running there.
     pub unverified_addresses: BTreeSet<String>,
     /// The number of partitions.
     pub partitions: usize,
     /// Partitions that are known to be incomplete here.
     pub at_risk: Vec<PartitionAtRisk>,
-    /// Topics with a log here that the metadata lacks. The next start sets their directories aside.
+    /// Topics that have a local log but are not in the metadata. The next start moves their directories aside.
     pub unknown_topics: BTreeSet<String>,
 }
 
-/// A partition whose records the recovered node does not all have.
+/// A partition of which the recovered node lacks records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct PartitionAtRisk {
     /// Its topic.
     pub topic: String,
-    /// Its number.
+    /// The partition index.
     pub partition: i32,
     /// Why it is at risk.
     pub risk: Risk,
@@ -154,7 +154,7 @@ impl Recovery {
     pub fn report(&self) -> RecoveryReport {
         let (image, me) = (self.survivor.image(), self.identity.place.broker_id);
         let mut damaged: BTreeSet<_> = incomplete_replicas(&self.logs).into_iter().collect();
-        // A directory that is gone counts as a loss only once a broker has recreated its log.
+        // A missing log directory is recorded as a loss only after a broker has recreated the log, so add those here.
         damaged.extend(self.logs.absent(|_, _| true).iter().map(|name| (name.topic().clone(), name.partition())));
         let mut at_risk = Vec::new();
         for topic in image.topics() {
@@ -211,7 +211,7 @@ impl Recovery {
         self.identity.former_nodes =
             Some(FormerNodes { addresses: addresses.into_iter().collect(), recovered_at_ms: self.env.clock.wall_ms() });
         self.identity.generation = self.identity.generation.next(&self.env);
-        // The generation first: the only voter must never be able to talk to the former ones.
+        // Write the new generation first, so that the sole voter can never communicate with the former voters.
         self.identity.write(&self.env, &self.log_dir).await?;
         let endpoint = image.brokers.get(&place.broker_id).and_then(|broker| broker.endpoints.first());
         let address = endpoint.map(levada_broker_config::listeners::Endpoint::address).unwrap_or_default();
@@ -257,7 +257,7 @@ async fn inspect(
     links.set_tls(tls);
     links.set_cluster(&identity.place.cluster_id, &identity.generation);
     let mut calls = JoinSet::new();
-    // This node's own address too: the directory may be a backup of a node that runs.
+    // Include this node's own address: the directory may be a backup of a running node.
     for endpoint in image.brokers.values().filter_map(|broker| broker.endpoints.first()) {
         // The metadata has only the listener's name, not its protocol.
         let lacks_tls = !has_tls && endpoint.name.ends_with("SSL");
@@ -270,8 +270,8 @@ async fn inspect(
     Ok((survivor, unverified))
 }
 
-/// Fails if the node at `address` rules a recovery out. Returns the address if it accepts connections but cannot be asked, which is no
-/// error: a proxy in front of a lost node does that too.
+/// Fails if the state of the node at `address` forbids a recovery. Returns the address if it accepts connections but
+/// does not respond to the query. That is not an error, because a proxy in front of a lost node behaves the same way.
 async fn check_node(links: Links, address: String, lacks_tls: bool) -> Result<Option<String>, RecoveryError> {
     let response = links.ask(&address, NodeRequest::CommittedHistory, TIMEOUT).await;
     match response {

@@ -23,13 +23,13 @@ use levada_broker_replica::incomplete_replicas;
 /// The backoff after a failed change, and the time between two checks of the disk's health.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// The longest wait for others to take over when the node stops. Without a majority they cannot.
+/// The longest wait for the leadership transfer at shutdown. Without a majority the transfer cannot complete.
 const HAND_OVER: Duration = Duration::from_secs(4);
 
-/// Longest part of that wait for the other leaders to drop this node from their eligible replicas.
+/// The part of [`HAND_OVER`] spent waiting for other leaders to drop this node from their eligible replicas.
 const RELEASE: Duration = Duration::from_millis(1500);
 
-/// Longest wait for [`Registrar::transfer`], which only shortens a pause.
+/// Timeout of [`Registrar::transfer`]. The transfer is optional: it only shortens the pause that clients see.
 const TRANSFER: Duration = Duration::from_secs(1);
 
 /// Time between two checks whether this node has become a voter.
@@ -40,9 +40,9 @@ const VOTE_POLL: Duration = Duration::from_millis(20);
 enum Step {
     /// The metadata has not arrived yet.
     Wait,
-    /// This start is not registered.
+    /// This incarnation of the node is not registered.
     Register,
-    /// This start is registered, but its state does not match the disk's health.
+    /// This incarnation is registered, but its state does not match the disk's health.
     ChangeState,
     /// The registration is up to date.
     Nothing,
@@ -159,7 +159,8 @@ impl Registrar {
 
     async fn step_down(&self, raft: &Arc<RaftQuorum>) -> Result<(), QuorumError> {
         self.set_state(raft, BrokerState::Stopping).await?;
-        // The other leaders need the quorum for this step, and the quorum may need this node.
+        // Wait until the other leaders have dropped this node from their eligible replicas. They need the quorum for
+        // that, and the quorum may need this node's vote.
         let mut progress = raft.progress();
         let released =
             async { while self.holds_up_commits(&raft.committed_image()) && progress.changed().await.is_ok() {} };
@@ -210,7 +211,7 @@ impl Registrar {
         })
     }
 
-    /// The quorum to hand over in. `None` on a standalone node, and on one whose generation was superseded.
+    /// The Raft quorum for a leadership transfer. `None` if this node is standalone or its generation was superseded.
     fn current_quorum(&self) -> Option<Arc<RaftQuorum>> {
         self.node.quorum.raft().filter(|_| !self.node.links.is_superseded())
     }
@@ -221,7 +222,7 @@ impl Registrar {
         let is_settled = || {
             let (members, (leader, _)) = (raft.settled_members()?, raft.leader()?);
             let image = raft.committed_image();
-            // A healthy node that was fenced by mistake is active again in a moment, and gets its vote then.
+            // A healthy node that was fenced by mistake soon becomes active again, and is then promoted to voter.
             let returns = !image.is_active(self.node.id()) && self.disk.health() == DiskHealth::Healthy;
             Some(!returns && !awaits_vote(&members, &image, leader, raft.id()))
         };

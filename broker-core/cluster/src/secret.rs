@@ -31,7 +31,7 @@ pub enum SecretError {
     /// Its file cannot be read or written.
     #[error("join secret: {0}")]
     Io(#[from] io::Error),
-    /// A new secret could be guessed.
+    /// A newly configured secret is too short to be safe.
     #[error(
         "node.join.secret must have at least {MIN_LENGTH} characters, because it grants full access on every Kafka listener. Generate one \
          with `openssl rand -hex 24`, or remove the key"
@@ -48,7 +48,7 @@ struct Known {
 pub struct JoinSecret {
     env: Env,
     path: PathBuf,
-    /// The same for both secrets: SCRAM names the salt before it knows which one the peer has.
+    /// Shared by both secrets, because a SCRAM server sends the salt before it knows which secret the peer has.
     salt: [u8; 16],
     known: ArcSwapOption<Known>,
     secondary: Option<ScramCredential>,
@@ -57,7 +57,8 @@ pub struct JoinSecret {
 }
 
 impl JoinSecret {
-    /// The configured secret, or else the stored one. A short one is accepted only from a cluster that already uses it.
+    /// Loads the configured secret, or else the stored one. A short secret is accepted only if the cluster already uses
+    /// it.
     pub fn open(env: &Env, config: &BrokerConfig) -> Result<Arc<Self>, SecretError> {
         // Trimmed like the stored one: a value from a secret file often ends in a newline.
         fn configured(value: Option<&str>) -> Option<&str> {

@@ -45,7 +45,7 @@ impl Seeds {
     fn of(resolved: Vec<(&str, BTreeSet<SocketAddr>)>) -> Self {
         let (mut addresses, mut all, mut unresolved) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         for (entry, found) in resolved {
-            // By name wherever possible: a certificate rarely has the IP address.
+            // Keep the host name wherever possible, because certificates rarely contain IP addresses.
             addresses.insert(entry.to_owned());
             match count_nodes(&found) {
                 0 => drop(unresolved.insert(entry)),
@@ -58,7 +58,7 @@ impl Seeds {
     }
 }
 
-/// A node may have an address in each IP version.
+/// Counts nodes, allowing for each to have both an IPv4 and an IPv6 address.
 fn count_nodes(addresses: &BTreeSet<SocketAddr>) -> usize {
     let v4 = addresses.iter().filter(|address| address.is_ipv4()).count();
     v4.max(addresses.len() - v4)

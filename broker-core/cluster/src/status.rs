@@ -19,7 +19,7 @@ pub struct ClusterStatus {
     pub nodes: Vec<NodeStatus>,
     /// Partitions of all topics.
     pub partitions: usize,
-    /// How many of them are moving or getting more replicas.
+    /// The number of partitions that are being reassigned or are gaining replicas.
     pub moving: usize,
     /// Offline and under-replicated partitions, the worst first. The list is truncated if there are many.
     pub lacking: Vec<PartitionStatus>,
@@ -40,7 +40,7 @@ pub struct NodeStatus {
     pub rack: Option<String>,
     /// `running`, `stopping` or `away`.
     pub state: String,
-    /// Whether its partitions move to others.
+    /// Whether its partitions are being moved to other nodes.
     pub draining: bool,
     /// `controller`, `voter` or `observer` of the metadata.
     pub role: String,
@@ -48,7 +48,7 @@ pub struct NodeStatus {
     pub leads: usize,
     /// Partitions that it has a replica of.
     pub replicas: usize,
-    /// Those of them that are in sync.
+    /// The number of its replicas that are in sync.
     pub in_sync: usize,
     /// How many metadata log entries it lags, as far as the controller knows.
     pub metadata_lag: Option<u64>,
@@ -59,13 +59,13 @@ pub struct NodeStatus {
 pub struct PartitionStatus {
     /// Its topic.
     pub topic: String,
-    /// Its number.
+    /// The partition index.
     pub partition: i32,
     /// Its leader, or `None` if no replica is eligible.
     pub leader: Option<i32>,
-    /// Nodes that hold it.
+    /// The nodes that hold a replica.
     pub replicas: Vec<i32>,
-    /// Those that are in sync.
+    /// The ISR.
     pub in_sync: Vec<i32>,
     /// `no leader`, `refuses acks=all` or `copies missing`.
     pub lack: String,
@@ -111,7 +111,7 @@ pub(super) fn lack(partition: &PartitionImage, min_insync: usize) -> Option<(u8,
 
 pub(super) fn describe(image: &MetadataImage, members: &[MemberState], controller: Option<i32>) -> ClusterStatus {
     let last = members.iter().filter_map(|member| member.last_entry).max();
-    // The newest member of a broker is the one that counts.
+    // If a broker has several Raft members, use the newest.
     let member_of: BTreeMap<i32, &MemberState> =
         members.iter().map(|member| (member.member.broker_id, member)).collect();
     let count = |which: &dyn Fn(&PartitionImage) -> bool| {

@@ -11,7 +11,7 @@ use levada_broker_quorum::{BrokerState, MetadataImage};
 /// The maximum lag, in entries, of a member that becomes a voter.
 const MAX_LAG: u64 = 100;
 
-/// Numbers of voters, the largest first.
+/// The allowed numbers of voters, in descending order.
 const SIZES: [usize; 3] = [5, 3, 1];
 
 /// A change of the members.
@@ -65,7 +65,8 @@ pub(super) fn next_change(
     let now: BTreeSet<NodeId> = members.iter().filter(|member| member.votes).map(|member| member.id).collect();
     let most = voters_of(present.len());
     let wanted = voters_of(most.min(ranked.len()));
-    // Reduce the number of voters only if there are fewer nodes. Otherwise a future voter has not caught up yet.
+    // Shrink the voter set only if the cluster has shrunk. Otherwise `wanted` is low because a future voter has not
+    // caught up yet.
     if wanted >= now.len().min(most) {
         let voters: BTreeSet<NodeId> = ranked.into_iter().take(wanted).map(|(_, id)| id).collect();
         if voters != now {

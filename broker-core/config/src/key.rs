@@ -57,11 +57,11 @@ impl KeyType {
 /// Which values of the type are allowed.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Allowed {
-    /// All offset checkpoint files.
+    /// Any value of the key's type.
     Any,
-    /// Numbers from the first to the second, both included.
+    /// Integers in this inclusive range.
     Range(i64, i64),
-    /// Fractions from the first to the second, both included.
+    /// Floating-point numbers in this inclusive range.
     Fraction(f64, f64),
     /// One of these words (each element, for a list).
     OneOf(&'static [&'static str]),
@@ -93,7 +93,7 @@ pub struct KeyDef {
     pub doc: &'static str,
 }
 
-/// A key that takes effect at a start only.
+/// Defines a read-only key, which takes effect only at startup.
 pub(super) const fn fixed(
     name: &'static str,
     kind: KeyType,
@@ -115,7 +115,7 @@ pub enum ValueError {
     Type {
         /// The key.
         key: String,
-        /// What was given.
+        /// The rejected input.
         value: String,
         /// A description of the valid values.
         expected: String,
@@ -125,15 +125,15 @@ pub enum ValueError {
     TooLong {
         /// The key.
         key: String,
-        /// How long it is.
+        /// The length of the value in bytes.
         length: usize,
     },
     /// No such key.
     #[error("unknown configuration key {key:?}{}", suggestion(*.nearest))]
     Unknown {
-        /// What was given.
+        /// The rejected input.
         key: String,
-        /// The known key that is spelled most alike.
+        /// The known key with the most similar spelling.
         nearest: Option<&'static str>,
     },
     /// Two values conflict.

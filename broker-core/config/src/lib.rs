@@ -1,7 +1,7 @@
 //! Broker and topic configuration: the tables of known keys and the typed values made from them.
 //!
-//! The daemon builds a [`BrokerConfig`] from a map of Kafka's keys (file, environment, flags already merged). Topic
-//! overrides live in the metadata image; [`TopicConfig::resolve`] lays them over the broker's values.
+//! The daemon builds a [`BrokerConfig`] from a map of Kafka's keys (file, environment and flags already merged). Topic
+//! overrides are stored in the metadata image; [`TopicConfig::resolve`] applies them on top of the broker's values.
 
 mod broker_config;
 pub mod broker_keys;

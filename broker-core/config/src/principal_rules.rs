@@ -1,4 +1,4 @@
-//! `ssl.principal.mapping.rules`: from the name in a client's certificate to the name of a user.
+//! `ssl.principal.mapping.rules`: maps the distinguished name in a client's certificate to a user name.
 
 use regex::Regex;
 
@@ -8,7 +8,7 @@ pub struct PrincipalRules(Vec<Rule>);
 
 #[derive(Debug, Clone)]
 enum Rule {
-    /// The whole name.
+    /// Uses the whole distinguished name.
     Default,
     Rewrite {
         pattern: Regex,
@@ -83,7 +83,8 @@ fn part(text: &str) -> Option<(String, &str)> {
     None
 }
 
-/// In Java, `$1x` is a group followed by a letter. The regex crate needs braces for that.
+/// Converts a Java replacement string. In Java, `$1x` is a group followed by a letter. The regex crate needs braces for
+/// that.
 fn groups(replacement: &str) -> String {
     let mut out = String::new();
     let mut rest = replacement.chars().peekable();

@@ -93,7 +93,7 @@ impl std::fmt::Debug for ListenerSecurity {
 pub struct OauthConfig {
     /// Where the keys are: `http:`, `https:` or `file:`.
     pub jwks_url: String,
-    /// How old fetched keys may be.
+    /// The maximum age of cached keys.
     pub refresh: Duration,
     /// The minimum time between two attempts to fetch keys.
     pub retry: Duration,
@@ -124,7 +124,7 @@ pub trait JwksClient: std::fmt::Debug + Send + Sync {
 pub struct SecurityConfig {
     /// By listener.
     pub listeners: BTreeMap<Arc<str>, ListenerSecurity>,
-    /// Whether ACLs decide (`authorizer.class.name`); else everything is allowed.
+    /// Whether ACLs are enforced (`authorizer.class.name`). Otherwise everything is allowed.
     pub has_acls: bool,
     /// `super.users`, as `User:alice`.
     pub super_users: BTreeSet<String>,
@@ -241,7 +241,7 @@ impl ListenerSecurity {
                 if !config.has_keystore() {
                     errors.push(NO_KEYSTORE.to_owned());
                 }
-                // A SASL client needs no certificate, unless a key of this very listener requires one.
+                // A SASL client needs no certificate, unless `ssl.client.auth` is set with this listener's prefix.
                 let unasked = self.protocol.has_sasl() && keys.of_listener("ssl.client.auth").is_none();
                 self.ssl = Some(if unasked { config.with_client_auth(ClientAuth::None) } else { config });
             }
@@ -277,7 +277,7 @@ impl ListenerSecurity {
             self.read_jaas(keys, &mechanism, errors);
         }
         if self.mechanisms.iter().any(|mechanism| mechanism == "OAUTHBEARER") {
-            // `read_jaas` has reported what cannot be read.
+            // `read_jaas` has already reported any parse error.
             let entry = self.jaas(keys, "OAUTHBEARER").and_then(|text| parse_jaas(text).ok());
             self.oauth = read_oauth(keys, &entry.unwrap_or_default().options, errors);
         }
@@ -291,7 +291,7 @@ impl ListenerSecurity {
         own.or_else(shared).filter(|text| !text.trim().is_empty())
     }
 
-    /// The accounts of PLAIN; other modules have none.
+    /// Validates a mechanism's JAAS entry, and reads the PLAIN accounts from it. Other modules define no accounts.
     fn read_jaas(&mut self, keys: &Lookup<'_>, mechanism: &str, errors: &mut Vec<String>) {
         let Some(text) = self.jaas(keys, mechanism) else { return };
         let entry = match parse_jaas(text) {

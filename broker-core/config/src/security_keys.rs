@@ -127,7 +127,7 @@ pub(crate) const SECURITY_KEYS: &[KeyDef] = &[
     ),
 ];
 
-/// Both tables as one, in order.
+/// Merges two sorted tables into one.
 pub(super) const fn merge<const N: usize>(a: &[KeyDef], b: &[KeyDef]) -> [KeyDef; N] {
     let mut all = [a[0]; N];
     let (mut i, mut j) = (0, 0);

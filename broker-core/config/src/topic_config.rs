@@ -1,4 +1,5 @@
-//! A topic's effective configuration: its overrides over the broker's values over the defaults.
+//! A topic's effective configuration. Its overrides take precedence over the broker's values, and those over the
+//! defaults.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ pub enum AckDurability {
     /// Once a sync of its file has returned.
     #[default]
     Fsync,
-    /// Once the operating system has it.
+    /// Once it is written to the operating system's page cache.
     PageCache,
 }
 
@@ -83,7 +84,7 @@ pub struct TopicConfig {
 /// The layers below a topic's own overrides.
 #[derive(Debug, Clone, Copy)]
 pub struct ConfigLayers<'a> {
-    /// What the broker was started with.
+    /// The broker's static configuration.
     pub broker: &'a BrokerConfig,
     /// Dynamic values of this broker.
     pub dynamic_broker: &'a BTreeMap<String, String>,

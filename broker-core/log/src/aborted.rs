@@ -31,7 +31,7 @@ pub struct AbortedTransaction {
     pub last_stable_offset: i64,
 }
 
-/// Entries in the order of their markers, and how many of them the file has.
+/// The index entries, ordered by marker offset, and how many of them are written to the file.
 #[derive(Debug, Clone, Default)]
 pub(super) struct AbortedIndex {
     entries: Vec<AbortedTransaction>,
@@ -89,7 +89,7 @@ impl AbortedIndex {
         self.is_stored = false;
     }
 
-    /// Forgets those whose marker is at `offset` or later.
+    /// Removes the transactions whose marker is at `offset` or later.
     pub(super) fn cut(&mut self, offset: i64) {
         let kept = self.entries.partition_point(|entry| entry.last_offset < offset);
         if kept < self.entries.len() {
@@ -99,7 +99,7 @@ impl AbortedIndex {
         }
     }
 
-    /// Forgets the transactions whose markers are at these offsets, given in ascending order.
+    /// Removes the transactions whose markers are at these offsets, given in ascending order.
     pub(super) fn remove(&mut self, markers: &[i64]) {
         self.entries.retain(|entry| markers.binary_search(&entry.last_offset).is_err());
         (self.written, self.is_stored) = (0, false);

@@ -21,7 +21,8 @@ use crate::transactions::{Transactions, marker_of};
 use crate::validate::AppendOrigin;
 use crate::writer::{Writer, WriterState};
 
-/// The maximum of aborted transactions per segment, since those of the active segment are all in memory (invariant 9).
+/// The maximum number of aborted transactions per segment, since those of the active segment are all in memory
+/// (invariant 9).
 const MAX_ABORTED: usize = 100_000;
 
 /// Checks append requests against the log and assigns their offsets.
@@ -170,7 +171,7 @@ impl Appender {
                 SequenceCheck::Duplicate(batch) => Ok(Some(batch)),
             },
             headers => {
-                // Several batches come from coordinators, which are not idempotent producers.
+                // Only coordinators append several batches in one request, and they are not idempotent producers.
                 for header in headers {
                     if let SequenceCheck::Duplicate(batch) = writer.producers.check(header, request.origin, None)? {
                         return Ok(Some(batch));

@@ -22,7 +22,7 @@ const GROUP_BYTES: usize = 4 << 20;
 /// Each batch needs two slices, and one `pwritev` accepts 1024.
 const GROUP_BATCHES: usize = 500;
 
-/// Appends that wait for the job.
+/// Appends that wait for the partition's append job.
 #[derive(Debug, Default)]
 struct Pending {
     queue: VecDeque<Queued>,

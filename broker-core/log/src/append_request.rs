@@ -69,7 +69,7 @@ pub struct AppendInfo {
     pub base_offset: i64,
     /// Offset of the last record.
     pub last_offset: i64,
-    /// The broker's time if the topic uses it, else -1.
+    /// The log append time if the topic uses `LogAppendTime`, otherwise -1.
     pub log_append_time_ms: i64,
     /// The log's first offset.
     pub log_start_offset: i64,

@@ -42,8 +42,8 @@ pub(super) struct Staged {
 }
 
 impl Staged {
-    /// Whether the tail cache copies the batch: it is small, or a reference would keep more than twice the memory alive
-    /// that the cache accounts for.
+    /// Whether the tail cache copies the batch instead of referencing it. It copies small batches, and batches that
+    /// fill less than half of their buffer, because a reference keeps the whole buffer alive.
     fn is_copied(&self) -> bool {
         let size = self.header.size();
         size < COPY_BELOW || size < self.frame_bytes / 2
@@ -148,7 +148,8 @@ impl ChunkWriter {
         for staged in &chunk.batches {
             segment.note_timestamps(&staged.header);
             if writer.since_index_entry > interval {
-                // The entry is in memory regardless, and the file can wait for the roll or the next start.
+                // The index entry is in memory even if this fails. The file is completed at the segment roll or the
+                // next start.
                 if let Err(error) = segment.index_batch(&staged.header, at) {
                     tracing::warn!(partition = %self.context.name(), %error, "cannot write an index file");
                 }
@@ -160,12 +161,13 @@ impl ChunkWriter {
         self.epochs.assign(chunk.batches.iter().map(|staged| (staged.header.leader_epoch, staged.header.base_offset)));
         for aborted in chunk.steps.iter().filter_map(|step| self.transactions.publish(step)) {
             if let Err(error) = segment.with_aborted(|index| index.push(aborted)) {
-                // The active segment has its index in memory.
+                // Not expected to fail, because the active segment's index is in memory.
                 tracing::error!(partition = %self.context.name(), %error, "an aborted transaction is not in the index");
             }
         }
         segment.publish_size(at);
-        // Before the log end moves: a reader that sees the new end must find the batches in the cache.
+        // Insert before the log end offset advances, so that a reader that sees the new end finds the batches in the
+        // cache.
         self.tail_cache.insert(&self.tail, cached(&chunk.batches, &headers));
         self.offsets.publish_end(end);
         self.appended_bytes.fetch_add(chunk.size, Ordering::Relaxed);
@@ -212,7 +214,7 @@ fn cached(batches: &[Staged], headers: &Bytes) -> Vec<CachedBatch> {
 
 fn respond(replies: Vec<(Reply, AppendInfo)>, error: Option<&LogError>) {
     for (reply, info) in replies {
-        // A duplicate in a group whose write failed may repeat a batch of that very group.
+        // A duplicate fails with its group, because its original may be one of the batches that were not written.
         let _ = reply.send(error.map_or(Ok(info), |error| Err(error.clone())));
     }
 }

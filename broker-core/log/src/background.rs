@@ -34,7 +34,7 @@ pub(super) struct Background {
     task: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// What the task works on.
+/// The state of the background task.
 #[derive(Debug)]
 struct Maintenance {
     env: Env,

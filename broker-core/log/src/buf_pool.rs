@@ -21,13 +21,13 @@ pub struct BufPool {
     idle_limit: usize,
 }
 
-/// The class whose buffers hold at least `capacity`.
+/// The smallest size class whose buffers hold at least `capacity` bytes.
 fn class_for(capacity: usize) -> Option<usize> {
     let shift = capacity.max(1).next_power_of_two().trailing_zeros().max(SMALLEST_SHIFT);
     (shift <= LARGEST_SHIFT).then(|| (shift - SMALLEST_SHIFT) as usize)
 }
 
-/// The class a buffer of this capacity can serve.
+/// The size class in which a buffer of this capacity is pooled.
 fn class_of(capacity: usize) -> Option<usize> {
     let shift = capacity.checked_ilog2()?;
     (SMALLEST_SHIFT..=LARGEST_SHIFT).contains(&shift).then(|| (shift - SMALLEST_SHIFT) as usize)

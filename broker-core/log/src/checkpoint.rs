@@ -53,7 +53,7 @@ fn versioned_lines(text: &str) -> io::Result<Vec<&str>> {
     if lines.len() == count { Ok(lines) } else { Err(damaged("count does not match the number of lines")) }
 }
 
-/// Reads `0\nCOUNT\nTOPIC PARTITION OFFSET\n...`; missing is empty.
+/// Reads `0\nCOUNT\nTOPIC PARTITION OFFSET\n...`. A missing file has no entries.
 pub(super) fn read_offsets(disk: &dyn Disk, path: &Path) -> io::Result<Offsets> {
     let Some(text) = read_text(disk, path)? else { return Ok(Offsets::new()) };
     let mut offsets = Offsets::new();
@@ -77,7 +77,7 @@ pub(super) fn write_offsets(disk: &dyn Disk, path: &Path, offsets: &Offsets) -> 
     disk.write_file_atomic(path, text.as_bytes())
 }
 
-/// Reads `0\nCOUNT\nEPOCH START\n...`; missing is empty.
+/// Reads `0\nCOUNT\nEPOCH START\n...`. A missing file has no entries.
 pub(super) fn read_epochs(disk: &dyn Disk, path: &Path) -> io::Result<Vec<EpochEntry>> {
     let Some(text) = read_text(disk, path)? else { return Ok(Vec::new()) };
     let parse = |line: &str| {
@@ -100,7 +100,7 @@ pub(super) fn encode_topic_id(topic_id: Uuid) -> String {
     format!("version: 0\ntopic_id: {}\n", encode_uuid(topic_id))
 }
 
-/// Reads `partition.metadata`; missing is `None`.
+/// Reads `partition.metadata`. Returns `None` if the file is missing.
 pub(super) fn read_topic_id(disk: &dyn Disk, path: &Path) -> io::Result<Option<Uuid>> {
     let Some(text) = read_text(disk, path)? else { return Ok(None) };
     let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));

@@ -20,8 +20,8 @@ pub(super) struct Checkpointed {
 }
 
 impl Checkpointed {
-    /// Drops what belonged to another topic of the same name. The checksummed contents take precedence over the other
-    /// checkpoints.
+    /// Drops the expected range if it belongs to another topic of the same name. Otherwise that range, which is
+    /// checksummed, takes precedence over the other checkpoints.
     pub(super) fn of_topic(mut self, topic_id: Option<Uuid>) -> Self {
         self.held = self.held.filter(|held| held.topic_id == topic_id);
         if let Some(held) = self.held {

@@ -121,7 +121,7 @@ impl SegmentRewriter {
                 dropped_markers.push(found.header.base_offset);
             }
             if output.is_none() {
-                // Both files exist for a while.
+                // The old and the new file coexist until the swap, so the disk needs space for both.
                 self.context.log_dir.admit_rewrite(size, self.context.config().internal)?;
                 let file = self.context.env.disk.open(path, OpenOptions::REPLACE).map_err(write_failed)?;
                 *output = Some(Output { file, buffer: Vec::new(), written: 0, passed: 0 });
@@ -151,7 +151,8 @@ impl SegmentRewriter {
         if !markers.is_empty() {
             segment.with_aborted(|index| index.remove(markers))?;
         }
-        // Also without markers: an earlier pass may have failed here, and the cleaned segment reads its index from the file.
+        // Sync even if no marker was removed: an earlier pass may have failed at this step, and the cleaned segment
+        // reads its index from the file.
         segment.sync_indexes()
     }
 
@@ -231,8 +232,8 @@ impl SegmentRewriter {
         for record in RecordRefIter::new(&block, header.records_count) {
             let record = record.map_err(damaged)?;
             let keep = !is_aborted && keeps(&header, &record, map, drops_tombstones);
-            // A tombstone past the map has not yet superseded earlier records, so its retention time starts with a
-            // later pass.
+            // A tombstone past the end of the key map has not yet superseded earlier records, so its retention time
+            // starts with a later pass.
             let is_mapped = header.base_offset.saturating_add(i64::from(record.offset_delta)) < map.end;
             tombstone |= keep && record.value.is_none() && is_mapped;
             kept += i32::from(keep);

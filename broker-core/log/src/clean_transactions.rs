@@ -1,4 +1,4 @@
-//! What one pass of compaction knows about transactions.
+//! The transaction state of one compaction pass.
 //!
 //! Compaction stays below the last stable offset, so every transaction that it meets has ended. Committed records are
 //! compacted like any others. Aborted records supersede nothing and are dropped. A marker stays while a batch of its
@@ -15,7 +15,7 @@ use crate::aborted::AbortedTransaction;
 pub(super) struct CleanedTransactions {
     /// The first offset of each aborted transaction, by producer id and offset of the marker.
     aborted: BTreeMap<(i64, i64), i64>,
-    /// Producers of which a batch was kept since their last marker.
+    /// The producers that have a retained batch since their last marker.
     with_batches: HashSet<i64>,
 }
 

@@ -38,7 +38,7 @@ pub(super) struct ExpectedRange {
     pub(super) topic_id: Option<Uuid>,
     /// First offset.
     pub(super) start: i64,
-    /// Exclusive: everything below was synced.
+    /// The exclusive end offset. All records below it were synced.
     pub(super) end: i64,
 }
 
@@ -106,8 +106,9 @@ pub(super) fn read_segments(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<(i64,
     Ok(read_lines(disk, &dir.join(SEGMENTS_FILE))?.unwrap_or_default().iter().filter_map(parse).collect())
 }
 
-/// Writes the list of segments. A list that has only `grown` is synced later, with the new segment. After a power loss
-/// it is then the old list, the new one, or one with a bad checksum, and none of these reports a false loss.
+/// Writes the list of segments. If segments were only added (`grown`), the file is synced later, together with the new
+/// segment. A power loss then leaves the old list, the new list or a bad checksum, and none of these causes a false
+/// loss report.
 pub(super) fn write_segments(disk: &dyn Disk, dir: &Path, segments: &[(i64, u64)], grown: bool) -> io::Result<()> {
     let path = dir.join(SEGMENTS_FILE);
     let text = sealed(segments.iter().map(|(base_offset, size)| format!("{base_offset} {size}")));
@@ -117,7 +118,7 @@ pub(super) fn write_segments(disk: &dyn Disk, dir: &Path, segments: &[(i64, u64)
         disk.write_file_atomic(&path, text.as_bytes())
     };
     if written.is_err() {
-        // No list is better than a stale one, which would report the next deletion by retention as a loss.
+        // Remove the stale list, because it would make the next deletion by retention appear as a loss.
         let _ = disk.remove_file(&dir.join(format!("{SEGMENTS_FILE}.tmp")));
         if disk.exists(&path) {
             disk.remove_file(&path)?;

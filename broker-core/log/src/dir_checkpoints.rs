@@ -75,7 +75,7 @@ impl DirCheckpoints {
         &self.contents
     }
 
-    /// What the files hold, by file.
+    /// The offsets in each checkpoint file that was found, by file name.
     fn as_written(&self) -> BTreeMap<&'static str, Offsets> {
         let files = [
             (RECOVERY_POINT_FILE, &self.recovery_points),
@@ -107,9 +107,9 @@ pub(super) struct Checkpointer {
     log_dir: Arc<LogDir>,
     partitions: Arc<PartitionTable>,
     env: Env,
-    /// What the offset checkpoints hold, so that only changes are written.
+    /// The last written content of the offset checkpoints, so that unchanged files are not rewritten.
     written: Mutex<BTreeMap<&'static str, Offsets>>,
-    /// What the contents checkpoint holds.
+    /// The last written content of the contents checkpoint.
     contents: Mutex<Contents>,
     /// Expected partitions that have no directory. The replica layer decides whether their topics still exist.
     absent: Mutex<Contents>,
@@ -224,7 +224,8 @@ impl Checkpointer {
             return Ok(());
         }
         if file == RECOVERY_POINT_FILE {
-            // Recovery takes epochs from the batches past the recovery point only.
+            // Flush the leader epochs first, because recovery rebuilds epochs only from batches past the recovery
+            // point.
             for log in &logs {
                 log.parts.epochs.flush()?;
             }

@@ -75,7 +75,7 @@ pub(super) fn open_dir(
         ("node.id".to_owned(), node_id.to_string()),
         ("directory.id".to_owned(), directory_id.clone()),
     ]);
-    // First the checkpoint: once the directory has its identity, a missing recovery point means damage.
+    // Write the checkpoint first: once `meta.properties` exists, a missing recovery point checkpoint counts as damage.
     let recovery_point = path.join(RECOVERY_POINT_FILE);
     if !disk.exists(&recovery_point) {
         checkpoint::write_offsets(&**disk, &recovery_point, &Offsets::new())

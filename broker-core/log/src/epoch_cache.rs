@@ -73,8 +73,8 @@ impl EpochCache {
         Ok(())
     }
 
-    /// Drops the epochs without records and returns the log end. Fails if there is a leader after `epoch`. The caller
-    /// holds the writer lock.
+    /// Drops the epochs without records and returns the log end offset. Fails if a leader epoch later than `epoch` has
+    /// begun. The caller holds the writer lock.
     pub(super) fn settle(&self, epoch: i32, offsets: &LogOffsets) -> Result<i64, LogError> {
         let mut epochs = self.epochs.lock();
         let current = self.term.load(Ordering::Acquire);

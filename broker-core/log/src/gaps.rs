@@ -58,7 +58,8 @@ impl<'a> Gaps<'a> {
         let now_ms = self.context.env.clock.wall_ms();
         if segments.last().is_none_or(|last| last.base_offset < gap.end) {
             segments.push(Arc::new(Segment::create(&self.context.env.disk, &self.context.dir, gap.end, now_ms)?));
-            // Before the placeholder, which a crash must not leave as the active segment.
+            // Make the new segment durable before the placeholder is created, so that a crash cannot leave the
+            // placeholder as the active segment.
             self.context.env.disk.sync_dir(&self.context.dir)?;
         }
         let before = segments.iter().rfind(|segment| segment.base_offset < gap.end);
@@ -97,7 +98,8 @@ impl<'a> Gaps<'a> {
         Ok(())
     }
 
-    /// Reports the losses of earlier starts again, unless they were restored or retention has passed them.
+    /// Reports the losses of earlier starts again, unless the records were restored or are now below the log start
+    /// offset.
     pub(super) fn recheck(
         &self,
         earlier: &[Loss],
@@ -119,7 +121,8 @@ impl<'a> Gaps<'a> {
                 && searched.replace(holder.base_offset) != Some(holder.base_offset)
                 && holder.find_damage().is_err()
             {
-                // The search reports the damage that is left. A file that cannot be searched counts as unchanged.
+                // `find_damage` itself reports any remaining damage. If it fails, the earlier loss is reported
+                // unchanged.
                 self.context.dir.losses().report(loss.clone());
             }
         }

@@ -23,11 +23,11 @@ pub(super) fn keys_in(bytes: usize) -> usize {
     places / 8 * 7
 }
 
-/// Newest offset per key, keys as 128-bit hashes under random keys.
+/// The newest offset of each key. Keys are stored as randomly seeded 128-bit hashes.
 pub(super) struct KeyMap {
     hashers: (RandomState, RandomState),
     offsets: HashMap<Hash, i64>,
-    /// Records from here on are not in the map.
+    /// The exclusive end offset of the records in the map.
     pub(super) end: i64,
     /// The maximum number of keys.
     max_keys: usize,
@@ -36,8 +36,8 @@ pub(super) struct KeyMap {
 }
 
 impl KeyMap {
-    /// An empty map for the records of `range`, with at most `max_keys` keys. It allocates up front, because a growing
-    /// table needs half as much again.
+    /// An empty map for the records of `range`, with at most `max_keys` keys. It allocates up front, because resizing a
+    /// table temporarily needs 50% more memory.
     pub(super) fn new(range: Range<i64>, max_keys: usize, truncations: u64) -> Self {
         let records = usize::try_from(range.end.saturating_sub(range.start)).unwrap_or(0);
         let hashers = (RandomState::new(), RandomState::new());

@@ -14,7 +14,7 @@ pub struct EpochEntry {
 pub struct EpochEndOffset {
     /// The largest epoch not above the requested one, or -1.
     pub epoch: i32,
-    /// The offset after its last one, -1 where there is none.
+    /// The exclusive end offset of that epoch, or -1 if the epoch is unknown.
     pub end_offset: i64,
 }
 

@@ -28,7 +28,7 @@ pub(super) fn clear(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<String>> {
         return Ok(names);
     }
     let base_of = |name: &String, suffix: &str| parse_file_name(name.strip_suffix(suffix)?).map(|(base, _)| base);
-    // One segment may be split into several files. While one of them is incomplete, none replaces anything.
+    // Kafka may split one segment into several files. No swap is completed while one of those files is incomplete.
     let unfinished = names.iter().filter_map(|name| base_of(name, CLEANED_SUFFIX)).min().unwrap_or(i64::MAX);
     let log_swap = format!("{LOG_SUFFIX}{SWAP_SUFFIX}");
     for base in names.iter().filter(|name| name.ends_with(&log_swap)).filter_map(|name| base_of(name, SWAP_SUFFIX)) {

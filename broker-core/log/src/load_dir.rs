@@ -54,7 +54,7 @@ impl ManagedDir {
         let checkpoints = DirCheckpoints::read(&**disk, path, clean)?;
         self.checkpoints.start_from(&checkpoints);
         if clean {
-            // From here on, only `shutdown` marks the directory as clean again.
+            // Remove the clean-shutdown marker. Only `shutdown` writes it again.
             let removed = disk.remove_file(&mark).and_then(|()| disk.sync_dir(path));
             removed.map_err(OpenError::io("remove", &mark))?;
         }
@@ -103,7 +103,7 @@ impl ManagedDir {
             self.partitions.insert(log);
         }
         if outdated {
-            // Rewrite them now, before the log grows enough to make the stale offsets look valid.
+            // Rewrite the checkpoints now, before the log grows enough to make the stale offsets look valid.
             for file in [RECOVERY_POINT_FILE, LOG_START_FILE, CLEANER_FILE] {
                 self.checkpoints.write(file).map_err(OpenError::io("write", &path.join(file)))?;
             }

@@ -2,8 +2,8 @@
 //! Otherwise `recover` verifies everything past the recovery point, and indexes, epochs and producer state are rebuilt
 //! from the batches.
 //!
-//! Damage never costs a record before it: a file is truncated at its first bad batch, and only derived files are
-//! discarded.
+//! Records before a damaged batch are always kept: a file is truncated at its first bad batch, and only derived files
+//! are discarded.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -54,8 +54,9 @@ pub(super) fn load(
     Ok(PartitionLog { parts: Arc::new(Components::new(shared, context, known, loaded)) })
 }
 
-/// A clean shutdown writes the log start offset into two files, and only the contents checkpoint has a checksum. After
-/// a crash the two may legitimately differ, since the contents checkpoint is written less often.
+/// Corrects a damaged log start offset. A clean shutdown writes that offset into two files, and only the contents
+/// checkpoint has a checksum. After a crash the two may legitimately differ, since the contents checkpoint is written
+/// less often.
 fn with_checked_start(mut known: Checkpointed, partition: &TopicPartition) -> Checkpointed {
     if let Some(held) = known.held
         && known.clean
@@ -100,7 +101,7 @@ struct Loader<'a> {
 }
 
 impl Loader<'_> {
-    /// `covered` is the largest recovery point that was ever written.
+    /// Loads the log, and recovers it if necessary. `covered` is the largest recovery point that was ever written.
     fn run(&self, covered: i64) -> io::Result<Loaded> {
         let mut recovery = Recovery::new(self.context, self.known, covered);
         let gaps = Gaps::new(self.context, self.known);
@@ -140,7 +141,7 @@ impl Loader<'_> {
         created_segment |= segments.len() > found;
         let has = list_of(&segments);
         if (!listed.is_empty() || segments.len() > found) && listed != has {
-            // From here on the list of losses remembers what is missing.
+            // Update the segment list. Missing segments are now recorded in the list of losses.
             write_segments(&*self.context.env.disk, &self.context.dir, &has, false)?;
         }
         if epochs_lost && log_end > 0 {

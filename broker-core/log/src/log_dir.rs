@@ -26,11 +26,11 @@ const RECHECK_BYTES: i64 = 64 << 20;
 const RECHECK_FULL: Duration = Duration::from_millis(200);
 /// The interval between warnings about a full disk.
 const LOG_FULL_INTERVAL: Duration = Duration::from_secs(60);
-/// The minimum time after a warning before free space is logged: near the limit, small records fit while large ones do
-/// not.
+/// The minimum time between a full-disk warning and the message that space is available again. Near the limit, small
+/// records fit while large ones do not.
 const LOG_RECOVERY_AFTER: Duration = Duration::from_secs(1);
 
-/// The reserve divided by this is for the metadata log alone.
+/// The divisor for the part of the disk reserve that only the metadata log may use.
 const METADATA_RESERVE_DIVISOR: u64 = 4;
 
 /// How long the disk counts as full after a rejected write, whatever free space the system reports.
@@ -82,7 +82,8 @@ pub struct LogDir {
     last_rejected: Mutex<Option<Instant>>,
     /// When a full disk was last logged, or `None` while there is space.
     logged_full: Mutex<Option<Instant>>,
-    /// Bytes of batches that wait to be written: of ordinary topics, and of those that may use the reserve.
+    /// The byte budget for queued batches of ordinary topics. `reserved_queue` is the budget for topics that may use
+    /// the disk reserve.
     queue: ByteBudget,
     reserved_queue: ByteBudget,
     pub(super) cleaning: CleanerControl,
@@ -188,7 +189,8 @@ impl LogDir {
         levada_env::disk::run(&*disk, class, move || self.is_full()).await.unwrap_or(false)
     }
 
-    /// Grows while the append thread makes progress. A probe that waits meanwhile is only queued.
+    /// The number of finished append jobs. If it grows while a probe waits, the probe is queued and the disk is not
+    /// hung.
     pub fn append_jobs(&self) -> u64 {
         self.append_jobs.load(Ordering::Relaxed)
     }
@@ -233,7 +235,7 @@ impl LogDir {
         Err(self.storage_full())
     }
 
-    /// The share of the append queue that topics of this kind have.
+    /// The append queue budget for internal or for ordinary topics.
     pub(super) fn queue_share(&self, internal: bool) -> &ByteBudget {
         if internal { &self.reserved_queue } else { &self.queue }
     }
@@ -355,7 +357,8 @@ impl LogDir {
         }
     }
 
-    /// Removes what is due, and everything where the disk is full. What cannot be removed is left to the next start.
+    /// Removes the deleted files whose delay has expired, or all of them if the disk is full. Files that cannot be
+    /// removed are left for the next start.
     pub(super) fn empty_trash(&self) {
         if self.trash.lock().is_empty() {
             return;

@@ -82,7 +82,7 @@ impl LogOffsets {
         self.checkpointed.fetch_min(end, Ordering::AcqRel);
     }
 
-    /// Describes an empty log that starts at `offset`. The caller holds the writer lock.
+    /// Resets the offsets to those of an empty log that starts at `offset`. The caller holds the writer lock.
     pub(super) fn restart_at(&self, offset: i64) {
         self.end.store(offset, Ordering::Release);
         self.start.store(offset, Ordering::Release);

@@ -21,16 +21,16 @@ const MAX_LISTED: usize = 1000;
 /// Why records are not served.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LossKind {
-    /// They were on the disk, and the files are gone or shorter.
+    /// The records were on disk, but their files are gone or truncated.
     Missing,
-    /// Their bytes are not what was written.
+    /// The stored bytes differ from those that were written.
     Damaged,
     /// The file cannot be read, because of its owner, its mode, or the disk.
     Unreadable,
 }
 
 impl LossKind {
-    /// The word for it in logs and metrics.
+    /// The label used in logs and metrics.
     pub fn name(self) -> &'static str {
         match self {
             Self::Missing => "missing",
@@ -123,7 +123,7 @@ impl Losses {
         self.has_unreadable.store(any, Ordering::Release);
     }
 
-    /// The partition was deleted.
+    /// Drops the losses of a deleted partition.
     pub(super) fn forget(&self, partition: &TopicPartition) {
         self.found.lock().retain(|(of, _), _| of != partition);
     }

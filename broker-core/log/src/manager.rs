@@ -120,7 +120,7 @@ impl LogManager {
         self.dirs.iter().map(|dir| (Arc::clone(&dir.shared.log_dir), dir.directory_id.clone())).collect()
     }
 
-    /// The environment everything of this node runs in.
+    /// The environment of this node: clock, disk and randomness.
     #[inline]
     pub fn env(&self) -> &Env {
         &self.env
@@ -137,13 +137,13 @@ impl LogManager {
         self.files.count()
     }
 
-    /// Records that the logs should have and do not, or cannot read.
+    /// The ranges of records that are missing, damaged or unreadable.
     pub fn losses(&self) -> Vec<Loss> {
         self.losses.list()
     }
 
-    /// The partitions of known topics that had records and whose directories are missing. Those of other topics count
-    /// as deleted, and are forgotten.
+    /// The partitions of known topics that had records but whose directories are missing. Missing partitions of unknown
+    /// topics count as deleted, and are no longer tracked.
     pub fn absent(&self, is_known: impl Fn(&TopicPartition, Option<Uuid>) -> bool) -> Vec<TopicPartition> {
         let keep = |partition: &TopicPartition, held: &ExpectedRange| {
             is_known(partition, held.topic_id) && self.get(partition).is_none()
@@ -360,7 +360,7 @@ fn rename_dir(parts: &Components, to: &Path) -> Result<(), LogError> {
         .map_err(|error| parts.context.write_failed("deleting a partition", &error))
 }
 
-/// Makes the names in the log directory durable.
+/// Syncs the entries of the log directory.
 fn sync_names(parts: &Components) -> Result<(), LogError> {
     parts
         .context

@@ -8,7 +8,7 @@
 /// Bytes of an entry on disk.
 pub(super) const ENTRY_LEN: usize = 8;
 
-/// Entries in memory, with how many of them the file has.
+/// The index entries in memory, and how many of them are written to the file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct OffsetIndex {
     entries: Vec<(u32, u32)>,

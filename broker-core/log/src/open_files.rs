@@ -1,4 +1,5 @@
-//! The open segment files of a node: at most a share of the file descriptors that the process may have, however many partitions there are.
+//! Limits the open segment files of a node to a share of the process's file descriptors, however many partitions there
+//! are.
 //!
 //! A segment opens its file on demand and keeps it open. Above the limit, files that were not used recently are closed,
 //! and reopened on their next use. A file with unsynced data is synced before it is closed, because the system reports
@@ -45,7 +46,7 @@ impl DescriptorShares {
     }
 }
 
-/// The directory of a partition, with what everything in it shares.
+/// The directory of a partition, and the resources that its segments share.
 #[derive(Debug)]
 pub(super) struct PartitionDir {
     path: PathBuf,
@@ -100,7 +101,7 @@ pub(super) struct FileSlot {
     writing: AtomicBool,
     /// Written since the last sync began.
     dirty: AtomicBool,
-    /// Must stay open, because another file has taken its name.
+    /// The file must stay open, because another file has replaced it under the same name.
     pinned: AtomicBool,
     /// A sync before closing failed. The system reports that only once, so this flag fails the next use of the file.
     lost: AtomicBool,
@@ -115,18 +116,19 @@ enum Closing {
 }
 
 impl FileSlot {
-    /// A write is about to begin.
+    /// Marks the start of a write.
     pub(super) fn write_begins(&self) {
         self.writing.store(true, Ordering::Release);
     }
 
-    /// The write is over.
+    /// Marks the end of a write. The file is now dirty.
     pub(super) fn written(&self) {
         self.dirty.store(true, Ordering::Release);
         self.writing.store(false, Ordering::Release);
     }
 
-    /// Called before a sync that covers everything written so far, and whose failure takes the log directory offline.
+    /// Clears the dirty flag. Call it before a sync that covers all writes so far, and whose failure takes the log
+    /// directory offline.
     pub(super) fn sync_begins(&self) {
         self.dirty.store(false, Ordering::Release);
     }
@@ -166,7 +168,7 @@ impl FileSlot {
     }
 }
 
-/// The known losses of a node.
+/// Tracks the open segment files of a node, and closes idle ones to stay within the descriptor limit.
 #[derive(Debug)]
 pub(super) struct OpenFiles {
     shares: DescriptorShares,
@@ -245,8 +247,8 @@ impl OpenFiles {
         dirty
     }
 
-    /// Closes idle files until half of the files are left, when the process has run out of descriptors. Returns false
-    /// if none was closed. Never waits for the disk.
+    /// Closes idle files until half of the open files remain. Called when the process has run out of descriptors.
+    /// Returns false if none was closed. Never waits for the disk.
     pub(super) fn relieve(&self) -> bool {
         let Some(mut open) = self.open.try_lock() else { return false };
         let (before, enough) = (open.len(), open.len() / 2);

@@ -31,7 +31,8 @@ pub struct LogManagerOptions {
     pub tail_cache_bytes: usize,
     /// Bytes of idle buffers that are kept.
     pub idle_buffer_bytes: usize,
-    /// The number of files waiting for a sync from which one `syncfs` serves them all. 0 disables `syncfs`.
+    /// The minimum number of files waiting for a sync at which one `syncfs` replaces their individual syncs. 0 disables
+    /// `syncfs`.
     pub syncfs_min_files: usize,
     /// Memory for the keys of one pass of compaction, per log directory.
     pub cleaner_bytes: usize,

@@ -17,8 +17,8 @@ use crate::log_dir::LogDir;
 use crate::open_files::PartitionDir;
 use crate::topic_partition::TopicPartition;
 
-/// Is notified of a log's progress. It is called on disk threads, possibly under the partition's writer lock, and must
-/// return quickly without blocking. The offsets only grow, except after a truncation.
+/// Receives notifications of a log's progress. It is called on disk threads, possibly under the partition's writer
+/// lock, and must return quickly without blocking. The offsets only grow, except after a truncation.
 pub trait LogObserver: Send + Sync {
     /// Records up to `log_end_offset` (exclusive) are written and readable.
     fn on_append(&self, log_end_offset: i64);
@@ -85,13 +85,13 @@ impl PartitionContext {
         Ok(())
     }
 
-    /// The current settings, for short use.
+    /// The current settings, as a guard that must be held only briefly.
     #[inline]
     pub(super) fn config(&self) -> arc_swap::Guard<Arc<LogConfig>> {
         self.config.load()
     }
 
-    /// The current settings, to keep.
+    /// The current settings, as an `Arc` that the caller may keep.
     #[inline]
     pub(super) fn shared_config(&self) -> Arc<LogConfig> {
         self.config.load_full()

@@ -77,7 +77,7 @@ impl PartitionLog {
         self.parts.offsets.end()
     }
 
-    /// Offset after the last durable record (invariant 1); under page-cache policy the log end.
+    /// The offset after the last durable record (invariant 1). Under the page-cache policy, this is the log end offset.
     #[inline]
     pub fn durable_end_offset(&self) -> i64 {
         self.parts.syncer.durable_end()

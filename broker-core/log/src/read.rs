@@ -79,7 +79,7 @@ pub struct LogRead {
     pub end_bound: i64,
     /// The log's first offset.
     pub log_start_offset: i64,
-    /// The log's end at the time.
+    /// The log end offset at the time of the read.
     pub log_end_offset: i64,
     /// Whether batches below the end were left out for [`ReadLimits::max_bytes`].
     pub more: bool,
@@ -177,7 +177,7 @@ impl Reader {
             let (first_offset, end_bound) = (start_offset, start_offset);
             LogRead { data, first_offset, end_bound, log_start_offset, log_end_offset, more }
         };
-        // If other responses hold all the files that may be open, return nothing. The next fetch gets the records.
+        // If other responses hold all the file leases, return no records. The next fetch gets them.
         let Some(lease) = self.context.dir.files().lease(limits.at_least_one) else {
             return Ok(nothing(start_offset < end));
         };

@@ -26,7 +26,8 @@ struct Walked {
     next_offset: i64,
     /// The offset at which the segment must be truncated.
     cut_at: Option<i64>,
-    /// The start of the gap before the last batch, if there is one: that batch's base offset may be the damage.
+    /// The start of the offset gap before the last batch, if there is one. A gap may mean that the batch's base offset
+    /// is corrupt.
     gap_at: Option<i64>,
     reason: String,
     indexes: IndexBuilder,
@@ -80,9 +81,10 @@ impl<'a> Recovery<'a> {
                 (log_end, kept) = (next_base.unwrap_or(log_end), i + 1);
                 continue;
             }
-            // Past the recovery point, segments are contiguous unless a crash lost an unsynced one, and then nothing
-            // after it was acknowledged. Retention and compaction touch only what the checkpoint covers. If synced
-            // records are missing, no crash caused the gap, and later records may have been acknowledged.
+            // Past the recovery point, segments are normally contiguous, because retention and compaction touch only
+            // what the checkpoint covers. A gap there means that a crash lost an unsynced segment, so nothing after the
+            // gap was acknowledged. But if synced records are missing, no crash caused the gap, and later records may
+            // have been acknowledged.
             let joins =
                 if i == 0 { segment.base_offset <= self.known.recovery_point } else { segment.base_offset == log_end };
             let is_unsynced = segment.base_offset > self.covered && log_end >= self.synced_end;
@@ -117,7 +119,8 @@ impl<'a> Recovery<'a> {
                 segment.sync()?;
             }
         }
-        // Even with nothing to verify, the segment file itself may be younger than the last sync of the directory.
+        // Sync even if nothing was verified: the segment file may have been created after the last sync of the
+        // directory.
         self.context.env.disk.sync_dir(&self.context.dir)?;
         self.context.env.disk.sync_dir(self.context.log_dir.path())?;
         Ok(log_end)
@@ -204,7 +207,8 @@ impl<'a> Recovery<'a> {
             }
             let (from, cause) = match segments.iter().find(|segment| segment.base_offset == base_offset) {
                 None => (start, "the file is gone".to_owned()),
-                // Compaction lists the smaller size before it replaces a file.
+                // Compaction is not mistaken for a loss, because it records the smaller size in the list before it
+                // replaces a file.
                 Some(segment) if segment.size() >= size => continue,
                 Some(segment) => {
                     let mut end = start;

@@ -7,13 +7,14 @@
 //! - Otherwise the second batch would be out of order. librdkafka then starts a new epoch, in which its retries to all other
 //!   partitions are no longer recognized as duplicates (invariant 5).
 //!
-//! Any batch but the direct successor ends the rule, so a retry always gets its own result.
+//! The rule applies only to the direct successor of the rejected batch. Any other batch clears the entry, so a retry
+//! always gets its own result.
 
 use std::collections::BTreeMap;
 
 use levada_wire::records::{BatchHeader, NO_PRODUCER_ID};
 
-/// The most producers that are remembered (invariant 9). An entry matters only for one round trip.
+/// The maximum number of producers tracked (invariant 9). An entry matters only for one round trip.
 const MAX_ENTRIES: usize = 4096;
 
 #[derive(Debug)]
@@ -46,7 +47,8 @@ impl<P: Ord, E> RejectedBatches<P, E> {
         }
     }
 
-    /// Records a retriable rejection, unless one was recorded since the producer's last check: that one is of a later batch.
+    /// Records a retriable rejection. An entry recorded since the producer's last check is kept instead, because it
+    /// belongs to a later batch.
     pub fn record(&mut self, partition: P, header: &BatchHeader, error: E) {
         if header.producer_id == NO_PRODUCER_ID {
             return;

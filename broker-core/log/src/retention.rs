@@ -55,7 +55,7 @@ impl Retention {
     /// Deletes the segments below the log start offset and makes that offset durable.
     pub(super) fn delete_below_start(&self) -> Result<(), LogError> {
         self.delete_old_segments()?;
-        // Only the checkpoint records a start inside a segment.
+        // A log start offset inside a segment is stored only in the checkpoint, so write that now.
         if self.segments.all().first().is_some_and(|first| first.base_offset < self.offsets.start()) {
             self.context.log_dir.checkpoint_now();
         }
@@ -80,7 +80,8 @@ impl Retention {
             return Ok(0);
         }
         if count == segments.len() {
-            // The log end must survive the last record: offsets are never reused (invariant 4).
+            // Roll first, so that the log end offset survives the deletion of the last record. Offsets are never reused
+            // (invariant 4).
             self.writer.roll(&mut writer, self.offsets.end())?;
             self.context
                 .env
@@ -120,7 +121,7 @@ impl Retention {
                 return Ok(i);
             }
             let below_start = next.is_some_and(|next| next <= log_start);
-            // The active segment is not dropped for size: it is what keeps the topic's newest records.
+            // `retention.bytes` never deletes the active segment, which holds the newest records.
             let too_much = next.is_some() && excess >= segment.size() as i64;
             let too_old = config.delete && config.retention_ms >= 0 && {
                 let newest = match segment.max_timestamp()? {

@@ -34,7 +34,7 @@ pub(super) use scan::{HeaderScan, ScannedBatch};
 /// The distance between the entries of rebuilt indexes, in bytes.
 const REBUILD_INTERVAL: u64 = 4096;
 
-/// What a follower does with its diverging records.
+/// One segment of a log: its file, its indexes and its known damage.
 #[derive(Debug)]
 pub(super) struct Segment {
     pub(super) base_offset: i64,
@@ -153,7 +153,7 @@ impl Segment {
         file.sync_data()
     }
 
-    /// A sync of the whole file system is about to begin.
+    /// Clears the dirty flag before a sync of the whole file system.
     pub(super) fn sync_begins(&self) {
         self.file.sync_begins();
     }
@@ -341,7 +341,8 @@ impl Segment {
         for found in self.scan(0, self.size())? {
             match found {
                 Ok(found) => rebuilt.add(&found),
-                // The records before the damage stay readable. A read past it searches for the rest.
+                // The records before the damage stay readable. A read past the damage triggers a search for the next
+                // intact batch.
                 Err(error) if is_damage(&error) => {
                     is_whole = false;
                     break;
@@ -353,7 +354,7 @@ impl Segment {
             self.max_timestamp.store(rebuilt.max_timestamp, Ordering::Relaxed);
         }
         if let Err(error) = self.while_attached(|files| files.remove()) {
-            // The next load finds them invalid again, and writing the rebuilt indexes replaces them.
+            // Harmless: the next load rejects the files again, and writing the rebuilt indexes replaces them.
             tracing::debug!(path = %self.path(INDEX_SUFFIX).display(), %error, "cannot remove unused index files");
         }
         Ok(rebuilt.indexes)
@@ -361,7 +362,7 @@ impl Segment {
 
     /// Pins the open file and the indexes and removes the index files, before another segment takes the name.
     pub(super) fn detach(&self) -> io::Result<()> {
-        // In this order: a file that was opened before it is pinned could be closed again.
+        // Pin the file before opening it. Otherwise it could be closed again between the two steps.
         self.file.pin(true);
         self.file()?;
         self.with_aborted(|_| ())?;

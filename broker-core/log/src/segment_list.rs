@@ -69,7 +69,7 @@ impl SegmentList {
         }
     }
 
-    /// Marks the files of a segment that left the list as deleted and has them removed after `file.delete.delay.ms`.
+    /// Renames the files of a removed segment to `.deleted`, and schedules their removal after `file.delete.delay.ms`.
     pub(super) fn discard(&self, segment: &Segment) -> io::Result<()> {
         let mut files = Vec::new();
         let marked = segment.mark_deleted(&mut files);

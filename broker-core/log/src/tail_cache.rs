@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// A batch below this is copied rather than pinning the buffer it came in.
+/// A batch smaller than this is copied, so that it does not keep its request buffer alive.
 pub(super) const COPY_BELOW: usize = 4096;
 
 /// The memory overhead of a cached batch: its entries in both queues and its reference counts.
@@ -34,7 +34,7 @@ struct Order {
     queue: VecDeque<(Weak<PartitionTail>, u64, usize)>,
 }
 
-/// A batch of the cache: header and records, which may lie apart.
+/// A cached batch. Its header and records may be in separate buffers.
 #[derive(Debug, Clone)]
 pub(super) struct CachedBatch {
     pub(super) base_offset: i64,
@@ -58,7 +58,7 @@ pub(super) struct PartitionTail {
 #[derive(Debug, Default)]
 struct Tail {
     queue: VecDeque<CachedBatch>,
-    /// Number of the first batch in the queue, counted from the first ever.
+    /// The sequence number of the first batch in the queue, counting all batches ever cached for the partition.
     first: u64,
 }
 
@@ -153,8 +153,8 @@ impl PartitionTail {
         inner.queue.clear();
     }
 
-    /// Whole batches from the one that holds `start` on, ending at or before `end`; `None` where `start` is not in the cache. At least one
-    /// batch when `at_least_one`, else as fit into `max_bytes`.
+    /// Returns whole batches, from the one that holds `start` up to `end`, within `max_bytes`. With `at_least_one`, the
+    /// first batch is returned whatever its size. Returns `None` if `start` is not in the cache.
     pub(super) fn read(&self, start: i64, end: i64, max_bytes: usize, at_least_one: bool) -> Option<Vec<CachedBatch>> {
         let inner = self.batches.lock();
         if inner.queue.front()?.base_offset > start {

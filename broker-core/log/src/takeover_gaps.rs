@@ -12,7 +12,7 @@ use crate::error::LogError;
 use crate::producer_state::ProducerStates;
 use crate::validate::AppendOrigin;
 
-/// The most producers that are remembered (invariant 9).
+/// The maximum number of producers tracked (invariant 9).
 const MAX_ENTRIES: usize = 4096;
 
 /// For each producer, the epoch and first sequence number of the batch that it was asked to retry.

@@ -1,8 +1,8 @@
 //! The transactions of a partition as readers and producers see them: the last stable offset, and which producers have
 //! an open transaction.
 //!
-//! [`super::producer_state`] decides under the writer lock; what it decides is published here together with the batches. Readers never wait
-//! for a write.
+//! [`super::producer_state`] tracks transactions under the writer lock. Its changes are published here together with
+//! the batches, so readers never wait for a write.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,11 +27,11 @@ struct Offsets {
     ending: BTreeMap<i64, i64>,
 }
 
-/// What a follower does with its diverging records.
+/// The open and recently ended transactions of one partition.
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
     offsets: Mutex<Offsets>,
-    /// Whether `offsets` holds anything: most partitions never do.
+    /// Whether `offsets` has any entry. Most partitions have no transactions, and skip the lock.
     is_busy: AtomicBool,
     pub(super) guards: TransactionGuards,
 }
@@ -77,7 +77,7 @@ impl Transactions {
         }
     }
 
-    /// The high watermark has moved to `high_watermark`. True if that ended a transaction for readers.
+    /// Records a new high watermark. Returns true if that completed a transaction for `read_committed` consumers.
     pub(super) fn committed(&self, high_watermark: i64) -> bool {
         if !self.is_busy.load(Ordering::Acquire) {
             return false;
@@ -106,7 +106,7 @@ impl Transactions {
     }
 }
 
-/// The marker in a control batch; `None` where it is of another kind.
+/// The transaction marker in a control batch, or `None` for another type of control record.
 pub(super) fn marker_of(header: &BatchHeader, batch: &[u8]) -> Option<EndTxnMarker> {
     let record = RecordRefIter::new(batch.get(HEADER_LEN..)?, header.records_count).next()?.ok()?;
     EndTxnMarker::parse(record.key?, record.value).ok()?

@@ -28,7 +28,7 @@ impl ValidatedBatches {
         self
     }
 
-    /// Headers in order, as they will be written but for offset and leader epoch.
+    /// The headers in order, as they will be written except for base offset and leader epoch.
     #[inline]
     pub fn headers(&self) -> &[BatchHeader] {
         &self.headers
@@ -47,7 +47,7 @@ impl ValidatedBatches {
     }
 }
 
-/// Where batches come from: what may be in them and how far they are trusted.
+/// The source of batches, which determines what they may contain and how they are validated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AppendOrigin {
     /// A producer: exactly one batch, no control records, all checks.
@@ -193,8 +193,8 @@ fn check_batch(
     }
     check_header(&header, rules)?;
     let codec = header.compression()?;
-    // The header of a compressed batch is only the producer's claim: a wrong record count stops consumers, and it lacks
-    // the oldest timestamp.
+    // The header of a compressed batch is not enough: a wrong record count in it stalls consumers, and it lacks the
+    // oldest timestamp. These settings require a check of each record.
     let is_time_bounded = rules.config.timestamp_before_max_ms < i64::MAX;
     let walk =
         codec == Compression::None || rules.full || rules.config.compact || append_time.is_some() || is_time_bounded;

@@ -1,8 +1,8 @@
 //! Chooses where produced batches are validated: small ones on the caller's thread, and large ones on the compute
 //! threads, within the decompression budget.
 //!
-//! A batch can decompress to a thousand times its size, which shows only while decompressing. So validation begins on
-//! the caller's thread, and restarts on a compute thread if it exceeds what an async task should do.
+//! A batch can decompress to a thousand times its size, and that is not known in advance. So validation begins on the
+//! caller's thread, and restarts on a compute thread if the work is too much for an async task.
 
 use std::sync::Arc;
 

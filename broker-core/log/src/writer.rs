@@ -35,9 +35,9 @@ pub(super) struct WriterState {
 }
 
 impl WriterState {
-    /// Truncates the remains of a failed write, so that the file ends with its last complete batch at `position`. If a
-    /// full disk rejects that too, the next write does it first: after a crash, bytes beyond a shorter write could be
-    /// mistaken for batches.
+    /// Truncates the remains of a failed write, so that the file ends with its last complete batch at `position`. If
+    /// the truncation also fails on a full disk, it is retried before the next write. Otherwise, after a crash,
+    /// leftover bytes beyond a shorter write could be mistaken for batches.
     pub(super) fn cut_torn(&mut self, segment: &Segment, position: u64) -> io::Result<()> {
         if self.torn {
             segment.file_to_write()?.truncate(position)?;

@@ -12,12 +12,12 @@ use super::codec::{Input, RecordError, put_optional, put_string};
 pub enum QuotaName {
     /// Applies to every name without its own quota.
     Default,
-    /// This name.
+    /// Applies to exactly this name.
     Exact(Arc<str>),
 }
 
 impl QuotaName {
-    /// Requests and records represent the default as a missing name.
+    /// Converts a name from a request or record, where a missing name means the default.
     pub fn of(name: Option<&str>) -> Self {
         name.map_or(Self::Default, |name| Self::Exact(name.into()))
     }
@@ -82,7 +82,7 @@ impl ClientQuotas {
         self.0.iter()
     }
 
-    /// The most specific quota that fits a client, in Kafka's order, and the clients that share it.
+    /// The most specific quota that matches a client, in Kafka's order of precedence, and the entity that shares it.
     #[inline]
     pub fn find(&self, key: &str, user: &Arc<str>, client_id: Option<&Arc<str>>) -> Option<(f64, QuotaEntity)> {
         if self.0.is_empty() {

@@ -69,7 +69,7 @@ pub struct PartitionImage {
     pub isr: Vec<i32>,
     /// The leader, or -1 if no replica is eligible.
     pub leader: i32,
-    /// Raised with each change of the leader, each start of it, and each removal of a replica.
+    /// Incremented when the leader changes or restarts, and when a replica is removed.
     pub leader_epoch: i32,
     /// Raised with each change of this partition.
     pub partition_epoch: i32,
@@ -77,8 +77,8 @@ pub struct PartitionImage {
     pub adding: Vec<i32>,
     /// Replicas that are removed once the added ones are in sync.
     pub removing: Vec<i32>,
-    /// Replicas that left the ISR and may lead when no ISR member can, because nothing was committed without them (KIP-966). The leader
-    /// has them dropped before it commits again.
+    /// The eligible leader replicas (KIP-966). They left the ISR, but nothing was committed without them, so they may
+    /// lead when no ISR member can. The leader asks the controller to drop them before it commits again.
     pub eligible: Vec<i32>,
     /// An unclean election lost records, and the leader has not yet reported that it has recovered.
     pub recovering: bool,

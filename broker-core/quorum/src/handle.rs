@@ -33,7 +33,7 @@ struct Inner {
     listeners: Mutex<Vec<Arc<dyn ImageListener>>>,
     /// Changes take the read lock, and the migration takes the write lock.
     moving: tokio::sync::RwLock<()>,
-    /// The quorum with which this node started standalone. It knows about deleted topics and lost records.
+    /// The single-node quorum, if this node started standalone. It tracks deleted topics and lost metadata records.
     first: Option<Arc<SingleNodeQuorum>>,
 }
 

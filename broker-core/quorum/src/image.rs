@@ -27,7 +27,7 @@ pub struct BrokerImage {
     pub id: i32,
     /// Offset of its registration.
     pub epoch: i64,
-    /// New at every start.
+    /// A UUID that is generated at each start of the broker.
     pub incarnation: Uuid,
     /// Rack.
     pub rack: Option<String>,
@@ -65,14 +65,14 @@ impl TopicImage {
         usize::try_from(index).ok().and_then(|index| self.partitions.get(index))
     }
 
-    /// Whether the broker itself keeps its state in it.
+    /// Whether this is an internal topic, in which the broker stores its own state.
     #[inline]
     pub fn is_internal(&self) -> bool {
         is_internal_topic(&self.name)
     }
 }
 
-/// Whether the broker itself keeps its state in the topic of that name.
+/// Whether `name` is an internal topic, in which the broker stores its own state.
 #[inline]
 pub fn is_internal_topic(name: &str) -> bool {
     matches!(name, "__consumer_offsets" | "__transaction_state" | METADATA_TOPIC)
@@ -82,7 +82,7 @@ pub fn is_internal_topic(name: &str) -> bool {
 /// parts.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct MetadataImage {
-    /// One past the last record it has.
+    /// The offset after the last applied record.
     pub offset: i64,
     /// The cluster's id; empty before the first start.
     pub cluster_id: Arc<str>,
@@ -90,7 +90,7 @@ pub struct MetadataImage {
     pub features: BTreeMap<String, i16>,
     /// Registered brokers.
     pub brokers: BTreeMap<i32, BrokerImage>,
-    /// First producer id not handed out.
+    /// The first producer id that has not been allocated.
     pub next_producer_id: i64,
     /// Quotas of users and client ids.
     pub client_quotas: Arc<ClientQuotas>,
@@ -314,7 +314,8 @@ impl MetadataImage {
         image
     }
 
-    /// A restart is an election: all partitions the broker leads get the next epoch (design section 5).
+    /// Raises the leader epoch of every partition that the broker leads, because a restart counts as an election
+    /// (design section 5).
     fn bump_leader_epochs(&mut self, broker_id: i32) {
         for topic in self.topics.values_mut() {
             if topic.partitions.iter().any(|partition| partition.leader == broker_id) {
@@ -363,7 +364,8 @@ impl MetadataImage {
         if !self.cluster_id.is_empty() {
             records.push(MetadataRecord::ClusterId { id: self.cluster_id.to_string() });
         }
-        // Before the partitions: a registration raises the leader epochs of what the broker leads.
+        // Registrations must precede the partition records, because a registration raises the leader epochs of the
+        // broker's partitions.
         let mut all: Vec<(i64, MetadataRecord)> = records.into_iter().map(|record| (0, record)).collect();
         for broker in self.brokers.values() {
             let registration = MetadataRecord::RegisterBroker {

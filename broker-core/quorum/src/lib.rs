@@ -99,11 +99,11 @@ pub trait MetadataQuorum: Send + Sync {
 
 /// Notified of every new image before the change that produced it completes. Must not block.
 pub trait ImageListener: Send + Sync {
-    /// `new` follows `old`.
+    /// Called when `new` replaces `old` as the current image.
     fn on_image(&self, old: &MetadataImage, new: &Arc<MetadataImage>);
 }
 
-/// Decides on the latest image and commits the result. Retries if another change was committed in between.
+/// Runs `decide` on the latest image and commits its records. Retries if another change was committed in between.
 pub async fn change<T, E>(
     quorum: &dyn MetadataQuorum,
     mut decide: impl FnMut(&MetadataImage) -> Result<(Vec<MetadataRecord>, T), E>,

@@ -15,7 +15,7 @@ use levada_wire::records::{Batch, BatchIter};
 use levada_broker_log::PartitionLog;
 
 const FILE: &str = "cluster-metadata-copy";
-/// A larger metadata log has no copy.
+/// A larger metadata log is not backed up.
 const LIMIT: u64 = 256 << 20;
 
 /// The backup file of one metadata log.
@@ -27,7 +27,7 @@ pub(super) struct MetadataBackup {
 }
 
 impl MetadataBackup {
-    /// The copy of `log`, which may not exist.
+    /// The backup of `log`. Its file may not exist yet.
     pub(super) fn of(log: &PartitionLog) -> Self {
         Self { env: log.env().clone(), path: log.log_dir().path().join(FILE), len: None }
     }

@@ -35,7 +35,7 @@ pub enum MetadataRecord {
     RegisterBroker {
         /// Its id.
         broker_id: i32,
-        /// New at every start.
+        /// A UUID that is generated at each start of the broker.
         incarnation: Uuid,
         /// Rack, if it has one.
         rack: Option<String>,
@@ -53,15 +53,15 @@ pub enum MetadataRecord {
     Partition {
         /// The topic.
         topic_id: Uuid,
-        /// Its number.
+        /// The partition index.
         index: i32,
         /// Brokers that hold it, the preferred leader first.
         replicas: Vec<i32>,
-        /// Those that are in sync.
+        /// The ISR.
         isr: Vec<i32>,
         /// The leader.
         leader: i32,
-        /// Its epoch.
+        /// The leader epoch.
         leader_epoch: i32,
     },
     /// A topic is deleted, with its partitions and configs.
@@ -71,14 +71,14 @@ pub enum MetadataRecord {
     },
     /// A dynamic configuration value is set or (`None`) removed.
     Config {
-        /// What it belongs to.
+        /// The resource that the value belongs to.
         resource: ConfigResource,
         /// The key.
         key: String,
         /// The value.
         value: Option<String>,
     },
-    /// Producer ids below `next` are handed out.
+    /// A block of producer ids is allocated. All ids below `next` are now taken.
     ProducerIds {
         /// The broker they were given to.
         broker_id: i32,
@@ -89,7 +89,7 @@ pub enum MetadataRecord {
     PartitionState {
         /// The topic.
         topic_id: Uuid,
-        /// Its number.
+        /// The partition index.
         index: i32,
         /// The new state.
         partition: PartitionImage,
@@ -119,7 +119,7 @@ pub enum MetadataRecord {
     ChosenReplication {
         /// The topic.
         topic_id: Uuid,
-        /// The factor that the topic had before a drain lowered it. It follows the fields that earlier releases read, which ignore it.
+        /// The replication factor before a drain lowered it. It is encoded last, so earlier releases ignore it.
         restore_to: Option<i16>,
     },
     /// A user's SCRAM credential is set. It replaces the one for the same mechanism.

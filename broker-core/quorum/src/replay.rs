@@ -53,18 +53,19 @@ const MAX_DECOMPRESSED_BYTES: usize = 64 << 20;
 
 /// The result of replaying the metadata log.
 pub(super) struct Replayed {
-    /// All changes.
+    /// The image with all records applied.
     pub(super) image: MetadataImage,
-    /// Offsets of records that neither the log nor its copy has.
+    /// The offsets of records that are in neither the log nor its backup.
     pub(super) lost: Vec<Range<i64>>,
-    /// Up to date with the log.
+    /// The backup, updated to match the log.
     pub(super) copy: MetadataBackup,
 }
 
 /// Builds the image from all records, and calls `seen` with each. The log verifies the checksum of every batch that it
 /// reads from its files, and returns corrupt batches as gaps.
 pub(super) async fn replay(log: &PartitionLog, seen: impl FnMut(&MetadataRecord)) -> Result<Replayed, QuorumOpenError> {
-    // Records that survived the last crash may still be only in the page cache. They count once they are on disk.
+    // Records that survived the last crash may still be only in the page cache. Wait until they are durable before
+    // applying them.
     let end = log.log_end_offset();
     log.wait_durable(end).await?;
     let mut copy = MetadataBackup::of(log);
@@ -107,9 +108,9 @@ fn damaged(offset: i64, error: &dyn std::fmt::Display) -> QuorumOpenError {
 struct Replay<F> {
     seen: F,
     image: MetadataImage,
-    /// All batches, for the copy.
+    /// All replayed batches, which become the new content of the backup.
     content: Vec<u8>,
-    /// The copy, up to the first damage.
+    /// The content of the backup, up to its first damaged batch.
     copied: Bytes,
     lost: Vec<Range<i64>>,
 }

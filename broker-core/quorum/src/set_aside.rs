@@ -1,7 +1,8 @@
 //! Restores a metadata log that was set aside. Earlier builds let clients create a topic with its name, and then
 //! treated its directory as stray.
 //!
-//! Without it every topic is unknown. So the start restores it or, if topics were created since, explains how to.
+//! Without the metadata log, every topic is unknown. So it is restored at startup. If topics were created in the
+//! meantime, an error message explains how to restore it by hand.
 
 use std::sync::Arc;
 
@@ -13,9 +14,9 @@ use levada_broker_log::{LogConfig, LogManager, PartitionLog, TopicPartition};
 /// What is currently in the metadata log's directory.
 #[derive(Debug, PartialEq, Eq)]
 enum Present {
-    /// There is none, or the metadata of a cluster that never had a topic.
+    /// No log, or the metadata of a cluster that never had a topic.
     Nothing,
-    /// What clients wrote into a topic of the name.
+    /// Records that clients wrote to a topic with the metadata log's name.
     Foreign,
     /// Metadata with topics.
     InUse,

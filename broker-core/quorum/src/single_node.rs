@@ -28,7 +28,7 @@ const MAX_LOST_STARTS: usize = 1000;
 /// The capacity of the queue of changes.
 const QUEUE: usize = 1024;
 
-/// What this node registers with.
+/// The registration details of this node.
 #[derive(Debug, Clone)]
 pub struct QuorumOptions {
     /// Id of this node.
@@ -103,8 +103,8 @@ impl SingleNodeQuorum {
         }
         let leader_epoch = log.latest_epoch().map_or(0, |latest| latest.epoch + 1);
         log.assign_leader_epoch(leader_epoch);
-        // The lost records may include registrations, and leader epochs must not decrease. So register once for each
-        // that there may have been.
+        // The lost records may include registrations, and leader epochs must not decrease. So the node registers once
+        // more for each lost record.
         let lost: i64 = lost.iter().map(|range| range.end - range.start).sum();
         let shared = Arc::new(Shared { image: ArcSwap::from_pointee(image), listeners: Mutex::default() });
         let (submissions, queue) = mpsc::channel(QUEUE);

@@ -17,7 +17,7 @@ pub enum TopicNameError {
     /// It has other characters than the allowed ones.
     #[error("topic name {0:?} has characters other than ASCII letters, digits, '.', '_' and '-'")]
     Characters(String),
-    /// It is the metadata log's.
+    /// It is reserved for the metadata log.
     #[error("topic name {METADATA_TOPIC} is reserved for the broker's metadata log")]
     Reserved,
 }

@@ -81,11 +81,12 @@ pub struct NewTopic {
     pub partitions: i32,
     /// How many replicas each.
     pub replication_factor: i16,
-    /// Whether that number or the assignment was set explicitly. Otherwise the factor grows with the number of nodes.
+    /// Whether the replication factor or the assignment was set explicitly. Otherwise the factor grows with the number
+    /// of nodes.
     pub has_chosen_replication: bool,
-    /// Which brokers hold which partition, instead of the two numbers.
+    /// An explicit replica assignment by partition, which replaces `partitions` and `replication_factor`.
     pub assignments: Option<BTreeMap<i32, Vec<i32>>>,
-    /// Overrides.
+    /// The topic's configuration overrides.
     pub configs: BTreeMap<String, String>,
 }
 
@@ -191,7 +192,8 @@ pub fn check_topic_config(key: &str, value: &str) -> Result<(), ValueError> {
     }
 }
 
-/// The initial ISR has the replicas on active brokers. The others get an empty log too, but may not know about it yet.
+/// The records of new partitions. The initial ISR holds the replicas on active brokers. The other brokers also start
+/// with an empty log, but may not know about the partition yet.
 fn partition_records(
     image: &MetadataImage,
     topic_id: Uuid,

@@ -9,7 +9,7 @@ use levada_broker_log::{LogManager, PartitionLog};
 use levada_broker_quorum::{METADATA_TOPIC, MetadataImage, MetadataQuorum, MetadataRecord, QuorumError, change};
 use uuid::Uuid;
 
-/// What the directories show of a topic.
+/// The properties of a topic that are inferred from its partition directories.
 #[derive(Debug, Default)]
 struct Found {
     partitions: i32,
@@ -59,7 +59,8 @@ fn records_for(
     let (mut records, mut names) = (Vec::new(), Vec::new());
     for ((name, id), found) in topics {
         if names.last().is_some_and(|last: &String| **last == *name) {
-            // Two topics have this name, so one was deleted. This one is set aside.
+            // Another topic already has this name, so one of the two was deleted. The directories of this one are set
+            // aside.
             continue;
         }
         let partitions = match &*name {

@@ -26,13 +26,15 @@ pub trait ClusterLink: Send + Sync {
     /// Asks the controller to change the ISR of a partition that this broker leads (Kafka's AlterPartition).
     fn alter_isr(&self, topic: Uuid, partition: i32, proposal: IsrProposal) -> BoxFuture<'static, IsrChangeResult>;
 
-    /// Asks to lead a partition in place of the leader of `leader_epoch`, which lacks committed records that this broker has. The last
-    /// record here is of `last_epoch`. The outcome arrives with the metadata.
+    /// Asks the controller to make this broker the leader, because the leader of `leader_epoch` lacks committed records
+    /// that this broker has. `last_epoch` is the epoch of this broker's last record. The outcome arrives with the
+    /// metadata.
     fn reclaim(&self, _partition: (Uuid, i32), _leader_epoch: i32, _last_epoch: i32) -> BoxFuture<'static, ()> {
         Box::pin(std::future::ready(()))
     }
 
-    /// Asks to take this broker's damaged replica out of the ISR, and for another leader if it leads. The outcome arrives with the metadata.
+    /// Asks the controller to remove this broker's damaged replica from the ISR, and to elect another leader if
+    /// necessary. The outcome arrives with the metadata.
     fn resign(&self, _partition: (Uuid, i32)) -> BoxFuture<'static, ()> {
         Box::pin(std::future::ready(()))
     }

@@ -1,4 +1,4 @@
-//! What all partitions of a broker share.
+//! The dependencies that all partitions of a broker share.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use levada_env::{Clock, Instant};
 
 use crate::cluster::ClusterLink;
 
-/// What the partitions of a broker share.
+/// The broker-wide dependencies of a partition.
 pub(crate) struct ReplicaContext {
     /// This broker's id.
     pub me: i32,

@@ -110,12 +110,13 @@ impl FollowedPartition {
         Ok(())
     }
 
-    /// The offset from which this log has records that the leader lacks, if any. The leader reports where
-    /// `diverging.epoch` ends. A log without that epoch goes back to the end of its previous one, and fetches again.
+    /// The first offset at which this log diverges from the leader's, if any. The leader reports where
+    /// `diverging.epoch` ends. If this log lacks that epoch, the result is the end of its previous epoch, and the next
+    /// fetch checks again.
     fn diverges_at(&self, diverging: &EpochEndOffset) -> Option<i64> {
         let log = self.partition.log();
         if diverging.epoch < 0 {
-            // Only metadata that was restored from a backup names a leader that is older than records here.
+            // The local log can have a later epoch than the leader only if the metadata was restored from a backup.
             let is_ahead = log.latest_epoch().is_some_and(|latest| latest.epoch > self.leader_epoch);
             return is_ahead.then(|| log.end_offset_for_epoch(self.leader_epoch).end_offset.max(0));
         }
@@ -128,7 +129,8 @@ impl FollowedPartition {
         Some(offset.max(0))
     }
 
-    /// Removes the records from `offset` on, which the leader lacks (invariant 3), or replaces a leader that should have had them.
+    /// Truncates the records from `offset` on, which the leader lacks (invariant 3). If the leader has lost committed
+    /// records, reclaims the leadership instead.
     async fn truncate(&self, offset: i64, response: &PartitionData) -> Result<(), ReplicaError> {
         // This broker may be about to lead, and then its log must not be truncated.
         let role_change = self.partition.roles.role_change.lock().await;

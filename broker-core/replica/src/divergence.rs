@@ -8,12 +8,12 @@ pub(super) struct Divergence {
     pub(super) offset: i64,
     /// The follower's high watermark.
     pub(super) high_watermark: i64,
-    /// Up to here the follower, as a former leader, may have acknowledged `acks=1`.
+    /// The end offset of the records that the follower may have acknowledged with `acks=1` while it was the leader.
     pub(super) acknowledged_end_offset: i64,
-    /// How far the leader's log may be committed.
+    /// An upper bound of the committed records in the leader's log.
     pub(super) leader_high_watermark: i64,
-    /// Where the follower's epochs end in the leader's log. If that is not below the follower's high watermark, compaction may only have
-    /// removed an epoch there.
+    /// The end offset of the follower's epochs in the leader's log. If it is at or above the follower's high watermark,
+    /// the divergence may only mean that compaction removed an epoch on the leader.
     pub(super) leader_epoch_end_offset: i64,
     /// The leader was elected uncleanly, so the loss was accepted.
     pub(super) is_unclean: bool,

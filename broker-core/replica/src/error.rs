@@ -33,9 +33,9 @@ pub enum ReplicaError {
     /// There are fewer in-sync replicas than `min.insync.replicas`.
     #[error("{in_sync} in-sync replica(s), min.insync.replicas is {wanted}")]
     NotEnoughReplicas {
-        /// How many there are.
+        /// The size of the ISR.
         in_sync: usize,
-        /// How many there must be.
+        /// The required size.
         wanted: usize,
     },
     /// This new leader does not know the previous leader's high watermark yet.

@@ -56,7 +56,7 @@ pub(super) struct Watchers(Mutex<Watched>);
 
 #[derive(Debug, Default)]
 struct Watched {
-    /// Bytes that became visible to consumers since the partition is led.
+    /// The bytes that have become visible to consumers under this broker's leadership.
     visible_bytes: u64,
     changes: u64,
     watching: BTreeMap<u64, Watching>,

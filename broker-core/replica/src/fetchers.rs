@@ -201,7 +201,7 @@ impl Fetcher {
         }
     }
 
-    /// The partitions to fetch now. Those with another leader or epoch are removed from the list.
+    /// The partitions to fetch now. Those whose leader or leader epoch has changed are removed from the list.
     fn round(&self) -> Round {
         let now = self.context.now();
         let mut partitions = self.followed.partitions.lock();

@@ -132,7 +132,7 @@ impl ReplicaManager {
         let (manager, partition) = (self.clone(), partition.clone());
         tokio::spawn(async move {
             let _one_at_a_time = manager.loading.lock().await;
-            // It may have been reassigned to this broker meanwhile.
+            // The partition may have been assigned back to this broker meanwhile.
             let is_back = manager.loaded(TopicRef::Id(partition.topic_id()), partition.index()).is_some();
             let name = TopicPartition::new(partition.topic().clone(), partition.index());
             let same_log = manager.logs.get(&name).is_some_and(|log| log.topic_id() == Some(partition.topic_id()));
@@ -162,7 +162,8 @@ async fn maintain(manager: Weak<ReplicaManager>) {
         let Some(manager) = manager.upgrade().filter(|manager| !manager.closed.load(Ordering::Acquire)) else { return };
         let loaded = manager.all_loaded();
         for partition in &loaded {
-            // A silent follower outside the ISR stops holding back the high watermark only when time passes.
+            // Recompute the high watermark. A silent follower outside the ISR stops holding it back after the lag time,
+            // and no event reports that.
             partition.roles.update(|_| {}, None);
             partition.roles.consider_isr();
         }

@@ -1,4 +1,4 @@
-//! What a leader learns from follower fetches, and how it requests ISR changes.
+//! The leader's handling of follower fetches, and its requests for ISR changes.
 
 use std::sync::Arc;
 
@@ -59,7 +59,8 @@ impl Roles {
         };
         self.update(fetched, None);
         if is_repeated {
-            // The follower checks every batch. The file may have been damaged since this broker did.
+            // The follower may have rejected a batch with a bad checksum. Verify the file again, since it may have been
+            // damaged after this broker's last check.
             self.log.distrust(offset);
         }
         self.consider_isr();

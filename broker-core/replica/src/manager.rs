@@ -183,7 +183,7 @@ impl ReplicaManager {
         for aside in self.logs.all_set_aside().await {
             let Some(topic) = image.topic_by_id(aside.topic_id) else { continue };
             let name = TopicPartition::new(topic.name.clone(), aside.partition);
-            // Where other nodes hold the partition, the directory may be an incomplete replica that was replaced.
+            // Restore only a sole replica. Otherwise the directory may be an incomplete replica that was replaced.
             let is_only_replica =
                 topic.partition(aside.partition).is_some_and(|state| state.replicas == [self.config.node_id]);
             if !is_only_replica || self.logs.get(&name).is_some() {
@@ -248,7 +248,7 @@ impl ReplicaManager {
             }
             None => self.logs.create(name, Some(topic_image.id), self.log_config(slot)).await?,
         };
-        // Before the configuration turns compaction on. The partition decides from here on.
+        // Set this before the configuration enables compaction. From then on the partition manages the flag.
         log.retain_deletes(partition_image.replicas.len() > 1);
         log.update_config(self.log_config(slot));
         let limits = self.limits(slot);
@@ -287,7 +287,7 @@ impl ReplicaManager {
     fn log_config(&self, topic: &Topic) -> LogConfig {
         let mut config = LogConfig::from_topic(&topic.config.load());
         if self.quorum.has_lost_records() {
-            // A topic may have lost the setting that keeps its records.
+            // Disable retention, because the lost metadata may have included the topic's retention settings.
             (config.retention_ms, config.retention_bytes) = (-1, -1);
         }
         LogConfig {
@@ -329,10 +329,11 @@ impl ReplicaManager {
 
     async fn delete_logs(&self, topic: &TopicImage) {
         for index in 0..topic.partitions.len() as i32 {
-            // Exclude the loading of a topic of the same name.
+            // Prevent a topic of the same name from being loaded concurrently.
             let _one_at_a_time = self.loading.lock().await;
             let name = TopicPartition::new(topic.name.clone(), index);
-            // A log without an id is this topic's too: a newer topic of the name would have assigned its own.
+            // A log without a topic id also belongs to this topic, because a newer topic of the same name would have
+            // assigned its own id.
             if self.logs.get(&name).is_some_and(|log| log.topic_id().is_none_or(|found| found == topic.id))
                 && let Err(error) = self.logs.delete(&name).await
             {

@@ -1,8 +1,9 @@
 //! Replaces a replica whose files are missing or damaged with a new copy from the leader.
 //!
-//! Recovery leaves a gap where records are lost, so such a log ends at the right offset and looks in sync. As a leader it would hide records
-//! that other replicas still have (invariant 1). So the replica is marked as incomplete. At a start, the node withdraws its incomplete
-//! replicas from elections; one that finds damage while it runs resigns. Once another node leads, the log is set aside and copied again.
+//! Recovery leaves a gap where records are lost, so such a log ends at the right offset and appears to be in sync. As
+//! the leader, it would hide records that other replicas still have (invariant 1). So the replica is marked as
+//! incomplete. At startup, the node withdraws its incomplete replicas from elections. If damage is found at run time,
+//! the replica resigns from the ISR. Once another node leads, the log is set aside and replicated again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ pub fn incomplete_replicas(logs: &LogManager) -> Vec<(Arc<str>, i32)> {
     names.iter().map(|name| (name.topic().clone(), name.partition())).collect()
 }
 
-/// How far this node's logs of the partitions reach, for an election. Each partition comes with the id of its topic.
+/// The log positions of this node's replicas, for an election. Each partition is given with its topic id.
 pub fn log_positions(logs: &LogManager, partitions: &[(TopicPartition, Uuid)]) -> Vec<LogPosition> {
     let with_losses = with_losses(logs);
     let position = |(name, topic_id): &(TopicPartition, Uuid)| {
@@ -45,7 +46,8 @@ pub fn log_positions(logs: &LogManager, partitions: &[(TopicPartition, Uuid)]) -
     partitions.iter().map(position).collect()
 }
 
-/// Partitions in which this start has found missing or damaged records. Unreadable files are whole and don't count.
+/// The partitions in which missing or damaged records were found since startup. Unreadable files do not count, because
+/// their data is intact.
 fn with_losses(logs: &LogManager) -> BTreeSet<TopicPartition> {
     logs.losses().into_iter().filter(|loss| loss.kind != LossKind::Unreadable).map(|loss| loss.partition).collect()
 }
@@ -93,7 +95,8 @@ impl<'a> Repair<'a> {
         }
     }
 
-    /// Sets aside the incomplete logs that another node can replace, and resigns where reads have found losses.
+    /// Resigns from the partitions in which reads have found losses, and sets aside the incomplete logs that can be
+    /// replicated again.
     pub(super) async fn run(&self, loaded: &[Arc<Partition>]) {
         for name in with_losses(self.logs) {
             let partition = self.topics.loaded(TopicRef::Name(name.topic()), name.partition());
@@ -116,15 +119,16 @@ impl<'a> Repair<'a> {
             return;
         }
         self.context.link.resign((partition.topic_id(), partition.index())).await;
-        // For a replica that was no candidate to begin with. If it has joined the ISR by now, the next round resigns again.
+        // A replica that was neither in the ISR nor eligible gets no metadata change from resigning, so stop its
+        // fetches here. If it has joined the ISR meanwhile, the next round resigns again.
         if self.is_replaceable(partition) {
             partition.roles.await_repair();
         }
     }
 
-    /// Whether another node leads the partition and no election counts on this replica.
+    /// Whether another node leads the partition, and this replica is neither in the ISR nor eligible to lead.
     fn is_replaceable(&self, partition: &Partition) -> bool {
-        // Before the registration, the metadata may be as old as this node's last stop.
+        // Until this node has registered, its metadata may be as stale as at its last shutdown.
         if !self.context.link.is_registered() || partition.roles.is_gone() {
             return false;
         }
@@ -133,7 +137,8 @@ impl<'a> Repair<'a> {
         state.is_some_and(|state| state.leader >= 0 && !state.is_candidate(me))
     }
 
-    /// The files are kept, because the leader's log may have gaps too.
+    /// Unloads the replica and moves its directory aside. The files are kept, because the leader's log may have gaps
+    /// too.
     async fn set_aside_incomplete(&self, partition: &Partition) {
         self.topics.with(TopicRef::Id(partition.topic_id()), |topic| topic.unload(partition));
         let name = partition.log().topic_partition();

@@ -1,4 +1,5 @@
-//! Slowly reads every replicated log, so that damage is found while another replica is intact. [`super::repair`] does the rest.
+//! Slowly verifies every replicated log, so that damage is found while another replica is intact. [`super::repair`]
+//! then replaces the damaged replica.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -8,7 +9,7 @@ use levada_env::time::{Duration, sleep};
 use crate::manager::ReplicaManager;
 use crate::partition::Partition;
 
-/// Time before the first pass. A node that has just started has enough to do.
+/// The delay before the first pass, so that scrubbing does not add to the load of startup.
 const FIRST_DELAY: Duration = Duration::from_secs(600);
 
 /// Time between two passes.
@@ -33,7 +34,7 @@ pub(super) async fn run(manager: Weak<ReplicaManager>) {
     }
 }
 
-/// Checks what is committed when it starts.
+/// Verifies the partition's log up to the high watermark at the start of the pass.
 async fn scrub(partition: &Partition) {
     let log = partition.log();
     let (mut offset, end) = (log.log_start_offset(), partition.high_watermark());

@@ -3,9 +3,9 @@
 //! It decides the high watermark and when the ISR should change. `roles` feeds it and applies its decisions. A
 //! replica's "end" is its durable end offset: on disk, or only written for topics with `ack.durability=page-cache`.
 //!
-//! - Invariant 2: the high watermark never goes back within a leader epoch, and passes only what every member of the
-//!   *maximal* ISR has. That is the committed ISR plus a follower that is about to join. A follower that is about to
-//!   leave counts until the controller has agreed.
+//! - Invariant 2: the high watermark never goes back within a leader epoch, and covers only records that every member
+//!   of the *maximal* ISR has. That is the committed ISR plus a follower that is about to join. A follower that is
+//!   about to leave counts until the controller has agreed.
 //! - Invariant 1: nothing is committed while replicas outside the ISR are eligible to lead. A leader with enough
 //!   in-sync replicas first asks the controller to drop them.
 //! - Invariant 3: metadata of an older partition epoch is ignored, and a follower's fetch counts for its own epoch only.
@@ -23,11 +23,11 @@ use levada_broker_quorum::PartitionImage;
 /// A follower's progress, as the leader knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Follower {
-    /// Its end; `None` before its first fetch in this leader epoch.
+    /// The follower's durable end offset. `None` before its first fetch in this leader epoch.
     end: Option<i64>,
     /// When it was last caught up.
     caught_up: Option<Instant>,
-    /// The leader's end at its last fetch, and when that was.
+    /// The leader's log end offset at the follower's last fetch, and the time of that fetch.
     last_fetch: Option<(i64, Instant)>,
     /// Its broker epoch, which it sends with each fetch.
     broker_epoch: i64,
@@ -89,7 +89,7 @@ enum Role {
     Follower,
 }
 
-/// What to do after new metadata.
+/// The role change that new metadata requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Transition {
     /// Nothing changes for this broker's role.
@@ -110,7 +110,7 @@ pub(crate) struct Limits {
     pub lag_time: Duration,
 }
 
-/// What a follower does with its diverging records.
+/// The replication state of one partition on this broker: its role, its metadata and its high watermark.
 #[derive(Debug, Clone)]
 pub(crate) struct ReplicaState {
     me: i32,
@@ -130,12 +130,13 @@ impl ReplicaState {
         Self { me, image, role: Role::Follower, high_watermark, in_sync_end: 0, inactive: BTreeSet::new() }
     }
 
-    /// Exclusive: consumers see what is below.
+    /// The high watermark. Consumers see only the records below it.
     pub(crate) fn high_watermark(&self) -> i64 {
         self.high_watermark
     }
 
-    /// Exclusive: every in-sync replica has this leader's log up to here. It passes the high watermark while too few are in sync.
+    /// The exclusive end offset up to which every in-sync replica has the leader's log. It exceeds the high watermark
+    /// while the ISR is below `min.insync.replicas`.
     pub(crate) fn in_sync_end(&self) -> i64 {
         self.in_sync_end
     }
@@ -198,7 +199,7 @@ impl ReplicaState {
     /// they were caught up recently.
     pub(crate) fn set_inactive(&mut self, inactive: BTreeSet<i32>) {
         if let Role::Leader { followers, .. } = &mut self.role {
-            // A broker may come back with an empty log. Producers must not wait while it copies.
+            // A broker may return with an empty log. Producers must not wait while it catches up.
             for (_, known) in followers.iter_mut().filter(|(id, _)| inactive.contains(id)) {
                 (known.caught_up, known.last_fetch) = (None, None);
             }
@@ -223,7 +224,7 @@ impl ReplicaState {
         if end >= leader_end {
             known.caught_up = Some(now);
         } else if let Some((_, at)) = known.last_fetch.filter(|(seen, _)| end >= *seen) {
-            // It has everything that existed at its previous fetch.
+            // The follower has reached the leader's log end as of its previous fetch.
             known.caught_up = known.caught_up.max(Some(at));
         }
         known.end = Some(end);
@@ -231,7 +232,8 @@ impl ReplicaState {
         known.broker_epoch = broker_epoch.max(known.broker_epoch);
     }
 
-    /// Whether a follower that fetches at `end` did so last time too, although there were records to get: it may have rejected them.
+    /// Whether the follower repeats its previous fetch offset `end`, although that fetch had records to return. The
+    /// follower may have rejected them.
     pub(crate) fn repeats_fetch(&self, follower: i32, end: i64) -> bool {
         let Role::Leader { followers, .. } = &self.role else { return false };
         let known = followers.get(&follower).filter(|known| known.end == Some(end));
@@ -247,7 +249,8 @@ impl ReplicaState {
         }
     }
 
-    /// The lowest log start offset of the followers that could be elected: a failover brings back no record below it.
+    /// The lowest log start offset of the followers that could be elected. A failover cannot restore a deleted record
+    /// below it.
     pub(crate) fn low_watermark(&self) -> i64 {
         let Role::Leader { followers, pending, .. } = &self.role else { return 0 };
         let entering = pending.as_ref().and_then(|pending| pending.entering);
@@ -270,7 +273,7 @@ impl ReplicaState {
         }
         let may_commit = self.has_enough_in_sync(limits);
         if may_commit && !self.image.eligible.is_empty() {
-            // `acks=1` waits too: only below the minimum may its records be lost.
+            // Hold back `acks=1` as well. Its records may be lost only while the ISR is below `min.insync.replicas`.
             return None;
         }
         self.in_sync_end = self.in_sync_end.max(lowest);
@@ -315,7 +318,7 @@ impl ReplicaState {
         may_enter: impl Fn(i32, i64) -> bool,
     ) -> Option<IsrProposal> {
         let acknowledged = self.high_watermark.max(self.in_sync_end);
-        // The controller drops the eligible replicas with any request for a set that is large enough.
+        // Any ISR change request that meets `min.insync.replicas` makes the controller drop the eligible replicas.
         let drops_eligible = self.has_enough_in_sync(limits) && !self.image.eligible.is_empty();
         let Role::Leader { start, end, followers, pending } = &mut self.role else { return None };
         if let Some(pending) = pending {
@@ -365,14 +368,16 @@ impl ReplicaState {
                     *pending = None;
                 }
             }
-            // An earlier copy of the request may still be in flight and be accepted. Proposing the unchanged ISR raises
-            // the partition epoch, which fences that copy. Until then the follower keeps counting.
+            // An earlier attempt of the request may still be in flight and be accepted. Proposing the unchanged ISR
+            // raises the partition epoch, which fences that attempt. Until then the follower still counts for the high
+            // watermark.
             IsrChangeResult::Ineligible => {
                 pending_change.in_flight = false;
                 pending_change.proposal.isr.retain(|(id, _)| self.image.isr.contains(id));
             }
             IsrChangeResult::Lost => pending_change.in_flight = false,
-            // Newer metadata replaces the whole state. Until then the joining follower keeps counting.
+            // Newer metadata will replace the whole state. Until then the joining follower still counts for the high
+            // watermark.
             IsrChangeResult::Changed(_) | IsrChangeResult::Outdated => {}
         }
     }

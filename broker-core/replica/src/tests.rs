@@ -311,7 +311,7 @@ async fn a_new_leader_applies_the_changes_that_came_while_it_took_over() {
     assert_eq!(append(&partition).await.unwrap(), 0);
 }
 
-/// A node without others.
+/// The cluster link of a standalone node.
 #[derive(Debug, Clone, Copy, Default)]
 struct Alone;
 

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 #[derive(Debug)]
 pub(super) struct Throttle {
     bytes_per_second: u64,
-    /// When the bytes counted so far are within the rate again.
+    /// The time at which the bytes counted so far no longer exceed the rate.
     paid_at: Mutex<Option<Instant>>,
 }
 

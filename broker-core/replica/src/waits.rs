@@ -22,7 +22,7 @@ struct WaitList {
     epoch: i32,
 }
 
-/// WaitList in the order of the offsets they wait for.
+/// The waiting requests of a partition, ordered by the offset that each waits for.
 pub(super) struct OffsetWaits {
     waiters: Mutex<WaitList>,
 }
@@ -81,7 +81,8 @@ impl OffsetWaits {
     /// Releases the waiters for `offset` or less.
     pub(super) fn advance(&self, offset: i64) {
         loop {
-            // One at a time: waking under the lock would have the woken thread wait for it.
+            // Remove one waiter at a time and wake it outside the lock. Otherwise the woken thread would block on the
+            // lock.
             let waiter = {
                 let mut waiters = self.waiters.lock();
                 match waiters.queue.first_entry() {

@@ -60,7 +60,7 @@ pub enum Operation {
     Delete = 6,
     /// Change partitions.
     Alter = 7,
-    /// See that it exists.
+    /// See that a resource exists.
     Describe = 8,
     /// Inter-node requests.
     ClusterAction = 9,
@@ -108,7 +108,8 @@ pub trait Authorizer: Send + Sync {
     /// May `principal` do `operation` on `resource`? A denial is logged.
     fn allows(&self, principal: &Principal, operation: Operation, resource: Resource<'_>) -> bool;
 
-    /// [`Self::allows`] without the log, where a denial fails no request: in listings, and for the first of two alternative permissions.
+    /// Like [`Self::allows`], but does not log a denial. Use it where a denial fails no request: in listings, and for
+    /// the first of two alternative permissions.
     fn would_allow(&self, principal: &Principal, operation: Operation, resource: Resource<'_>) -> bool {
         self.allows(principal, operation, resource)
     }

@@ -14,7 +14,7 @@ use levada_broker_quorum::MetadataQuorum;
 const BURST_SECONDS: f64 = 10.0;
 /// The longest pause. A client whose debt is larger pauses again after its next request.
 const MAX_PAUSE_SECONDS: f64 = 300.0;
-/// Clients choose their ids freely, so their number needs a limit (invariant 9).
+/// The maximum number of buckets. Clients choose their ids freely, so the number needs a limit (invariant 9).
 const MAX_BUCKETS: usize = 100_000;
 
 /// The resource that a quota limits.
@@ -50,7 +50,8 @@ impl QuotaKind {
 #[derive(Debug, Clone, Copy)]
 pub struct Quota {
     per_second: f64,
-    /// A hash of the kind, the value and the clients that share the quota. A changed quota so starts without debt.
+    /// The bucket key: a hash of the kind, the value and the entity that shares the quota. So a changed quota starts
+    /// with an empty bucket.
     bucket: u64,
 }
 
@@ -62,7 +63,7 @@ impl Quota {
     }
 }
 
-/// A leaky bucket. Its level is use in seconds of the quota, so it falls by one each second.
+/// A leaky bucket. Its level is the usage in seconds' worth of the quota, so it falls by one each second.
 #[derive(Debug)]
 struct Bucket {
     level: f64,
@@ -109,7 +110,7 @@ impl QuotaManager {
     pub fn record(&self, quota: Quota, amount: u64, now: Instant) -> Duration {
         let mut buckets = self.buckets.lock();
         if buckets.len() >= MAX_BUCKETS {
-            // Keeps the fuller half.
+            // Evict the half of the buckets with the lowest levels.
             let mut all: Vec<_> = buckets.drain().collect();
             all.select_nth_unstable_by(MAX_BUCKETS / 2, |a, b| b.1.level_at(now).total_cmp(&a.1.level_at(now)));
             buckets.extend(all.into_iter().take(MAX_BUCKETS / 2));

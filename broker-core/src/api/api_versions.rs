@@ -10,11 +10,12 @@ use super::services::Services;
 
 /// Features that clients and tools check, each with its minimum and finalized level.
 const FEATURES: [(&str, i16, i16); 3] = [
-    // With 1 groups may use the consumer protocol (KIP-848).
+    // At level 1, groups may use the consumer protocol (KIP-848).
     ("group.version", 0, 1),
     // Kafka 4.0's level. Tools require this feature.
     ("metadata.version", 7, 25),
-    // With 2 each transaction has an epoch of its own, and partitions become part of it with their first record (KIP-890).
+    // At level 2, each transaction has its own producer epoch, and a partition is added to it by its first record
+    // (KIP-890).
     ("transaction.version", 0, 2),
 ];
 
@@ -22,7 +23,7 @@ pub(super) fn handle(services: &Services, ctx: &RequestContext, request: ApiVers
     if ctx.api_version >= 3 && !(legal(&request.client_software_name) && legal(&request.client_software_version)) {
         return ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..ApiVersionsResponse::default() };
     }
-    // Older clients fail on a lowest level of 0.
+    // Older clients fail on a minimum level of 0.
     let lowest = |level: i16| if ctx.api_version < 4 { level.max(1) } else { level };
     let supported = |(name, min, max): (&str, i16, i16)| SupportedFeatureKey {
         name: name.to_owned(),

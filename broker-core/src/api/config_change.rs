@@ -15,7 +15,7 @@ use levada_broker_quorum::topics::check_topic_config;
 use levada_broker_quorum::{ConfigResource, MetadataImage, MetadataRecord, QuorumError, change};
 use levada_broker_security::{Operation, Resource};
 
-/// The type of resource that consumer groups are in Kafka's configuration APIs. Levada has no configuration for single groups.
+/// The resource type of consumer groups in Kafka's configuration APIs. Levada has no per-group configuration.
 pub(super) const GROUP: i8 = 32;
 
 /// Kafka's reassignment throttles. Levada has its own limit, and rejects attempts to set these. They can be deleted,

@@ -28,7 +28,7 @@ pub(super) struct Layer {
     pub source: Source,
 }
 
-/// A key with all layers that give it a value, nearest first.
+/// A key with all layers that give it a value, in order of precedence.
 #[derive(Debug, Clone)]
 pub(super) struct Entry {
     pub def: &'static KeyDef,
@@ -47,7 +47,7 @@ impl Entry {
 
 static NOTHING: LazyLock<Arc<BTreeMap<String, String>>> = LazyLock::new(Arc::default);
 
-/// The broker's side of the layers at one image.
+/// The broker-level configuration layers at one metadata image.
 #[derive(Clone, Copy)]
 pub(super) struct ConfigView<'a> {
     config: &'a BrokerConfig,

@@ -46,12 +46,12 @@ pub(crate) struct RequestContext {
 pub(crate) enum WaitEnded {
     /// The request's deadline has passed.
     Deadline,
-    /// The broker stops.
+    /// The broker is shutting down.
     Cancelled,
 }
 
 impl RequestContext {
-    /// A caller inside this process, at the newest version its request has.
+    /// The context of an in-process caller, which uses the newest version of each request.
     pub(crate) fn in_process(
         listener: Arc<str>,
         client_id: &str,
@@ -117,7 +117,7 @@ async fn passed(deadline: Option<Instant>) {
     }
 }
 
-/// Whether the broker stops.
+/// A signal that the broker is shutting down.
 #[derive(Debug, Clone)]
 pub(crate) struct Cancellation(watch::Receiver<bool>);
 

@@ -19,7 +19,7 @@ use levada_broker_replica::{AppendRules, Partition, ReadOptions, ReplicaError, R
 /// Bytes read at a time when groups are loaded.
 const READ_BYTES: usize = 1 << 20;
 
-/// One such topic, for example `__consumer_offsets`.
+/// A coordinator's state topic, for example `__consumer_offsets`.
 pub(crate) struct CoordinatorTopic {
     pub name: &'static str,
     pub env: Env,
@@ -38,7 +38,7 @@ impl CoordinatorTopic {
     async fn end_of(&self, index: i32) -> Result<i64, LogFault> {
         let image = self.quorum.image();
         if image.topic(self.name).is_none_or(|topic| !self.replicas.has_log(topic, index)) {
-            // Never written to.
+            // The partition has never been written to.
             return Ok(0);
         }
         Ok(self.partition(index).await?.log().log_end_offset())
@@ -130,7 +130,8 @@ impl ImageListener for OffsetsListener {
                 groups.leadership_changed(index);
             }
         }
-        // The broker that received the deletion removes its own offsets before it responds.
+        // The broker that handled DeleteTopics removes its own offsets before it responds. The other brokers remove
+        // theirs here.
         let removed: Vec<String> = old.removed_topics(new).map(|topic| topic.name.to_string()).collect();
         if new.brokers.len() > 1 && !removed.is_empty() {
             tokio::spawn(async move {

@@ -129,7 +129,7 @@ fn check(
         return Err((ErrorCode::InvalidRequest, Some(text.to_owned())));
     }
     if *topic.name == *TRANSACTIONS_TOPIC {
-        // Invariant 6: a commit whose markers are half written would never be completed.
+        // Deleting it would leave a commit with partly written markers incomplete forever (invariant 6).
         let text = "__transaction_state can't be deleted: open transactions would never end. Unused ids expire after transactional.id.expiration.ms";
         return Err((ErrorCode::PolicyViolation, Some(text.to_owned())));
     }

@@ -70,7 +70,7 @@ fn parts(entity: &QuotaEntity) -> BTreeMap<&'static str, &QuotaName> {
         .collect()
 }
 
-/// With `strict` an entity may have no other types than the filter.
+/// The quotas that match the filter. With `strict`, an entity must have no types beyond those in the filter.
 fn select(quotas: &ClientQuotas, filter: &Filter<'_>, strict: bool) -> Vec<EntryData> {
     let mut entries = Vec::new();
     for (entity, values) in quotas.entities() {

@@ -16,8 +16,8 @@ use levada_broker_config::key::{KeyType, Update};
 use levada_broker_quorum::ConfigResource;
 use levada_broker_security::{Operation, Resource};
 
-/// A response describes no further resource after this many values, which is enough for more than 10,000 topics. A
-/// response is much larger than its request (invariant 9).
+/// The number of values after which a response describes no further resources. It is enough for more than 10,000
+/// topics, and bounds a response that is much larger than its request (invariant 9).
 const MAX_VALUES: usize = 400_000;
 
 /// What to include for each key.

@@ -32,7 +32,7 @@ pub(super) fn handle(
             sizes.entry(topic.to_owned()).or_default().insert(partition, size);
         }
     };
-    // A partition that nobody has used yet has no log.
+    // Start every replica at size 0, because an unused partition has no log.
     for topic in services.quorum.image().topics() {
         for (index, partition) in (0..).zip(&topic.partitions) {
             if partition.replicas.contains(&services.config.node_id) {

@@ -31,7 +31,7 @@ pub(crate) fn may_overlap(request: &RequestKind) -> bool {
     matches!(request, RequestKind::Produce(_) | RequestKind::Fetch(_) | RequestKind::Envelope(_))
 }
 
-/// Whether a request may wait for something that never arrives: records, or other group members.
+/// Whether a request may wait for an event that never occurs, such as new records or other group members joining.
 pub(crate) fn may_wait(request: &RequestKind) -> bool {
     matches!(request, RequestKind::Fetch(_) | RequestKind::JoinGroup(_) | RequestKind::SyncGroup(_))
 }
@@ -72,9 +72,9 @@ async fn begin_unmetered(services: &Arc<Services>, ctx: &RequestContext, request
     }
 }
 
-/// Whether a request is served before the node has its cluster's metadata. Nodes need each other to obtain it. A client
-/// would conclude that its topics, its permissions and all brokers are gone, and librdkafka does not recover from an
-/// empty list of brokers.
+/// Whether a request is served before the node has its cluster's metadata. Requests between nodes are, because nodes
+/// need them to obtain it. Client requests are not: the client would conclude that its topics, its permissions and all
+/// brokers are gone, and librdkafka does not recover from an empty broker list.
 fn may_come_early(ctx: &RequestContext, request: &RequestKind) -> bool {
     ctx.is_node() || matches!(request, RequestKind::ApiVersions(_) | RequestKind::Envelope(_))
 }

@@ -17,7 +17,7 @@ pub(super) async fn handle(services: &Services, ctx: &RequestContext, request: E
             && is_allowed()
     };
     if !ctx.is_node() && !is_local() {
-        // A claim by another cluster stops this node, so the caller needs the permission for that too.
+        // Only an authorized caller may claim this node for another cluster, because a claim stops the node.
         if is_allowed() {
             services.cluster.inspect_rejected_request(&request.request_data);
         }

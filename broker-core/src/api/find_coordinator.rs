@@ -81,8 +81,8 @@ async fn find(services: &Services, ctx: &RequestContext, key_type: i8, key: Stri
     }
 }
 
-/// The broker that coordinates the group or transactional id `key`, which is stored in `topic`. A single node creates
-/// the topic with the first record, and is the coordinator until then too.
+/// The broker that coordinates the group or transactional id `key`, which is stored in `topic`. A standalone node
+/// creates the topic only with the first record, and is the coordinator even before that.
 pub(super) fn leader_for(services: &Services, topic: &str, key: &str) -> Option<i32> {
     let image = services.quorum.image();
     let Some(topic) = image.topic(topic) else { return Some(services.config.node_id) };

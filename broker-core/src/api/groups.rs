@@ -30,7 +30,7 @@ const REJECTED: i16 = ErrorCode::GroupAuthorizationFailed.code();
 /// The error for members that are waiting when the broker stops. They stay members, and retry.
 const STOPPING: i16 = ErrorCode::CoordinatorNotAvailable.code();
 
-/// What the handlers of this file share.
+/// The context that the handlers in this file share.
 struct Scope<'a> {
     services: &'a Services,
     ctx: &'a RequestContext,

@@ -20,7 +20,7 @@ use levada_broker_log::{AppendOrigin, FrameReservation, LogError};
 use levada_broker_quorum::{BoxFuture, MetadataQuorum};
 use levada_broker_replica::{AppendRules, ReplicaError, ReplicaManager, TopicRef};
 
-/// What writing markers depends on.
+/// The dependencies of the marker writer.
 pub(crate) struct Leaders {
     pub env: Env,
     /// This broker.
@@ -31,7 +31,7 @@ pub(crate) struct Leaders {
     pub peers: Arc<Peers>,
 }
 
-/// Writes markers wherever their partitions are led. Cheap to clone.
+/// Writes markers to the leaders of their partitions, local or remote. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct PartitionMarkers(Arc<Leaders>);
 
@@ -133,7 +133,8 @@ impl Leaders {
         let control_type = if marker.commits { ControlType::Commit } else { ControlType::Abort };
         let end = EndTxnMarker { control_type, coordinator_epoch: marker.coordinator_epoch };
         let producer = TransactionalProducer { id: marker.producer.id, epoch: marker.producer.epoch };
-        // The marker has the epoch of the next transaction. If that one is open, this is a late copy and must not end it (KIP-1228).
+        // The marker has the epoch of the next transaction. If that transaction is already open, the marker is a late
+        // duplicate and must not end it (KIP-1228).
         if marker.version >= EPOCH_PER_TRANSACTION && producer.epoch < i16::MAX {
             let partition = self.replicas.partition(TopicRef::Name(topic), index).await;
             if partition.is_ok_and(|partition| partition.log().has_transaction(producer.id, producer.epoch)) {

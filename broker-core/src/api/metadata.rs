@@ -30,7 +30,7 @@ pub(super) async fn handle(services: &Services, ctx: &RequestContext, request: M
     services.cluster.wait_for_takeover().await;
     let with_operations = request.include_topic_authorized_operations;
     let topics = match request.topics {
-        // Version 0 has no null; there an empty list asks for everything.
+        // Version 0 has no null list, and uses an empty list to request all topics.
         Some(topics) if ctx.api_version > 0 || !topics.is_empty() => {
             let create = request.allow_auto_topic_creation && services.config.auto_create_topics;
             let mut may_create = if create { MAX_CREATED } else { 0 };
@@ -79,7 +79,8 @@ pub(super) fn offline_replicas(image: &MetadataImage, partition: &PartitionImage
 }
 
 fn brokers(services: &Services, ctx: &RequestContext, image: &MetadataImage) -> Vec<MetadataResponseBroker> {
-    // librdkafka loses a second if the response that names a new leader no longer lists the former one.
+    // Keep listing a recently fenced broker. librdkafka stalls for a second if the response that names a new leader
+    // omits the former one.
     let lingers = |broker: i32| ctx.client_address.is_some() && services.cluster.responded_recently(broker);
     let listed = image.brokers.values().filter(|broker| is_there(image, broker.id) || lingers(broker.id));
     let brokers = listed.filter_map(|broker| {

@@ -89,11 +89,11 @@ struct ApiCounters {
     requests: Counter,
     total_micros: Counter,
     buckets: [Counter; BUCKETS_MICROS.len()],
-    /// By error code plus 1.
+    /// Indexed by error code plus 1.
     errors: [Counter; ERROR_CODES],
 }
 
-/// A request that has been counted, and whose response has not.
+/// Measures the duration of a request in progress.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RequestTimer {
     api: ApiKey,

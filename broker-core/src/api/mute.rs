@@ -5,7 +5,7 @@ use std::sync::Arc;
 use levada_env::time::Instant;
 use parking_lot::Mutex;
 
-/// Until when a connection reads no request. Shared by the connection and its requests.
+/// The time until which a connection reads no requests. Shared by the connection and its requests.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Mute(Arc<Mutex<Option<Instant>>>);
 

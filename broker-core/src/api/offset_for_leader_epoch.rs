@@ -1,5 +1,5 @@
-//! OffsetForLeaderEpoch (key 23), versions 2 to 4: where an epoch ended, so that a consumer that was ahead of a crash
-//! notices (KIP-320).
+//! OffsetForLeaderEpoch (key 23), versions 2 to 4: returns the end offset of a leader epoch, so that a consumer can
+//! detect log truncation (KIP-320).
 
 use levada_wire::ErrorCode;
 use levada_wire::messages::offset_for_leader_epoch::{
@@ -49,7 +49,7 @@ async fn one(
         error_code: ErrorCode::None.code(),
         partition: wanted.partition,
         leader_epoch: end.epoch,
-        // Of the current epoch clients see the committed part only (invariant 2).
+        // Clients see only the committed part of the current epoch (invariant 2).
         end_offset: end.end_offset.min(partition.consumer_end()),
     })
 }

@@ -26,7 +26,7 @@ use levada_broker_security::{Operation, QuotaKind, Resource};
 /// A partition's pending append, or the reason that it was rejected.
 type Slot = (i32, Result<PendingAppend, Rejection>);
 
-/// Why batches are not (known to be) in the log.
+/// Why an append failed or was not confirmed.
 struct Rejection {
     code: ErrorCode,
     text: Option<String>,
@@ -55,7 +55,7 @@ impl From<ReplicaError> for Rejection {
 
 /// The batch of an idempotent producer, which must not overtake a rejected one: see [`levada_broker_log::RejectedBatches`].
 struct Sequenced {
-    /// A hash, since the partition may not exist yet. A collision costs one retry.
+    /// A hash of topic and partition, since the partition may not exist yet. A collision costs one retry.
     partition: u64,
     header: BatchHeader,
 }
@@ -153,7 +153,7 @@ fn reject_all(services: &Services, ctx: &RequestContext, request: &ProduceReques
     }
     let is_allowed = match &request.transactional_id {
         Some(id) => services.authorizer.allows(&ctx.principal, Operation::Write, Resource::transactional_id(id)),
-        // Without the id nothing shows that the transaction is the caller's.
+        // Without a transactional id, a transactional batch cannot be authorized.
         None => {
             let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
             !partitions

@@ -1,7 +1,7 @@
 //! The memory that responses hold until they are written to their connection. It has its own budget (invariant 9), so
 //! that consumers that do not read their sockets cannot pin what the tail cache has evicted.
 //!
-//! Nothing waits for it. When the budget is exhausted, fetches are served from the segment files, which takes no
+//! No request waits for this budget. When it is exhausted, fetches are served from the segment files, which takes no
 //! memory.
 
 use std::sync::Arc;

@@ -22,7 +22,7 @@ use levada_broker_quorum::{MetadataQuorum, ProducerIdAllocator};
 use levada_broker_replica::{Counter, ReplicaManager, TopicRef, Traffic};
 use levada_broker_security::{Authorizer, Operation, Principal, QuotaManager, Resource, SaslAuthenticator};
 
-/// Everything below the APIs.
+/// The broker components that the API handlers use.
 pub(crate) struct Services {
     /// Clock and randomness.
     pub env: Env,

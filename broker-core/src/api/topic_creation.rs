@@ -123,7 +123,8 @@ impl TopicCreator {
             if new.has_chosen_replication {
                 new.replication_factor = replication.min(brokers);
             } else if !self.quorum.image().is_cluster() {
-                // A `default.replication.factor` from a cluster's file must not leave a single node without groups and transactions.
+                // A `default.replication.factor` copied from a cluster's configuration must not keep a single node from
+                // creating its coordinator topics.
                 new.replication_factor = 1;
             }
             let segment_bytes = segment_bytes.to_string();

@@ -46,7 +46,7 @@ pub struct PartitionLag {
     pub partition: i32,
     /// The committed offset.
     pub committed: i64,
-    /// Offsets between that and the high watermark; `None` if no leader reported the latter in time.
+    /// The high watermark minus the committed offset. `None` if no leader reported the high watermark in time.
     pub lag: Option<i64>,
 }
 

@@ -48,11 +48,11 @@ pub struct PartitionMetrics {
     pub partition: i32,
     /// The first available offset.
     pub log_start_offset: i64,
-    /// Exclusive.
+    /// The log end offset (exclusive).
     pub log_end_offset: i64,
-    /// Exclusive. Records below it are on disk (for fsync topics).
+    /// The durable end offset (exclusive). For fsync topics, the records below it are on disk.
     pub durable_end_offset: i64,
-    /// Exclusive. Consumers can read the records below it.
+    /// The high watermark (exclusive). Consumers can read the records below it.
     pub high_watermark: i64,
     /// Whether this broker is its leader.
     pub is_leader: bool,
@@ -67,7 +67,7 @@ pub struct PartitionMetrics {
 /// A log directory's metrics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogDirMetrics {
-    /// Where it is.
+    /// The path of the directory.
     pub path: String,
     /// Out of service until a restart.
     pub offline: bool,
@@ -75,16 +75,16 @@ pub struct LogDirMetrics {
     pub queued_bytes: usize,
     /// Writes rejected so far for lack of space.
     pub rejected_writes: u64,
-    /// Whether they are rejected at the moment.
+    /// Whether writes are currently rejected for lack of space.
     pub rejecting: bool,
 }
 
 /// Problems of the log as a whole, each as a message for the operator.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogHealth {
-    /// It takes no writes until a restart.
+    /// Set if a log directory is offline, and rejects writes until a restart.
     pub offline: Option<String>,
-    /// It takes no writes at the moment.
+    /// Set if a disk is full, and writes are currently rejected.
     pub rejecting: Option<String>,
 }
 
@@ -123,7 +123,7 @@ pub struct BrokerMetrics {
     pub connections: u64,
     /// Connections closed because of a malformed request.
     pub malformed_requests: u64,
-    /// Bytes that requests being received and served may still take; 0 without listeners.
+    /// The free bytes in the request memory budget; 0 without listeners.
     pub request_memory_free: usize,
     /// Incremental fetch sessions kept.
     pub fetch_sessions: usize,
@@ -135,7 +135,7 @@ pub struct BrokerMetrics {
     pub open_log_files: usize,
     /// The start found no data and created a new cluster.
     pub new_cluster: bool,
-    /// Records that the log should have and does not serve.
+    /// The ranges of records that are missing, damaged or unreadable.
     pub losses: Vec<Loss>,
     /// Replication and the metadata quorum.
     pub cluster: ClusterMetrics,

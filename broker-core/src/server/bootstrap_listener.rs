@@ -108,7 +108,8 @@ impl BootstrapListener {
                         }
                         SaslStep::Denied(denied) => {
                             sleep(self.failed_authentication_delay).await;
-                            // Users are not known yet. A client gives up after a rejection, but retries after a closed connection.
+                            // Close the connection for any user but a node, because this node has no user credentials
+                            // yet. A client gives up after a rejection, but retries after a closed connection.
                             denied.user.filter(|user| user == levada_broker_security::NODE_USER)?;
                             response.error_code = ErrorCode::SaslAuthenticationFailed.code();
                             response.error_message = Some("that node has a different node.join.secret".to_owned());

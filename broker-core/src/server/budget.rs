@@ -97,7 +97,7 @@ impl MemoryBudget {
         self.waiting.load(Ordering::Relaxed) > 0
     }
 
-    /// Bytes not taken.
+    /// The free bytes in the budget.
     pub(crate) fn available(&self) -> usize {
         self.units.available_permits() * UNIT
     }

@@ -69,7 +69,7 @@ pub(super) enum Ended {
     Stopping,
 }
 
-/// A request that waits for those before it.
+/// A request that cannot start until the earlier ones on its connection complete.
 struct Held {
     frame: RequestFrame,
     frame_bytes: usize,
@@ -154,7 +154,7 @@ impl Connection {
 
     fn check_idle(&mut self, was_muted: bool) -> Result<(), Ended> {
         if was_muted || !self.pending.is_empty() {
-            // The client was waiting for the broker.
+            // The connection is not idle: the client was waiting for the broker.
             self.last_activity = self.services.env.clock.now();
             return Ok(());
         }
@@ -200,7 +200,8 @@ impl Connection {
         if failure.is_some() {
             sleep(self.services.config.security.failed_authentication_delay).await;
         }
-        // Users are stored in the metadata. A client gives up after a rejection, but retries after a closed connection.
+        // Close the connection while the metadata, which holds the users, has not arrived. A client gives up after a
+        // rejection, but retries after a closed connection.
         if let Some(failure) = failure.take_if(|failure| !knows_users && !failure.is_of_node()) {
             return Err(failure.into());
         }
@@ -210,8 +211,8 @@ impl Connection {
         self.enter(principal, failure)
     }
 
-    /// The same for a client that predates SaslAuthenticate. Tokens are size-prefixed in both directions, and a failure
-    /// closes the connection without a response.
+    /// Like [`Self::authenticate`], for a client that predates SaslAuthenticate. Tokens are size-prefixed in both
+    /// directions, and a failure closes the connection without a response.
     async fn bare_token(&mut self, token: &[u8]) -> Result<(), Ended> {
         let Reply { response, principal, failure } = self.session.token(token).await;
         if failure.is_some() {
@@ -339,7 +340,7 @@ fn in_memory(reply: &levada_wire::Encoded) -> usize {
     reply.segments().iter().map(bytes).sum()
 }
 
-/// Resolves when the client has closed its side, whether or not there is something to read before that.
+/// Resolves when the client has closed its side of the connection, even if unread data remains.
 async fn gone(stream: &levada_env::net::TcpStream) {
     while !is_read_closed(stream).await {
         sleep(GONE_CHECK).await;

@@ -19,7 +19,7 @@ const LOOKAHEAD: usize = 4096;
 /// their bytes arrive, so that a declared size alone takes no memory.
 const AT_ONCE: usize = 2 << 20;
 
-/// Largest request of an API that carries no records: several times what the largest legitimate ones have.
+/// The maximum size of a request without records. It is several times the size of the largest legitimate one.
 const MAX_PLAIN: usize = 8 << 20;
 
 /// The memory per wire byte that a large request without records takes when decoded. Records are not decoded.
@@ -34,7 +34,7 @@ const WINDOW: Duration = Duration::from_secs(5);
 /// See [`WINDOW`].
 const WINDOW_BYTES: usize = 64 << 10;
 
-/// Why no further frame comes.
+/// Why no further frame can be read.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReadError {
     #[error("the client closed the connection")]
@@ -59,7 +59,7 @@ pub(super) struct Frame {
 /// A frame being received.
 struct Partial {
     size: usize,
-    /// Memory it takes per byte.
+    /// The bytes of memory budget that each received byte takes.
     factor: usize,
     buffer: PooledBuf,
     permit: MemoryPermit,

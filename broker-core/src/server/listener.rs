@@ -124,7 +124,7 @@ impl Server {
         Self { acceptors, budget }
     }
 
-    /// Bytes that requests may still take.
+    /// The free bytes in the request memory budget.
     pub(crate) fn free_memory(&self) -> usize {
         self.budget.available()
     }

@@ -26,7 +26,7 @@ const SLICES: usize = 64;
 /// The bytes written so far, for the progress check.
 pub(super) type Progress = AtomicU64;
 
-/// What is waiting to be written to one connection.
+/// The responses that wait to be written to one connection.
 #[derive(Default)]
 pub(super) struct Output {
     segments: VecDeque<Segment>,
@@ -82,7 +82,7 @@ impl Output {
         Ok(total)
     }
 
-    /// One vectored write of the memory at the front.
+    /// Writes the leading in-memory segments with one vectored write.
     async fn write_bytes(&mut self, stream: &Stream, progress: &Progress) -> io::Result<()> {
         let mut slices = [IoSlice::new(&[]); SLICES];
         let mut count = 0;
@@ -170,7 +170,7 @@ async fn read_ahead(disk: &dyn Disk, range: &FileRange) -> io::Result<()> {
     let range = range.clone();
     let touch = move || {
         range.file.advise(range.position, range.len as u64, Advice::WillNeed);
-        // Waiting for one byte of each stretch waits for the read-ahead of all of them.
+        // Reading one byte every 128 KiB blocks until the read-ahead of the whole range is complete.
         let mut byte = [0];
         for position in (range.position..end).step_by(128 << 10).chain([end - 1]) {
             let _ = range.file.read_at(&mut byte, position);

@@ -15,7 +15,7 @@ pub(super) struct Pending {
     pub correlation_id: i32,
     /// Whether other requests may start while it is pending.
     pub overlaps: bool,
-    /// Whether it may wait for something that never arrives.
+    /// Whether the request may wait for an event that never occurs.
     pub waits: bool,
     pub begun: Begun,
     /// Held until the response is ready.
@@ -56,7 +56,7 @@ impl PendingQueue {
         self.queue.is_empty() || (overlaps && self.exclusive == 0)
     }
 
-    /// Whether the oldest request may wait for something that never arrives.
+    /// Whether the oldest request may wait for an event that never occurs.
     pub(crate) fn head_waits(&self) -> bool {
         self.queue.front().is_some_and(|head| head.waits)
     }

@@ -29,7 +29,7 @@ pub(super) struct Session {
     expires: Option<Instant>,
 }
 
-/// What is to be done with a request.
+/// How the connection handles a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Admission {
     /// A handler serves it.
@@ -42,7 +42,7 @@ pub(super) enum Admission {
 
 /// The result of one step of the authentication.
 pub(super) struct Reply {
-    /// What is sent.
+    /// The response to send.
     pub response: ResponseKind,
     /// The connection's new principal.
     pub principal: Option<Principal>,
@@ -60,14 +60,14 @@ pub(super) struct AuthenticationFailure {
 }
 
 impl AuthenticationFailure {
-    /// Whether the caller has tried the name that nodes use.
+    /// Whether the caller tried to authenticate with the user name that is reserved for nodes.
     pub(crate) fn is_of_node(&self) -> bool {
         self.user.as_deref() == Some(NODE_USER)
     }
 }
 
 fn by(user: Option<&String>) -> String {
-    // An unauthenticated client chooses the name.
+    // Truncate the name, because an unauthenticated client chooses it.
     let short = |user: &String| user.chars().take(LONGEST_NAME).collect::<String>();
     user.map(|user| format!(" of user {:?}", short(user))).unwrap_or_default()
 }

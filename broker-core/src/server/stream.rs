@@ -240,7 +240,7 @@ mod tests {
         .unwrap()
     }
 
-    /// More than all buffers hold, both ways, while the client reads in small pieces.
+    /// Transfers more data than all buffers hold, in both directions, while the client reads in small pieces.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn large_amounts_go_both_ways() {
         let config = config();

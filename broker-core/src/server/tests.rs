@@ -18,7 +18,7 @@ use super::{Server, bind};
 use levada_broker_config::BrokerConfig;
 use levada_broker_security::{Credentials, NODE_USER, SaslAuthenticator};
 
-/// A cluster with this join secret.
+/// The node credentials of a cluster with this join secret.
 struct Secret(&'static str);
 
 impl Credentials for Secret {

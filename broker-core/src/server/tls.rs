@@ -33,7 +33,7 @@ pub(super) enum HandshakeError {
     Reserved(String),
 }
 
-/// Larger files hold no certificates.
+/// The maximum size of a certificate file.
 const LARGEST_FILE: u64 = 16 << 20;
 
 /// The TLS configuration of one listener.
@@ -48,14 +48,15 @@ fn read(disk: &dyn Disk, path: &str) -> io::Result<Vec<u8>> {
 }
 
 impl TlsListener {
-    /// For a listener whose protocol has TLS; `None` for others. The error names the key that is wrong.
+    /// Loads the certificates of a TLS listener. Returns `None` for other protocols. The error names the invalid key.
     pub(super) fn open(security: &ListenerSecurity, disk: &Arc<dyn Disk>) -> Result<Option<Self>, String> {
         let Some(config) = security.ssl.clone() else { return Ok(None) };
         let tls = Arc::new(ServerTls::open(config, &|path| read(&**disk, path))?);
         Ok(Some(Self { security: security.clone(), disk: disk.clone(), tls }))
     }
 
-    /// Reads the certificates again if a file has changed. What cannot be used is reported and leaves the old ones in place.
+    /// Reloads the certificates if a file has changed. If the new ones are invalid, logs an error and keeps the old
+    /// ones.
     pub(crate) async fn renew(&self, listener: &str) {
         let (disk, tls) = (self.disk.clone(), self.tls.clone());
         let renewed = run(&*self.disk, IoClass::Maintenance, move || tls.renew(&|path| read(&*disk, path))).await;

@@ -162,7 +162,7 @@ async fn producer_ids_are_never_given_twice_even_across_restarts() {
         }
         t = t.restart(&[]).await;
     }
-    // A transactional producer has its own id, and each start of it another epoch.
+    // A transactional producer keeps its id, and gets a new epoch at each start.
     let started = || InitProducerIdRequest {
         transactional_id: Some("x".into()),
         transaction_timeout_ms: 60_000,

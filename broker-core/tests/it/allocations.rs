@@ -20,14 +20,14 @@ thread_local! {
 // SAFETY: every call is passed on to the system allocator unchanged.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        // The thread may be ending, when its counter is gone already.
+        // The counter may already be destroyed if the thread is exiting.
         let _ = MADE.try_with(|made| made.set(made.get() + 1));
-        // SAFETY: the caller's promise is passed on.
+        // SAFETY: the caller upholds the same contract, and the arguments are passed on unchanged.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
-        // SAFETY: the caller's promise is passed on.
+        // SAFETY: the caller upholds the same contract, and the arguments are passed on unchanged.
         unsafe { System.dealloc(at, layout) }
     }
 }
@@ -35,7 +35,7 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// Metadata that stays as it is.
+/// A quorum whose metadata never changes.
 struct Fixed(Arc<MetadataImage>);
 
 impl MetadataQuorum for Fixed {

@@ -15,7 +15,7 @@ use crate::support::*;
 
 const QUEUE: [(&str, &str); 1] = [("append.queue.bytes", "1048576")];
 
-/// A batch of one record, with a time that the simulated clock is not far from.
+/// A batch of one record, with a timestamp close to the simulated clock.
 fn sized(value: &str, size: usize) -> bytes::Bytes {
     let mut builder = RecordBatchBuilder::new(Vec::new());
     builder.append(1_700_000_000_000, None, Some(format!("{value}{}", "x".repeat(size)).as_bytes()), []).unwrap();
@@ -75,7 +75,7 @@ async fn connection_that_waits_for_capacity_sends_earlier_responses() {
     let mut codes = Vec::new();
     for expected in &sent {
         if codes.len() == 10 {
-            // The eleventh waits for capacity, and so do all requests after it.
+            // The eleventh request waits for capacity, and so do all requests after it.
             sim.disk.faults(|faults| faults.stall_appends = false);
         }
         let (correlation_id, response) = client.receive(ApiKey::Produce, 13).await;

@@ -178,7 +178,7 @@ async fn node_that_lost_its_data_and_starts_standalone_is_claimed_by_its_cluster
     let alone = node(tempfile::tempdir().unwrap(), lost, None).await.unwrap();
     let text = timeout(TIMEOUT, alone.broker.shutdown_reason()).await.expect("it is told");
     assert!(text.contains("--join"), "{text}");
-    // A service manager starts it again, and now it finds data.
+    // A service manager restarts the node, which now finds data.
     let alone = restart(alone).await;
     timeout(TIMEOUT, alone.broker.shutdown_reason()).await.expect("the cluster claims the node again");
     let request = produce_request(alone.create("t", 1, &[]).await, 0, -1, batch(&["lost"]));

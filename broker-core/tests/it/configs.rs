@@ -141,7 +141,7 @@ async fn a_dynamic_broker_value_reaches_topics_at_once() {
 
 #[tokio::test]
 async fn a_broker_serves_with_every_number_at_its_maximum() {
-    // With one node, these cannot be met.
+    // These keys cannot be set to their maximum on a single node.
     let is_left_out = |name: &str| name.contains("replication.factor") || name.contains("min.") || name == "node.id";
     let maxima: Vec<(&str, String)> = levada_broker::BrokerConfig::keys()
         .iter()

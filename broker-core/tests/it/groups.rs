@@ -212,7 +212,7 @@ async fn members_over_sockets_in_the_versions_clients_use() {
             (second, assigned)
         };
         let first = async {
-            // Heartbeats tell it to rejoin as soon as the second member is there.
+            // The first member's heartbeats return REBALANCE_IN_PROGRESS once the second member has joined.
             while one.ask(heartbeat_request(&group, &first), beat).await.error_code
                 != ErrorCode::RebalanceInProgress.code()
             {

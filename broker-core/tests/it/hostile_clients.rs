@@ -1,4 +1,4 @@
-//! Bytes that no client should send: each harms its own connection only.
+//! Malformed and abusive requests. Each may affect only its own connection.
 
 use levada_env::{Rng, SeededRng};
 use levada_wire::ErrorCode;
@@ -40,7 +40,7 @@ async fn unknown_keys_versions_and_broken_bodies_close_the_connection() {
         &[0, 3, 0, 99, 0, 0, 0, 1, 0xff, 0xff],
         &[0, 3],
         &[],
-        // Metadata version 1 that claims two thousand million topics.
+        // Metadata version 1 that claims two billion topics.
         &[0, 3, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0x7f, 0xff, 0xff, 0xff],
     ];
     for frame in frames {

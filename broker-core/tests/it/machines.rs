@@ -54,7 +54,7 @@ pub(crate) struct Machine {
     pub address: SocketAddr,
     /// `--join`.
     pub join: Option<SocketAddr>,
-    /// All nodes of a cluster that they found together; replaces `join`.
+    /// The nodes that found a new cluster together. Replaces `join`.
     initial_nodes: Vec<SocketAddr>,
     /// `node.id`.
     pub node_id: Option<i32>,
@@ -159,7 +159,7 @@ impl Machine {
         self.address = unused_address();
     }
 
-    /// While the result lives, the address responds to nothing, like that of a machine that is off.
+    /// Until the result is dropped, the address responds to nothing, like that of a machine that is off.
     pub(crate) fn black_hole(&self) -> TcpListener {
         TcpListener::bind(self.address).unwrap()
     }

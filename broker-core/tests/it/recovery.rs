@@ -103,7 +103,7 @@ async fn an_old_node_learns_of_the_recovery_before_it_starts() {
     let (survivor, survivor_port) = stop(joined(&one).await).await;
     let (old, _) = stop(one).await;
     recover(survivor.path()).await.unwrap();
-    // As after an interruption.
+    // Run the recovery again, as after an interruption.
     recover(survivor.path()).await.unwrap();
     let two = node(survivor, survivor_port, None).await.unwrap();
     assert!(matches!(recover(old.path()).await, Err(RecoveryError::AlreadyRecovered(_))));

@@ -127,7 +127,7 @@ impl Producer {
     }
 }
 
-/// `syncfs_min_files` is 0 to 3: never sync the whole file system, or when so many files wait.
+/// `syncfs_min_files` is 0 to disable `syncfs`, or the number of waiting files (1 to 3) that triggers it.
 fn config(syncfs_min_files: &str) -> BrokerConfig {
     let pairs = [
         ("log.segment.bytes", "1048576"),

@@ -30,7 +30,7 @@ async fn serves_every_version_of_api_versions_and_falls_back_to_version_0() {
 
 #[tokio::test]
 async fn sends_large_responses_from_segment_files_byte_for_byte() {
-    // Without a tail cache all reads are file ranges, which leave by sendfile.
+    // Without a tail cache, all reads are file ranges, which are sent with sendfile.
     let t = TestBroker::with(&[("tail.cache.bytes", "0")]).await;
     let id = t.create("t", 1, &[]).await;
     let values: Vec<String> = (0..40).map(|i| format!("{i}-{}", "v".repeat(100_000))).collect();
@@ -145,7 +145,7 @@ async fn detects_a_disconnect_while_the_connection_is_not_being_read() {
     let id = t.create("t", 1, &[]).await;
     let mut client = t.connect().await;
     client.send(fetch_request(id, &[(0, 0)], i32::MAX), 16).await;
-    // This waits for the fetch before it, and later requests stay unread. They are still executed.
+    // This request waits for the fetch before it, and later requests stay unread. They are still executed.
     client.send(MetadataRequest::default(), 12).await;
     client.send(produce_request(id, 0, 0, batch(&["last words"])), 13).await;
     while t.broker.metrics().fetch_reads < 1 {

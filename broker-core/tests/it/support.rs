@@ -1,4 +1,4 @@
-//! A broker in a temporary directory, and clients small enough to read.
+//! A broker in a temporary directory, and minimal clients for it.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -169,7 +169,7 @@ async fn writes_to_the_transaction_log_do_not_grow_with_the_partitions() {
     t.create("wide", 16, &[]).await;
     let mut producer = producer(&t, TIMEOUT).await;
     producer.load_topic("wide", false).await.unwrap();
-    // A transaction is begun and prepared. Its completion is written later, unless the next one has begun.
+    // Each transaction logs its begin and its prepare. Its completion is logged later, unless the next one has begun.
     for (submits_early, most) in [(false, 3), (true, 4)] {
         let before = transaction_log_length(&t).await;
         for partition in 0..16 {

@@ -11,7 +11,7 @@ use levada_wire::messages::join_group::{JoinGroupRequest, JoinGroupRequestProtoc
 
 use crate::support::*;
 
-/// The simulated disk takes up to 10 ms for a sync, so that some of these are in time and some are not.
+/// The simulated disk takes up to 10 ms for a sync, so some of these requests finish in time and others time out.
 #[tokio::test(start_paused = true)]
 async fn timed_out_request_reports_the_timeout_and_still_completes() {
     let sim = SimEnv::new(11);

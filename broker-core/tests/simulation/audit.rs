@@ -16,7 +16,7 @@ use crate::workload::{EVENTS, GROUP, GROUP_COORDINATOR, JOURNAL, Ledger, STATE};
 /// How long a replica may take to learn the high watermark, or to be repaired.
 const CONVERGENCE: Duration = Duration::from_secs(30);
 
-/// How what a replica serves differs from what it should.
+/// How the records that a replica serves differ from the expected ones.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Mismatch {
     #[error("offset {1} of {0} is out of range")]

@@ -25,11 +25,11 @@ unsafe extern "C" fn getrandom(buffer: *mut c_void, length: usize, _flags: c_uin
     let mut bytes = vec![0; length];
     match SEEDED.get() {
         Some(seeded) => seeded.fill(&mut bytes),
-        // A system call of its own, which does not lead back here.
+        // `SystemRng` makes the system call directly, so it does not recurse into this function.
         None => SystemRng.fill(&mut bytes),
     }
     if length > 0 {
-        // SAFETY: the caller vouches for `buffer`, and `bytes` is another allocation of the same length.
+        // SAFETY: the caller guarantees that `buffer` is valid, and `bytes` is another allocation of the same length.
         unsafe { std::ptr::copy_nonoverlapping(bytes.as_ptr(), buffer.cast(), length) };
     }
     length as isize

@@ -81,7 +81,7 @@ impl World {
         self.heal();
     }
 
-    /// Does something at a random moment of full load.
+    /// Runs `act` at a random moment under full load.
     fn under_load(&mut self, act: impl FnOnce(&mut Self)) {
         self.set_pace(Pace::Fast);
         self.run_for(Duration::from_millis(100));
@@ -99,7 +99,7 @@ impl World {
 
     fn shut_down(&mut self, id: i32) {
         self.under_load(|world| {
-            // Mostly while markers are on their way, when the next transaction waits at the coordinator.
+            // Usually shut down while markers are in flight and the next transaction waits at the coordinator.
             if world.rng.below(4) > 0 {
                 let before = world.ledger.lock().ended_transactions;
                 world.run_until("a transaction ends", |world| world.ledger.lock().ended_transactions > before);
@@ -158,7 +158,7 @@ impl World {
         }
     }
 
-    /// The cluster must serve once `disturbance` is over, while the episode's fault lasts.
+    /// Applies `disturbance`, then checks that the cluster serves while the episode's fault continues.
     fn endure(&mut self, disturbance: Disturbance) {
         self.disturb(disturbance);
         self.expect_service();
@@ -209,7 +209,7 @@ impl World {
                 self.endure(disturbance);
             }
             Fault::FullDisk => {
-                // Below the reserve, or without a byte left.
+                // Leave less free space than the reserve, or none at all.
                 let capacity = [8 << 20, 0][self.rng.below(2) as usize];
                 tracing::info!(capacity, "==== the disk fills");
                 self.under_load(|world| world.node(victim).disk.faults(|faults| faults.capacity = Some(capacity)));
@@ -295,7 +295,7 @@ impl World {
         let cut = |world: &mut Self| links.iter().for_each(|(from, to)| world.network.cut(*from, *to));
         self.under_load(cut);
         self.disturb(disturbance);
-        // The disturbance may have reconnected one of them.
+        // Cut the links again, because the disturbance may have reconnected one.
         cut(self);
         self.expect_service();
         self.under_load(|world| links.iter().for_each(|(from, to)| world.network.reconnect(*from, *to)));

@@ -68,7 +68,7 @@ struct BrokerProcess {
     terminate: Arc<Notify>,
 }
 
-/// What the daemon does with its broker.
+/// Runs a broker as the daemon does.
 async fn serve(env: Env, config: BrokerConfig, ready: Arc<Mutex<Option<Broker>>>, terminate: Arc<Notify>) {
     let broker = match Broker::start(env, config).await {
         Ok(broker) => broker,
@@ -186,7 +186,7 @@ impl Machine {
         self.end_process();
     }
 
-    /// The machine falls silent, and loses any part of what was not synced.
+    /// Cuts the power. The machine stops responding, and loses an arbitrary part of its unsynced data.
     pub(crate) fn power_off(&mut self) {
         self.network.power_off(self.address.ip());
         self.end_process();
@@ -194,7 +194,7 @@ impl Machine {
 
     fn end_process(&mut self) {
         (self.start_at, self.is_frozen) = (None, false);
-        // First, so that no destructor reaches the disk.
+        // Crash the disk first, so that no destructor can write to it.
         self.disk = Arc::new(self.disk.crash(self.rng.next_u64()));
         if let Some(running) = self.running.take() {
             let _runtime = running.process.runtime.enter();

@@ -55,7 +55,7 @@ fn run(seed: u64) -> String {
     last.to_owned()
 }
 
-/// With [`SEED_VARIABLE`], this is the process that runs that seed.
+/// If [`SEED_VARIABLE`] is set, this test is the child process that runs that seed.
 #[test]
 fn a_seed_replays_exactly() {
     let Some(seed) = variable(SEED_VARIABLE) else {
@@ -77,7 +77,7 @@ macro_rules! seeds {
     };
 }
 
-/// A short one, since it runs twice.
+/// A seed with a short run, because it runs twice.
 const REPLAYED_SEED: u64 = 21;
 
 seeds! {

@@ -21,7 +21,7 @@ pub(crate) const BROKER_TIMEOUT_MS: i32 = 1500;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// The metadata of each ready broker, a moment ago.
+/// A recent snapshot of each ready broker's metadata.
 pub(crate) type Directory = Vec<Arc<MetadataImage>>;
 
 /// Where a request goes.
@@ -71,7 +71,7 @@ impl Router {
         Some(TcpTransport::new(&tokio::runtime::Handle::current(), address, TcpOptions::default()))
     }
 
-    /// Sends `request` until it succeeds. No fault of a schedule justifies an error on which Kafka's clients give up.
+    /// Sends `request` until it succeeds. No scheduled fault may cause an error that Kafka's clients treat as fatal.
     pub(crate) async fn send<R: TypedRequest + Clone>(
         &mut self,
         target: Target,

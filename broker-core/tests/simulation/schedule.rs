@@ -1,4 +1,4 @@
-//! What a seed decides before its run: the size of the cluster and the faults.
+//! The schedule that a seed determines: the size of the cluster and the faults.
 //!
 //! A schedule stays within what Levada promises to survive. One node at a time loses data, and only while the others have all of it.
 
@@ -21,7 +21,7 @@ pub(crate) enum Fault {
     BitFlip,
     /// The victim is off for longer than compaction keeps tombstones and transaction markers.
     LongAbsence,
-    /// Each node in turn shuts down gracefully and starts again. It implies no victim.
+    /// Each node in turn shuts down gracefully and starts again. This fault has no single victim.
     RollingRestart,
     NewAddress,
     /// All nodes return on new addresses.

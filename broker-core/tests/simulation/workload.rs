@@ -1,4 +1,4 @@
-//! The clients, and the ledger of what they were promised.
+//! The clients, and the ledger of their acknowledged operations.
 //!
 //! - [`EVENTS`] has one idempotent producer, whose n-th record has the value n. So each value must equal its offset (invariants 1, 4, 5).
 //! - Transaction n writes n to [`JOURNAL`], key n and a tombstone for an earlier key to [`STATE`], and the offset n of [`GROUP`]. A third of
@@ -24,7 +24,7 @@ use crate::router::{BROKER_TIMEOUT_MS, Router, Target};
 
 pub(crate) const EVENTS: &str = "events";
 pub(crate) const JOURNAL: &str = "journal";
-/// Compacted.
+/// The compacted topic.
 pub(crate) const STATE: &str = "state";
 pub(crate) const GROUP: &str = "group";
 pub(crate) const GROUP_COORDINATOR: Target = Target::Leader("__consumer_offsets");
@@ -35,11 +35,11 @@ const TRANSACTIONAL_ID: &str = "transactions";
 /// How fast the clients work. Most of a run's CPU time goes into their requests.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Pace {
-    /// They finish what they have begun, and then wait.
+    /// The clients finish their operations in progress, and then wait.
     #[default]
     Paused,
     Slow,
-    /// Without a pause, so that a fault meets requests in flight.
+    /// The clients do not pause, so that a fault hits requests in flight.
     Fast,
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct Ledger {
 
 type Shared = Arc<Mutex<Ledger>>;
 
-/// Creates the topics, the coordinators' too.
+/// Creates the topics, including those of the coordinators.
 pub(crate) async fn create_topics(mut router: Router, delete_retention_ms: &'static str) {
     let compacted = [
         ("cleanup.policy", "compact"),

@@ -23,7 +23,7 @@ const IDLE_STEP: Duration = Duration::from_millis(10);
 /// Time between two samples of the brokers' state.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long the cluster may take for anything that it has to do, in simulated time.
+/// The timeout for each expected step of the cluster, in simulated time.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct World {

@@ -22,7 +22,7 @@ pub(super) type Incarnation = [u8; 16];
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Report {
     Empty(EmptyNodeStatus),
-    /// The node has data. It `admits` others while its cluster has a quorum.
+    /// The node has data. `admits` is true while its cluster has a quorum, so that other nodes can join.
     Occupied {
         admits: bool,
     },

@@ -40,7 +40,7 @@ pub struct EmptyNode {
     incarnation: Uuid,
     markers: Markers,
     is_busy: AtomicBool,
-    /// The value that is stored on disk. Locked while a vote is written.
+    /// The electorate size that is stored in the vote marker. Locked while a vote is written.
     electorate: Mutex<usize>,
 }
 
@@ -159,7 +159,7 @@ impl EmptyNode {
                     Ok(NodeResponse::Rejected { reason, kind, .. }) if kind != RejectionKind::OtherRelease => {
                         Report::Silent(reason)
                     }
-                    // A release that does not know the request responds only once it has data.
+                    // An earlier release without the Poll request responds only once it has data.
                     Ok(_) => Report::Occupied { admits: true },
                     Err(error) => Report::Silent(error.cause),
                 };

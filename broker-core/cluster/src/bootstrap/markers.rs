@@ -10,10 +10,10 @@ use crate::identity::{IdentityError, on_disk};
 /// Holds the node's [`crate::calls::EmptyNodeStatus::electorate`].
 const VOTE: &str = "founding-vote";
 
-/// Empty. The node has won the vote, and founds the cluster at this start or the next.
+/// An empty file, which records that this node won the vote. It founds the cluster at this start or the next.
 const FOUNDER: &str = "founder";
 
-/// The files in one log directory.
+/// The bootstrap marker files in one log directory.
 pub struct Markers {
     env: Env,
     dir: PathBuf,

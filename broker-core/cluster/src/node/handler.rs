@@ -69,7 +69,8 @@ impl RequestHandler {
                 }
                 NodeResponse::rejected("this node belongs to an earlier generation of the cluster")
             } else if matches!(call.request, NodeRequest::Fence) {
-                // The caller does not claim this address. One of its former nodes had it.
+                // A Fence request is not a claim on this node: the address belonged to a former node of the caller's
+                // cluster.
                 NodeResponse::Done
             } else {
                 self.reject_other_cluster(&theirs, &image)
@@ -95,7 +96,8 @@ impl RequestHandler {
             NodeRequest::Watch { .. } if self.node.quorum.raft().is_some_and(|raft| raft.failure().is_some()) => {
                 NodeResponse::rejected("this node has left the metadata quorum, and is about to exit")
             }
-            // The controller then fences this node. The node cannot do so itself if its metadata log is on that disk.
+            // Failing the watch makes the controller fence this node. The node cannot fence itself if its metadata log
+            // is on the hung disk.
             NodeRequest::Watch { .. } if self.disk.withdraws_for_hung_disk() => {
                 NodeResponse::retriable_error("the disk of this node hangs")
             }
@@ -115,8 +117,8 @@ impl RequestHandler {
         }
     }
 
-    /// Handles a call from another cluster that has a node registered at this address. If this start found no data,
-    /// this is that node, and it has lost its data.
+    /// Handles a call from another cluster that has a node registered at this address. If this node started without
+    /// data, it is that registered node and has lost its data.
     fn reject_other_cluster(&self, theirs: &str, image: &MetadataImage) -> NodeResponse {
         let ours = &image.cluster_id;
         tracing::error!(ours = &**ours, theirs, "another cluster has a node registered at this address");
@@ -132,7 +134,7 @@ impl RequestHandler {
         NodeResponse::rejected(format!("node {} belongs to cluster {ours}", self.node.id()))
     }
 
-    /// Checks whether a rejected request comes from a cluster in which this node is missing.
+    /// Checks whether a rejected request comes from another cluster that has a node registered at this address.
     pub(super) fn inspect_rejected_request(&self, request: &Bytes) {
         let image = self.node.quorum.image();
         let theirs = serde_json::from_slice::<NodeCall>(request).ok().and_then(|call| call.cluster_id);

@@ -248,7 +248,8 @@ impl AnyGroup {
                 Ok(response)
             }
             Self::Classic(classic) if classic.generation() == 0 => Err(GroupError::GroupIdNotFound),
-            // The group may have become a classic one because this member's session ended. This error makes the member join again.
+            // The group may have been downgraded to a classic group when this member's session expired. This error
+            // makes the member rejoin.
             Self::Classic(_) => Err(GroupError::UnknownMemberId),
         }
     }

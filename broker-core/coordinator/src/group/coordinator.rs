@@ -122,7 +122,8 @@ impl GroupCoordinator {
                 loaded => loaded?,
             }
             let (reply, done) = oneshot::channel();
-            // The write selects the offsets only when its turn comes, because a commit may be in flight.
+            // The write selects the offsets only when it reaches the head of the queue, because a commit may be in
+            // flight.
             enqueue(&self.inner, shard, Box::new(TopicsDeletedWrite::new(shard.index, topics.clone(), reply)));
             waiting.push(done);
         }

@@ -1,8 +1,8 @@
 //! The coordinator's shared state, and the step that every request runs: find the group, lock it, run the state
 //! machine, apply its outputs and set its timer.
 //!
-//! Lock order: a group's entry first, then its shard's map or write queue; never an entry under either. Writes are queued under the
-//! entry's lock, which is what puts them into the log in the order they were decided.
+//! Lock order: a group's entry first, then its shard's map or write queue. Never lock an entry while holding either.
+//! Writes are queued under the entry's lock, so they reach the log in the order in which they were decided.
 
 mod state_writes;
 
@@ -235,7 +235,7 @@ impl Inner {
         loaded(self, &self.shard_of(group)).await
     }
 
-    /// Lets a request wait until all changes of the group so far are durable. A step calls this last.
+    /// Returns a handle that waits until all changes of the group so far are durable. A step calls this last.
     pub(super) fn written(&self, entry: &mut Entry) -> Written {
         self.note_changes(entry);
         entry.journal.subscribe()

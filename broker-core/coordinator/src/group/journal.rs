@@ -31,7 +31,7 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// Lets a request wait for all changes so far.
+    /// Returns a handle that waits until all changes so far are durable.
     pub(super) fn subscribe(&mut self) -> Written {
         if self.is_clean() {
             return Written(None);
@@ -105,7 +105,7 @@ pub(super) fn encode_records(group: &AnyGroup, keys: &BTreeSet<RecordKey>) -> Re
                 RecordKey::Classic => encode_group(id, Some(&group.settled_snapshot())),
                 _ => Ok(EncodedRecord { key: key.encode(id)?, value: None }),
             };
-            // The classic record first, so that the log has a group at every point of the write.
+            // Write the classic record first, so that every prefix of the write leaves a valid group in the log.
             keys.iter().rev().map(record).collect()
         }
     }

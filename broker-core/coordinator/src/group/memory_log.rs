@@ -18,12 +18,12 @@ pub(crate) struct Stored {
 }
 
 impl Stored {
-    /// The topic is replaced by an empty one.
+    /// Simulates the replacement of the topic by an empty one.
     pub(crate) fn clear(&self) {
         self.partitions.lock().iter_mut().flatten().for_each(Vec::clear);
     }
 
-    /// The topic gets more partitions.
+    /// Adds partitions to the topic.
     pub(crate) fn grow(&self, count: usize) {
         self.partitions.lock().iter_mut().for_each(|partitions| partitions.resize(count, Vec::new()));
     }

@@ -26,7 +26,8 @@ pub struct GroupCoordinatorOptions {
     pub max_pending_write_bytes: usize,
     /// Memory that the members of all groups may take (invariant 9).
     pub max_member_bytes: usize,
-    /// Groups that clients may create, over all partitions (invariant 9). What the log holds is always loaded.
+    /// The maximum number of groups that clients may create, over all partitions (invariant 9). Groups in the log are
+    /// loaded regardless of it.
     pub max_groups: usize,
 }
 
@@ -119,9 +120,9 @@ pub(crate) struct GroupOptions {
     pub new_member_join_timeout: Duration,
     /// Maximum unused member ids (MEMBER_ID_REQUIRED) per group. Beyond it, the oldest is evicted (invariant 9).
     pub max_pending_members: usize,
-    /// Protocol metadata of one member, over all its protocols (invariant 9).
+    /// The maximum protocol metadata of one member, over all its protocols (invariant 9).
     pub max_member_metadata_bytes: usize,
-    /// Memory that all members of a group take (invariant 9).
+    /// The maximum memory of all members of a group (invariant 9).
     pub max_group_metadata_bytes: usize,
     /// Settings for groups of the consumer protocol.
     pub consumer: ConsumerGroupOptions,

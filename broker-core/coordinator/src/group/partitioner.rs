@@ -1,4 +1,5 @@
-//! Which partition of `__consumer_offsets` holds a group: as Kafka's `partitionFor`, so that its tools and a migration find it there.
+//! Maps a group to its partition of `__consumer_offsets`. It matches Kafka's `partitionFor`, so that Kafka's tools and
+//! migrations find the group.
 
 /// Java's `String.hashCode`: over UTF-16 units, wrapping.
 fn java_hash(text: &str) -> i32 {

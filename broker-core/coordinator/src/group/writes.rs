@@ -159,7 +159,7 @@ pub(super) struct TopicsDeletedWrite {
     shard: i32,
     topics: Arc<HashSet<String>>,
     reply: oneshot::Sender<Result<(), GroupError>>,
-    /// What is deleted, by group.
+    /// The offsets to delete, by group.
     chosen: Vec<(String, Vec<TopicPartition>)>,
 }
 

@@ -57,7 +57,7 @@ fn begin_loading<S: Service>(service: &Arc<S>, shard: &Arc<Shard<S>>) {
         let begins = *state == LoadState::Unloaded;
         if begins {
             shard.leader_epoch.store(leader_epoch, Ordering::Release);
-            // Without the topic there is nothing to load, and all later writes pass through memory.
+            // Without the topic there is nothing to load, and every later write updates the state in memory.
             *state = if exists { LoadState::Loading } else { LoadState::Loaded };
         }
         begins
@@ -168,7 +168,8 @@ async fn load<S: Service>(service: Arc<S>, shard: Arc<Shard<S>>, term: u64) {
     }
 }
 
-/// Installs the replayed state, unless this broker has resigned meanwhile. Returns false if the load must be retried.
+/// Installs the replayed state, unless this broker has lost the partition meanwhile. Returns false if the load must be
+/// retried.
 fn settle<S: Service>(
     service: &Arc<S>,
     shard: &Arc<Shard<S>>,

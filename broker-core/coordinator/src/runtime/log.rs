@@ -19,8 +19,9 @@ pub trait CoordinatorLog: Send + Sync + 'static {
     /// The partition count, or `None` while the topic does not exist. Called often; must not block.
     fn partition_count(&self) -> Option<i32>;
 
-    /// Whether this broker coordinates a partition according to the newest metadata: it leads the partition, or the
-    /// topic does not exist yet and no other broker could become the leader. Called for each request; must not block.
+    /// Whether this broker coordinates a partition, according to the newest metadata. It does if it leads the
+    /// partition, or if the topic does not exist yet and no other broker could become the leader. Called for each
+    /// request; must not block.
     fn leads(&self, partition: i32) -> bool {
         self.led_epoch(partition).is_some()
     }
@@ -41,12 +42,13 @@ pub trait CoordinatorLog: Send + Sync + 'static {
     /// offset once the batch is durable and below the high watermark (invariant 1).
     fn append(&self, partition: i32, batch: Bytes) -> BoxFuture<'_, Result<i64, LogFault>>;
 
-    /// The end of the partition's log (exclusive), records above the high watermark included: a new leader may have some that were
-    /// acknowledged to their writers already.
+    /// The log end offset of the partition, including records above the high watermark. On a new leader, some of those
+    /// may already have been acknowledged.
     fn end(&self, partition: i32) -> BoxFuture<'_, Result<i64, LogFault>>;
 
-    /// Reads whole batches up to the high watermark, beginning with the one that contains `offset` or, if it was compacted or deleted,
-    /// the first after it. Of any convenient size; empty only when `offset` is at the high watermark.
+    /// Reads whole batches up to the high watermark, beginning with the one that contains `offset`. If that batch was
+    /// compacted or deleted, begins with the next. The implementation chooses the size. The result is empty only if
+    /// `offset` is at the high watermark.
     fn read(&self, partition: i32, offset: i64) -> BoxFuture<'_, Result<LogChunk, LogFault>>;
 }
 

@@ -91,7 +91,7 @@ pub(crate) struct Runtime<S: Service> {
     load_wait: Duration,
     /// One for each partition of the topic.
     shards: ArcSwap<Vec<Arc<Shard<S>>>>,
-    /// Set once the topic is known to exist, and with it the number of its partitions.
+    /// Set once the topic is known to exist, which fixes its partition count.
     created: AtomicBool,
     /// The timers of this coordinator.
     pub timers: Timers,

@@ -30,7 +30,7 @@ pub(crate) struct Shard<S: Service> {
     /// Counts how often this broker has resigned from the partition. The lock is held while a write or a load is
     /// applied, so that nothing from an earlier term is applied in a later one.
     pub(super) term: Mutex<u64>,
-    /// Changes under the lock of `term`, while nothing of the partition is in memory.
+    /// The leader epoch of the current load. It changes only under the `term` lock, while the partition is unloaded.
     pub(super) leader_epoch: AtomicI32,
     pub(super) queue: Mutex<Queue<S>>,
     /// True while no task drains the queue.
@@ -71,7 +71,7 @@ impl<S: Service> Shard<S> {
         self.leader_epoch.load(Ordering::Acquire)
     }
 
-    /// Writes that wait for their turn.
+    /// The number of queued writes.
     #[cfg(test)]
     pub(crate) fn queued(&self) -> usize {
         self.queue.lock().writes.len()

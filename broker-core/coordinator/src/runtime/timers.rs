@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::Service;
 
-/// Deadlines, soonest first. An entity may be in it more than once; the service knows which one counts.
+/// The deadlines in ascending order. An entity may have several entries; the service ignores the stale ones.
 #[derive(Default)]
 pub(crate) struct Timers {
     queue: Mutex<BTreeSet<(Instant, String)>>,

@@ -21,7 +21,7 @@ impl EncodedRecord {
     }
 }
 
-/// The producer in whose transaction something is written.
+/// The producer whose transaction a write belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TransactionalProducer {
     /// The producer id.
@@ -30,7 +30,7 @@ pub struct TransactionalProducer {
     pub epoch: i16,
 }
 
-/// Something to be written, and what changes in memory once it is durable.
+/// A write to the log, and the in-memory change that follows once it is durable.
 pub(crate) trait Write<S: Service>: Send {
     /// Whether its records depend on earlier writes. If so, it is prepared after those are done, in its own batch.
     fn waits_for_others(&self) -> bool;
@@ -51,12 +51,12 @@ pub(crate) trait Write<S: Service>: Send {
         None
     }
 
-    /// Bytes of its records, where known beforehand.
+    /// The size of its records in bytes, if known in advance.
     fn size(&self) -> usize {
         0
     }
 
-    /// The records to append. None means that there is nothing to write, and the write is done.
+    /// The records to append. An empty list means that there is nothing to write, and completes the write.
     fn records(&mut self, service: &Arc<S>) -> Vec<EncodedRecord>;
 
     /// Called with the result of the append. After an error the records may still be in the log: they may have been

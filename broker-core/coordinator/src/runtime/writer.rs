@@ -14,7 +14,8 @@ use levada_wire::records::control::EndTxnMarker;
 use super::write::{EncodedRecord, TransactionalProducer, Write};
 use super::{Fault, LogFault, Service, Shard};
 
-/// Writes are gathered up to this much. A single write may be larger, up to what the topic allows in a batch.
+/// The size up to which writes are combined into one batch. A single write may be larger, up to the topic's batch
+/// limit.
 const GATHER_BYTES: usize = 256 << 10;
 /// An upper estimate of a record's size without key and value.
 const RECORD_OVERHEAD: usize = 32;

@@ -35,7 +35,7 @@ use crate::truncate::Truncator;
 use crate::validate_run::Validator;
 use crate::writer::Writer;
 
-/// What the partitions of one log directory share.
+/// The resources that the partitions of one log directory share.
 #[derive(Debug, Clone)]
 pub(crate) struct DirResources {
     pub(crate) env: Env,

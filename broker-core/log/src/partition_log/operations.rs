@@ -178,7 +178,7 @@ impl PartitionLog {
     }
 
     /// Waits for an earlier leader's write in progress, and drops the leader epochs without records, which a follower
-    /// must not send. Returns the log end offset. Fails if there is a leader after `epoch`.
+    /// must not send. Returns the log end offset. Fails if a leader epoch later than `epoch` has begun.
     pub async fn settle(&self, epoch: i32) -> Result<i64, LogError> {
         let lane = self.log_dir().lane;
         let settle = move |parts: &Components| {

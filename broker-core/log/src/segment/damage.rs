@@ -47,8 +47,8 @@ impl Segment {
         }
     }
 
-    /// Runs `visit`. If it hits damage, rescans the segment for all holes and runs it again, now skipping them. This
-    /// also overcomes a transient fault of the memory or the cable.
+    /// Runs `visit`. If it hits damage, rescans the segment for all holes and runs it again, now skipping them. The
+    /// retry also recovers from a transient hardware fault.
     pub(crate) fn rescan_corrupt_ranges<T>(&self, visit: impl Fn() -> io::Result<T>) -> io::Result<T> {
         match visit() {
             Err(error) if is_damage(&error) && self.find_damage().is_ok() => visit(),

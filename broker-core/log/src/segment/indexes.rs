@@ -26,7 +26,7 @@ const FILE_LIMIT: u64 = 256 << 20;
 pub(super) struct Indexes {
     pub(super) offset: OffsetIndex,
     pub(super) time: TimeIndex,
-    /// The files hold exactly this, durably.
+    /// Whether the files hold exactly these entries, and are synced.
     stored: bool,
 }
 
@@ -134,7 +134,7 @@ impl Indexes {
         Ok(())
     }
 
-    /// Makes the files complete and durable, if there is anything they should have.
+    /// Writes and syncs both index files, unless they are up to date or the indexes are empty.
     pub(super) fn store(&mut self, files: &IndexFiles<'_>) -> io::Result<()> {
         if !self.wants_store() {
             return Ok(());

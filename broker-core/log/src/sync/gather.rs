@@ -1,10 +1,10 @@
 //! Delays a sync briefly so that it covers more appends.
 //!
-//! A producer with several batches in flight sends as many new ones as were just acknowledged. A sync that starts at
-//! the first of them leaves the rest to the next sync, which doubles the syncs and the latency of most batches. So a
-//! sync waits until as many batches are written as were pending when the last one ended, but at most for half the
-//! duration of a sync, counted from that end. With one batch in flight there is nothing to wait for, and a later append
-//! is not a reaction to acknowledgements.
+//! A producer with several batches in flight sends as many new batches as were just acknowledged. If a sync starts at
+//! the first of them, the rest need another sync. That doubles the number of syncs and the latency of most batches. So
+//! a sync waits until as many batches are written as were pending when the previous sync ended. It waits at most half
+//! the duration of a sync, counted from that end, because a later append is not a reaction to the acknowledgements.
+//! With one batch in flight, there is no wait.
 
 use levada_env::disk::Gate;
 use levada_env::time::Duration;
@@ -82,7 +82,7 @@ impl Gather {
         self.state.lock().waited();
     }
 
-    /// What a sync that begins now covers, for [`Gather::ended`].
+    /// The number of batches that a sync starting now would cover, for [`Gather::ended`].
     pub(super) fn pending(&self) -> u64 {
         self.state.lock().pending
     }

@@ -16,7 +16,8 @@ use crate::segment::{SNAPSHOT_SUFFIX, Segment, file_name};
 use crate::segment_list::SegmentList;
 use crate::sync::state::{Dirty, SyncState};
 
-/// What a sync covers, captured before it begins. While this exists, no other sync of the partition begins.
+/// The writes that a sync covers, captured before it begins. While this value exists, no other sync of the partition
+/// can begin.
 pub(super) struct Covered<'a> {
     _serial: MutexGuard<'a, ()>,
     from: i64,
@@ -26,12 +27,12 @@ pub(super) struct Covered<'a> {
 }
 
 impl Covered<'_> {
-    /// Batches written that it covers.
+    /// The number of written batches that the sync covers.
     pub(super) fn batches(&self) -> u64 {
         self.batches
     }
 
-    /// Segments were closed, whose index files are to be synced too.
+    /// Whether the sync must also cover the index files of newly closed segments.
     pub(super) fn has_closed_segments(&self) -> bool {
         !self.dirty.rolled.is_empty()
     }
@@ -100,7 +101,8 @@ impl SyncJob {
 
     /// Completes the sync after a `syncfs` that began after `covered` was captured.
     pub(super) fn synced_together(&self, covered: Covered<'_>) -> Result<(), LogError> {
-        // Index entries in memory were not covered. The rest is cheap, since the files are clean.
+        // `syncfs` did not cover index entries that were only in memory. Syncing them is cheap, since the other data is
+        // already on disk.
         if let Err(error) = self.sync_closed(&covered.dirty.rolled) {
             return Err(self.sync_failed(covered, &error));
         }
@@ -108,7 +110,8 @@ impl SyncJob {
         Ok(())
     }
 
-    /// The lock ensures that the sync which takes the dirty flags finishes before another acknowledges what they cover.
+    /// Captures the dirty state for a sync. Holding `serial` ensures that this sync finishes before another one
+    /// acknowledges the same data.
     fn cover<'a>(&self, serial: MutexGuard<'a, ()>) -> Result<Covered<'a>, LogError> {
         self.context.check_usable()?;
         let batches = self.state.gather.pending();

@@ -1,8 +1,8 @@
 //! Chooses between one `syncfs` and a sync of each file.
 //!
-//! A `syncfs` saves much when many files wait, but it writes everything that is dirty on the file system. With a busy
-//! neighbour or page-cache topics, that can be much data that nobody waits for. So both strategies are measured by the
-//! mean time from write to durability. The faster one is used, and the other is periodically tried again.
+//! One `syncfs` is much cheaper than many file syncs, but it writes all dirty data on the file system. With other busy
+//! processes or page-cache topics, much of that data has no waiter. So both strategies are measured by the mean time
+//! from write to durability. The faster one is used, and the other is periodically tried again.
 
 use levada_env::Instant;
 use levada_env::time::Duration;
@@ -27,7 +27,7 @@ pub(super) enum SyncStrategy {
     Apart,
 }
 
-/// What a follower does with its diverging records.
+/// Measures both sync strategies and selects the faster one.
 #[derive(Debug)]
 pub(super) struct Pace {
     strategy: SyncStrategy,
@@ -40,7 +40,7 @@ pub(super) struct Pace {
     /// The mean wait of each strategy in its last measurement.
     together: Option<Duration>,
     apart: Option<Duration>,
-    /// Bytes of topics whose acknowledgements do not wait.
+    /// Bytes written to page-cache topics, whose acknowledgements do not wait for a sync.
     unwaited: u64,
     waste_until: Option<Instant>,
 }
@@ -72,7 +72,7 @@ impl Pace {
         self.strategy
     }
 
-    /// Bytes were written whose acknowledgement does not wait for a sync.
+    /// Records bytes whose acknowledgement does not wait for a sync.
     pub(super) fn written_without_sync(&mut self, bytes: u64, now: impl FnOnce() -> Instant) {
         self.unwaited += bytes;
         if self.unwaited >= WASTE_BYTES {
@@ -111,7 +111,7 @@ impl Pace {
         match (self.together, self.apart) {
             _ if self.hold_until.is_some_and(|until| now < until) => {}
             (Some(together), Some(apart)) if self.hold_until.is_none() => self.decide(together, apart, now),
-            // Time to try the other.
+            // Start a trial of the other strategy.
             _ => {
                 self.strategy =
                     if strategy == SyncStrategy::Together { SyncStrategy::Apart } else { SyncStrategy::Together };
@@ -120,7 +120,8 @@ impl Pace {
         }
     }
 
-    /// `syncfs` needs about half the CPU time, so it may be slightly slower.
+    /// Selects the faster strategy. `syncfs` wins even if it is up to 10% slower, because it needs about half the CPU
+    /// time.
     fn decide(&mut self, together: Duration, apart: Duration, now: Instant) {
         let better = if together <= apart + apart / 10 { SyncStrategy::Together } else { SyncStrategy::Apart };
         tracing::debug!(

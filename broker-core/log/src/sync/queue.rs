@@ -4,7 +4,7 @@
 //! wait, and one `syncfs` serves them all while the next ones gather. When fewer than `min_files` are waiting, they are
 //! synced individually again. The number of threads and jobs does not grow with the number of partitions.
 //!
-//! A `syncfs` also writes the dirty data of others. `pace` detects when that makes it slower.
+//! A `syncfs` also writes unrelated dirty data on the file system. `pace` detects when that makes it slower.
 
 use std::io;
 use std::path::Path;
@@ -54,7 +54,7 @@ struct QueueState {
     alone: usize,
     /// The job that syncs the file system has been submitted and has not ended.
     running: bool,
-    /// When it last served enough files.
+    /// When a `syncfs` last covered at least `min_files` files.
     served: Option<Instant>,
 }
 
@@ -71,14 +71,14 @@ impl SyncQueue {
         Self { env: env.clone(), log_dir: Arc::clone(log_dir), shared, state: Mutex::default() }
     }
 
-    /// Batches were written whose acknowledgement waits for a sync.
+    /// Records written batches whose acknowledgement waits for a sync.
     pub(super) fn written(&self, batches: u64) {
         if let Some(shared) = &self.shared {
             shared.gather.written(batches);
         }
     }
 
-    /// Bytes were written whose acknowledgement does not wait for a sync.
+    /// Records bytes whose acknowledgement does not wait for a sync.
     pub(super) fn written_without_sync(&self, bytes: u64) {
         let Some(shared) = &self.shared else { return };
         shared.pace.lock().written_without_sync(bytes, || self.env.clock.now());
@@ -127,7 +127,7 @@ impl SyncQueue {
         }
     }
 
-    /// A partition's job has nothing more to do.
+    /// Records that a partition's individual sync job has ended.
     fn alone_ended(&self) {
         self.state.lock().alone -= 1;
     }
@@ -247,7 +247,7 @@ impl SyncQueue {
         self.submit_together();
     }
 
-    /// Syncs the file system once and releases what was written to the partitions before.
+    /// Runs one `syncfs`, and marks as durable everything that was written to these partitions before it began.
     fn sync_together(&self, shared: &Syncfs, batch: &[Arc<SyncJob>]) {
         let clock = &self.env.clock;
         let mut parts: Vec<(&Arc<SyncJob>, Covered<'_>)> = Vec::with_capacity(batch.len());
@@ -255,12 +255,13 @@ impl SyncQueue {
             match log.cover_together() {
                 Some(Ok(covered)) => parts.push((log, covered)),
                 Some(Err(error)) => log.sync_ended(&error),
-                // Another sync is running. What it does not cover stays requested.
+                // Another sync of this partition is running. Writes that it does not cover stay requested for the next
+                // round.
                 None => {}
             }
         }
         let began = clock.now();
-        // Only after capturing what is covered, so that all of it was written before the sync began.
+        // Sync only after capturing the covered offsets, so that all covered data was written before the sync began.
         let synced = shared.file_system.sync();
         let ended = clock.now();
         let batches = parts.iter().map(|(_, covered)| covered.batches()).sum();
@@ -300,12 +301,12 @@ impl Syncfs {
         }
     }
 
-    /// With `min_files` of 1, `syncfs` is always used.
+    /// Whether `syncfs` is currently the faster strategy. Always true if `min_files` is 1.
     fn is_faster(&self, env: &Env) -> bool {
         self.min_files == 1 || self.pace.lock().strategy(|| env.clock.now()) == SyncStrategy::Together
     }
 
-    /// A partition's directory may be the root of another file system.
+    /// Whether the partition is on this file system. Its directory may be the mount point of another one.
     fn holds(&self, log: &SyncJob) -> bool {
         *log.state.on_shared_file_system.get_or_init(|| self.file_system.holds(&log.context().dir).unwrap_or(false))
     }

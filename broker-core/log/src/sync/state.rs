@@ -31,15 +31,15 @@ pub(super) struct SyncState {
     flushed: AtomicI64,
 }
 
-/// What a sync has to cover.
+/// The data and directory entries that a sync must cover.
 #[derive(Debug)]
 pub(super) struct Dirty {
     pub(super) generation: u64,
-    /// Everything below was written.
+    /// The log end offset when the sync began.
     pub(super) target: i64,
-    /// Entries of the partition's directory.
+    /// Whether the entries of the partition's directory need a sync.
     pub(super) entries: bool,
-    /// The partition's directory itself and its `partition.metadata`.
+    /// Whether the partition's directory itself and its `partition.metadata` need a sync.
     pub(super) new_partition: bool,
     /// Closed segments whose index files are not durable.
     pub(super) rolled: Vec<Arc<Segment>>,
@@ -104,8 +104,9 @@ impl SyncState {
     /// Takes what is dirty, for a sync that begins now.
     pub(super) fn take_dirty(&self, log_end: impl FnOnce() -> i64) -> Dirty {
         let mut inner = self.inner.lock();
-        // The end is read before the flags are taken: a segment's flag is set before the log end moves into it, so every segment below
-        // `target` has its directory entry and its predecessor's indexes covered here.
+        // Read the log end offset before taking the flags. A roll sets its flags before the log end moves into the new
+        // segment. So for every segment below `target`, this sync covers its directory entry and its predecessor's
+        // indexes.
         let target = log_end();
         inner.unflushed_since = None;
         Dirty {
@@ -162,7 +163,7 @@ impl SyncState {
         inner.in_flight
     }
 
-    /// After a failed sync.
+    /// Clears the in-flight flag after a failed sync.
     pub(super) fn none_in_flight(&self) {
         self.inner.lock().in_flight = false;
     }
@@ -239,7 +240,7 @@ impl SyncState {
         }
     }
 
-    /// The log was emptied and begins at `end`: there is nothing to sync below.
+    /// Records that the log was emptied and now starts at `end`. Nothing below that offset needs a sync.
     pub(super) fn restarted(&self, end: i64) {
         self.flushed.fetch_max(end, Ordering::AcqRel);
         self.durable_end.fetch_max(end, Ordering::AcqRel);

@@ -22,7 +22,8 @@ pub(crate) struct Syncer {
 }
 
 impl Syncer {
-    /// Everything up to the current log end is on disk. With `new_partition`, the directory entries are not.
+    /// Creates the syncer of a log whose records are all on disk. `new_partition` means that its directory entries are
+    /// not synced yet.
     pub(crate) fn new(
         context: &Arc<PartitionContext>,
         segments: &Arc<SegmentList>,

@@ -119,7 +119,7 @@ async fn keeps_the_last_batch_of_a_pass_so_that_replicas_reach_the_log_end() {
         Bytes::from(builder.finish())
     };
     let last_closed = |log: &PartitionLog| log.parts.segments.active().base_offset;
-    // Key 1 is outdated by the active segment alone; key 0 closes segments.
+    // Key 1 is superseded only by a record in the active segment. Records with key 0 force the segment rolls.
     let mut seen = Vec::new();
     for round in 0..3 {
         let before = last_closed(&log);
@@ -156,7 +156,8 @@ async fn a_crash_at_any_moment_of_compaction_loses_no_key() {
         let (rng, mut model, mut counter) = (SeededRng::new(seed), Model::new(), 0);
         fill(&sim, &log, &rng, &mut model, &mut counter).await;
         let compaction = log.clone();
-        // Compaction is one job on the simulated disk, so the crash falls on a write or sync of it that fails.
+        // Compaction runs as one job on the simulated disk, so a crash within it is simulated by a failing write or
+        // sync.
         sim.disk.faults(|faults| match seed % 3 {
             0 => faults.fail_syncs = u32::from(rng.below(2) == 0),
             1 => faults.capacity = Some(log.size() * 2 + rng.below(2000)),
@@ -194,7 +195,7 @@ fn names(sim: &SimEnv) -> Vec<String> {
     sim.disk.read_dir(&partition_file("")).unwrap().into_iter().map(|entry| entry.name).collect()
 }
 
-/// A log with something to compact, closed and opened again, so that no index is in memory.
+/// A log with records to compact, reopened so that no index is in memory.
 async fn reopened(seed: u64, reserve_bytes: u64) -> (SimEnv, std::sync::Arc<LogManager>, PartitionLog, Model) {
     let (sim, manager, log) = sim(seed, config()).await;
     let (rng, mut model, mut counter) = (SeededRng::new(seed), Model::new(), 0);
@@ -396,7 +397,7 @@ async fn a_long_pass_holds_up_no_flush() {
     });
     held.recv().unwrap();
     manager.start_background();
-    // Past the first round of compaction, which waits for the other.
+    // Sleep past the first round of compaction, which is blocked by the simulated pass.
     levada_env::time::sleep(background::CLEAN_EVERY * 2).await;
     append(&log, batch_of(&[value(0)], 0)).await.unwrap();
     while log.recovery_point() < 1 {

@@ -1,5 +1,6 @@
-//! Invariants 1, 4 and 5 under power loss: seeded clients write to several partitions on a disk that forgets what was not synced; the machine
-//! loses power at a random moment, several times over; after each start everything acknowledged must be there, at its offset, in its order.
+//! Invariants 1, 4 and 5 under power loss. Seeded clients write to several partitions on a disk that loses unsynced
+//! data, and the machine repeatedly loses power at a random moment. After each start, every acknowledged record must be
+//! at its offset, in order.
 //!
 //! The same check fails when syncs are switched off, and the same seed gives the same trace.
 
@@ -20,7 +21,7 @@ const PARTITIONS: i32 = 3;
 const CLIENTS: i64 = 4;
 const CRASHES: usize = 3;
 
-/// What clients know to be safe: value of each acknowledged record by partition and offset.
+/// The value of each acknowledged record, by partition and offset.
 type Acked = BTreeMap<(i32, i64), Vec<u8>>;
 
 /// The last acknowledged batches of each idempotent client, by partition and client: sequence, size, offset.
@@ -50,7 +51,7 @@ fn topic(number: i32) -> TopicPartition {
     TopicPartition::new("crash", number)
 }
 
-/// Syncs of the whole file system are off in a quarter of the runs, and used from one, two or three files on in the others.
+/// Opens the logs. The seed sets `syncfs_min_files` to 0, which disables `syncfs`, or to 1, 2 or 3.
 async fn start(sim: &SimEnv, seed: u64) -> Result<(Arc<LogManager>, Vec<PartitionLog>), String> {
     let options = LogManagerOptions { syncfs_min_files: (seed % 4) as usize, ..options() };
     let manager = LogManager::open(sim.env(), options).await.map_err(|error| format!("open: {error}"))?;
@@ -107,7 +108,7 @@ async fn verify(logs: &[PartitionLog], known: &mut Known) -> Result<(), String> 
     Ok(())
 }
 
-/// The newest batches each client had acknowledged are still known as duplicates (invariant 5).
+/// Checks that each client's newest acknowledged batches are still recognized as duplicates (invariant 5).
 async fn verify_duplicates(logs: &[PartitionLog], known: &Known, epoch: i16) -> Result<(), String> {
     for ((number, id), batches) in &known.batches {
         let newest = &batches[batches.len().saturating_sub(2)..];
@@ -122,7 +123,7 @@ async fn verify_duplicates(logs: &[PartitionLog], known: &Known, epoch: i16) -> 
     Ok(())
 }
 
-/// What one schedule did: the digest of its trace, and how often the whole file system was synced.
+/// The result of one schedule: the digest of its trace, and the number of `syncfs` calls.
 type Ran = ((u64, u64), u64);
 
 async fn run(seed: u64, ignore_syncs: bool) -> Result<Ran, String> {
@@ -207,7 +208,8 @@ fn the_same_seed_gives_the_same_trace() {
     assert_ne!(run_seed(1, false), run_seed(2, false));
 }
 
-/// Page-cache topics may lose acknowledged records at a power loss, but never the order, the density or the format.
+/// Page-cache topics may lose acknowledged records at a power loss, but the rest stay in order, contiguous and
+/// well-formed.
 #[tokio::test(start_paused = true)]
 async fn page_cache_topics_lose_only_their_tail() {
     let mut lost = 0;

@@ -88,7 +88,7 @@ async fn a_recreated_topic_does_not_inherit_a_leftover_directory() {
     fill(&log, 0, 3).await;
     log.wait_durable(3).await.unwrap();
     manager.delete(&name).await.unwrap();
-    // As if the rename had failed.
+    // Simulate a failed rename.
     let dir = Path::new(DIR);
     let deleted = sim.disk.read_dir(dir).unwrap().into_iter().find(|entry| entry.name.ends_with("-delete")).unwrap();
     sim.disk.rename(&dir.join(&deleted.name), &dir.join("again-0")).unwrap();

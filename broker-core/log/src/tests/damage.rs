@@ -198,7 +198,7 @@ async fn checkpoints_past_the_end_of_the_log_are_not_trusted_then_or_later() {
         let text = format!("0\n1\ntopic 0 {offset}\n");
         sim.disk.write_file_atomic(&path, text.as_bytes()).unwrap();
     };
-    // As an older release leaves it.
+    // Simulate an older release, which writes no contents checkpoint.
     sim.disk.remove_file(&PathBuf::from(DIR).join("contents-checkpoint")).unwrap();
     checkpoint("recovery-point-offset-checkpoint", 500);
     checkpoint("cleaner-offset-checkpoint", 400);

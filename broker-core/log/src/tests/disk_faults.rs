@@ -135,7 +135,7 @@ async fn rebuilds_indexes_on_a_full_disk_and_stores_them_later() {
     sim.disk.faults(|faults| faults.capacity = None);
     manager.start_background();
     levada_env::time::sleep(Duration::from_secs(130)).await;
-    // All but the active segment's, which is written as it grows and at the stop.
+    // All indexes are stored again, except the active segment's, which are written as it grows and at shutdown.
     assert!(indexes() + 2 >= before, "{} of {before}", indexes());
     assert_values(&log, 0, 600).await;
 }
@@ -256,7 +256,7 @@ async fn the_last_space_is_for_metadata_and_lowered_retention_applies_at_once() 
     ordinary.set_high_watermark(ordinary.log_end_offset());
     ordinary.update_config(LogConfig { retention_bytes: 5000, ..config });
     levada_env::time::sleep(Duration::from_secs(2)).await;
-    // The simulated disk keeps what a crash could still bring back.
+    // Sync the directory, because the simulated disk counts deleted files as used until their removal is durable.
     sim.disk.sync_dir(&partition_file("")).unwrap();
     levada_env::time::sleep(Duration::from_secs(8)).await;
     append(&offsets, batch_of(&[value(0)], 0)).await.unwrap();
@@ -295,7 +295,7 @@ async fn retention_ms_of_zero_frees_the_active_segment_of_a_full_disk() {
     log.update_config(LogConfig { retention_ms: 0, ..LogConfig::default() });
     levada_env::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(log.size(), 0);
-    // The simulated disk keeps what a crash could still bring back.
+    // Sync the directory, because the simulated disk counts deleted files as used until their removal is durable.
     sim.disk.sync_dir(&partition_file("")).unwrap();
     levada_env::time::sleep(Duration::from_secs(8)).await;
     append(&log, batch).await.unwrap();

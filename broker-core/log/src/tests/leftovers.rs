@@ -31,7 +31,7 @@ async fn a_replacement_that_kafka_had_begun_is_completed() {
     let merged = [read(first), read(second)].concat();
     write(&sim, first, ".log.swap", &merged);
     write(&sim, first, ".index.swap", b"whatever");
-    // The second of those it replaces was removed already.
+    // The second of the replaced segments was already removed.
     sim.disk.remove_file(&name(second, ".log")).unwrap();
     let log = open(&sim.env()).await.get(&partition()).unwrap();
     assert_values(&log, 0, 100).await;

@@ -12,7 +12,7 @@ use crate::*;
 
 pub(super) const ID: Uuid = Uuid::from_u128(7);
 
-/// A stopped machine with 80 records in segments of a few.
+/// A stopped machine with 80 records in small segments.
 pub(super) async fn machine(seed: u64, clean: bool) -> SimEnv {
     let sim = SimEnv::new(seed);
     let manager = open(&sim.env()).await;
@@ -39,7 +39,7 @@ pub(super) fn only(manager: &LogManager) -> (LossKind, i64, i64, PathBuf) {
     (loss.kind, loss.from, loss.to, loss.path.clone())
 }
 
-/// The values from `start` on but those in the gap.
+/// Asserts that the log has every offset below `end`, except those in `gap`.
 pub(super) async fn assert_all_but(log: &PartitionLog, gap: std::ops::Range<i64>, end: i64) {
     let found: Vec<i64> = values_from(log, 0).await.into_iter().map(|(offset, _)| offset).collect();
     assert_eq!(found, (0..end).filter(|offset| !gap.contains(offset)).collect::<Vec<_>>());
@@ -118,7 +118,7 @@ async fn a_lost_tail_leaves_a_gap_and_no_offset_is_used_again() {
 
 #[tokio::test(start_paused = true)]
 async fn serves_the_records_after_a_flipped_bit() {
-    // In the first byte of a batch's length, in its magic, in its records; in an old segment, in the middle of the newest.
+    // Flips a bit in a batch's length, magic byte or records, either in an old segment or in the middle of the newest.
     for (clean, byte, newest) in
         [(true, 8, false), (true, 16, true), (false, 70, false), (false, 70, true), (false, 16, true)]
     {
@@ -215,7 +215,7 @@ async fn retention_and_compaction_report_no_loss() {
 
 #[tokio::test(start_paused = true)]
 async fn a_damaged_segment_blocks_neither_retention_nor_timestamp_lookups() {
-    // A byte of a length, a byte of a record, the end cut off: in the first batch of an old segment, and in its last.
+    // Damages a length, damages a record, or truncates the file, in the first or the last batch of an old segment.
     for (clean, byte, last) in
         [(true, Some(8), false), (true, Some(8), true), (false, Some(70), true), (true, None, true)]
     {

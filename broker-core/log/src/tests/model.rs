@@ -41,7 +41,7 @@ fn operation() -> impl Strategy<Value = Operation> {
 #[derive(Default)]
 struct Model {
     start: i64,
-    /// Value of every record ever, by offset; those below `start` are gone.
+    /// The value of every record ever appended, by offset. Those below `start` are deleted.
     values: Vec<Vec<u8>>,
     /// First offset, size and sequence of the idempotent batches still in the log.
     batches: Vec<(i64, usize, i32)>,
@@ -149,7 +149,8 @@ impl Rig {
             Operation::Crash => {
                 self.sim = self.sim.crash();
                 self.reopen().await;
-                // The log start offset is checkpointed now and then; it may go back, over records that are still there.
+                // The log start offset is only checkpointed periodically, so a crash may move it back over records that
+                // still exist.
                 assert!(self.log.log_start_offset() <= self.model.start);
                 self.log.set_high_watermark(self.log.log_end_offset());
                 self.log.delete_records_before(self.model.start).await.unwrap();

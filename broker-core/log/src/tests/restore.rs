@@ -76,7 +76,7 @@ async fn a_restored_file_keeps_the_records_written_since() {
                 "short" => sim.disk.edit(&path, |content| content.truncate(200)).unwrap(),
                 _ => sim.disk.edit(&path, |content| content[70] ^= 1).unwrap(),
             }
-            // A damaged active segment keeps growing, and the backup may not replace a longer file.
+            // Append nothing to a damaged active segment: it would grow, and the backup must not replace a longer file.
             let end = if (harm, place) == ("flipped", 3) { 80 } else { 90 };
             let sim = append_after_loss(&sim, end, clean).await;
             sim.disk.write_file_atomic(&path, &backup).unwrap();

@@ -1,4 +1,4 @@
-//! What the tests share: a manager on some disk, batches, reading everything.
+//! Shared test helpers: opening a log manager, building batches, and reading whole logs.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Syncs of one file and of the whole file system: what each covers, when which is used, what a failure does.
+//! Per-file syncs and `syncfs`: what each covers, when each is used, and how failures are handled.
 
 use std::future::Future;
 use std::io;
@@ -154,17 +154,17 @@ async fn page_cache_writes_make_other_topics_sync_individually() {
     assert!(counts(&logs[0]).together > 0);
 }
 
-/// What a test wants to happen during a sync of the file system.
+/// A callback that a test runs during a `syncfs`.
 type Hook = Box<dyn FnMut() + Send>;
 
 /// A simulated disk whose appends run at once, so that they can be made in the middle of a sync of the file system.
 #[derive(Clone)]
 struct Hooked {
     sim: SimEnv,
-    /// Before the sync begins, and after what it covers is durable but before it has ended.
+    /// Runs before the sync begins. `during` runs once the covered data is durable, but before the sync returns.
     before: Arc<Mutex<Option<Hook>>>,
     during: Arc<Mutex<Option<Hook>>>,
-    /// A path that is said to be on another file system.
+    /// A path that the disk reports as being on another file system.
     elsewhere: Arc<Mutex<Option<String>>>,
 }
 

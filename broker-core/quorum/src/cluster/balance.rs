@@ -20,7 +20,7 @@ struct Share {
 pub(super) struct Load<'a> {
     image: &'a MetadataImage,
     shares: BTreeMap<i32, Share>,
-    /// Partitions that move or get more replicas.
+    /// The number of partitions that are being reassigned or are gaining replicas.
     pub(super) moving: usize,
 }
 
@@ -39,7 +39,7 @@ impl<'a> Load<'a> {
         load
     }
 
-    /// How many brokers take partitions.
+    /// The number of brokers that can take partitions.
     pub(super) fn brokers(&self) -> usize {
         self.shares.len()
     }
@@ -65,8 +65,8 @@ impl<'a> Load<'a> {
         free.min_by_key(|(id, share)| (on_known_rack(id), share.held, **id)).map(|(id, _)| *id)
     }
 
-    /// The replicas that replace `old`: those that `stay`, plus others up to `count`. The broker that is the preferred
-    /// leader of the fewest partitions comes first, to balance leadership, unless `keeps_first` is true.
+    /// Chooses the replicas that replace `old`: those that `stay`, plus others up to `count`. Unless `keeps_first` is
+    /// true, it also balances leadership: the broker that is the preferred leader of the fewest partitions comes first.
     pub(super) fn choose(&mut self, old: &[i32], stay: Vec<i32>, count: usize, keeps_first: bool) -> Vec<i32> {
         self.count(old, -1);
         let mut target = stay;

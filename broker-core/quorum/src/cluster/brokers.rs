@@ -17,7 +17,7 @@ use levada_broker_config::listeners::Endpoint;
 pub struct Registration {
     /// Its id.
     pub broker_id: i32,
-    /// New at every start.
+    /// A UUID that is generated at each start of the broker.
     pub incarnation: Uuid,
     /// Rack, if it has one.
     pub rack: Option<String>,
@@ -43,8 +43,8 @@ pub fn register(image: &MetadataImage, new: Registration) -> Vec<MetadataRecord>
     records
 }
 
-/// Records that keep a broker which has just registered from leading the partitions in which it has lost records. It stays a candidate
-/// where it is the last one: the other replicas may lack more.
+/// Records that remove a newly registered broker from the ISR and the eligible replicas of the partitions in which it
+/// has lost records. It stays where it is the last candidate, because the other replicas may lack even more.
 pub fn withdraw(image: &MetadataImage, broker: i32, incomplete: &[(Arc<str>, i32)]) -> Vec<MetadataRecord> {
     let without_broker = |(topic, index): &(Arc<str>, i32)| {
         let topic = image.topic(topic)?;
@@ -80,10 +80,10 @@ pub enum AdmissionError {
     },
 }
 
-/// Admits a broker without data, and returns the records that register it and its id. It gets the id that it requests,
-/// or else that of a former broker at its address, or else a new one. The former broker's data is lost, so it leaves
-/// all ISRs. If it is the last candidate of a partition, only a broker that requests its id replaces it, because an
-/// unmounted volume looks like a lost disk.
+/// Admits a broker without data. Returns its registration records and its id: the requested id, or else that of a
+/// former broker at its address, or else a new one. The former broker's data is lost, so it leaves all ISRs. If the
+/// former broker is the last candidate of a partition, the new one must request its id explicitly, because an unmounted
+/// volume looks like a lost disk.
 pub fn admit(
     image: &MetadataImage,
     wanted: Option<i32>,
@@ -153,15 +153,15 @@ pub enum RemovalError {
     /// No such broker.
     #[error("broker {0} does not exist")]
     Unknown(i32),
-    /// It still runs.
+    /// The broker is still running.
     #[error("broker {0} is running: stop it first")]
     Running(i32),
-    /// Partitions still have it as a replica.
+    /// The broker still holds replicas.
     #[error("broker {broker} still holds {partitions} partition(s): drain it first")]
     Holds {
         /// The broker.
         broker: i32,
-        /// How many.
+        /// The number of partitions.
         partitions: usize,
     },
     /// A partition cannot move, because no other replica may lead it.

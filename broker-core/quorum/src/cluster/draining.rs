@@ -58,7 +58,8 @@ pub fn drain(image: &MetadataImage, rules: &dyn TopicRules, at_once: usize) -> V
     records
 }
 
-/// Records that cancel the moves which wait for a leaving broker to be in sync. It may be dead, and they would never end.
+/// Records that cancel the reassignments that wait for a draining broker to join the ISR. That broker may be dead, and
+/// then they would never complete.
 fn cancel_moves_to(
     image: &MetadataImage,
     rules: &dyn TopicRules,

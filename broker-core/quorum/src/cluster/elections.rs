@@ -27,9 +27,9 @@ pub enum ElectionError {
 
 /// The new state of the partition, given the `standing` of each broker. `None` if it needs no change.
 ///
-/// ISR members that are gone leave the ISR, but stay eligible to lead ([`PartitionImage::eligible`]) until the leader drops them: the
-/// brokers that remain may be dead too, as after a power cut. The last members never leave, for only they have every committed
-/// record (invariant 1).
+/// Offline ISR members leave the ISR, but stay eligible to lead ([`PartitionImage::eligible`]) until the leader drops
+/// them. The remaining brokers may be dead too, as after a power cut. The last ISR members never leave, because only
+/// they have every committed record (invariant 1).
 ///
 /// A leader that is active and in sync stays; otherwise the first active ISR member takes over. If there is none, the partition has no
 /// leader until [`super::elect_by_logs`] has compared its replicas.
@@ -54,7 +54,8 @@ pub(super) fn settle(old: &PartitionImage, standing: impl Fn(i32) -> Standing) -
     finish(old, new)
 }
 
-/// Applies an ISR change that the leader asked for. Below the minimum nothing is committed, so replicas that leave then stay eligible.
+/// Updates the eligible replicas after an ISR change that the leader requested. Nothing is committed while the ISR is
+/// below `min_insync`, so replicas that leave it then stay eligible.
 pub(super) fn remember_eligible(new: &mut PartitionImage, old: &PartitionImage, min_insync: usize) {
     if new.isr.len() >= new.min_insync(min_insync) {
         new.eligible.clear();

@@ -83,9 +83,9 @@ pub fn alter_isr(
     Ok(MetadataRecord::PartitionState { topic_id: topic.id, index: change.index, partition })
 }
 
-/// The record that removes the damaged replica of `broker` from the candidates, so that it can be replicated again.
-/// `None` while no other active ISR member can lead. A follower also stays while `min.insync.replicas` needs it,
-/// because no consumer reads from it.
+/// The record that removes the damaged replica of `broker` from the ISR and the eligible replicas, so that it can be
+/// replicated again. Returns `None` if the broker leads and no other active ISR member can take over. Also returns
+/// `None` for a follower that `min.insync.replicas` needs, because no consumer reads from it.
 pub fn resign(
     image: &MetadataImage,
     rules: &dyn TopicRules,

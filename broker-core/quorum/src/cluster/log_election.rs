@@ -1,8 +1,9 @@
 //! Elects the leader of a leaderless partition by comparing the logs of its replicas.
 //!
-//! The metadata names the *candidates*, which should have every committed record: the ISR and the eligible replicas. It cannot know
-//! whether a broker that has restarted still has them. The broker may run on a backup or a VM snapshot, or may have lost its page cache.
-//! So the candidate with the highest (last epoch, end offset) is elected, unless another replica provably has more (invariant 1).
+//! The metadata lists the *candidates*, which should have every committed record: the ISR and the eligible replicas.
+//! But a restarted broker may no longer have those records: it may run on a backup or a VM snapshot, or may have lost
+//! its page cache. So the candidate with the highest (last epoch, end offset) is elected, unless another replica
+//! provably has more (invariant 1).
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -34,8 +35,8 @@ impl LogPosition {
     /// The position of a replica without a log.
     pub const EMPTY: Self = Self { last_epoch: -1, end_offset: 0, high_watermark: 0, is_complete: true };
 
-    /// Whether this log shows that `other` lacks committed records. A log from before the other's last epoch shows nothing: an unclean
-    /// election may have given its records up.
+    /// Whether this log proves that `other` lacks committed records. A log that ends in an earlier epoch than `other`
+    /// proves nothing, because an unclean election may have discarded its records.
     fn proves_loss_in(&self, other: &Self) -> bool {
         self.high_watermark > other.end_offset && (self.last_epoch == -1 || self.last_epoch >= other.last_epoch)
     }
@@ -53,7 +54,8 @@ impl LogPosition {
 pub struct ReplicaReport {
     /// Its log.
     pub position: LogPosition,
-    /// The broker's registration. `None` if it has not registered since its start, or may still be following the previous leader.
+    /// The broker epoch. `None` if the broker has not registered since its start, or may still be following the
+    /// previous leader.
     pub broker_epoch: Option<i64>,
 }
 
@@ -99,12 +101,12 @@ pub fn elect_by_logs(
     let reported: Vec<(i32, LogPosition)> =
         old.replicas.iter().filter_map(|id| Some((*id, reports.get(id)?.position))).collect();
     let is_current = |id: &i32| reports.get(id).and_then(|report| report.broker_epoch) == Some(image.brokers[id].epoch);
-    // An active broker responds or is fenced soon.
+    // Wait for the reports of all active brokers. Each either responds or is fenced soon.
     if !old.replicas.iter().filter(|id| image.is_active(**id)).all(is_current) {
         return Err(ElectionError::ReportsPending);
     }
     let active = || reported.iter().copied().filter(|(id, _)| image.is_active(*id));
-    // Of equal logs, `min_by_key` returns the first in the order of preference.
+    // Among equal logs, `min_by_key` returns the first in replica order, which is the order of preference.
     let longest = |(_, log): &(i32, LogPosition)| Reverse((log.last_epoch, log.end_offset, log.is_complete));
     let candidates = active().filter(|(id, _)| old.is_candidate(*id));
     let candidate = candidates.min_by_key(|replica| (!replica.1.is_complete, longest(replica)));
@@ -138,8 +140,9 @@ pub fn elect_by_logs(
     Ok(MetadataRecord::PartitionState { topic_id: topic.id, index, partition })
 }
 
-/// The record that makes `broker` the leader, because it holds committed records which the leader of `leader_epoch` lacks. Its last record
-/// is of `last_epoch`. `None` if the partition has had another election since.
+/// The record that makes `broker` the leader, because it holds committed records that the leader of `leader_epoch`
+/// lacks. `last_epoch` is the epoch of the broker's last record. Returns `None` if the partition has had another
+/// election since.
 pub fn reclaim(
     image: &MetadataImage,
     (topic_id, index): (Uuid, i32),
@@ -156,8 +159,8 @@ pub fn reclaim(
     })
 }
 
-/// The partition with `leader` as its only candidate. A log may have a later epoch than the metadata if a voter was restored from a backup,
-/// and an epoch must never be used twice (invariant 3).
+/// The partition with `leader` as its only candidate. The new epoch also exceeds `last_epoch`, because an epoch must
+/// never be reused (invariant 3). A log can be ahead of the metadata if a voter was restored from a backup.
 fn led_by(old: &PartitionImage, leader: i32, last_epoch: i32) -> PartitionImage {
     PartitionImage {
         leader,

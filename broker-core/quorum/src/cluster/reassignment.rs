@@ -80,7 +80,8 @@ fn cancel(old: &PartitionImage) -> Result<PartitionImage, ReassignmentError> {
     Ok(PartitionImage { replicas, isr, adding: Vec::new(), removing: Vec::new(), eligible, ..old.clone() })
 }
 
-/// A removed replica deletes its log, so it must not be eligible to lead if it is added again.
+/// The eligible replicas that are still in `replicas`. A removed replica deletes its log, so it must not be eligible to
+/// lead if it is added again.
 fn eligible_of(old: &PartitionImage, replicas: &[i32]) -> Vec<i32> {
     old.eligible.iter().copied().filter(|id| replicas.contains(id)).collect()
 }

@@ -1,4 +1,5 @@
-//! Leadership that an operator moves: away from a broker that is about to stop, and to the survivor of a disaster.
+//! Leadership changes that an operator causes: the transfer before a broker stops, and the takeover in a disaster
+//! recovery.
 
 use super::elections::finish;
 use crate::entities::PartitionImage;
@@ -9,7 +10,7 @@ use crate::record::MetadataRecord;
 /// clients ignore metadata with a lower epoch than one that they have seen (invariant 3).
 const EPOCH_GAP: i32 = 100_000;
 
-/// Producer ids that a recovery skips: the lost nodes may have given them out.
+/// The number of producer ids that a recovery skips, because the lost nodes may have allocated them.
 const PRODUCER_ID_GAP: i64 = 1 << 32;
 
 /// Records that give each partition of `topic` which `broker` leads to another active member of its ISR. The ISR stays as it is.

@@ -11,7 +11,8 @@ use super::runtime::Runtime;
 use super::snapshot::StoredImage;
 use crate::record::MetadataRecord;
 
-/// Identifies one disk's membership. A node that lost its disk gets a new one: its old vote must not count twice.
+/// A Raft member id, which is tied to one disk. A node that lost its disk gets a new id, so that it cannot vote twice
+/// in a term.
 pub type NodeId = u64;
 
 /// A member and its address.

@@ -17,7 +17,7 @@ pub(super) fn put(out: &mut Vec<u8>, value: &impl Serialize) -> std::io::Result<
     Ok(())
 }
 
-/// What a buffer starts with.
+/// The result of parsing the frame at the start of a buffer.
 pub(super) enum Found<T> {
     /// A complete frame, and its size in bytes.
     Piece(T, usize),
@@ -36,7 +36,7 @@ pub(super) fn take<T: DeserializeOwned>(bytes: &[u8]) -> std::io::Result<Found<T
     let Some((length, rest)) = bytes.split_first_chunk::<4>() else { return Ok(Found::Torn) };
     let Some((sum, rest)) = rest.split_first_chunk::<4>() else { return Ok(Found::Torn) };
     let (length, sum) = (u32::from_be_bytes(*length) as usize, u32::from_be_bytes(*sum));
-    // A power cut can leave zeros, and the checksum of no bytes is zero too.
+    // Reject empty frames: a power cut can leave zeros, which would pass as an empty frame with checksum 0.
     match rest.get(..length).filter(|body| (1..=LIMIT).contains(&length) && crc32c::crc32c(body) == sum) {
         Some(body) => Ok(Found::Piece(serde_json::from_slice(body)?, HEADER + length)),
         None => Ok(Found::Torn),

@@ -10,7 +10,7 @@ use super::entries::NodeId;
 pub struct History {
     /// The first known entry of each leader, in order.
     starts: Vec<LogId<NodeId>>,
-    /// Exclusive.
+    /// The index after the last entry.
     end_index: u64,
 }
 

@@ -71,8 +71,9 @@ impl LogStore {
         Ok(Self { env: env.clone(), dir, inner, writing: Arc::default() })
     }
 
-    /// Keeps the member `id` from resuming its term as the leader, which `openraft` does without an election. If this log was restored from a
-    /// backup, it would write other entries under ids that it has used, and the followers would take them for the ones that they have.
+    /// Keeps the member `id` from resuming its term as the leader, which `openraft` does without an election. If this
+    /// log was restored from a backup, the member would write new entries under log ids that it has already used.
+    /// Followers would mistake them for the entries that they already have.
     pub(super) fn forget_leadership(&self, id: NodeId) {
         if let Some(vote) = self.inner.lock().vote.as_mut().filter(|vote| vote.leader_id.voted_for() == Some(id)) {
             vote.committed = false;
@@ -91,7 +92,7 @@ impl LogStore {
         History::of(ids.take_while(|id| id.index <= last_index))
     }
 
-    /// Whether another entry is committed here at the index of one of `ids`.
+    /// Whether a committed entry of this log has the index of one of `ids`, but a different log id.
     pub(super) fn contradicts(&self, mut ids: impl Iterator<Item = LogId<NodeId>>) -> bool {
         let inner = self.inner.lock();
         ids.any(|id| {
@@ -154,7 +155,7 @@ impl LogStore {
 
 fn load(disk: &dyn Disk, dir: &Path) -> io::Result<Inner> {
     disk.create_dir_all(dir)?;
-    // The directory itself must survive a crash as well as what is in it.
+    // Sync the ancestors, so that the directory itself survives a crash.
     for parent in dir.ancestors().skip(1).filter(|parent| !parent.as_os_str().is_empty()) {
         disk.sync_dir(parent)?;
     }
@@ -284,8 +285,8 @@ impl RaftLogStorage<Types> for LogStore {
     async fn truncate(&mut self, log_id: LogId<NodeId>) -> Result<(), StorageError<NodeId>> {
         let _in_order = self.writing.lock().await;
         self.inner.lock().entries.retain(|index, _| *index < log_id.index);
-        // Truncating the file would also drop later `Committed` frames, and the next start would not know the newest
-        // topics.
+        // Rewrite instead of truncating. A truncation would also drop later `Committed` frames, and the next start
+        // would not know the newest topics.
         self.rewrite().await.map_err(failed(ErrorSubject::Logs, ErrorVerb::Write))
     }
 

@@ -44,8 +44,8 @@ pub struct RaftOptions {
     pub dir: PathBuf,
     /// Time between two heartbeats of the leader.
     pub heartbeat: Duration,
-    /// A voter rejects vote requests for twice this time after a message from its leader. After a further random time
-    /// of once to twice this, it starts an election.
+    /// The base election timeout. A voter rejects vote requests for twice this time after a message from its leader. It
+    /// starts an election after a further random delay of one to two times this value.
     pub election: Duration,
     /// Entries after which a snapshot is written.
     pub snapshot_after: u64,
@@ -181,12 +181,13 @@ impl RaftQuorum {
     }
 
     /// Reports that the node `broker_id` seems to be dead. If it is the Raft leader, starts an election as soon as the
-    /// other voters will take part in one. A leader that responds in the meantime stays. Raft is safe whenever an
-    /// election starts, and no lease depends on that time.
+    /// other voters accept vote requests, unless the leader responds first. An early election is safe: neither Raft's
+    /// correctness nor any lease depends on when it starts.
     pub async fn replace_leader(&self, broker_id: i32) {
         let Some((leader, _)) = self.leader().filter(|(_, member)| member.broker_id == broker_id) else { return };
         let Some(heard) = self.vote_renewed().await else { return };
-        // The lowest id first: within a term a higher id outranks it, so a later candidate wins where the earlier one lacks entries.
+        // Voters start in ascending order of id. Within a term a higher id outranks a lower one, so a later candidate
+        // can still win if an earlier one lacks entries.
         let me = self.id();
         let turn = self.members().iter().filter(|other| other.votes && other.id != leader && other.id <= me).count();
         sleep_until(heard + self.vote_lease + TURN * turn as u32).await;
@@ -274,14 +275,16 @@ impl RaftQuorum {
         membership.nodes().map(state).collect()
     }
 
-    /// Whether a change of the voters is half done: decisions need a majority of the old voters and one of the new.
+    /// Whether a voter change is in joint consensus, where decisions need a majority of both the old and the new
+    /// voters.
     pub fn is_joint(&self) -> bool {
         self.raft.metrics().borrow().membership_config.membership().get_joint_config().len() > 1
     }
 
-    /// [`Self::members`], if no change of them is under way.
+    /// [`Self::members`], or `None` while a membership change is in progress.
     pub fn settled_members(&self) -> Option<Vec<MemberState>> {
-        // In this order: a change that arrives in between is seen as under way, or leaves outdated members.
+        // Read the members before the metrics. A change that arrives in between then appears as in progress, or yields
+        // the old members.
         let members = self.members();
         let metrics = self.raft.metrics().borrow().clone();
         let is_committed = *metrics.membership_config.log_id() <= metrics.last_applied;
@@ -310,8 +313,8 @@ impl RaftQuorum {
         }
     }
 
-    /// Whether this member must reject these entries, and all later ones until it restarts. A deposed leader's entries
-    /// may differ, and Raft rejects them itself.
+    /// Whether these entries conflict with committed ones. If so, this member rejects them and all later entries until
+    /// it restarts. Conflicts from a deposed leader do not count, because Raft rejects those itself.
     async fn forks(&self, request: &AppendEntriesRequest<Types>) -> bool {
         let ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
         if self.log.contradicts(ids)
@@ -376,8 +379,8 @@ impl RaftQuorum {
         let none =
             || QuorumError::Log("the metadata quorum has no leader: is the majority of its nodes running?".to_owned());
         let outcome = timeout(LEADER_TIMEOUT, self.decide(change, committer)).await.map_err(|_| none())??;
-        // This node may receive the latest metadata slightly later than the leader. A caller that has to decide again
-        // needs it too.
+        // Wait until this node has applied the result, which may be slightly later than on the leader. After a
+        // conflict, the caller needs the newer image for its retry.
         let wanted = if let Outcome::Applied(offset) = outcome { offset } else { based_on + 1 };
         let mut seen = self.applied.offset.subscribe();
         let seen = timeout(LEADER_TIMEOUT, seen.wait_for(|seen| *seen >= wanted)).await;

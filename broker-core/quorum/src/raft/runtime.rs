@@ -45,7 +45,7 @@ impl rand_core::RngCore for ThreadRng {
     }
 
     fn next_u64(&mut self) -> u64 {
-        // The source from which tokio seeds its own choices, so the cluster simulation controls both at once.
+        // Tokio seeds its own random choices from this source too, so the cluster simulation controls both.
         let unseeded = || RandomState::new().hash_one(0u8);
         SEEDED.with_borrow(|seeded| seeded.as_ref().map_or_else(unseeded, |rng| rng.next_u64()))
     }

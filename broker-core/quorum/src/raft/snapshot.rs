@@ -14,7 +14,7 @@ const VERSION: u32 = 1;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredImage {
     version: u32,
-    /// One past the last record of the metadata.
+    /// The offset after the last record of the metadata.
     offset: i64,
     /// Offset and byte form of each record, to be applied in order.
     records: Vec<(i64, String)>,

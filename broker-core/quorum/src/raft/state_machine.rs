@@ -36,7 +36,7 @@ pub struct Start {
 }
 
 impl Start {
-    /// The image as this start may act on it.
+    /// The image that this incarnation may act on: without the node's leaderships, until it has registered.
     fn view(self, image: &Arc<MetadataImage>) -> Arc<MetadataImage> {
         let registered = image.brokers.get(&self.broker_id).map(|broker| broker.incarnation);
         if registered == Some(self.incarnation) {
@@ -165,7 +165,7 @@ impl StateMachine {
     }
 }
 
-/// Writes a snapshot of one moment.
+/// Writes a snapshot of one image.
 pub(super) struct SnapshotWriter {
     env: Env,
     path: Arc<PathBuf>,

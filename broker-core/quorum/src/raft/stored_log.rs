@@ -1,9 +1,8 @@
 //! Resolves a fork of the metadata log.
 //!
-//! Raft assumes that a voter never loses an entry. One that is restored from a backup does, and together with a lagging
-//! voter it forms a majority that commits other entries in place of committed ones. The member that has the original
-//! entries must then discard them before it starts Raft, which assumes that committed entries are equal without
-//! comparing them.
+//! Raft assumes that a voter never loses an entry, but a voter restored from a backup does. Together with a lagging
+//! voter, it can form a majority that overwrites committed entries. A member that has the original entries must then
+//! discard them before it starts Raft, because Raft never compares committed entries.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -66,7 +65,8 @@ impl StoredLog {
                  node follows the cluster; check recently changed topics, settings and ACLs"
             );
         }
-        // First: a former leader would otherwise resume its term without an election, and with a log that no longer justifies it.
+        // Mark the vote as uncommitted first. Otherwise a former leader would resume its term with a truncated log and
+        // without an election.
         if let Some(vote) = self.log.read_vote().await.map_err(to_raft_error)? {
             self.log.save_vote(&Vote { committed: false, ..vote }).await.map_err(to_raft_error)?;
         }

@@ -57,7 +57,7 @@ impl Survivor {
         };
         let mut bytes = Vec::new();
         frames::put(&mut bytes, &Snapshot { meta: meta.clone(), image: StoredImage::of(image) })?;
-        // First: no entry may have a later term than the vote.
+        // Save the vote first, because no entry may have a later term than the vote.
         self.log.save_vote(&Vote::new(term, id)).await.map_err(to_raft_error)?;
         self.machine.install_snapshot(&meta, Box::new(Cursor::new(bytes))).await.map_err(to_raft_error)?;
         self.log.purge(log_id).await.map_err(to_raft_error)?;

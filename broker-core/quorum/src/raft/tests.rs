@@ -102,7 +102,7 @@ impl Peers for From {
             let target = net.members.lock().get(&to).cloned();
             let (Some(target), false) = (target, cut(&net)) else { return Err(error("cut off")) };
             if matches!(request, PeerRequest::Snapshot(_)) {
-                // As long as a large snapshot takes.
+                // Simulate the transfer time of a large snapshot.
                 timeout(limit, sleep(Duration::from_millis(500))).await.map_err(|_| error("late"))?;
                 net.snapshots.fetch_add(1, Ordering::Relaxed);
             }
@@ -158,7 +158,7 @@ async fn live(seed: u64) -> Vec<String> {
     for round in 0..12 {
         let victim = 1 + rng.below(3);
         if rng.below(2) == 0 {
-            // It loses power, with whatever was not synced, and comes back.
+            // The member loses power and its unsynced data, and restarts.
             let old = net.members.lock().remove(&member(victim).address).unwrap();
             let machine = machines.remove(&victim).unwrap().crash();
             old.shutdown().await;
@@ -254,7 +254,7 @@ async fn a_leader_that_is_known_to_be_dead_is_replaced_before_the_election_timeo
                 () = third.until_leader() => 3,
             }
         };
-        // The timeout alone takes 450 ms or more.
+        // Without the early election, the election timeout alone would take 450 ms or more.
         let elected: NodeId = timeout(Duration::from_millis(400), elected).await.unwrap();
         assert_ne!(Some(elected), lacks_an_entry);
         for quorum in [first, second, third] {

@@ -19,7 +19,7 @@ pub(super) struct ScramExchange {
 
 struct Awaited {
     user: String,
-    /// Any of them is accepted; they share a salt. Empty for a user who does not exist.
+    /// The accepted credentials, which share a salt. Empty for an unknown user.
     credentials: Vec<ScramCredential>,
     /// Base64 of the first message's header, which the last one repeats.
     channel: String,
@@ -136,7 +136,7 @@ impl Awaited {
     }
 }
 
-/// A name as RFC 5802 writes it: no comma, and `=` only in `=2C` and `=3D`.
+/// Decodes a user name. RFC 5802 escapes `,` as `=2C` and `=` as `=3D`.
 fn unescape(name: &str) -> Option<String> {
     let mut parts = name.split('=');
     let mut plain = parts.next()?.to_owned();

@@ -192,7 +192,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// A signer and its document.
+    /// A test key that signs tokens and produces its JWKS document.
     pub(crate) struct Signer(EcdsaKeyPair, &'static str);
 
     impl Signer {

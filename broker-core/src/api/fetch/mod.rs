@@ -29,7 +29,7 @@ use levada_broker_security::QuotaKind;
 
 /// Records that are still in a segment file.
 pub(crate) struct FileRecords {
-    /// Where they are.
+    /// The file range that holds the records.
     pub range: FileRange,
     /// Reads them into memory for callers that need that.
     pub log: PartitionLog,

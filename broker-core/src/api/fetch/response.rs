@@ -23,7 +23,7 @@ pub(super) fn empty(wanted: &PartitionFetch) -> PartitionData {
 
 /// KIP-595: if the fetcher's last epoch ended earlier in this log, returns where it ended.
 pub(super) fn diverging(partition: &Partition, wanted: &PartitionFetch, reader: Reader) -> Option<EpochEndOffset> {
-    // A follower's log may only be behind.
+    // A follower that serves a consumer reports no divergence, because its log may just lag the leader's.
     if wanted.last_fetched_epoch < 0 || (reader != Reader::Follower && !partition.leads()) {
         return None;
     }
@@ -37,9 +37,9 @@ pub(super) fn diverging(partition: &Partition, wanted: &PartitionFetch, reader: 
     (!agrees).then_some(EpochEndOffset { epoch: end.epoch, end_offset })
 }
 
-/// An empty batch for a follower that has everything up to `from`, when compaction has left no records from there to
-/// the log's end. The follower must advance to the end, or as a leader it would assign the same offsets again
-/// (invariant 4).
+/// An empty batch that covers `from..log_end`, for a follower at `from` when compaction has removed all records in that
+/// range. The follower must advance to the log end, or as a leader it would assign the same offsets again (invariant
+/// 4).
 pub(super) fn gap(partition: &Partition, from: i64, log_end: i64) -> RecordSet {
     let epoch = partition.log().epoch_of(log_end - 1).unwrap_or_else(|| partition.leader_epoch());
     let mut batch = RecordBatchBuilder::new(Vec::new());

@@ -45,7 +45,7 @@ pub(super) struct Watched {
 /// The remaining read budget.
 struct Left {
     bytes: usize,
-    /// Nothing was read yet.
+    /// True until a partition has returned records. The first batch of a response is returned whatever its size.
     at_least_one: bool,
 }
 
@@ -57,7 +57,7 @@ struct Reading {
     capacity: u64,
     /// There is no batch from the wanted offset on.
     is_at_gap: bool,
-    /// No batch that was read reaches past it.
+    /// An exclusive upper bound of the offsets that were read.
     end_bound: i64,
 }
 
@@ -141,7 +141,8 @@ impl Fetch {
                     partition.follower_is_at(follower, wanted.log_start_offset, wanted.fetch_offset, log_end);
                 }
             } else if !first && reading.records.is_empty() && self.may_have_successor(&partition) {
-                // Only after the wait, so that consumers do not spin while the cluster has no majority.
+                // Fail only after the fetch has waited, so that consumers do not spin while the cluster has no
+                // majority.
                 return Err(ReplicaError::NotLeader);
             }
         }

@@ -15,10 +15,10 @@ use super::session::{PartitionFetch, PartitionKey, Session, SessionError, named_
 /// A session that is idle for this long may be evicted for a new one.
 const EVICT_AFTER: Duration = Duration::from_secs(120);
 
-/// Epoch of a request that has no session and wants none.
+/// The session epoch of a sessionless fetch.
 const FINAL_EPOCH: i32 = -1;
 
-/// Epoch of a request that names all its partitions and would like a session.
+/// The session epoch of a full fetch that requests a new session.
 const INITIAL_EPOCH: i32 = 0;
 
 /// The maximum number of partitions in all sessions together, which take about 60 MB.
@@ -64,7 +64,7 @@ impl FetchSessionCache {
         self.sessions.lock().len()
     }
 
-    /// Whether there is none.
+    /// Whether the cache has no sessions.
     #[cfg(test)]
     fn is_empty(&self) -> bool {
         self.len() == 0

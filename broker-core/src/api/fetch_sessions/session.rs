@@ -43,7 +43,7 @@ pub(in crate::api) struct PartitionFetch {
     pub max_bytes: i32,
     pub leader_epoch: i32,
     pub last_fetched_epoch: i32,
-    /// Of a follower's own log.
+    /// The follower's own log start offset.
     pub log_start_offset: i64,
 }
 
@@ -189,7 +189,7 @@ impl Session {
         }
     }
 
-    /// Whether this differs from what was last sent. Errors are always sent.
+    /// Whether the result differs from the last one sent for the partition. Errors are always sent.
     pub(crate) fn is_news(&self, key: &PartitionKey, response: &PartitionData) -> bool {
         let Some(remembered) = self.partitions.get(key) else { return true };
         response.error_code != 0

@@ -299,7 +299,7 @@ fn table(id: Uuid) -> Vec<Row> {
         row(AlterPartitionReassignmentsRequest::default(), [cluster(Alter)]),
         row(ListPartitionReassignmentsRequest::default(), [cluster(Describe)]),
         row(DescribeQuorumRequest::default(), [cluster(Describe)]),
-        // The last one: afterwards the topic is gone.
+        // This row must be last, because it deletes the topic.
         row(
             DeleteTopicsRequest {
                 topics: vec![delete_topics::DeleteTopicState { name: Some(t()), ..Default::default() }],

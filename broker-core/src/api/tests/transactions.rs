@@ -27,7 +27,7 @@ use levada_broker_replica::TopicRef;
 const PARTITIONS: i32 = 3;
 const CLIENTS: usize = 3;
 
-/// What is known of a transaction's end.
+/// The outcome of a transaction, as far as the client knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Committed,
@@ -63,7 +63,7 @@ struct World {
     sim: SimEnv,
     services: Arc<Services>,
     topic: Uuid,
-    /// Clients of the first protocol.
+    /// Whether the clients use transaction protocol version 1, without the epoch per transaction of KIP-890.
     first_protocol: bool,
     old: Vec<Old>,
     written: BTreeMap<(usize, i64), Written>,
@@ -81,7 +81,7 @@ async fn start(sim: &SimEnv) -> Arc<Services> {
     crate::broker::open(sim.env(), config, Vec::new()).await.unwrap()
 }
 
-/// Asks at the newest version, or the newest that clients of the first protocol use.
+/// Sends a request at its newest version, or at the newest that clients of transaction protocol version 1 use.
 async fn ask<R: TypedRequest>(services: Arc<Services>, first_protocol: bool, request: R) -> R::Response {
     let (_stop, stopping) = watch::channel(false);
     let newest = versions::served_versions(R::KEY).unwrap().max;
@@ -201,7 +201,7 @@ impl World {
         let fate = if commits { Fate::Unknown } else { Fate::Aborted };
         self.written.get_mut(&key).unwrap().fate = fate;
         if !self.first_protocol {
-            // In the first protocol a late request ends the current transaction, which KIP-890 fixes.
+            // In transaction protocol version 1, a late request ends the current transaction. KIP-890 fixes that.
             self.old.push(Old::End(request.clone()));
         }
         loop {

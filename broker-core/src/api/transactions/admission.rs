@@ -1,6 +1,6 @@
-//! Checks with the coordinator before a transaction's first record is appended to a partition (KIP-890). Clients of the
-//! first protocol have already added the partition to the transaction, which is verified. For other clients it is added
-//! now.
+//! Checks with the coordinator before a transaction's first record is appended to a partition (KIP-890). Clients of
+//! transaction protocol version 1 have already added the partition to the transaction, so it is only verified. For
+//! newer clients it is added now.
 //!
 //! Without this, a delayed record could start a transaction that never ends, which would block `read_committed`
 //! consumers.
@@ -25,11 +25,11 @@ use levada_broker_log::TransactionGuard;
 use levada_broker_replica::{Partition, TopicRef};
 use levada_broker_security::{Operation, Resource};
 
-/// First version of Produce whose clients leave it to the broker to make partitions part of a transaction.
+/// The first version of Produce in which the broker adds partitions to a transaction implicitly.
 const IMPLICIT: i16 = 12;
 
-/// How often the verification is attempted when markers arrive during it. One is expected: that of the previous
-/// transaction, which the coordinator waits for.
+/// The maximum number of verification attempts. A marker that arrives during one forces a retry. One such marker is
+/// expected: that of the previous transaction, which the coordinator waits for.
 pub(super) const MAX_ATTEMPTS: usize = 4;
 
 /// The coordinator's results for the batches of a produce request.

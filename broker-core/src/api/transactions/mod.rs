@@ -178,7 +178,7 @@ pub(super) async fn end(services: &Services, ctx: &RequestContext, request: EndT
         Ok(next) if ctx.api_version >= EPOCHS => {
             EndTxnResponse { producer_id: next.id, producer_epoch: next.epoch, ..Default::default() }
         }
-        // The fields are new in version 5 and may not be set before.
+        // The producer id and epoch fields exist only from version 5, and must keep their defaults before that.
         Ok(_) => EndTxnResponse { producer_id: -1, producer_epoch: -1, ..Default::default() },
         Err(error) => reject(error.error_code()),
     }
@@ -248,7 +248,7 @@ async fn commit_allowed(
     if let Some(code) = rejected {
         let code = match code {
             ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
-            // Older clients try again after this one.
+            // Older clients retry after COORDINATOR_LOAD_IN_PROGRESS.
             ErrorCode::ConcurrentTransactions if !adds => ErrorCode::CoordinatorLoadInProgress,
             ErrorCode::NotCoordinator => ErrorCode::CoordinatorNotAvailable,
             ErrorCode::TransactionAbortable if !adds => ErrorCode::InvalidTxnState,

@@ -32,7 +32,7 @@ enum Event {
     Timeout {
         arrives: bool,
     },
-    /// A whole attempt of a node that reaches only itself and the nodes whose bits are set.
+    /// The node makes one whole attempt, during which it reaches only itself and the nodes in this bit mask.
     Partitioned(u8),
     Crash,
     Wipe,

@@ -14,7 +14,7 @@ const TOPICS_COMPARED: usize = 16;
 /// The values of `group.remote.assignor`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Assignor {
-    /// Gives the members equal numbers of partitions and moves few.
+    /// Gives the members equal numbers of partitions, and minimizes partition movement.
     Uniform,
     /// Gives each member one range of each topic: the same range in topics with the same size and subscribers.
     Range,
@@ -22,7 +22,8 @@ pub(crate) enum Assignor {
 
 /// A member as an assignor sees it.
 pub(super) struct Subscriber<'a> {
-    /// Orders the ranges. For a static member this is the instance id, so that a restart keeps its range.
+    /// The sort key for range assignment. For a static member this is the instance id, so that it keeps its range
+    /// across a restart.
     pub name: &'a str,
     pub topics: BTreeSet<Uuid>,
     /// The member's last target.
@@ -108,7 +109,8 @@ fn deal_ranges(members: &[Subscriber<'_>], sizes: &Sizes, shares: &mut [Share]) 
     }
 }
 
-/// Leaves each partition where it was, and gives each of the others to the subscriber that has the fewest.
+/// Keeps each partition with its previous owner, and gives each unassigned one to the subscriber with the fewest
+/// partitions.
 fn deal_uniformly(members: &[Subscriber<'_>], sizes: &Sizes, shares: &mut [Share]) {
     let mut kept = HashSet::new();
     for (member, share) in members.iter().zip(&mut *shares) {

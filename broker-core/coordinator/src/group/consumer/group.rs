@@ -45,7 +45,8 @@ impl ConsumerGroupState {
     }
 }
 
-/// A group of the consumer protocol. Each part owns its state and notes the records that it changes in `changed`.
+/// A group of the consumer protocol. Each component owns its state, and adds the keys of the records that it modifies
+/// to `changed`.
 #[derive(Debug)]
 pub(crate) struct ConsumerGroup {
     id: String,
@@ -197,7 +198,7 @@ impl ConsumerGroup {
 
     fn join(&mut self, beat: &Heartbeat<'_>) -> Result<(), GroupError> {
         self.check_alive()?;
-        // A classic static member stops without a request, so it can be replaced at any time.
+        // A classic static member does not send LeaveGroup when it stops, so it can be replaced at any time.
         if let Some((owner_id, owner)) = self.members.static_member(beat.instance_id.as_deref())
             && *owner_id != beat.member_id
             && owner.current.epoch != STATIC_LEAVE_EPOCH

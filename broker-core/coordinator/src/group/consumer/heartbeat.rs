@@ -46,13 +46,14 @@ pub(crate) struct HeartbeatOutcome {
 }
 
 impl Heartbeat<'_> {
-    /// Clients send all fields when they join, and after an error or a lost response.
+    /// Whether the heartbeat has all fields. Clients send a full heartbeat when they join, and after an error or a lost
+    /// response.
     pub(super) fn is_full(&self) -> bool {
         self.rebalance_timeout.is_some() && (self.topics.is_some() || self.regex.is_some()) && self.owned.is_some()
     }
 
-    /// A member that missed the response with its new epoch may use the previous epoch, if it claims only partitions
-    /// that it holds.
+    /// Whether the heartbeat's epoch is valid for the member. A member that missed the response with its new epoch may
+    /// use the previous one, if it claims only partitions that it holds.
     pub(super) fn has_epoch_of(&self, current: &CurrentAssignment) -> bool {
         let holds_all = |owned: &BTreeSet<Partition>| owned.iter().all(|each| current.held_since(each).is_some());
         self.epoch == current.epoch

@@ -183,8 +183,8 @@ impl Members {
         }
     }
 
-    /// Moves a member one step towards its target. `owned` is what the member reports to own, if it does. Returns
-    /// whether its assigned partitions changed.
+    /// Moves a member one step towards its target. `owned` has the partitions that the member reports to own, if it
+    /// sent them. Returns whether its assigned partitions changed.
     pub(super) fn reconcile(
         &mut self,
         id: &str,

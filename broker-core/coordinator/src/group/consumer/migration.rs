@@ -14,7 +14,7 @@ use super::partition::{Partition, by_topic, partitions_of};
 use crate::group::TopicLookup;
 use crate::group::machine::{self, CONSUMER_PROTOCOL_TYPE, Group, GroupSnapshot, MemberSnapshot, Now};
 
-/// The clients' own assignors. Their members work without the user data of an assignment, which the broker can't provide.
+/// The standard client-side assignors. They work without assignment user data, which the broker cannot provide.
 const STANDARD_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
 
 /// The parsed metadata of a classic consumer.
@@ -92,7 +92,7 @@ pub(super) fn upgrade_member(group: &Group, member: &machine::Member, lookup: &d
     Some(Member { metadata, current, target, ..Member::default() })
 }
 
-/// The state of a classic group with the classic ones of `members`.
+/// The snapshot of a classic group that consists of the classic members in `members`.
 pub(super) fn classic_snapshot(members: &Members, epoch: i32, lookup: &dyn TopicLookup, now: Now) -> GroupSnapshot {
     let offered = members.values().find_map(|member| member.metadata.classic.as_ref());
     let protocol_name = offered.and_then(|classic| members.common_protocol(&classic.protocols));

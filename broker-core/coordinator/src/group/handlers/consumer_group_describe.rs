@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe (69), versions 0 to 1: 1 the protocol of each member.
+//! ConsumerGroupDescribe (69), versions 0 to 1. Version 1 adds the protocol of each member.
 
 use levada_wire::messages::consumer_group_describe::{self as wire, Assignment, DescribedGroup, TopicPartitions};
 

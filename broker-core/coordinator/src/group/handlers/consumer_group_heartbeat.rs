@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat (68), versions 0 to 1: 1 regular expressions, and the client chooses its member id.
+//! ConsumerGroupHeartbeat (68), versions 0 to 1. Version 1 adds regular expressions and client-generated member ids.
 
 use levada_wire::ErrorCode;
 use levada_wire::messages::consumer_group_heartbeat::{Assignment, ConsumerGroupHeartbeatResponseTopicPartitions};
@@ -12,7 +12,7 @@ use super::super::machine::GroupError;
 use super::super::records::{duration, millis};
 use super::{Caller, Entry, GroupCoordinator, MAX_STRING};
 
-/// First version in which a new member brings its id.
+/// The first version in which a new member generates its own id.
 const OWN_MEMBER_ID: i16 = 1;
 /// Maximum number of characters in an error message, which may quote the request.
 const MAX_MESSAGE: usize = 1000;

@@ -1,4 +1,5 @@
-//! DescribeGroups (15), versions 0 to 6: 4 static members, 6 GROUP_ID_NOT_FOUND for a group that is not there.
+//! DescribeGroups (15), versions 0 to 6. Version 4 adds static members, and 6 returns GROUP_ID_NOT_FOUND for a missing
+//! group.
 
 use std::collections::HashSet;
 
@@ -18,7 +19,8 @@ const NOT_FOUND: i16 = 6;
 const NOT_REQUESTED: i32 = i32::MIN;
 
 impl GroupCoordinator {
-    /// Describes groups. `authorized_operations` is given per group where the request wants it (a bit field of ACL operations).
+    /// Describes groups. `authorized_operations` returns a group's bit field of ACL operations, and is called only if
+    /// the request asks for it.
     pub async fn describe_groups(
         &self,
         caller: &Caller<'_>,
@@ -52,7 +54,8 @@ impl GroupCoordinator {
         found.unwrap_or_else(|| missing(group, caller.api_version))
     }
 
-    /// Kafka calls a consumer group dead here. Levada describes it, so that tools without ConsumerGroupDescribe see its members.
+    /// Describes a consumer group in the classic format. Kafka reports such a group as dead here; Levada lists its
+    /// members for tools without ConsumerGroupDescribe.
     fn described_as_classic(&self, group: &ConsumerGroup, state: GroupState) -> DescribedGroup {
         let member = |(id, member): (&String, &consumer::Member)| {
             let subscription = ConsumerProtocolSubscription {
@@ -105,7 +108,8 @@ fn described(group: &Group) -> DescribedGroup {
     }
 }
 
-/// Metadata and assignment are those of a generation, so they are shown in a stable group only.
+/// Describes a member. Metadata and assignment belong to a generation, so they are included only if the group is
+/// stable.
 fn described_member(id: &str, member: &Member, protocol: Option<&str>) -> DescribedGroupMember {
     let shown = DescribedGroupMember {
         member_id: id.to_owned(),

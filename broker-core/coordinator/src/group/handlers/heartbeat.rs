@@ -1,4 +1,4 @@
-//! Heartbeat (12), versions 0 to 4: 3 static members.
+//! Heartbeat (12), versions 0 to 4. Version 3 adds static members.
 
 use levada_wire::messages::{HeartbeatRequest, HeartbeatResponse};
 

@@ -1,5 +1,5 @@
-//! JoinGroup (11), versions 0 to 9: 1 rebalance timeout, 4 member id required, 5 static members, 7 protocol type in the
-//! response, 8 reason, 9 skip assignment.
+//! JoinGroup (11), versions 0 to 9. Additions: rebalance timeout (v1), required member id (v4), static members (v5),
+//! protocol type in the response (v7), reason (v8), skip assignment (v9).
 
 use bytes::Bytes;
 use levada_env::time::Duration;
@@ -13,7 +13,7 @@ use super::super::entry::Parked;
 use super::super::machine::{GroupError, GroupState, JoinGranted, JoinOutcome, JoinRequest, Protocol};
 use super::{Caller, GroupCoordinator, MAX_STRING, check_member_group_id};
 
-/// First version in which a new member must come back with its id (KIP-394).
+/// The first version in which a new member must rejoin with its assigned id (KIP-394).
 const KNOWN_MEMBER_ID: i16 = 4;
 /// First version with a null protocol name.
 const NULLABLE_PROTOCOL: i16 = 7;

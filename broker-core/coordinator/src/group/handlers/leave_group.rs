@@ -1,4 +1,5 @@
-//! LeaveGroup (13), versions 0 to 5: 3 several members at once, also by instance id, 5 reason.
+//! LeaveGroup (13), versions 0 to 5. Version 3 removes several members at once, also by instance id, and 5 adds a
+//! reason.
 
 use levada_wire::messages::leave_group::MemberResponse;
 use levada_wire::messages::{LeaveGroupRequest, LeaveGroupResponse};

@@ -1,4 +1,4 @@
-//! ListGroups (16), versions 0 to 5: 4 filter by state, 5 filter by type.
+//! ListGroups (16), versions 0 to 5. Version 4 adds the state filter, and 5 the type filter.
 
 use std::collections::HashSet;
 

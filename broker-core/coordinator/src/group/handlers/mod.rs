@@ -25,7 +25,8 @@ const WRITE_OVERHEAD: usize = 64;
 /// Longest string the record formats can hold.
 const MAX_STRING: usize = i16::MAX as usize;
 
-/// Checks a group id where members need one. Requests about offsets accept the empty id, as Kafka does.
+/// Checks the group id of a membership request, which must not be empty. Offset requests accept the empty id, as in
+/// Kafka.
 fn check_member_group_id(group: &str) -> Result<(), GroupError> {
     if group.is_empty() { Err(GroupError::InvalidGroupId) } else { check_group_id(group) }
 }

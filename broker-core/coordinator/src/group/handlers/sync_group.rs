@@ -1,4 +1,5 @@
-//! SyncGroup (14), versions 0 to 5: 3 static members, 5 protocol type and name on both sides.
+//! SyncGroup (14), versions 0 to 5. Version 3 adds static members, and 5 adds protocol type and name to request and
+//! response.
 
 use bytes::Bytes;
 use levada_wire::messages::{SyncGroupRequest, SyncGroupResponse};

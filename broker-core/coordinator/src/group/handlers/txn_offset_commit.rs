@@ -1,5 +1,5 @@
-//! TxnOffsetCommit (28), versions 0 to 5: 3 membership. Its offsets take effect when the producer's transaction
-//! commits. This file also writes the markers that end such transactions.
+//! TxnOffsetCommit (28), versions 0 to 5. Version 3 adds group membership. The offsets take effect when the producer's
+//! transaction commits. This file also writes the markers that end such transactions.
 
 use levada_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use levada_wire::messages::txn_offset_commit::{

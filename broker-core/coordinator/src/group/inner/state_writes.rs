@@ -57,7 +57,7 @@ impl Write<Inner> for JournalWrite {
         true
     }
 
-    /// The targets of a large group may not fit one batch. See `RecordKey`.
+    /// The targets of a large group may not fit in one batch. The order of `RecordKey` makes a split safe.
     fn may_be_split(&self) -> bool {
         true
     }
@@ -75,7 +75,7 @@ impl Write<Inner> for JournalWrite {
         let Self { group, taken, encoded } = *self;
         let result = result.and(encoded);
         if taken.is_none() && result.is_ok() {
-            // The group was deleted before the write's turn.
+            // The group was deleted while this write was queued.
             return;
         }
         inner.with_entry(&group, |entry, _now| entry.journal.finish_write(taken, result));

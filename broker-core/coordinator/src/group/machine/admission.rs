@@ -26,7 +26,8 @@ pub(super) fn check_limits(options: &GroupOptions, members: &Members, request: &
     Ok(())
 }
 
-/// During the join phase, the first `max_size` members to join stay. At other times only new members are rejected.
+/// Whether the group's size limit admits the request. During the join phase, the first `max_size` members to join stay.
+/// At other times only new members are rejected.
 pub(super) fn has_capacity_for(
     options: &GroupOptions,
     members: &Members,

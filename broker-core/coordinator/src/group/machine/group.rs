@@ -13,7 +13,7 @@ use super::rebalance::Rebalance;
 use super::step::{GroupError, GroupSnapshot, GroupState, JoinOutcome, Now, Output, RetentionStart};
 use crate::group::options::GroupOptions;
 
-/// A classic group. Each part owns its state, and the group orders the calls between them.
+/// A classic group. Each component owns its state, and the group coordinates the calls between them.
 #[derive(Debug, Clone)]
 pub(crate) struct Group {
     id: String,

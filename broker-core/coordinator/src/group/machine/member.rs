@@ -35,8 +35,8 @@ pub(crate) struct Member {
     pub(super) join: Option<ParkedJoin>,
     /// The parked SyncGroup.
     pub(super) sync: Option<Ticket>,
-    /// True until its first JoinGroup completes. It cannot heartbeat before then, so only the new-member timeout
-    /// removes it.
+    /// True until the member's first JoinGroup completes. The member cannot heartbeat before then, so only the
+    /// new-member timeout removes it.
     pub(super) is_new: bool,
     /// When the session expires. `None` while a parked request keeps the member alive.
     pub(super) session_deadline: Option<Instant>,

@@ -161,7 +161,7 @@ impl Members {
         self.assignment_bytes
     }
 
-    /// The number of the next arrival.
+    /// Allocates the next number in the members' order of arrival.
     pub(super) fn next_arrival(&mut self) -> u64 {
         self.next_arrival += 1;
         self.next_arrival
@@ -243,7 +243,7 @@ impl Members {
         self.by_id.get(id)
     }
 
-    /// Only for changes that affect none of the totals.
+    /// Mutable access to a member. The caller must not change anything that the totals count.
     pub(super) fn get_mut(&mut self, id: &str) -> Option<&mut Member> {
         self.by_id.get_mut(id)
     }

@@ -16,7 +16,7 @@ const MIN_REPEATED_WAIT: Duration = Duration::from_secs(1);
 enum JoinPhase {
     /// The group was empty. The delay is extended while new members join and `remaining` allows.
     Initial { deadline: Instant, remaining: Duration, grew: bool },
-    /// Until all members have rejoined, or the deadline.
+    /// The phase ends when all members have rejoined, or at the deadline.
     Rejoin { deadline: Instant },
 }
 
@@ -70,7 +70,7 @@ impl Rebalance {
         self.join_phase = Some(phase);
     }
 
-    /// A new member extends the initial delay.
+    /// Records a new member, which extends the initial delay.
     pub(super) fn member_added(&mut self) {
         if let Some(JoinPhase::Initial { grew, .. }) = &mut self.join_phase {
             *grew = true;
@@ -116,7 +116,8 @@ impl Rebalance {
         self.pending_sync.remove(member_id);
     }
 
-    /// The assignment is durable. Members that have not synced yet must still do so before the deadline.
+    /// Enters the Stable state, once the assignment is durable. Members that have not synced yet must still do so
+    /// before the deadline.
     pub(super) fn stabilize(&mut self, now: Now) {
         (self.state, self.state_since_ms) = (GroupState::Stable, Some(now.wall_ms));
     }

@@ -32,7 +32,7 @@ impl Group {
             return Err((GroupError::CoordinatorNotAvailable, id));
         }
         if !has_capacity_for(&self.options, &self.members, self.state(), &request) {
-            // The id is a member's only if it rejoins a group that exceeds its limit. Removing it starts no new
+            // The id belongs to a member only if that member rejoins an oversized group. Removing it starts no new
             // rebalance.
             self.drop_member(&id, GroupError::GroupMaxSizeReached);
             self.maybe_complete_join(now);
@@ -128,7 +128,8 @@ impl Group {
         }
     }
 
-    /// A static member rejoined without its member id. It gets a new id, and the old one is fenced (KIP-345).
+    /// Replaces a static member that rejoined without its member id. It gets a new id, and the old one is fenced
+    /// (KIP-345).
     fn replace_static(&mut self, old: &str, fresh: String, request: JoinRequest, ticket: Ticket, now: Now) {
         let previous_leader = self.members.leader().map(str::to_owned);
         let Some(before) = self.members.get(old).cloned() else { return };
@@ -161,7 +162,7 @@ impl Group {
         }
     }
 
-    /// The write of a static member's new id has ended. On success the member resumes in its generation.
+    /// Handles the result of persisting a static member's new id. On success the member resumes in its generation.
     fn static_replacement_done(
         &mut self,
         generation: i32,
@@ -177,7 +178,7 @@ impl Group {
         }
         let Some(parked) = self.members.get(member_id).and_then(|member| member.join) else { return };
         if let Err(error) = result {
-            // The client never learns the new id, so it joins without one again and replaces this one.
+            // The client never learns the new id. It rejoins without an id, and replaces this member again.
             self.outbox.complete_join(
                 &mut self.members,
                 member_id,

@@ -91,7 +91,7 @@ pub(crate) struct JoinGranted {
     pub members: Vec<JoinedMember>,
 }
 
-/// The result of a [`Heartbeat`].
+/// The result of a [`JoinRequest`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum JoinOutcome {
     Granted(Box<JoinGranted>),

@@ -190,7 +190,7 @@ fn moves_partitions_off_a_draining_broker() {
     assert!(drain(&image, &CLEAN, 10).is_empty());
     image.apply_all(&[alter_isr(&image, &CLEAN, &change(&image, &[1, 2, 3])).unwrap()]);
     assert_eq!((&partition(&image).replicas[..], partition(&image).leader), (&[2, 3][..], 2));
-    // With two brokers left for two replicas there is none to spare.
+    // Two brokers remain for two replicas, so there is no broker to move the drained replica to.
     image.apply_all(&drain_broker(&image, 3, true).unwrap());
     image.apply_all(&drain(&image, &CLEAN, 10));
     assert_eq!(partition(&image).replicas, [2]);
@@ -288,7 +288,7 @@ fn catch_up(image: &mut MetadataImage) {
     }
 }
 
-/// How many replicas each of four brokers has, and in how many partitions it comes first.
+/// For each of four brokers, its number of replicas and of preferred leaderships.
 fn shares(image: &MetadataImage) -> [(usize, usize); 4] {
     let partitions = &image.topic("t").unwrap().partitions;
     [1, 2, 3, 4].map(|id| {
@@ -461,7 +461,7 @@ fn growing_from_three_to_five_brokers_moves_no_replica_twice() {
     assert_eq!((moves, shares(&image).map(|(held, _)| held)), (24, [12; 4]));
 }
 
-/// Which brokers have every committed record, followed through a random history of one partition.
+/// Tracks which brokers have every committed record, through a random history of one partition.
 struct History {
     image: MetadataImage,
     complete: BTreeSet<i32>,

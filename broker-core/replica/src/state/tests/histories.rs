@@ -31,7 +31,7 @@ enum Bug {
     CutToHighWatermark,
     /// Followers report what they have written, not what is on disk.
     ReportUnsynced,
-    /// A follower that is about to enter the set does not count for the high watermark.
+    /// A follower that is about to join the ISR does not count for the high watermark.
     ForgetEntering,
 }
 
@@ -43,7 +43,7 @@ struct Node {
     /// Where each leader epoch began.
     epochs: Vec<(i32, usize)>,
     state: ReplicaState,
-    /// How much of the metadata it has seen.
+    /// The number of metadata images that the broker has applied.
     seen: usize,
     broker_epoch: i64,
     /// Produce requests that wait: end offset and leader epoch.
@@ -248,7 +248,7 @@ impl World {
         self.learn(id);
     }
 
-    /// The controller believes that a broker is gone; it may be wrong.
+    /// Fences a broker that the controller considers offline, possibly by mistake.
     fn fence(&mut self, id: i32) {
         let records = change_states(self.image(), &BTreeMap::from([(id, BrokerState::Fenced)]));
         self.commit(&records);
@@ -347,7 +347,7 @@ impl World {
         }
         let at = self.rng.below(self.network.len().min(6) as u64) as usize;
         let message = self.network[at].clone();
-        // One in eight arrives twice, one in eight not at all.
+        // One message in eight is duplicated, and one in eight is lost.
         let fate = self.rng.below(8);
         if fate != 0 {
             self.network.remove(at);
@@ -498,7 +498,7 @@ impl World {
         }
     }
 
-    /// Equal epoch at an offset means equal logs up to there.
+    /// Checks that two logs with the same epoch at an offset are equal up to that offset.
     fn check_prefixes(&self) {
         for a in self.nodes.values() {
             for b in self.nodes.values().filter(|b| b.id > a.id) {

@@ -1,4 +1,4 @@
-//! Who may commit and delete, and when retention runs.
+//! Validation of commits and deletions, and the start of offset retention.
 
 use super::*;
 
@@ -27,7 +27,7 @@ fn members_commit_in_their_generation_also_while_the_group_prepares_a_rebalance(
     assert_eq!(h.group.validate_commit(&commit("m1", -1), h.now), Err(GroupError::IllegalGeneration));
     assert_eq!(h.group.validate_commit(&commit("m2", 1), h.now), Err(GroupError::UnknownMemberId));
     h.join_as("");
-    // What a cooperative member does before it rejoins: commit what it is about to give up.
+    // Before it rejoins, a cooperative member commits the partitions that it is about to revoke.
     assert_eq!(h.group.validate_commit(&commit("m1", 1), h.now), Ok(()));
     h.join_as("m1");
     assert_eq!(h.group.validate_commit(&commit("m1", 2), h.now), Err(GroupError::RebalanceInProgress));

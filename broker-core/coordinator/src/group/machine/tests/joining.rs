@@ -151,7 +151,7 @@ fn members_that_do_not_rejoin_in_time_are_dropped_and_the_oldest_present_leads()
     let two = h.join_as("m2");
     for _ in 0..12 {
         h.pass(Duration::from_secs(5));
-        // It heartbeats but never rejoins.
+        // `m1` heartbeats but never rejoins.
         let _ = h.heartbeat("m1");
     }
     assert_eq!(h.granted(four).leader, "m2");

@@ -214,7 +214,7 @@ impl Harness {
         h
     }
 
-    /// All members sync, the leader with everybody's id as assignment.
+    /// Sends SyncGroup for all members. The leader assigns each member its own id.
     pub(super) fn settle(&mut self) {
         assert_eq!(self.group.state(), GroupState::CompletingRebalance);
         let ids = self.group.members.ids();

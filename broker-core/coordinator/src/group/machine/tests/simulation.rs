@@ -293,7 +293,7 @@ impl World {
         let client = &mut self.clients[n];
         client.assigned = true;
         let key = (client.generation, client.id.clone());
-        // A static member that bounced inherits what was decided for its predecessor, under another id.
+        // Skip static members: after a restart, one inherits its predecessor's assignment under a new member id.
         if client.instance.is_none() {
             assert_eq!(Some(&granted.assignment), self.decided.get(&key), "assigned by this generation's leader");
         }
@@ -320,7 +320,7 @@ impl World {
                         .all(|(_, member)| member.join.is_none() || group.state() == GroupState::Stable)
                 );
                 let known = self.leaders.insert(group.generation(), leader.clone());
-                // Only a static leader that came back may have a new id within its generation.
+                // Only a static leader that rejoined may have a new id within its generation.
                 assert!(known.is_none_or(|known| known == leader || !group.members.contains(&known)));
             }
             GroupState::Dead => unreachable!("nobody removes this group"),
@@ -339,7 +339,7 @@ impl World {
                 && member.sync.is_none()
                 && let Some(seen) = self.last_seen.get(id)
             {
-                // A response that the client never read also starts a session, so allow for one more.
+                // A response that the client never read also renews the session, so allow one more session timeout.
                 let silent = self.h.now.instant - *seen;
                 assert!(silent <= SESSION + SESSION + REBALANCE, "{id} silent for {silent:?}");
             }
