@@ -117,8 +117,9 @@ impl ClientError {
         }
     }
 
-    /// Whether the coordinator no longer accepts the producer's transaction: it timed out, or another producer has taken the
-    /// transactional id. [`crate::Producer::abort_transaction`] succeeds in the first case only.
+    /// Whether the coordinator no longer accepts the producer's transaction. Either the transaction timed out, or
+    /// another producer has taken the transactional id. [`crate::Producer::abort_transaction`] succeeds only after a
+    /// timeout.
     pub fn is_fenced(&self) -> bool {
         matches!(
             self.code(),

@@ -86,7 +86,7 @@ impl ScramMechanism {
     }
 }
 
-/// What a broker keeps of a password: enough to verify a client, not enough to impersonate one.
+/// The credential that a broker stores for a password. It suffices to verify a client, but not to impersonate one.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramCredential {
     /// Hash function.

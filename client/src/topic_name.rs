@@ -43,7 +43,7 @@ mod tests {
         assert_eq!(grouped, [("b", vec![1, 3]), ("a", vec![2])]);
     }
 
-    /// Brokers without topic ids return only names; two topics whose ids are not known are not the same.
+    /// Brokers without topic ids return only names. Two topics must not match merely because both ids are unknown.
     #[test]
     fn matches_a_response_by_name_or_by_id() {
         let unknown_id = TopicName { name: "t".into(), id: Uuid::nil() };

@@ -14,7 +14,8 @@ pub trait Transport: Send + Sync + 'static {
     fn call(&self, request: RequestKind) -> BoxFuture<'_, Result<ResponseKind, TransportError>>;
 
     /// The leader of a partition, if this transport reaches several brokers; -1 if there is none or it is unknown. A
-    /// caller that waits for records fetches from each leader separately, so that none delays another.
+    /// caller that waits for records fetches from each leader separately, so that a slow leader does not delay the
+    /// others.
     fn leader(&self, _topic: &str, _partition: i32) -> i32 {
         -1
     }

@@ -6,16 +6,16 @@ use std::{fmt, sync::Arc};
 /// Source or sink.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ConnectorKind {
-    /// Reads the outside world into topics.
+    /// Reads from an external system into topics.
     Source,
-    /// Writes topics to the outside world.
+    /// Writes topics to an external system.
     Sink,
 }
 
 /// The description of a connector, which is available without starting it.
 #[derive(Clone, Debug)]
 pub struct ConnectorInfo {
-    /// Class name it is posted under; for a Connect-compatible one the full Java class name.
+    /// The value of `connector.class`. For a Connect-compatible connector, this is the full Java class name.
     pub class: String,
     /// Other names that mean the same connector.
     pub aliases: Vec<String>,

@@ -84,16 +84,17 @@ pub trait SinkTaskContext: Send + Sync {
     }
 
     /// Passes a record that can't be written to the connector's error handling (Connect's errant record reporter). `Ok`
-    /// means that `errors.tolerance=all` has handled it, including the dead letter queue if there is one, and the task
-    /// continues without it. Otherwise the task must return the error from `put`.
+    /// means that the error is tolerated (`errors.tolerance=all`), and that the record was sent to the dead letter
+    /// queue if there is one. The task then continues without the record. Otherwise the task must return the error from
+    /// `put`.
     fn report(&self, _record: &SinkRecord, error: ConnectorError) -> Result<()> {
         Err(error)
     }
 
-    /// Waits until the reported records, and those that a converter or transform rejected, are durable in the dead
-    /// letter queue, if there is one. A sink that stores its offsets with its data calls this before it writes an
-    /// offset past them. For other sinks the runtime waits before it commits the group's offsets. The task must return
-    /// the error.
+    /// Waits until all failed records are durable in the dead letter queue, if there is one. That includes the reported
+    /// records and those that a converter or transform rejected. A sink that stores its offsets with its data calls
+    /// this before it stores an offset past those records. For other sinks, the runtime waits before it commits the
+    /// group's offsets. If this fails, the task must return the error.
     fn flush_reports(&self) -> Result<()> {
         Ok(())
     }
@@ -104,8 +105,9 @@ pub trait SinkTaskContext: Send + Sync {
         false
     }
 
-    /// Stops delivering records of assigned partitions until [`SinkTaskContext::resume`], or until another task gets them. Any
-    /// thread may call it. It takes effect before the next `put`, except that a batch which is retried stays the same.
+    /// Stops delivering records of assigned partitions until [`SinkTaskContext::resume`], or until the partitions move
+    /// to another task. Any thread may call it. It takes effect before the next `put`, but does not change a batch that
+    /// is being retried.
     fn pause(&self, _partitions: &[TopicPartition]) -> Result<()> {
         Err(ConnectorError::fatal("this runtime cannot pause partitions"))
     }
@@ -115,9 +117,9 @@ pub trait SinkTaskContext: Send + Sync {
         Err(ConnectorError::fatal("this runtime cannot resume partitions"))
     }
 
-    /// Continues an assigned partition at `offset`, whatever its group has committed: for a sink that stores its offsets with
-    /// its data, or that must read records again. Any thread may call it, also during `open` or `put`. It takes effect before
-    /// the next `put` or `pre_commit`.
+    /// Continues an assigned partition at `offset`, regardless of the group's committed offset. Use it in a sink that
+    /// stores its offsets with its data, or that must read records again. Any thread may call it, also during `open` or
+    /// `put`. It takes effect before the next `put` or `pre_commit`.
     fn seek(&self, partition: &TopicPartition, offset: i64) -> Result<()> {
         Err(ConnectorError::fatal(format!(
             "this runtime can't read partition {}-{} from offset {offset}; set that offset by PATCH \
@@ -161,9 +163,9 @@ pub trait SinkTask: Send {
     /// Called once, first.
     fn start(&mut self, context: Arc<dyn SinkTaskContext>, config: Config) -> Result<()>;
 
-    /// Partitions that now belong to the task, each with what it committed last (offset and
-    /// metadata), so that a sink can be exactly-once by keeping state beside its offset. `owned` is
-    /// every partition the task holds after this call.
+    /// Called when partitions are assigned to the task. Each comes with its last committed offset and metadata, so that
+    /// a sink can be exactly-once by storing state with its offset. `owned` lists all partitions that the task owns
+    /// after this call.
     fn open(&mut self, _added: &[Committed], _owned: &[TopicPartition]) -> Result<()> {
         Ok(())
     }
@@ -195,15 +197,16 @@ pub trait SinkTask: Send {
         Ok(())
     }
 
-    /// A shorter interval between commits than `offset.flush.interval.ms`, for a task whose `pre_commit` is cheap. Lag counts from the
-    /// committed offset, so it then falls as the task writes. Called once, after `start`.
+    /// A commit interval shorter than `offset.flush.interval.ms`, for a task whose `pre_commit` is cheap. Lag is
+    /// measured from the committed offset, so frequent commits make the lag fall as the task writes. Called once, after
+    /// `start`.
     fn commit_interval(&self) -> Option<Duration> {
         None
     }
 
-    /// With `Some`, the task gets an empty `put` whenever it has had no `put` for this long, so that it can act on time. It also
-    /// gets `pre_commit` when nothing new was put: at each commit interval, on request and before `close`. It is never
-    /// suspended. Called once, after `start`.
+    /// With `Some`, the task gets an empty `put` whenever it has had no `put` for this long, so that it can do
+    /// time-based work. It then also gets `pre_commit` without new records: at each commit interval, on request and
+    /// before `close`. Such a task is never suspended. Called once, after `start`.
     fn idle_put_interval(&self) -> Option<Duration> {
         None
     }

@@ -8,8 +8,8 @@ use std::{sync::Arc, time::Duration};
 
 /// A source connector: checks configurations and divides the work.
 ///
-/// One value serves one configured connector. No call may block for long; the runtime gives each a
-/// deadline and fails the connector when it passes.
+/// One instance serves one configured connector. No call may block for long: the runtime gives each call a deadline,
+/// and fails the connector if the deadline passes.
 pub trait SourceConnector: Send + Sync {
     /// Describes the connector.
     fn info(&self) -> ConnectorInfo;
@@ -112,14 +112,15 @@ pub trait SourceTaskContext: Send + Sync {
     /// reasons.
     fn wait(&self, timeout: Duration) -> bool;
 
-    /// A function that ends the current or the next [`SourceTaskContext::wait`] early. With it, a task that waits for
-    /// an external event can sleep for the whole poll. With `None` the task must wake up periodically.
+    /// Returns a function that ends the current or the next [`SourceTaskContext::wait`] early. It lets a task that
+    /// waits for an external event sleep for the whole poll. If this returns `None`, the task must wake up
+    /// periodically.
     fn waker(&self) -> Option<Arc<dyn Fn() + Send + Sync>> {
         None
     }
 
-    /// Requests calls of [`SourceTask::acknowledged`]. Returns false if the runtime makes none;
-    /// [`SourceTask::committed`] is then the first notice that a record is in the log.
+    /// Requests calls of [`SourceTask::acknowledged`]. Returns false if the runtime does not support them. In that
+    /// case, [`SourceTask::committed`] is the first notice that a record is in the log.
     fn request_acknowledged(&self) -> bool {
         false
     }
@@ -130,14 +131,15 @@ pub trait SourceTaskContext: Send + Sync {
         self.request_acknowledged()
     }
 
-    /// Requests calls of [`SourceTask::records_committed`] and [`SourceTask::offsets_flushed`]. Call it in `start`. False if the
-    /// runtime makes none.
+    /// Requests calls of [`SourceTask::records_committed`] and [`SourceTask::offsets_flushed`]. Call it in `start`.
+    /// Returns false if the runtime does not support them.
     fn request_record_metadata(&self) -> bool {
         false
     }
 
-    /// Asks that transactions end only where [`SourceTask::take_transaction_ends`] says, instead of at each checkpoint. Call it
-    /// in `start`. False, and without effect, unless the task runs with `transaction.boundary=connector`.
+    /// Requests that transactions end only at the boundaries that [`SourceTask::take_transaction_ends`] returns,
+    /// instead of at each checkpoint. Call it in `start`. Returns false and has no effect unless the task runs with
+    /// `transaction.boundary=connector`.
     fn define_transactions(&self) -> bool {
         false
     }
@@ -206,8 +208,8 @@ pub struct SignalTopic {
     pub topic: String,
     /// The key that signals must have. Records with other keys are for other tasks.
     pub key: String,
-    /// The offset of the first signal in each partition. Unlisted partitions are read from their current end, which an
-    /// empty signal then reports.
+    /// The offset of the first signal in each partition. An unlisted partition is read from its current end offset,
+    /// which the runtime reports to the task in an empty signal.
     pub from: Vec<(i32, i64)>,
 }
 
@@ -246,9 +248,9 @@ pub trait SourceTask: Send {
         Ok(crate::batch_codec::write_source(&batch)?.into())
     }
 
-    /// Reports the offsets up to which all records are in the log, soon after they are written and before the offsets
-    /// are committed. It serves a task that must respond to the records' senders. An offset may be reported again.
-    /// Called after a poll, and only after [`SourceTaskContext::request_acknowledged`].
+    /// Reports the offsets up to which all records are in the log, soon after the records are written and before the
+    /// offsets are committed. It is meant for a task that must acknowledge records to their senders. An offset may be
+    /// reported again. Called after a poll, and only after [`SourceTaskContext::request_acknowledged`].
     fn acknowledged(&mut self, _offsets: &[(Arc<SourcePartition>, SourceOffset)]) {}
 
     /// Called with the offsets that have been committed to the offsets topic.
@@ -268,9 +270,9 @@ pub trait SourceTask: Send {
     /// reported. Called only after [`SourceTaskContext::request_record_metadata`].
     fn records_committed(&mut self, _records: &[Option<RecordMetadata>]) {}
 
-    /// Called after each commit of offsets, following [`SourceTask::records_committed`] and [`SourceTask::committed`], and once
-    /// in each `offset.flush.interval.ms` in which there was nothing to commit. An error is logged. Called only after
-    /// [`SourceTaskContext::request_record_metadata`].
+    /// Called after each commit of offsets, following [`SourceTask::records_committed`] and [`SourceTask::committed`].
+    /// Also called once in each `offset.flush.interval.ms` in which there was nothing to commit. An error is logged.
+    /// Called only after [`SourceTaskContext::request_record_metadata`].
     fn offsets_flushed(&mut self) -> Result<()> {
         Ok(())
     }
@@ -281,8 +283,8 @@ pub trait SourceTask: Send {
         false
     }
 
-    /// Called on a movable task that has been idle for a while. `Some` means that it needs no poll for this long, unless it calls its
-    /// [waker](SourceTaskContext::waker); the runtime releases its thread meanwhile.
+    /// Called on a movable task that has been idle for a while. `Some` means that the task needs no poll for this long,
+    /// unless it calls its [waker](SourceTaskContext::waker). The runtime releases the task's thread meanwhile.
     fn suspend(&mut self) -> Option<Duration> {
         None
     }

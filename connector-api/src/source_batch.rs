@@ -48,9 +48,9 @@ pub enum Reach {
     /// All preceding records. This is always correct.
     #[default]
     All,
-    /// Only the records of its own source partition, so that a stuck topic partition holds back no other source
-    /// partition. The task guarantees that all records between the previous checkpoint, of any partition, and this one
-    /// belong to this checkpoint's partition, and that the offset implies nothing about the records of other
+    /// Only the records of the checkpoint's own source partition, so that a stuck topic partition holds back no other
+    /// source partition. The task must guarantee two things. All records since the previous checkpoint, of any source
+    /// partition, belong to this checkpoint's partition. And the offset implies nothing about the records of other
     /// partitions.
     Partition,
 }

@@ -19,13 +19,13 @@ use uuid::Uuid;
 
 /// The timeout of a leader or coordinator lookup on one broker, while other brokers remain to be tried.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a response may be overdue before the client checks whether its broker is still responsible. Doubles each
-/// time.
+/// How long a response may be overdue before the client checks whether the broker is still the leader or coordinator.
+/// The interval doubles after each check.
 const SILENCE: Duration = Duration::from_secs(1);
 /// The longest interval between two such checks.
 const MAX_SILENCE: Duration = Duration::from_secs(10);
-/// How long a request to all brokers is retried. A dead broker stays listed for some seconds, while its successors load
-/// its groups.
+/// How long a request to all brokers is retried. A dead broker stays listed for some seconds, while other brokers load
+/// the groups that it coordinated.
 const BROADCAST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The wait between two such rounds.
 const BROADCAST_PAUSE: Duration = Duration::from_millis(100);
@@ -60,8 +60,8 @@ impl Cluster {
     /// Calls one broker, and updates the view from the response.
     async fn send_to(&self, broker: i32, request: RequestKind) -> CallResult {
         let Some(node) = self.node(broker) else {
-            // A lookup of another topic has removed the broker. Without this, its partitions would never be looked up
-            // again.
+            // A lookup of another topic has removed the broker from the view. Mark its partitions as stale, or they
+            // would never be looked up again.
             self.shared.view.write().lost(broker);
             return Err(gone(broker, "it has left the cluster"));
         };
@@ -82,8 +82,8 @@ impl Cluster {
         response
     }
 
-    /// The brokers to try for a request that any can serve: only the local one, or else the last that responded and
-    /// then the others.
+    /// The brokers to try for a request that any broker can serve. That is only the local broker if there is one.
+    /// Otherwise it is the broker that responded last, followed by the others.
     fn candidates(&self) -> Vec<i32> {
         if let Some(home) = self.shared.home {
             return vec![home];
@@ -124,7 +124,8 @@ impl Cluster {
         Err(failed)
     }
 
-    /// Sends the request to every broker. If one fails, all are retried, because others may have taken over its part.
+    /// Sends the request to every broker. If one broker fails, the request is retried on all, because others may have
+    /// taken over the failed broker's groups.
     async fn send_to_each(&self, request: RequestKind) -> CallResult {
         let end = Instant::now() + BROADCAST_TIMEOUT;
         loop {

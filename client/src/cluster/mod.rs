@@ -1,9 +1,10 @@
 //! A whole cluster as one [`Transport`]: each request goes to the broker that must handle it.
 //!
-//! [`Cluster`] keeps a view of brokers, leaders and coordinators, which it updates from responses, and a connection for
-//! each broker and kind of call. A request for partitions goes to their leaders, and is split if there are several. A
-//! request for a group or a transaction goes to its coordinator. All others go to any broker that responds. After a
-//! rejection, a broken connection or a missing response, the entry is looked up again before its next use.
+//! [`Cluster`] caches brokers, leaders and coordinators, and updates the cache from responses. It keeps one connection
+//! for each broker and kind of call. A request for partitions goes to their leaders, and is split if there are several.
+//! A request for a group or a transaction goes to its coordinator. All other requests go to any broker that responds.
+//! After a rejection, a broken connection or a missing response, the cached leader or coordinator is looked up again
+//! before its next use.
 //!
 //! Calls are not retried here, because only the caller knows whether a retry is safe. [`crate::Producer`],
 //! [`crate::Consumer`] and [`crate::Admin`] retry within their deadlines. The exceptions are lookups and the listing of
@@ -120,7 +121,7 @@ impl Transport for Cluster {
 
     fn leader(&self, topic: &str, partition: i32) -> i32 {
         let view = self.shared.view.read();
-        // A stale topic is fetched separately, so that its lookup delays no other.
+        // A stale topic is fetched separately, so that its lookup delays no other topic.
         if view.is_fresh(topic) { view.leader(topic, partition) } else { view::NO_LEADER }
     }
 }

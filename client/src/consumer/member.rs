@@ -47,8 +47,8 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    /// A consumer that will join with its first poll. Heartbeats run on `runtime`; when `abandoned`
-    /// becomes true the member leaves its group in the background. Commits pass `gate`.
+    /// Creates a consumer that joins its group with its first poll. Heartbeats run on `runtime`. When `abandoned`
+    /// becomes true, the member leaves its group in the background. Every commit must pass `gate`.
     pub fn new(
         transport: Arc<dyn Transport>,
         gate: Arc<dyn Gate>,
@@ -156,7 +156,8 @@ impl Consumer {
     }
 
     async fn join(&mut self) -> Result<Event, ClientError> {
-        // Offsets may have to wait for the former owner's transaction. Joining again meanwhile would make the whole group rebalance.
+        // The committed offsets may be unavailable until the previous owner's transaction ends. Rejoining meanwhile
+        // would make the whole group rebalance.
         if let Some(partitions) = self.pending.take().filter(|_| self.membership.event().is_none()) {
             return self.assigned(partitions).await;
         }
@@ -164,8 +165,8 @@ impl Consumer {
         self.load_topics().await?;
         let topics = self.topics.subscribed();
         let waker = self.waker.clone();
-        // Discards a pending notification, such as the heartbeat's report of this same rebalance. It would abort the
-        // join, whose request would then block the next one at the broker.
+        // Discard a pending notification, such as the heartbeat's report of this same rebalance. The notification would
+        // abort the join, and the aborted JoinGroup request would then block the next one at the broker.
         let _ = std::pin::pin!(waker.notified()).poll(&mut Context::from_waker(Waker::noop()));
         let partitions = tokio::select! {
             partitions = self.membership.join(&self.options, &topics) => partitions?,
@@ -213,7 +214,7 @@ impl Consumer {
         let before = self.topics.subscribed();
         self.load_topics().await?;
         let changed = self.membership.led.as_ref().is_some_and(|led| self.topics.differ_from(led, &before));
-        // The position in a recreated topic comes from its new assignment.
+        // Rejoin after a topic was recreated too, because the new assignment supplies the position in it.
         if changed || !self.replaced.is_empty() || before != self.topics.subscribed() {
             self.joined = false;
         }

@@ -157,8 +157,8 @@ impl Membership {
         let assignments = if joined.leader != joined.member_id {
             Vec::new()
         } else if joined.skip_assignment {
-            // A static leader that rejoins gets the assignment from before its restart. The topics behind it are
-            // unknown here, so the first metadata refresh triggers a new assignment.
+            // A static leader that rejoins gets the assignment from before its restart. The topic metadata that this
+            // assignment was based on is unknown, so the first metadata refresh triggers a new assignment.
             self.led = Some(BTreeMap::new());
             Vec::new()
         } else {

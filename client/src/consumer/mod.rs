@@ -1,8 +1,8 @@
 //! A consumer that is a member of a group: assignment, positions, fetches, commits.
 //!
-//! Driven by [`Consumer::poll`]; only heartbeats run in the background, so a caller may take its
-//! time between polls. A rebalance is reported as an event and acted upon by the next poll, so that the
-//! caller can finish and commit what it holds in between (eager rebalancing).
+//! [`Consumer::poll`] drives the consumer. Only heartbeats run in the background, so long pauses between polls are
+//! allowed. Rebalancing is eager. One poll reports a rebalance as an event, and the next poll rejoins the group, so
+//! that the caller can finish and commit its records in between.
 
 pub mod assignor;
 mod commit;

@@ -10,7 +10,7 @@ use levada_wire::{
     },
 };
 
-/// Version written; the newest that every client since Kafka 2.4 reads.
+/// The version that is written: the newest that every client since Kafka 2.4 can read.
 const VERSION: i16 = 1;
 
 /// Encodes a subscription.

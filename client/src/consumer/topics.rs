@@ -13,7 +13,8 @@ const MISSING_AGE: Duration = Duration::from_secs(1);
 /// The initial refresh interval for a missing topic that is subscribed by name. A producer that starts with the
 /// consumer is probably about to create it.
 const FIRST_MISSING_AGE: Duration = Duration::from_millis(20);
-/// The interval grows to [`MISSING_AGE`]. It is the time since the first lookup, divided by this number.
+/// The refresh interval for a missing topic is the time since the first lookup divided by this number, up to
+/// [`MISSING_AGE`].
 const WAITED_PARTS: u32 = 4;
 
 /// The topics of a subscription as last looked up.
@@ -59,8 +60,8 @@ impl Topics {
                 let waited = checked.saturating_duration_since(self.first_checked?);
                 (waited / WAITED_PARTS).clamp(FIRST_MISSING_AGE, MISSING_AGE)
             }
-            // Not sooner: the first match ends these frequent lookups, and topics that are created just after it would
-            // wait for `max_age`.
+            // Do not refresh more often. The first match ends the frequent lookups, so topics that are created just
+            // after it would not be found until `max_age` has passed.
             Subscription::Matching(_) if self.known.is_empty() => MISSING_AGE,
             _ => max_age,
         };
@@ -110,7 +111,8 @@ impl Topics {
         Ok(())
     }
 
-    /// Whether the topics differ from those behind an assignment. `before` has the subscribed names of that time.
+    /// Whether the topics have changed since an assignment was computed from them. `before` has the topic names that
+    /// were subscribed at that time.
     pub(super) fn differ_from(&self, led: &BTreeMap<String, i32>, before: &[String]) -> bool {
         let grown = |(name, topic): (&String, &Topic)| led.get(name).is_none_or(|count| *count != topic.partitions);
         let gone = |name: &String| led.contains_key(name) && !self.known.contains_key(name);

@@ -118,7 +118,7 @@ impl Fetched {
         Ok(false)
     }
 
-    /// Control batches and batches of aborted transactions.
+    /// Whether consumers must skip the batch: true for control batches and batches of aborted transactions.
     fn is_hidden(&mut self, batch: &Batch) -> bool {
         let header = &batch.header;
         while let Some(transaction) = self.aborted.front()

@@ -80,7 +80,7 @@ impl Fetcher {
         &self.positions
     }
 
-    /// Whether there is something to take.
+    /// Whether any fetched records are ready to be taken.
     pub(crate) fn has_records(&self) -> bool {
         self.next_fetched().is_some()
     }
@@ -140,8 +140,8 @@ impl Fetcher {
         self.positions.iter().filter(|position| position.offset.is_none()).map(Position::key).collect()
     }
 
-    /// Sets missing positions to the offset at `timestamp`. Fails, and keeps failing, if the log ends before an offset
-    /// that was sought.
+    /// Sets missing positions to the offset at `timestamp`. Fails on every call while the log ends before an offset
+    /// that was set with a seek.
     pub(crate) async fn look_up(&mut self, admin: &Admin, timestamp: i64) -> Result<(), ClientError> {
         let missing = self.missing();
         for rejected in self.positions.iter().filter(|position| position.rejected.is_some()) {

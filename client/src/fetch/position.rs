@@ -11,7 +11,8 @@ pub(crate) struct Position {
     pub(crate) offset: Option<i64>,
     /// High watermark or last stable offset of the last response.
     pub(crate) end: Option<i64>,
-    /// Whether the owner set the offset explicitly. A log that ends before it is then not the log that the owner knows.
+    /// Whether the owner set the offset with a seek. If the log ends before such an offset, it is not the log that the
+    /// offset came from.
     pub(crate) sought: bool,
     /// The previous position, after the broker reported it as out of range.
     pub(crate) left: Option<i64>,

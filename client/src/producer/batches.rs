@@ -1,8 +1,8 @@
 //! An idempotent producer of ready-built batches.
 //!
-//! Driven by its owner: [`BatchProducer::send`] submits at once whatever may be in flight, and [`BatchProducer::poll`]
-//! processes responses, retries, and submits more. Nothing runs in the background, so an owner that stops polling stops
-//! writing.
+//! The owner drives the producer. [`BatchProducer::send`] submits a batch at once if the in-flight limit allows it.
+//! [`BatchProducer::poll`] processes responses, retries failed batches, and submits queued ones. Nothing runs in the
+//! background, so an owner that stops polling stops writing.
 //!
 //! - The batches of a partition reach the log in the order in which they were sent, without loss or duplicates, even
 //!   across retries. Sequence numbers are assigned at the send and kept ([`PartitionQueue`]).
@@ -34,7 +34,7 @@ use std::{
 /// The unused capacity that a batch's buffer may have, in addition to the batch's own size.
 const MAX_UNUSED_BYTES: usize = 4096;
 
-/// A request with several batches takes no further one once it has this size.
+/// The size at which a request with several batches accepts no further batch.
 const SHARED_REQUEST_BYTES: usize = 1 << 20;
 
 const NOT_TRANSACTIONAL: ClientError =
@@ -163,8 +163,8 @@ impl BatchProducer {
         Slot(self.partitions.len() - 1)
     }
 
-    /// Queues a batch, and submits it as soon as possible. `tag` is returned in its completion. A buffer that is much
-    /// larger than its batch is returned at once, because keeping the batch would keep all of it alive.
+    /// Queues a batch, and submits it as soon as possible. `tag` is returned in the batch's completion. If the buffer
+    /// is much larger than the batch, it is returned at once, because keeping the batch would retain the whole buffer.
     pub fn send(&mut self, slot: Slot, builder: RecordBatchBuilder, tag: u64) -> Result<Option<Vec<u8>>, ClientError> {
         self.send_owned(slot, builder, tag, None)
     }
@@ -220,7 +220,8 @@ impl BatchProducer {
         Ok(spare)
     }
 
-    /// Holds back the next batches of a transaction. The coordinator adds all partitions of one request with a single write.
+    /// Holds back the next batches of a transaction, so that they can share a request. The coordinator adds all
+    /// partitions of one request to the transaction with a single write.
     pub(super) fn hold(&mut self) {
         self.is_holding = self.transaction.as_ref().is_some_and(|transaction| transaction.failure().is_none());
     }

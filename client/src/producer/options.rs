@@ -3,8 +3,8 @@
 use levada_wire::records::Compression;
 use std::time::Duration;
 
-/// The options of a producer. Those from `batch_bytes` on apply to [`super::Producer`]; a [`super::BatchProducer`]
-/// leaves them to its owner.
+/// The options of a producer. `batch_bytes` and the fields after it apply only to [`super::Producer`]; a
+/// [`super::BatchProducer`] leaves those concerns to its owner.
 #[derive(Clone, Debug)]
 pub struct ProducerOptions {
     /// `compression.type`: codec of the batches.
@@ -13,7 +13,8 @@ pub struct ProducerOptions {
     pub request_timeout: Duration,
     /// `delivery.timeout.ms`: how long a batch is retried; `None` for no limit.
     pub delivery_timeout: Option<Duration>,
-    /// Batches of one partition in flight together, at most 5 (what a broker remembers).
+    /// The maximum number of in-flight batches for each partition. At most 5, which is how many a broker remembers for
+    /// deduplication.
     pub max_in_flight: usize,
     /// Whether a lookup may auto-create a missing topic, if the broker allows it. Not for topics that need their own
     /// configs.
@@ -22,8 +23,8 @@ pub struct ProducerOptions {
     pub batch_bytes: usize,
     /// `buffer.memory`: bytes that may be open or in flight together before [`super::Producer::send`] waits.
     pub buffer_bytes: usize,
-    /// `linger.ms`: how long a batch that is not full waits for more records. With 0 it is submitted when its partition
-    /// has nothing in flight, so that batches grow by themselves under load.
+    /// `linger.ms`: how long a batch that is not full waits for more records. With 0, a batch is submitted as soon as
+    /// its partition has nothing in flight, so batches still grow under load.
     pub linger: Duration,
     /// Whether the owner calls [`super::Producer::take_deliveries`]. If not, a rejection is logged, and reported by
     /// [`super::Producer::finish`].

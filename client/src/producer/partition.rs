@@ -1,10 +1,10 @@
 //! The batches of one partition: sequence numbers, ordering, and the handling of responses. Pure state.
 //!
-//! Sequence numbers have 64 bits here, and are truncated to the protocol's 31 when a batch is stamped. After any
-//! response other than an acknowledgement, nothing new is submitted until all requests in flight have completed; then
-//! the unacknowledged batches are resent in order. A broker rejects a batch that leaves a gap, so a later batch can't
-//! overtake an earlier one. But a broker accepts any first sequence from an unknown producer. So the first batch is
-//! sent alone, and a batch that was appended above a gap requires a new producer id.
+//! Sequence numbers have 64 bits here, and are truncated to the protocol's 31 bits when a batch is stamped. After any
+//! response other than an acknowledgement, nothing new is submitted until all requests in flight have completed. The
+//! unacknowledged batches are then resent in order. A broker rejects a batch that leaves a sequence gap, so a later
+//! batch can't overtake an earlier one. However, a broker accepts any first sequence from an unknown producer. So the
+//! first batch is sent alone, and a batch that was appended after a gap requires a new producer id.
 
 use crate::ClientError;
 use bytes::Bytes;
@@ -23,7 +23,7 @@ pub(super) struct Batch {
     pub(super) attempts: u32,
     /// Whether an earlier attempt may have been appended without an acknowledgement.
     pub(super) ambiguous: bool,
-    /// Its sequence or the producer has changed since its bytes were stamped.
+    /// Whether the batch's sequence or producer id has changed since its bytes were stamped.
     pub(super) stale: bool,
     pub(super) first_sent: Option<Instant>,
 }
@@ -66,7 +66,7 @@ pub(super) struct PartitionQueue {
     in_flight: VecDeque<Batch>,
     next_sequence: u64,
     max_in_flight: usize,
-    /// Nothing is submitted until nothing is in flight.
+    /// Whether submissions are suspended until all batches in flight have completed.
     draining: bool,
     /// The lowest sequence that a rejected batch has left unused.
     gap_at: Option<u64>,
@@ -167,8 +167,8 @@ impl PartitionQueue {
         match outcome {
             Outcome::Acked(offset) => {
                 self.acked_to = self.acked_to.max(batch.sequence + batch.records as u64);
-                // The batch was appended although an earlier one was not, so the broker had forgotten this producer. It
-                // would treat the next batch with the skipped sequences as a duplicate.
+                // If this batch was appended after a sequence gap, the broker had forgotten this producer. The broker
+                // would treat a later batch with the skipped sequences as a duplicate, so a new producer id is needed.
                 let needs_new_producer = self.gap_at.is_some_and(|gap| gap < batch.sequence);
                 self.draining |= needs_new_producer;
                 Resolution { finished: Some((batch, Ok(offset))), needs_new_producer }
@@ -178,8 +178,8 @@ impl PartitionQueue {
                 self.again(batch);
                 Resolution::default()
             }
-            // An earlier batch is still in flight or awaits a retry, or a rejected one left a gap that is still open.
-            // So the error is expected, and the broker has not forgotten this producer.
+            // The error is expected if an earlier batch is in flight or awaits a retry, or if a rejected batch has left
+            // a sequence gap. It then does not mean that the broker has forgotten this producer.
             Outcome::OutOfOrder(_) if !first || self.gap_at.is_some() => {
                 self.again(batch);
                 Resolution::default()

@@ -65,7 +65,8 @@ impl PartitionWatch {
         Box::pin(async move { shared.refresh(names).await })
     }
 
-    /// All topics, if one has grown since the last call. Cheap enough to call for each record.
+    /// Returns all watched topics if any of them has gained partitions since the last call. Cheap enough to call for
+    /// each record.
     #[inline]
     pub fn take_growth(&self) -> Option<Vec<Topic>> {
         let has_grown = &self.shared.has_grown;

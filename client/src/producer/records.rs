@@ -195,7 +195,7 @@ impl Producer {
         }
     }
 
-    /// Awaits `work` while driving the submitted batches, which nothing else drives.
+    /// Awaits `work` while polling the submitted batches, which would otherwise make no progress.
     async fn beside<T>(&mut self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         loop {
@@ -307,14 +307,14 @@ impl Producer {
         Ok(())
     }
 
-    /// Submits the open batches of partitions that have nothing in flight, once they have lingered. The others keep
-    /// filling until a response arrives.
+    /// Submits the open batches whose linger time has passed, if their partition has nothing in flight. The other
+    /// batches keep filling until a response arrives.
     pub fn submit_idle(&mut self) -> Result<(), ClientError> {
         self.batches.try_progress();
         self.submit_where(|batches, place, open| batches.is_slot_idle(place.slot) && open.is_due())
     }
 
-    /// Submits all open batches that have lingered.
+    /// Submits all open batches whose linger time has passed.
     pub fn submit_lingered(&mut self) -> Result<(), ClientError> {
         self.submit_where(|_, _, open| open.is_due())
     }
@@ -388,8 +388,8 @@ impl Producer {
         self.collect();
     }
 
-    /// Drives the requests in flight for `wait`, and submits batches that have lingered. For owners that have nothing
-    /// to send for a while.
+    /// Drives the requests in flight for `wait`, and submits batches whose linger time has passed. For owners that have
+    /// nothing to send for a while.
     pub async fn run_for(&mut self, wait: Duration) -> Result<(), ClientError> {
         let end = Instant::now() + wait;
         while Instant::now() < end && !self.batches.is_revoked() {

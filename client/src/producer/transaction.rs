@@ -1,7 +1,8 @@
 //! A producer's transaction: its state, and the requests to the coordinators.
 //!
-//! The client speaks version 2 of the transaction protocol (KIP-890; Levada, and Apache Kafka from 4.0). The broker adds partitions and
-//! groups to the transaction by itself. Each transaction has an epoch of its own, so a late request can't get into the next one.
+//! The client uses version 2 of the transaction protocol (KIP-890), which Levada and Apache Kafka from 4.0 support. The
+//! broker adds partitions and groups to the transaction implicitly. Each transaction has its own producer epoch, so a
+//! late request can't become part of the next transaction.
 
 use super::{Gate, OpenGate, ProducerOptions, gated};
 use crate::{
@@ -79,7 +80,7 @@ impl Transaction {
             producer_epoch: -1,
             ..Default::default()
         };
-        // Through the gate: an owner that was replaced must not fence its successor (invariant 8).
+        // Send through the gate, because an owner that was replaced must not fence its successor (invariant 8).
         let response = transaction.request(&*transaction.gate, init, |response| response.error_code).await?;
         Ok((transaction, (response.producer_id, response.producer_epoch)))
     }

@@ -34,8 +34,8 @@ pub struct TcpOptions {
     pub client_id: String,
     /// How long a connection attempt, version negotiation included, may take.
     pub connect_timeout: Duration,
-    /// `request.timeout.ms`: how long a response may take beyond what its request itself asks the broker
-    /// to wait.
+    /// `request.timeout.ms`: how long a response may take, in addition to the time that the request asks the broker to
+    /// wait.
     pub request_timeout: Duration,
     /// The first wait after a failed attempt; it doubles up to a second.
     pub reconnect_backoff: Duration,
@@ -95,7 +95,8 @@ fn own_wait(request: &RequestKind) -> Duration {
         RequestKind::Produce(request) => request.timeout_ms,
         RequestKind::Fetch(request) => request.max_wait_ms,
         RequestKind::JoinGroup(request) => request.rebalance_timeout_ms.max(request.session_timeout_ms),
-        // It waits for the group's leader for up to the rebalance timeout, which the request does not contain.
+        // A SyncGroup request waits for the group's leader for up to the rebalance timeout. The request does not
+        // contain that timeout, so assume five minutes.
         RequestKind::SyncGroup(_) => 300_000,
         RequestKind::CreateTopics(request) => request.timeout_ms,
         RequestKind::DeleteTopics(request) => request.timeout_ms,

@@ -85,8 +85,8 @@ impl Writer {
         self.topics.intern(Arc::as_ptr(topic).cast::<u8>(), || topic.as_bytes().to_vec())
     }
 
-    /// Called after each record. The first usually introduces all topics and schemas, and predicts the size of the
-    /// others, so that the batch is neither moved nor reallocated later.
+    /// Called after each record. The first record usually introduces all topics and schemas, and predicts the size of
+    /// the other records. Reserving space at that point avoids moving or reallocating the batch later.
     fn record_written(&mut self) -> Result<()> {
         if self.head_bytes == 0 {
             let expected = self.rows.len().saturating_mul(self.records - 1).min(MAX_RESERVED_BYTES);

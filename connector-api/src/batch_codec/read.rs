@@ -66,8 +66,8 @@ impl Reader {
         Str::from_utf8(bytes).map_err(|_| self.broken("a string is not valid UTF-8"))
     }
 
-    /// Reads a count of items of at least `least` bytes each. It is checked against the remaining bytes, so it is safe
-    /// to allocate.
+    /// Reads a count of items of at least `least` bytes each. The count is checked against the remaining bytes, so it
+    /// is safe to allocate that many items.
     pub(super) fn count(&mut self, least: usize) -> Result<usize> {
         let count = self.u32()? as usize;
         if count > self.left() / least.max(1) {

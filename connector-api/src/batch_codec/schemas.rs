@@ -7,11 +7,12 @@ use std::{collections::HashMap, sync::Arc};
 /// The length of [`Schemas::first`].
 const FIRST: usize = 8;
 
-/// The schemas seen so far, each written once. It must not outlive the borrow of the batch, because it identifies
-/// schemas by address, and equal ones at different addresses by their bytes.
+/// The schemas seen so far, each written once. Schemas are identified by address, so this table must not outlive the
+/// borrow of the batch. Equal schemas at different addresses are deduplicated by their bytes.
 #[derive(Default)]
 pub(super) struct Schemas {
-    /// The first few addresses again. Most batches have no more, and searching them is cheaper than hashing.
+    /// The first few addresses, duplicated here for a linear search. Most batches have no more schemas than this, and
+    /// the search is cheaper than hashing.
     first: Vec<(*const Schema, u32)>,
     by_address: HashMap<*const Schema, u32>,
     by_bytes: HashMap<Vec<u8>, u32>,

@@ -17,7 +17,7 @@ pub(super) fn bytes(out: &mut Vec<u8>, bytes: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// Runs `body` with the length of what it writes in front.
+/// Runs `body`, and prefixes its output with the output's length.
 pub(super) fn with_length(out: &mut Vec<u8>, body: impl FnOnce(&mut Vec<u8>) -> Result<()>) -> Result<()> {
     let start = out.len();
     out.extend_from_slice(&[0; 4]);

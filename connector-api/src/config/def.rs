@@ -190,8 +190,8 @@ impl Rule {
         Self { check: Arc::new(check), always: false }
     }
 
-    /// A rule that always runs. Its errors for a key that is already invalid are skipped. Use it for checks of single
-    /// keys that live elsewhere, such as in a plugin library.
+    /// A rule that always runs. Its errors for a key that is already invalid are skipped. Use it for single-key checks
+    /// that are implemented elsewhere, such as in a plugin library.
     pub fn always(check: impl Fn(&Config) -> Vec<KeyError> + Send + Sync + 'static) -> Self {
         Self { check: Arc::new(check), always: true }
     }

@@ -51,8 +51,8 @@ pub fn nearest_within<'a>(
     nearest_by(word, candidates, str::to_lowercase, |_| max_edits)
 }
 
-/// Swapping two adjacent characters is one edit, and the shorter candidate wins a tie. Words over 200 bytes are near to nothing
-/// (invariant 9: the comparison costs the product of the lengths).
+/// Swapping two adjacent characters counts as one edit, and the shorter candidate wins a tie. Words over 200 bytes
+/// match no candidate, because the comparison costs the product of the lengths (invariant 9).
 fn nearest_by<'a>(
     word: &str,
     candidates: impl IntoIterator<Item = &'a str>,

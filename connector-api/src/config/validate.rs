@@ -11,7 +11,8 @@ pub const HIDDEN: &str = "[hidden]";
 pub struct KeyState<'a> {
     /// Key.
     pub key: &'a Key,
-    /// Given or default value as it may be shown; `None` when there is none or it is ill-typed.
+    /// The configured or default value, in a form that is safe to show. `None` if there is no value or it has the wrong
+    /// type.
     pub value: Option<String>,
     /// Whole error messages.
     pub errors: Vec<String>,

@@ -27,9 +27,9 @@ impl fmt::Display for Float {
 }
 
 /// Always writes a decimal point, and uses an exponent outside of 0.001 to 10,000,000. `shortest` has the shortest
-/// digits that round-trip, as Rust writes them (`1.25e-7`). `nearest` rounds the number, ties to even, to a given count
-/// of digits after the first, if that round-trips too. Java takes the nearest of the shortest forms, and prefers two
-/// digits to one.
+/// digits that round-trip, as Rust writes them (`1.25e-7`). `nearest` rounds the number to a given count of digits
+/// after the first, with ties to even, and returns the result only if it round-trips too. Java picks the closest of the
+/// shortest forms, and prefers two digits to one.
 fn write(
     f: &mut fmt::Formatter<'_>,
     value: f64,

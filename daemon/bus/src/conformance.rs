@@ -252,7 +252,7 @@ async fn commits_come_back(bus: &dyn Bus, prefix: &str) -> Check {
     }
     again.poll(&mut *second).await?;
     ensure(again.count() == 0, || "committed records came again".to_owned())?;
-    // After a seek backwards, it reads from the new position.
+    // After a seek backwards, the consumer reads from the new position.
     let partition = TopicPartition { topic: topic.as_str().into(), partition: 0 };
     second.seek(&partition, 0).map_err(wrong("seek"))?;
     again.until(&mut *second, "records after a seek", |seen| seen.count() > 0).await?;
@@ -415,15 +415,15 @@ async fn lingers(bus: &dyn Bus, prefix: &str) -> Check {
     let batch = producer.append(record).map_err(wrong("append"))?;
     producer.submit_idle().map_err(wrong("submit_idle"))?;
     producer.submit_lingered().map_err(wrong("submit_lingered"))?;
-    // This returns at once, because nothing is in flight.
+    // `progress` returns at once, because no batch is in flight.
     producer.progress().await;
     let report = producer.acks();
     ensure(report.done.is_empty(), || "a batch did not linger".to_owned())?;
     acknowledged(&mut *producer, 1, &BTreeSet::from([batch])).await
 }
 
-/// The first batch of a topic waits for the topic's log. Nothing else drives that batch, so the lookup of the next
-/// topic must.
+/// A topic's first batch waits until the topic's log exists. Only the lookup of the next topic polls the producer
+/// meanwhile, so that lookup must keep the batch progressing.
 async fn new_topics(bus: &dyn Bus, prefix: &str) -> Check {
     let producer = bus.producer(ProducerOptions::default(), OwnerToken::new());
     let mut producer = producer.await.map_err(wrong("producer"))?;
@@ -472,7 +472,7 @@ async fn rejections(bus: &dyn Bus, prefix: &str) -> Check {
     ensure(matches!(unknown_partition, Err(BusError::UnknownPartition { .. })), || format!("{unknown_partition:?}"))?;
     let too_large = producer.append(record(&topic, None, &big));
     ensure(matches!(too_large, Err(BusError::RecordTooLarge { .. })), || format!("{too_large:?}"))?;
-    // None of them counts as a record.
+    // The rejected appends do not count as records.
     let batch = producer.append(record(&topic, None, b"fits")).map_err(wrong("append"))?;
     acknowledged(&mut *producer, 1, &BTreeSet::from([batch])).await
 }
@@ -557,7 +557,7 @@ async fn record_metadata(bus: &dyn Bus, prefix: &str) -> Check {
 async fn static_member_leaves(bus: &dyn Bus, prefix: &str) -> Check {
     let topic = format!("{prefix}-static");
     create(bus, &topic, 1).await?;
-    // The session timeout exceeds the wait for the group to become empty.
+    // The session timeout is longer than this check waits for the group to become empty.
     let (instance_id, session_timeout) = (Some("one".to_owned()), TIMEOUT * 2);
     let options = ConsumerOptions { instance_id, session_timeout, ..group(prefix, "static", &topic) };
     for is_revoked in [false, true] {

@@ -36,7 +36,7 @@ use tokio::sync::Notify;
 /// Result of a bus call.
 pub type Result<T, E = BusError> = std::result::Result<T, E>;
 
-/// A log that tasks and stores can use. Cheap to share; every call has a deadline inside.
+/// A log that tasks and stores can use. Cheap to share; every call has its own deadline.
 pub trait Bus: BusAdmin + Send + Sync + 'static {
     /// A producer for one source task.
     fn producer(&self, options: ProducerOptions, owner: OwnerToken) -> BoxFuture<'_, Result<Box<dyn BusProducer>>>;
@@ -58,8 +58,9 @@ pub trait Bus: BusAdmin + Send + Sync + 'static {
         self.write_as(topic, records, None)
     }
 
-    /// The same log with the credentials and client settings of one connector, whose placeholders must be resolved.
-    /// `None` if all connectors use this bus. Never blocks: an invalid setting fails the first call that needs it.
+    /// Returns a bus to the same log with one connector's credentials and client settings. Their placeholders must
+    /// already be resolved. Returns `None` if all connectors use this bus. Never blocks: an invalid setting fails the
+    /// first call that needs it.
     fn for_connector(&self, _config: &Config) -> Option<Arc<dyn Bus>> {
         None
     }
@@ -91,7 +92,8 @@ pub trait BusAdmin: Send + Sync {
     /// The positions of this consumer's group in each partition of its topics, even if the group has no members.
     fn group_positions<'a>(&'a self, consumer: &'a ConsumerOptions) -> BoxFuture<'a, Result<GroupPositions>>;
 
-    /// One fetch from `offset` with the credentials and isolation level of such a consumer, outside of its group. Creates no topic.
+    /// Fetches once from `offset` with the given consumer's credentials and isolation level, without joining its group.
+    /// Creates no topic.
     fn peek<'a>(
         &'a self,
         consumer: &'a ConsumerOptions,
@@ -117,7 +119,8 @@ pub trait BusAdmin: Send + Sync {
 ///
 /// Records are numbered from 0 in the order of [`BusProducer::append`], and collected into batches.
 /// [`BusProducer::acks`] returns the length of the acknowledged prefix and the completed batches. Invariant 7 needs the
-/// former for all records together, and the latter for those of one source partition.
+/// prefix for an offset that covers all earlier records. It needs the completed batches for an offset that covers only
+/// one source partition.
 pub trait BusProducer: Send {
     /// Loads a topic's metadata and returns its partition count, or `None` if it does not exist. With `create`, the
     /// broker may create it (`auto.create.topics.enable`).
@@ -131,17 +134,17 @@ pub trait BusProducer: Send {
     /// [`BusProducer::load_topic`] has found the topic.
     fn append(&mut self, record: ProducerRecord<'_>) -> Result<u64>;
 
-    /// Whether less than the byte limit is open or in flight.
+    /// Whether the open and in-flight batches together are below the byte limit.
     fn has_capacity(&self) -> bool;
 
     /// Waits for [`BusProducer::has_capacity`].
     fn wait_for_capacity(&mut self) -> BoxFuture<'_, Result<()>>;
 
-    /// Submits the open batches that have lingered, for partitions with nothing in flight. The others keep filling
-    /// until a response arrives. Called after each poll of the source.
+    /// Submits the open batches whose linger time has passed, if their partition has nothing in flight. The other
+    /// batches keep filling until a response arrives. Called after each poll of the source.
     fn submit_idle(&mut self) -> Result<()>;
 
-    /// Submits all open batches that have lingered. Called when the source has nothing more for now.
+    /// Submits all open batches whose linger time has passed. Called when the source has no more records for now.
     fn submit_lingered(&mut self) -> Result<()>;
 
     /// Submits all open batches.
@@ -180,8 +183,8 @@ pub trait BusProducer: Send {
 /// Heartbeats continue in the background between polls, and the next poll reports a rebalance. The member leaves its
 /// group when its owner token is revoked.
 pub trait BusConsumer: Send {
-    /// The next event: a rebalance step to act on, records, or nothing within `max_wait`. Dropping
-    /// the future is safe only through [`BusConsumer::waker`].
+    /// Returns the next event: a rebalance step to act on, records, or nothing within `max_wait`. The future is not
+    /// cancel safe: use [`BusConsumer::waker`] to end a poll early.
     fn poll(&mut self, max_wait: Duration) -> BoxFuture<'_, Result<ConsumerEvent>>;
 
     /// Makes a running [`BusConsumer::poll`] return [`ConsumerEvent::Idle`] early.
@@ -198,14 +201,14 @@ pub trait BusConsumer: Send {
     /// Moves the fetch position of an owned partition.
     fn seek(&mut self, partition: &TopicPartition, offset: i64) -> Result<()>;
 
-    /// With `true` fetches nothing until `false`; the membership stays.
+    /// Pauses (`true`) or resumes (`false`) all fetching. The consumer stays in its group.
     fn set_paused(&mut self, paused: bool);
 
     /// Pauses or resumes one partition, independently of [`BusConsumer::set_paused`]. A rebalance resumes it. Has no effect on a
     /// partition that is not owned.
     fn set_partition_paused(&mut self, partition: &TopicPartition, paused: bool);
 
-    /// Records between the positions and the known ends of the owned partitions.
+    /// The number of records between the positions and the known end offsets of the owned partitions.
     fn lag(&self) -> u64;
 
     /// The id of a subscribed topic. A recreated topic has a new id.
@@ -235,6 +238,7 @@ pub trait TopicReader: Send {
     /// Position (next offset to read) of each partition.
     fn positions(&self) -> Vec<(i32, i64)>;
 
-    /// Reads until every partition is at the end it had when this was called. Waits for transactions that are open then.
+    /// Reads each partition up to the end offset that it had when this call began. Waits for the transactions that were
+    /// open at that time.
     fn read_to_end<'a>(&'a mut self, each: &'a mut (dyn FnMut(TopicRecord) + Send)) -> BoxFuture<'a, Result<()>>;
 }

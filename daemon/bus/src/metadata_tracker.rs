@@ -6,7 +6,7 @@ use std::collections::{HashMap, VecDeque};
 /// The offset of a record when the broker returned none.
 const UNKNOWN: i64 = -1;
 
-/// Records that have not been reported yet, and what is known of their batches.
+/// Records that have not been reported yet, and the state of their batches.
 #[derive(Debug, Default)]
 pub(crate) struct MetadataTracker {
     /// The batch and the timestamp of each record.
@@ -47,7 +47,7 @@ impl MetadataTracker {
         self.settle(batch, Outcome::Written(partition));
     }
 
-    /// The loss of a rejected batch is tolerated. Until then it holds back all later records.
+    /// Marks a rejected batch as skipped. Until this call, the batch blocks the reporting of all later records.
     pub(crate) fn skipped(&mut self, batch: u64) {
         self.settle(batch, Outcome::Skipped);
     }

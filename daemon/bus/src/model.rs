@@ -6,7 +6,7 @@ use levada_connector_api::{Committed, RawHeader, RecordMetadata, TimestampType, 
 use levada_java::regex::JavaRegex;
 use std::{sync::Arc, time::Duration};
 
-/// How a producer batches and limits.
+/// The batching options and limits of a producer.
 #[derive(Clone, Debug)]
 pub struct ProducerOptions {
     /// `client.id`.
@@ -98,7 +98,7 @@ pub enum OffsetReset {
     None,
 }
 
-/// How a group member consumes.
+/// The options of a consumer group member.
 #[derive(Clone, Debug)]
 pub struct ConsumerOptions {
     /// `client.id`.
@@ -123,14 +123,15 @@ pub struct ConsumerOptions {
     pub max_poll_records: usize,
     /// `session.timeout.ms`.
     pub session_timeout: Duration,
-    /// `heartbeat.interval.ms`. A rebalance lasts until every member has sent one, and the partitions of a task that moves wait for it.
+    /// `heartbeat.interval.ms`. A rebalance lasts until every member has sent a heartbeat, so this interval delays the
+    /// partitions of a task that moves.
     pub heartbeat_interval: Duration,
-    /// `max.poll.interval.ms`: how long the others wait for this member in a rebalance.
+    /// `max.poll.interval.ms`: how long the group waits for this member in a rebalance.
     pub rebalance_timeout: Duration,
 }
 
 impl ConsumerOptions {
-    /// Whether `topics_regex` selects `topic`. A pattern that takes too many steps on a name does not.
+    /// Whether `topics_regex` selects `topic`. Returns false if the match exceeds the step limit.
     pub(crate) fn pattern_selects(&self, topic: &str) -> bool {
         !self.excluded_topics.iter().any(|excluded| excluded == topic)
             && self.topics_regex.as_ref().is_some_and(|regex| regex.matches(topic).unwrap_or(false))
@@ -157,10 +158,10 @@ impl Default for ConsumerOptions {
     }
 }
 
-/// What a poll found.
+/// The result of a poll.
 #[derive(Debug)]
 pub enum ConsumerEvent {
-    /// Nothing within the wait.
+    /// No event arrived before the timeout.
     Idle,
     /// These partitions are being revoked: finish their work, commit, and poll again. With `lost`, another member
     /// already owns them and nothing may be committed for them.
@@ -175,7 +176,7 @@ pub enum ConsumerEvent {
     Assigned {
         /// The newly assigned partitions.
         added: Vec<Committed>,
-        /// All that the member now holds.
+        /// All partitions that the member now owns.
         owned: Vec<TopicPartition>,
     },
     /// Records, grouped by partition.
@@ -224,7 +225,7 @@ pub struct PartitionRecords {
     pub partition: TopicPartition,
     /// Records in order.
     pub records: Vec<ConsumedRecord>,
-    /// Position after them (control batches and compacted gaps included).
+    /// The offset after these records, including any control batches and compaction gaps.
     pub next_offset: i64,
 }
 
@@ -284,7 +285,7 @@ pub struct NewTopic {
     pub configs: Vec<(String, String)>,
 }
 
-/// What is known of a topic.
+/// The description of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicDescription {
     /// Name.
@@ -295,7 +296,7 @@ pub struct TopicDescription {
     pub configs: Vec<(String, String)>,
 }
 
-/// What is known of a group.
+/// The description of a consumer group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupDescription {
     /// Kafka's state name (`Stable`, `Empty`, ...).

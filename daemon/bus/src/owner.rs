@@ -8,20 +8,20 @@ use tokio::sync::watch;
 
 /// The permission to append and commit for one run of a task (invariant 8).
 ///
-/// Handles hold it while they submit. [`OwnerToken::revoke`] waits for such a submission, so this run writes nothing
-/// after it has returned. Clones share the state.
+/// Bus handles hold the token while they submit a request. [`OwnerToken::revoke`] waits for such a submission, so the
+/// run writes nothing after `revoke` has returned. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub struct OwnerToken(Arc<State>);
 
 #[derive(Debug, Default)]
 struct State {
     revoked: RwLock<bool>,
-    /// Notifies those that wait for the revocation.
+    /// Notifies the tasks that wait for the revocation.
     notifier: watch::Sender<bool>,
 }
 
-/// Proof that the owner was valid and can't be revoked while this lives. Held over a submission,
-/// never over a wait.
+/// Proves that the token is valid, and blocks its revocation until dropped. Hold it during a submission, never during a
+/// wait.
 #[must_use]
 pub struct OwnerGuard<'a> {
     _read: RwLockReadGuard<'a, bool>,
@@ -35,8 +35,8 @@ impl OwnerToken {
 
     /// Blocks revocation for the duration of a submission.
     pub fn hold(&self) -> Result<OwnerGuard<'_>> {
-        // The lock is recursive, because a store may hold it around a bus call that also takes it while a revocation is
-        // waiting.
+        // The lock is recursive: a store may hold it around a bus call that takes it again, and a waiting revocation
+        // would otherwise deadlock both.
         let read = self.0.revoked.read_recursive();
         if *read { Err(BusError::Revoked) } else { Ok(OwnerGuard { _read: read }) }
     }

@@ -116,7 +116,7 @@ const SLOW_CALL: Duration = Duration::from_secs(8);
 /// Pending work without progress for this long is a stall.
 const NO_PROGRESS: Duration = Duration::from_secs(8);
 
-/// A call that keeps failing for longer is a stall. One that succeeds on its next retry is not.
+/// A call that keeps failing for longer than this counts as a stall. A call that succeeds on its next retry does not.
 const RETRIED: Duration = Duration::from_secs(5);
 
 /// Once a cause's message is this long, no further nested causes are appended.

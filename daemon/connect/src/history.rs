@@ -139,8 +139,8 @@ async fn watch(history: Weak<History>, herder: HerderHandle) {
 }
 
 impl Track {
-    /// For a connector that did not exist at the previous sample, so all records that its tasks have counted belong to
-    /// this interval.
+    /// Starts tracking a connector that did not exist at the previous sample. All records that its tasks have counted
+    /// belong to the current interval.
     fn new(sampled_at: Option<i64>) -> Self {
         Self { sampled_at, ..Self::default() }
     }

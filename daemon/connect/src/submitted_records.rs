@@ -1,9 +1,9 @@
 //! Tracks which source offsets may be committed.
 //!
-//! The source task runner calls this on its own thread. An offset becomes committable only when the records that it
-//! covers are acknowledged (invariant 7). Those are all records before its checkpoint or, with [`Reach::Partition`],
-//! those of its source partition. Within a source partition, offsets become committable in order. A stuck topic
-//! partition therefore blocks only the source partitions that have records in it.
+//! The source task runner calls this module on its own thread. An offset becomes committable only when the records that
+//! it covers are acknowledged (invariant 7). By default an offset covers all records before its checkpoint. With
+//! [`Reach::Partition`] it covers only the records of its source partition. Within a source partition, offsets become
+//! committable in order. A stuck topic partition therefore blocks only the source partitions that have records in it.
 //!
 //! The bus reports the batch that each record joined, and which batches are done. A checkpoint counts its records in
 //! unfinished batches. Memory is bounded by the records in flight (invariant 9), and pending checkpoints are merged
@@ -19,9 +19,9 @@ use std::{
 /// An offset to commit.
 pub(crate) type Committable = (Arc<SourcePartition>, SourceOffset);
 
-/// Checkpoints that may wait before newer ones replace older ones of the same source partition.
+/// The number of pending checkpoints above which a new checkpoint replaces an older one of the same source partition.
 const MAX_WAITING: usize = 4096;
-/// The length of the open run above which entries of the same batch are merged.
+/// The number of entries since the last checkpoint above which entries of the same batch are merged.
 const COMPACT_FROM: usize = 1024;
 
 /// Checkpoints in order, and how far their records are acknowledged. Pure state.
@@ -35,13 +35,13 @@ pub(crate) struct SubmittedRecords {
     run: Vec<(u64, u64)>,
     /// Whether there are records since the last checkpoint, done or not.
     run_has_records: bool,
-    /// Entries of the run at which it is compacted next.
+    /// The length of `run` at which it is compacted next.
     compact_at: usize,
-    /// All records without a specific source partition have a number below this.
+    /// The number after the last record that belongs to no specific source partition.
     common: u64,
     /// Checkpoints that wait, by source partition.
     queues: IndexMap<Arc<SourcePartition>, Queue>,
-    /// How many wait in all queues.
+    /// The total number of checkpoints in all queues.
     waiting: usize,
     /// For each batch, the checkpoints whose records it holds.
     shares: HashMap<u64, Vec<Share>>,
@@ -52,7 +52,7 @@ pub(crate) struct SubmittedRecords {
 /// The pending checkpoints of one source partition.
 #[derive(Debug, Default)]
 struct Queue {
-    /// Number of the first one.
+    /// The number of the queue's first checkpoint.
     first: u64,
     checkpoints: VecDeque<Waiting>,
 }
@@ -60,9 +60,9 @@ struct Queue {
 #[derive(Debug)]
 struct Waiting {
     offset: SourceOffset,
-    /// Its own records that are not acknowledged.
+    /// The number of this checkpoint's own records that are not acknowledged.
     records: u64,
-    /// The length that the acknowledged prefix of all records must also reach.
+    /// The minimum length of the acknowledged prefix at which this checkpoint becomes committable.
     prefix: u64,
 }
 
@@ -134,8 +134,9 @@ impl SubmittedRecords {
         };
         let alone = queue.checkpoints.len() < 2;
         match queue.checkpoints.back_mut() {
-            // Merge with the previous checkpoint if the new one waits for nothing more, or if there are too many. A
-            // full queue always keeps one earlier checkpoint, so that a continuously busy partition is still committed.
+            // Merge with the previous checkpoint if the new one waits for no additional records, or if too many are
+            // pending. Even at the limit, the queue keeps one earlier checkpoint, so that a continuously busy partition
+            // is still committed.
             Some(last) if (new.records == 0 && new.prefix <= last.prefix) || (full && !alone) => {
                 last.offset = new.offset;
                 last.records += new.records;

@@ -37,7 +37,7 @@ fn names(name: &str, class: &str) -> bool {
     name == class || name == simple || simple.strip_suffix("Converter") == Some(name)
 }
 
-/// Whether `name` means a built-in converter for that part of records.
+/// Whether `name` refers to a built-in converter for the given part of a record.
 pub fn is_built_in(name: &str, part: RecordPart) -> bool {
     let fits = |info: &ConverterInfo| if part == RecordPart::Headers { info.header_converter } else { info.converter };
     converters().iter().any(|info| fits(info) && names(name, info.class))

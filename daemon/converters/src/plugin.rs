@@ -25,8 +25,8 @@ pub enum RecordPart {
 
 /// A plugin's converter for one part of records.
 ///
-/// Both directions return the outcomes of the first records, at least one: `Changed` with that part converted, `Unchanged`
-/// where there is nothing to convert, or `Failed`. An error means that the plugin itself is broken.
+/// Both directions return the outcomes of a non-empty prefix of the records. An outcome is `Changed` with that part
+/// converted, `Unchanged` if there is nothing to convert, or `Failed`. An error means that the plugin itself is broken.
 pub struct PluginConverter {
     class: String,
     part: RecordPart,
@@ -102,7 +102,7 @@ impl PluginConverter {
         })
     }
 
-    /// What a request carries as its value.
+    /// The datum that a request to the plugin carries as its value.
     fn datum(&self, key: Datum<'_>, value: Datum<'_>) -> (Option<Arc<Schema>>, Value) {
         match self.part {
             RecordPart::Key => (key.0.cloned(), key.1.clone()),

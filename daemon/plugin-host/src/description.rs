@@ -1,4 +1,4 @@
-//! What a child reports about its classes and about a configuration.
+//! The descriptions that a plugin process returns for its classes and for a configuration.
 
 use levada_connector_api::{Config, ConfigDef, ConnectorInfo, ConnectorKind, Result, abi::json, config::KeyError};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -7,10 +7,10 @@ use serde_json::{Value as Json, json};
 /// The classes of one library or Java plugin.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
-    /// Those that can be used.
+    /// The usable classes.
     #[serde(default, deserialize_with = "nullable")]
     pub classes: Vec<Class>,
-    /// Those that cannot.
+    /// The unusable classes.
     #[serde(default, deserialize_with = "nullable")]
     pub rejected: Vec<Rejected>,
 }
@@ -20,7 +20,7 @@ pub struct Description {
 pub struct Rejected {
     /// Its name.
     pub class: String,
-    /// Why not.
+    /// Why the class cannot be hosted.
     pub reason: String,
 }
 
@@ -107,18 +107,18 @@ pub struct StageSpec {
     pub is_key: bool,
 }
 
-/// What a connector class finds in a configuration.
+/// The result of a connector class's validation of a configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Validation {
     /// Every error, including those of single keys.
     pub errors: Vec<KeyError>,
-    /// What works but may be unintended.
+    /// Warnings about settings that work but may be unintended.
     pub advice: Vec<KeyError>,
     /// What Java's recommenders return.
     pub values: Vec<KeyValues>,
 }
 
-/// How to offer a key, given the rest of a configuration.
+/// The recommended values and visibility of a key, given the rest of a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct KeyValues {
     /// The key.

@@ -62,12 +62,13 @@ impl Host {
         self.process.is_alive()
     }
 
-    /// Whether a connector's next instance or task should join this child. A connector that has stopped entirely gets a new one.
+    /// Whether a connector's next instance or task should run in this child. A connector that has stopped entirely gets
+    /// a new child.
     pub fn is_reusable(&self) -> bool {
         self.is_alive() && !self.process.has_finished()
     }
 
-    /// Kills the child soon, which fails whatever it hosts. Does not block.
+    /// Kills the child soon, which fails all connectors, tasks and stages in it. Does not block.
     pub fn kill(&self) {
         self.process.kill();
     }

@@ -1,8 +1,8 @@
 //! Plugins in a child process: the protocol, both of its ends, and the supervision of the child.
 //!
-//! A [`Host`] is the node's handle of one child. It returns proxies that implement the traits of `connector-api`, so the runtime
-//! knows nothing of placements. [`serve`] is the child's end for libraries and built-in connectors; the Java host is the other
-//! implementation. docs/reference/plugin-protocol.md describes what crosses.
+//! A [`Host`] is the node's handle to one child. It returns proxies that implement the traits of `connector-api`, so
+//! the runtime does not depend on the placement. [`serve`] is the child's end for libraries and built-in connectors;
+//! the Java host is the other implementation. docs/reference/plugin-protocol.md describes the protocol.
 //!
 //! Invariant 9: whatever a child sends is bounded before it is used. Invariant 10: a child that crashes, hangs or grows too large
 //! fails only the connector that it hosts.

@@ -19,7 +19,7 @@ struct Shared {
 #[derive(Default)]
 struct State {
     jobs: VecDeque<Box<dyn FnOnce() + Send>>,
-    /// Threads that will check `jobs` before they exit. There are never fewer than jobs.
+    /// The number of threads that will check `jobs` before they exit. It is never less than the number of queued jobs.
     available: usize,
 }
 

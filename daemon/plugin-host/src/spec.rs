@@ -13,7 +13,7 @@ pub struct HostSpec {
     pub program: Program,
     /// What it loads.
     pub load: Load,
-    /// When it is killed.
+    /// The limits at which the child is killed.
     pub limits: Limits,
 }
 
@@ -47,7 +47,8 @@ pub struct Deadline {
 }
 
 impl Deadline {
-    /// When the child is killed. The runtime watches the same deadline but can only abandon the thread, so this comes first.
+    /// The time after which the child is killed. It is slightly shorter than the deadline: the runtime enforces the
+    /// same deadline, but can only abandon the calling thread.
     pub(crate) fn enforced(self) -> Duration {
         let margin = (self.time / 20).clamp(Duration::from_millis(400), Duration::from_secs(1));
         self.time.saturating_sub(margin).max(self.time / 2)
@@ -60,7 +61,7 @@ impl fmt::Display for Deadline {
     }
 }
 
-/// When a child is killed.
+/// The limits at which a child is killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// `plugin.process.memory.bytes`: its resident and swapped memory.

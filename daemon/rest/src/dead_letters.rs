@@ -36,14 +36,15 @@ fn queue(rest: &RestState, name: &str) -> Result<String> {
     queue_of(rest.herder.view(), name).ok_or_else(missing)
 }
 
-/// The other connectors that write to the same queue. The records of a connector that was deleted or uses another queue
-/// now count for all remaining ones.
+/// The other connectors that write to the same queue. Records from a connector that was deleted, or that now uses
+/// another queue, are attributed to all remaining connectors.
 fn sharers(rest: &RestState, name: &str, queue: &str) -> BTreeSet<String> {
     let shares = |other: &String| other != name && queue_of(rest.herder.view(), other).as_deref() == Some(queue);
     rest.herder.view().names().into_iter().filter(shares).collect()
 }
 
-/// Reads from the configurations where an old record would overwrite a newer one. The keys are those of the JDBC sinks and of Debezium.
+/// Determines from the connector configurations in which topics resending an old record would overwrite a newer one.
+/// Reads the keys of the JDBC sinks and of Debezium.
 fn key_order(view: &View, sink: &str) -> KeyOrder {
     let setting = |keys: &[&str]| keys.iter().find_map(|key| view.setting(sink, key)).unwrap_or_default();
     let is = |keys: &[&str], wanted: &str| setting(keys).trim().eq_ignore_ascii_case(wanted);

@@ -1,4 +1,4 @@
-//! What `levada connectors apply` and `diff` need beyond Connect's API to compare a file with a connector.
+//! The routes beyond Connect's API that `levada connectors apply` and `diff` need to compare a file with a connector.
 
 use crate::{
     RestState,
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 type Result<T, E = RestError> = std::result::Result<T, E>;
 
-/// `GET /v1/connectors/{connector}/definition`: what was requested, whatever the status says.
+/// `GET /v1/connectors/{connector}/definition`: the requested state of a connector, regardless of its current status.
 pub(crate) async fn get(State(rest): State<RestState>, params: Params) -> Result<Json<Value>> {
     let (name, view) = (params.get(0), rest.herder.view());
     let (info, target) = view.describe(name).zip(view.target_state(name)).ok_or_else(|| not_found(name))?;

@@ -48,7 +48,7 @@ pub(crate) async fn ready(State(rest): State<RestState>) -> Response {
     }
 }
 
-/// `GET /health/live`. It fails only where a restart helps.
+/// `GET /health/live`. Fails only if a restart would help.
 pub(crate) async fn live(State(rest): State<RestState>) -> Response {
     match (rest.log_health)().failed {
         Some(cause) => {

@@ -1,5 +1,6 @@
-//! Checks the `Host` header. A web page whose own name is made to resolve to 127.0.0.1 (DNS rebinding) is same-origin for the
-//! browser, so only that name shows that the request is not the user's.
+//! Checks the `Host` header to prevent DNS rebinding. A malicious web page can make its own host name resolve to
+//! 127.0.0.1, and the browser then treats requests to the node as same-origin. Only the `Host` header reveals such a
+//! request.
 
 use super::error::RestError;
 use axum::http::{HeaderMap, header};

@@ -55,7 +55,8 @@ pub(crate) async fn connectors(State(rest): State<RestState>) -> Json<Vec<Connec
     Json(view.names().into_iter().map(of).collect())
 }
 
-/// A sink's subscription, which is known before it reads a record; the topics that a source has written.
+/// The connector's topics. For a sink that is its subscription, which is known before it reads a record. For a source
+/// it is the topics that it has written.
 fn topics(rest: &RestState, name: &str) -> Vec<String> {
     let view = rest.herder.view();
     let Some(positions) = view.positions(name) else { return view.topics(name) };

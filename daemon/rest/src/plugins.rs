@@ -144,7 +144,7 @@ fn config_of(rest: &RestState, asked: &str, body: Value) -> Result<RawConfig> {
     auth::reveal(rest, &name, config)
 }
 
-/// Whether two names resolve to the same plugin. If one is unknown, a matching suffix is enough.
+/// Whether two names resolve to the same plugin. If either name is unknown, a matching suffix is enough.
 fn means_same(rest: &RestState, asked: &str, given: &str) -> bool {
     let registry = rest.herder.view().registry();
     match (registry.find(asked), registry.find(given)) {

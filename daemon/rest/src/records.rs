@@ -75,7 +75,7 @@ pub(crate) async fn page(
 
 async fn compile(filter: Option<String>) -> Result<Option<Condition>> {
     let Some(filter) = filter.filter(|filter| !filter.trim().is_empty()) else { return Ok(None) };
-    // Parsing takes milliseconds.
+    // Compile on a blocking thread, because parsing takes milliseconds.
     let compiled = tokio::task::spawn_blocking(move || Condition::compile(&filter)).await;
     let compiled = compiled.map_err(|_| RestError::http(StatusCode::INTERNAL_SERVER_ERROR))?;
     compiled.map(Some).map_err(|error| RestError::bad_request(format!("Invalid filter: {error}")))

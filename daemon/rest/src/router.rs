@@ -71,7 +71,7 @@ async fn serve(rest: RestState, target: Target, request: Request) -> Response {
         let (Ok(name), Ok(value)) = (name.parse::<HeaderName>(), value.parse::<HeaderValue>()) else { continue };
         headers.insert(name, value);
     }
-    // Names of connectors and topics are data, not documents.
+    // Responses contain user-chosen names of connectors and topics, so browsers must not sniff them as documents.
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response
 }

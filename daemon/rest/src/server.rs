@@ -73,7 +73,7 @@ impl Default for ServerOptions {
 /// Determines which requests the server reads.
 #[derive(Clone, Default)]
 pub struct Admission {
-    /// The same users as the router's. The body of a request without their credentials is discarded.
+    /// The same users as the router's. The body of an unauthenticated request is discarded.
     pub users: Option<Arc<RestUsers>>,
     /// Names that are accepted as `Host`.
     pub hosts: AllowedHosts,

@@ -506,7 +506,7 @@ async fn validation_reports_warnings_alongside_errors() {
     assert_eq!(found["findings"][0]["key"], json!(null), "a slip is about no key that there is");
     let advice = json!({ "key": "batch.size", "severity": "warning", "message": "more is faster" });
     assert_eq!(found["findings"][1], advice);
-    // Connect's own response has no field for it.
+    // Connect's own response has no field for warnings.
     let plain = api.call("PUT", "/connector-plugins/FakeSource/config/validate", good.clone()).await;
     assert!(!plain.text.contains("more is faster"), "{}", plain.text);
     assert_eq!(api.call("PUT", "/connectors/n/config", good).await.status, 201);

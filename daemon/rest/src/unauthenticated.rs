@@ -1,5 +1,5 @@
 //! Connections that have not yet sent a request with valid credentials. When all connection slots are taken, the oldest
-//! of them is evicted, so that they cannot keep an administrator waiting (invariant 9).
+//! such connection is evicted, so that unauthenticated clients cannot lock out an administrator (invariant 9).
 
 use levada_env::time::{Duration, Instant};
 use parking_lot::Mutex;

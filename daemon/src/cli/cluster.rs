@@ -1,6 +1,7 @@
 //! `levada cluster`: shows the cluster's status, and drains and removes nodes.
 //!
-//! The status comes from the REST API where one is named. Everything else goes to a Kafka listener, authenticated with the join secret.
+//! The status comes from the REST API if the user has specified one. All other requests go to a Kafka listener,
+//! authenticated with the join secret.
 
 use super::{
     CliError,

@@ -9,8 +9,8 @@ use super::{
 use clap::{Command, CommandFactory, ValueEnum};
 use clap_complete::{CompleteEnv, env::Shells};
 
-/// Set by the completion script. The name is specific to Levada, because other programs may have left theirs in a
-/// node's environment.
+/// The environment variable that the completion script sets. Its name is specific to Levada, because a generic name may
+/// be left in a node's environment by other programs.
 const VARIABLE: &str = "LEVADA_COMPLETE";
 
 pub(super) fn run(arguments: &CompletionsArgs) -> Result<(), CliError> {

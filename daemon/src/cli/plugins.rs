@@ -65,7 +65,7 @@ pub(super) fn run(arguments: &PluginsArgs) -> Result<(), CliError> {
                 list(&rest, Some(&types.iter().map(String::as_str).collect::<Vec<_>>())).await
             }
             _ if arguments.access.output == Format::Table => list(&rest, Some(&TYPES[..4])).await,
-            // Scripts take these entries for connector classes.
+            // List only connectors, because scripts treat these entries as connector classes.
             _ => list(&rest, Some(&TYPES[..2])).await,
         }
     })?;

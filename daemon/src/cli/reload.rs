@@ -40,7 +40,8 @@ impl<'a> Reloader<'a> {
         } else if level.is_empty() {
             tracing::info!("SIGHUP: the configuration has not changed");
         }
-        // Keys that wait for a restart are named again next time: the node still runs with the old values.
+        // Keys that need a restart are reported again at the next reload, because the node still runs with their old
+        // values.
         self.settings = self.settings.clone().with(keys::node::LOG_LEVEL, new.get(keys::node::LOG_LEVEL));
     }
 }

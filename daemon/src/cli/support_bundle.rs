@@ -41,7 +41,8 @@ const NODE_PARTS: [(&str, &[&str]); 8] = [
 ];
 /// The routes under `/v1/connectors/NAME`. Offsets and dead letter records are left out, because they contain data.
 const CONNECTOR_PARTS: [&str; 4] = ["health", "progress", "events", "logs"];
-/// Debezium's `column.mask.hash` keys end in their salt. With it, anybody can test guesses against a masked column.
+/// Debezium's `column.mask.hash` keys end with their salt. Anyone who knows the salt can test guesses against a masked
+/// column.
 const BEFORE_SALT: &str = ".with.salt.";
 /// Parts of the names of keys that often hold credentials.
 const SUSPECT_KEY_PARTS: [&str; 7] =
@@ -106,7 +107,8 @@ struct Bundle {
 
 impl Bundle {
     async fn collect(&mut self, rest: &Rest, now: Timestamp) -> Result<(), CliError> {
-        // Without a node or credentials there is nothing to collect. Any other failure is what the bundle is for.
+        // If the node is unreachable or rejects the credentials, there is nothing to collect. Any other failure is
+        // recorded in the bundle.
         let node = match time::timeout(self.timeout, Box::pin(rest.get(&[]))).await {
             Ok(Err(RestFailure::Rejected { status, message })) if status.is_server_error() => json!(message),
             Ok(response) => response?,

@@ -124,7 +124,7 @@ async fn list(list: &UsersList) -> Result<(), CliError> {
     say(&text)
 }
 
-/// Writes to stdout. A closed pipe is how `| head` ends.
+/// Writes to stdout. A closed pipe, as with `| head`, is not an error.
 fn say(text: &str) -> Result<(), CliError> {
     match io::stdout().write_all(text.as_bytes()) {
         Err(cause) if cause.kind() != io::ErrorKind::BrokenPipe => Err(CliError::runtime(format!("stdout: {cause}"))),
@@ -143,7 +143,7 @@ fn change_rest_user(settings: &Settings, name: &str, line: Option<&str>) -> Resu
             "a user's name must not be empty, begin with #, contain a colon or control character, or begin or end with a space",
         ));
     }
-    // A bare name has no directory that could be synced.
+    // Make the path absolute, because a bare file name has no parent directory to sync.
     let path = std::path::absolute(&path).unwrap_or(path);
     let disk = Env::real().disk;
     let text = match disk.read_file(&path, LARGEST_FILE) {

@@ -30,7 +30,7 @@ pub(super) struct WhyArgs {
 /// A connector's state, with advice.
 struct Diagnosis {
     found: Overview,
-    /// What the check of its configuration says now: severity, key, message.
+    /// The current findings of the configuration check: severity, key and message.
     check: Vec<(String, String, String)>,
     advice: Vec<String>,
 }
@@ -121,7 +121,8 @@ fn advice(found: &Overview, wrong_config: bool) -> Vec<String> {
     steps
 }
 
-/// The kind of each cause. Older nodes send only messages, from which this recognizes the one kind that affects the advice.
+/// The kind of each cause. Older nodes send only messages. From those, this recognizes the one kind that affects the
+/// advice.
 fn cause_kinds(found: &Overview) -> Vec<CauseKind> {
     if !found.cause_kinds.is_empty() {
         return found.cause_kinds.clone();

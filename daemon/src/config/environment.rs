@@ -68,7 +68,8 @@ fn variable_of(key: &KeyDef) -> String {
     format!("{}{name}", variable_prefix(key.table))
 }
 
-/// Kubernetes sets such variables for every service, and one may well be called `levada-broker`.
+/// Whether a container platform set this variable. Kubernetes sets variables for every service, and a service may well
+/// be called `levada-broker`.
 fn of_a_container_platform(variable: &str) -> bool {
     ["_SERVICE_HOST", "_SERVICE_PORT", "_PORT"].iter().any(|end| variable.ends_with(end))
         || variable.contains("_SERVICE_PORT_")

@@ -14,8 +14,9 @@ use levada_broker::config::listeners::{Endpoint, parse_endpoints};
 /// The value in Apache Kafka's sample files, which the user probably did not choose.
 const SAMPLE_SERVERS: &str = "localhost:9092";
 
-/// Called when the broker's `listeners` is overridden. An earlier Kafka file may advertise this machine with the port
-/// of its own listener, at which clients can no longer reach the node.
+/// Removes stale entries from `advertised.listeners` when the broker's `listeners` is overridden. An earlier Kafka
+/// properties file may advertise this machine with the port of the replaced listener, where clients can no longer reach
+/// the node.
 pub(super) fn forget_advertised(settings: &mut Settings, listeners: &str, source: &Source) {
     let Some(given) = settings.get(keys::broker::ADVERTISED_LISTENERS).map(str::to_owned) else { return };
     let from = settings.source(keys::broker::ADVERTISED_LISTENERS);
@@ -33,7 +34,8 @@ pub(super) fn forget_advertised(settings: &mut Settings, listeners: &str, source
     }
 }
 
-/// An image's default for `advertised.listeners` describes its default listener, and does not apply once that is replaced.
+/// Removes a container image's default for `advertised.listeners`. That default describes the image's default listener,
+/// and does not apply once the listener is replaced.
 pub(super) fn drop_default_advertised(settings: &mut Settings) {
     let key = keys::broker::ADVERTISED_LISTENERS;
     let is_default = |source| matches!(source, Source::Environment(name) if name.starts_with(DEFAULT_PREFIX));

@@ -76,7 +76,7 @@ const GUARDED: &[(Table, &str, Harmless, &str)] = &[
     (Table::Worker, "rest.port", Harmless::Values(&["8083"]), "has another name now: set listeners=http://HOST:PORT"),
 ];
 
-/// What applies instead of a key, where that deserves its own log line.
+/// Unused keys that get their own log line, each with a description of what applies instead.
 const INSTEAD: &[(Table, &str, &str)] = &[
     (Table::Broker, "log.dir", "the data is where node.data.dir says"),
     (Table::Broker, "log.dirs", "the data is where node.data.dir says"),

@@ -201,7 +201,7 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    /// Rejects unknown REST extensions: one of them may be what enforced authentication.
+    /// Rejects unknown REST extensions, because ignoring one could silently disable authentication.
     fn check_extension(&mut self) {
         const BASIC_AUTH: &str = "org.apache.kafka.connect.rest.basic.auth.extension.BasicAuthSecurityRestExtension";
         let key = keys::worker::REST_EXTENSION_CLASSES;
@@ -213,8 +213,8 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    /// Files from larger clusters request more replicas than one node can provide. As in Kafka, each use is then
-    /// rejected.
+    /// Checks for replication factors that one node cannot provide, as in files from larger clusters. As in Kafka, each
+    /// use of such a factor is then rejected.
     fn check_replicas(&mut self) {
         let uses = [
             (keys::broker::DEFAULT_REPLICATION_FACTOR, "topics without a replication factor cannot be created"),
@@ -242,10 +242,12 @@ impl<'a> Resolver<'a> {
         {
             return Ok((key, name.to_owned()));
         }
-        // Also `node.id` and `broker.rack`, whose own names begin like a table's.
+        // Also try the whole string as a bare key. `node.id` and `broker.rack` are key names that happen to start with
+        // a table name.
         let found: Vec<&KeyDef> = Table::ALL.into_iter().filter_map(|table| self.named(table, written)).collect();
         let mut used: Vec<&KeyDef> = found.iter().copied().filter(|key| key.kind.is_used()).collect();
-        // `ssl.keystore.location` is a key of the broker; the worker only has a family of keys that begin with `ssl.`.
+        // An exact key wins over a prefix. For example, `ssl.keystore.location` is a broker key, while the worker only
+        // has the prefix `ssl.`.
         if used.iter().any(|key| key.kind != Kind::Prefix) {
             used.retain(|key| key.kind != Kind::Prefix);
         }

@@ -15,7 +15,7 @@ pub(super) struct Entry {
     pub(super) initial_state: Option<String>,
 }
 
-/// The connectors in `text`. One without a name has an empty one.
+/// Parses the connectors in `text`. A connector without a name gets an empty name.
 pub(super) fn parse(origin: &str, text: &str) -> Result<Vec<Definition>, LoadError> {
     let text = text.trim_start_matches('\u{feff}');
     let entries = if is_yaml(origin, text) {
@@ -33,7 +33,7 @@ pub(super) fn has_extension(name: &str, extensions: &[&str]) -> bool {
     name.rsplit_once('.').is_some_and(|(_, own)| extensions.iter().any(|known| known.eq_ignore_ascii_case(own)))
 }
 
-/// Standard input has no extension, so its lines decide.
+/// Whether the text is YAML. Standard input has no file extension, so its content decides.
 fn is_yaml(origin: &str, text: &str) -> bool {
     let is_marker = |line: &str| line.starts_with("config:") || line.starts_with("- ") || line.trim_end() == "---";
     has_extension(origin, &["yaml", "yml"])
@@ -59,7 +59,7 @@ fn json_entry(origin: &str, mut value: Json) -> Result<Entry, LoadError> {
             Json::String(text) => Some(text.clone()),
             other => Some(other.to_string()),
         };
-        // In the output of `connectors get`, `state` is an observation.
+        // In the output of `connectors get`, `state` is the observed state and not the desired one.
         entry.state = member("state").filter(|_| value.get("health").is_none());
         (entry.name, entry.initial_state) = (member("name"), member("initial_state"));
         value = value["config"].take();

@@ -35,7 +35,7 @@ pub(crate) fn load(paths: &[PathBuf]) -> Result<Vec<Definition>, LoadError> {
         if name.is_empty() {
             return Err(LoadError::invalid(origin, "the connector has no name; add the key \"name\""));
         }
-        // Files that are named one by one have an order that the user chose, so the last one wins.
+        // If the files were named individually, the user chose their order, so the last definition wins.
         if let Some(first) = origins.insert(name, origin).filter(|_| has_directory) {
             return Err(LoadError::Duplicate { name: name.clone(), first: first.clone(), second: origin.clone() });
         }

@@ -21,8 +21,9 @@ pub(super) fn parse(text: &str) -> Result<Vec<Entry>, serde_saphyr::Error> {
     Ok(documents.into_iter().flat_map(|document| document.0).collect())
 }
 
-/// The deserializer drops tags, so `!has(value.a) && value.b` would become `value.b`. Its own option to reject them repeats the tag,
-/// which may be a password.
+/// Finds the line of a custom YAML tag, so that it can be rejected. The deserializer drops tags, so `!has(value.a) &&
+/// value.b` would become `value.b`. The deserializer's own option to reject tags quotes the tag in its error, and the
+/// tag may be a password.
 fn line_of_custom_tag(text: &str) -> Option<usize> {
     let mut events = Parser::new_from_str(text).map_while(Result::ok);
     let (_, span) = events.find(|(event, _)| event.tag().is_some_and(|tag| !tag.is_yaml_core_schema()))?;
@@ -47,7 +48,7 @@ impl<'de> Visitor<'de> for DocumentVisitor {
         f.write_str("a connector with `name` and `config`, or a list of connectors")
     }
 
-    /// The default would repeat the text.
+    /// Overridden because the default error would quote the string.
     fn visit_str<E: serde::de::Error>(self, _: &str) -> Result<Document, E> {
         Err(E::custom("expected a connector with `name` and `config`, or a list of connectors"))
     }
@@ -63,7 +64,7 @@ impl<'de> Visitor<'de> for DocumentVisitor {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Document, A::Error> {
         let (mut entry, mut nested, mut is_report) = (Entry::default(), None, false);
         while let Some(key) = map.next_key::<String>()? {
-            // The output of `connectors get`, whose other members are observations.
+            // `health` marks the output of `connectors get`, whose other members are observed values and are ignored.
             is_report |= key == "health";
             match key.as_str() {
                 "config" => nested = Some(map.next_value::<Settings>()?.0),

@@ -26,8 +26,8 @@ impl RestAddress {
         Self::parse(listener).map_err(|fix| NodeError::Config(format!("worker.listeners = `{listener}` {fix}")))
     }
 
-    /// Reads `worker.schema.registry.listen`; `None` where the registry has no port of its own. Without a scheme it has that of
-    /// the `rest` listener, because both take the same credentials.
+    /// Reads `worker.schema.registry.listen`; `None` if the registry has no port of its own. An address without a
+    /// scheme uses the scheme of the `rest` listener, because both listeners take the same credentials.
     pub(super) fn of_registry(settings: &Settings, rest: &Self) -> Result<Option<Self>, NodeError> {
         let Some(listener) = settings.get(keys::worker::SCHEMA_REGISTRY_LISTEN) else { return Ok(None) };
         let address =

@@ -71,8 +71,9 @@ pub(super) async fn connect(env: &Env, settings: &Settings, servers: &[String]) 
     })
 }
 
-/// The default topics are those of Apache's sample file, but the default group is not. A second group on the topics of
-/// other workers would run all their connectors twice. The check is skipped if the cluster does not list its groups.
+/// Rejects a worker that would share its internal topics with another worker group, because both groups would run all
+/// connectors. This can happen by default: the default topics match Apache Kafka's sample file, but the default
+/// `group.id` does not. The check is skipped if the cluster does not list its groups.
 async fn reject_topics_of_another_group(
     cluster: &Cluster,
     bus: &dyn Bus,

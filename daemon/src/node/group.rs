@@ -1,7 +1,8 @@
 //! When a node's worker joins the group of workers.
 //!
-//! A worker on an external cluster always joins. A single node runs its connectors without a group, so it starts at once, until a
-//! second node or a worker without a broker appears. A node with a broker joins only once there is a connector.
+//! A worker on an external cluster always joins. A single node runs its connectors without a group, so that they start
+//! at once. It joins when a second node or a brokerless worker appears. A node with a broker joins only once there is a
+//! connector.
 
 use super::log::Log;
 use crate::config::{Settings, keys};
@@ -18,8 +19,8 @@ use std::{path::PathBuf, sync::Arc};
 use tokio::task::JoinHandle;
 
 const CLIENT_ID: &str = "connect-worker-group";
-/// How often a single node checks for other workers. Unless `group.initial.rebalance.delay.ms` is longer, the first
-/// other worker runs all tasks alongside the node until then.
+/// How often a single node checks for other workers. Until the next check, the first other worker runs all tasks
+/// concurrently with this node, unless `group.initial.rebalance.delay.ms` is longer than this interval.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A file in the data directory. Without it a restarted node would start all tasks while other workers run them.
 pub(super) const MARKER: &str = "has-other-workers";

@@ -5,8 +5,9 @@ use crate::config::{Settings, keys};
 use levada_rest::{Admission, AllowedHosts, auth::RestUsers};
 use std::sync::Arc;
 
-/// Without `rest.allowed.hosts`, only a loopback listener without authentication checks names: the names of other listeners, such as
-/// those of Compose and Kubernetes services, are unknown here.
+/// Decides which requests a listener admits. Without `rest.allowed.hosts`, only a loopback listener without
+/// authentication checks host names. The valid names of other listeners, such as Compose and Kubernetes service names,
+/// are unknown to the node.
 pub(super) fn admission(settings: &Settings, address: &RestAddress, users: Option<&Arc<RestUsers>>) -> Admission {
     let mut names = settings.get(keys::worker::REST_ALLOWED_HOSTS);
     let is_checked = !names.is_empty() || (users.is_none() && address.socket.ip().is_loopback());

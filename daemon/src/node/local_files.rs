@@ -39,7 +39,8 @@ const TOKEN_URL: &str = ".sasl.oauthbearer.token.endpoint.url";
 #[derive(Debug)]
 pub(super) struct NodeFiles {
     data: FilePolicy,
-    /// A connector may use the node's key store for its own TLS, which never shows the content.
+    /// The policy for TLS files. A connector may use the node's key store for its own TLS, because that never exposes
+    /// the content.
     tls: FilePolicy,
 }
 
@@ -47,10 +48,11 @@ impl NodeFiles {
     pub(super) fn new(env: &Env, settings: &Settings) -> Self {
         let paths = |key: Key<List>| -> Vec<PathBuf> { settings.get(key).iter().map(PathBuf::from).collect() };
         let mut protected = state(env, settings);
-        // `--config /dev/null` must not take that device from sinks.
+        // Do not protect devices: `--config /dev/null` must not stop sinks from writing to `/dev/null`.
         let is_device = |path: &PathBuf| env.disk.metadata(path).is_ok_and(|metadata| metadata.kind == FileKind::Other);
         protected.extend(settings.files().iter().map(PathBuf::from).filter(|path| !is_device(path)));
-        // Its files hold passwords, and the next start would run what a connector writes there.
+        // The connector files hold passwords, and the next start would run any definition that a connector writes
+        // there.
         protected.extend(settings.get(keys::node::CONNECTORS_DIR).map(PathBuf::from));
         protected.extend(security::jaas_file(settings).map(PathBuf::from));
         let java = plugins::java_settings(settings);
@@ -59,7 +61,7 @@ impl NodeFiles {
             protected.push(program);
         }
         protected.extend(java.command.filter(|command| command.components().count() > 1));
-        // The next start would read it, even if this one did not.
+        // The next start would read the default configuration file, even if this start did not.
         protected.push(USUAL_FILE.into());
         let tls = FilePolicy {
             protected,
@@ -125,7 +127,8 @@ impl LocalFiles for NodeFiles {
     }
 }
 
-/// Reads for config providers, except the node's state and users. Its configuration files may hold values meant for connectors.
+/// Reads files for config providers, except the node's state and its users file. The node's configuration files stay
+/// readable, because they may hold values meant for connectors.
 pub(super) struct ProviderReader {
     system: SystemReader,
     policy: FilePolicy,
@@ -160,7 +163,7 @@ fn state(env: &Env, settings: &Settings) -> Vec<PathBuf> {
     paths
 }
 
-/// The directory that all matches of a pattern are below. The connector checks each match itself.
+/// The directory that contains all matches of a pattern. The connector checks each match itself.
 fn before_wildcards(pattern: &str) -> PathBuf {
     let is_literal =
         |part: &std::path::Component<'_>| !part.as_os_str().to_string_lossy().contains(['*', '?', '[', '{']);
@@ -182,7 +185,7 @@ mod tests {
     use levada_connect::plugin::Registry;
     use levada_connector_api::config::Type;
 
-    /// Keys that are named like a local path and are something else.
+    /// Keys whose names suggest a local path, but whose values are not one.
     const NOT_LOCAL: [&str; 3] = ["webhook.path", "api.key.location", "topics.dir"];
 
     #[test]

@@ -31,7 +31,8 @@ pub(super) struct Log {
 impl Log {
     /// The log of the broker in this process.
     pub(super) fn embedded(env: &Env, broker: Broker, settings: &Settings) -> Self {
-        // With the broker's default (-1) a topic gets replicas as nodes join. A single node can't meet a default above 1.
+        // With the broker's default (-1), a topic gains replicas as nodes join. A single node can't satisfy a default
+        // replication factor above 1.
         let can_use_default =
             broker.image().is_cluster() || settings.get(keys::broker::DEFAULT_REPLICATION_FACTOR) <= 1;
         let runtime = tokio::runtime::Handle::current();

@@ -220,12 +220,13 @@ impl Node {
         if let Some(registry) = self.registry {
             registry.stop().await;
         }
-        // Do this before sinks and the worker leave their groups, because a coordinator that is about to move would
-        // forget that they left.
+        // Hand over the groups before sinks and the worker leave them. A coordinator that is about to move would lose
+        // the record of their departure.
         if let Some(broker) = &self.broker {
             broker.hand_over_groups().await;
         }
-        // Tasks before partitions: if several nodes stop at once, their last commits need the ISRs that the hand-over shrinks.
+        // Stop the tasks before handing over partitions. The hand-over shrinks the ISRs, and if several nodes stop at
+        // once, the tasks' last commits still need those ISRs.
         self.herder.shutdown().await;
         self.crash_watch.stop().await;
         self.membership.leave().await;

@@ -11,11 +11,11 @@ use levada_connector_kit::jdbc;
 use levada_env::Env;
 use std::{io, path::PathBuf, sync::Arc};
 
-/// In the data directory: what the jars of `plugin.path` contain.
+/// The file in the data directory that caches the scan results of the jars in `plugin.path`.
 pub(super) const CACHE_FILE: &str = "java-plugins.json";
 
-/// Fills the registry at the start. When a library hangs in this process, the process restarts without it, so this comes before
-/// anything that a start would have to undo.
+/// Loads the plugin registry at startup. If a library hangs while loading, the process restarts without it. So call
+/// this before any step that the restart would have to undo.
 pub(super) async fn registry(env: &Env, settings: &Settings) -> Result<Registry, NodeError> {
     let mut built_in = Registry::default();
     builtin(&mut built_in);
@@ -80,7 +80,7 @@ pub(super) fn java_settings(settings: &Settings) -> JavaSettings {
 /// Replaces this process by one that does not load `hung`; returns only if it cannot. Must not log: see
 /// [`levada_connect::plugin::Hangs`].
 fn restart_without(hung: &[PathBuf]) -> io::Error {
-    // Commas separate the items of a list.
+    // The paths are passed as a comma-separated list, so a path with a comma cannot be passed.
     let names: Option<Vec<&str>> = hung.iter().map(|path| path.to_str().filter(|path| !path.contains(','))).collect();
     let Some(names) = names else { return io::Error::other("its path has a comma or is not UTF-8") };
     let key = keys::worker::PLUGIN_PATH_HANGS.name;

@@ -25,8 +25,8 @@ use std::{
 const JVM_OPTIONS: &str = "KAFKA_OPTS";
 const JAAS_OPTION: &str = "-Djava.security.auth.login.config=";
 
-/// The prefixes of listener keys. A broker without listeners needs none of them, and a command that changes users may
-/// not have them all.
+/// The prefixes of listener keys. A broker without listeners needs none of these keys, and a command that changes users
+/// may not have all of them.
 const OF_LISTENERS: [&str; 7] =
     ["listener", "advertised.listeners", "controller.listener", "inter.broker.", "security.inter.", "ssl.", "sasl."];
 
@@ -122,7 +122,8 @@ fn is_loopback(host: &str) -> bool {
 }
 
 /// Opens the broker of an unused data directory without listeners, to change users before the first start. Returns
-/// `None` if a node is using it, or if it belongs to a cluster, whose metadata one node cannot change alone.
+/// `None` if a node is using the directory. Also returns `None` if the directory belongs to a cluster, because one node
+/// cannot change a cluster's metadata alone.
 pub(crate) async fn offline_broker(env: &Env, settings: &Settings) -> Result<Option<Broker>, NodeError> {
     let log_dir = PathBuf::from(settings.get(keys::node::DATA_DIR)).join("log");
     let place = Identity::read(env, &log_dir).await.map_err(|cause| NodeError::Environment(cause.to_string()))?;

@@ -54,7 +54,8 @@ async fn apply_until_accepted(definition: Definition, herder: HerderHandle) {
     }
 }
 
-/// `was_changed` says that another node or a user has written the connector since this node started. Their change stays.
+/// `was_changed` means that another node or a user has written the connector since this node started. That change is
+/// kept.
 async fn apply_once(
     definition: &Definition,
     herder: &HerderHandle,

@@ -1,4 +1,4 @@
-//! What a connector's configuration or a web page may not reach on a node.
+//! Tests the resources that a connector's configuration or a web page must not be able to access on a node.
 
 use crate::{
     http::request,
@@ -72,7 +72,7 @@ async fn connectors_reach_neither_the_nodes_files_nor_the_workers_topics() {
     eventually("the line arrives", || async { fs::read_to_string(&output).unwrap_or_default().contains("line\n") })
         .await;
 
-    // Validation does not follow a route past a `TimestampRouter`, which this record skips.
+    // Validation cannot predict the topic after a `TimestampRouter`. This record bypasses that router.
     let routed = json!({
         "connector.class": "FileStreamSource", "topic": "configs", "file": input, "transforms": "t,r",
         "transforms.r.type": "org.apache.kafka.connect.transforms.RegexRouter", "transforms.r.regex": "(.*)", "transforms.r.replacement": "connect-$1",

@@ -90,7 +90,7 @@ async fn restrictions_hold_for_isolated_connectors_and_for_libraries_with_a_buil
     let message = rejection(&daemon, json!({ "connector.class": sink, "topics": "t", "file": at("out") })).await;
     assert!(message.contains("file.allowed.paths"), "{message}");
 
-    // Only the running connector sees where the matches of a pattern lead.
+    // Only the running connector can resolve the files that a pattern matches.
     let source = json!({ "connector.class": "FileSource", "path": at("allowed/*.log"), "topic": "t", "value.converter": STRING });
     post(&daemon.rest, "source", with(source, "plugin.placement", "process")).await;
     let copy = json!({ "connector.class": sink, "topics": "t", "file": at("allowed/out"), "value.converter": STRING });

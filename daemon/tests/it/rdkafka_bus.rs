@@ -131,8 +131,8 @@ async fn records_that_are_deleted_unread_are_named_and_a_seek_past_the_end_fails
     broker.shutdown().await;
 }
 
-/// Polls until the group has assigned partitions. librdkafka gets the response to this rebalance only with the next
-/// poll.
+/// Polls until the group has assigned partitions. The consumer completes this rebalance in librdkafka only with its
+/// next poll.
 async fn join(bus: &dyn Bus, options: &ConsumerOptions) -> Box<dyn BusConsumer> {
     let mut consumer = bus.consumer(options.clone(), OwnerToken::new()).await.unwrap();
     while !matches!(consumer.poll(Duration::from_millis(100)).await.unwrap(), ConsumerEvent::Assigned { .. }) {}

@@ -1,5 +1,5 @@
-//! Links of a chain whose transform or predicate comes from a plugin. They take a batch at a time, since each call may be a
-//! round trip to another process.
+//! Chain links whose transform or predicate comes from a plugin. They process a batch at a time, since each call may be
+//! a round trip to another process.
 
 use crate::{Chained, Outcome as StepOutcome, Transform, predicate::Predicate};
 use levada_connector_api::{
@@ -9,8 +9,8 @@ use levada_connector_api::{
 
 /// One operation on a batch.
 pub trait BatchStep<R>: Send {
-    /// The outcomes of the first records, at least one. The step has not seen the others, and it stops after a retriable
-    /// failure. An error means that the step itself is broken, and is never tolerated.
+    /// Returns the outcomes of a non-empty prefix of the records; the step has not seen the remaining records. The step
+    /// stops after a retriable failure. An error means that the step itself is broken, and is never tolerated.
     fn apply(&mut self, records: &[R]) -> Result<Vec<Outcome<R>>>;
 }
 

@@ -18,7 +18,8 @@ pub fn find(name: &str) -> Option<Class> {
     named.retain(|class| is_called(class, name));
     match named[..] {
         [only] => Some(only),
-        // A simple name that several vendors use means Apache's class. Otherwise it is ambiguous, since their keys differ.
+        // If several vendors use a simple name, it resolves to Apache's class. Without an Apache class the name is
+        // ambiguous, since the vendors' keys differ.
         _ => named.into_iter().find(|class| class.name.starts_with("org.apache.")),
     }
 }

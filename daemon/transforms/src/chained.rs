@@ -8,7 +8,8 @@ pub trait Chained: ConnectRecord + BatchRecord {
     /// An instance of `class` for records of this kind.
     fn instance(class: &Class, config: &Config) -> Result<Box<dyn Transform<Self>>>;
 
-    /// Restores what a plugin's transform must not change in the record that it returned for `before`.
+    /// Restores the position of `before` in the record that a plugin's transform returned, because a transform must not
+    /// change it.
     fn keep_position_of(&mut self, before: &Self);
 }
 

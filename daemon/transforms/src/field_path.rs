@@ -86,8 +86,8 @@ impl FieldPath {
     }
 }
 
-/// A name up to the back-tick that ends it (one before a dot or the end; `\`` is a back-tick of the name), and what
-/// follows the dot.
+/// Parses a back-tick-quoted name, and returns it with the rest of the path after the dot. The name ends at a back-tick
+/// that precedes a dot or the end of the path. A back-tick that is escaped with a backslash is part of the name.
 fn quoted_step(text: &str) -> Option<(String, Option<&str>)> {
     let mut name = String::new();
     let mut chars = text.char_indices().peekable();

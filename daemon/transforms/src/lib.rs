@@ -53,7 +53,7 @@ pub trait Transform<R>: Send {
     /// Class name, for error reports.
     fn class(&self) -> &str;
 
-    /// The link as one that takes whole batches, if its transform or predicate comes from a plugin.
+    /// The link's batch interface, if its transform or predicate comes from a plugin.
     fn as_batch_link(&mut self) -> Option<&mut BatchLink<R>> {
         None
     }

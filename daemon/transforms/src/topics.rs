@@ -17,8 +17,8 @@ const MAX_NAME_BYTES: usize = 249;
 pub(crate) struct TopicNames(HashSet<Arc<str>>);
 
 impl TopicNames {
-    /// The topic `name`, which the configuration key `key` chose for `record`. An invalid name is an error of that record. A sink
-    /// may use any name that is not empty, since there it names a table or a directory.
+    /// Returns the topic `name`, which the configuration key `key` chose for `record`. An invalid name fails that
+    /// record. A sink may use any non-empty name, since the name then refers to a table or a directory.
     pub(crate) fn get<R: ConnectRecord>(&mut self, name: &str, record: &R, key: &str) -> Result<Arc<str>> {
         if let Some(known) = self.0.get(name) {
             return Ok(Arc::clone(known));

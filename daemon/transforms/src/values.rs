@@ -56,7 +56,7 @@ pub(super) fn into_field_value(field: &Field, value: Value, replace: bool) -> Va
     }
 }
 
-/// What a transform works on: the two modes of every Connect transform.
+/// The input of a transform, in Connect's two modes: with a schema and schemaless.
 pub(super) enum Taken {
     /// There is no value, and the record is unchanged.
     Null,
@@ -84,7 +84,7 @@ pub(super) fn put_struct<R: ConnectRecord>(record: &mut R, part: Part, schema: A
     record.set_part(part, Some(schema), value);
 }
 
-/// The error of a value of the wrong type. Never the value itself (invariant 12).
+/// The error for a value of the wrong type. It never contains the value (invariant 12).
 pub(super) fn only(what: &str, purpose: &str, found: &Value) -> ConnectorError {
     ConnectorError::data(format!("Only {what} supported for [{purpose}], found: {}", java_class(found)))
 }

@@ -1,4 +1,5 @@
-//! Long-lived child processes that talk to their parent over a socket and cannot outlive it, and the child's side of that.
+//! Long-lived child processes that communicate with their parent over a socket and cannot outlive it. Includes the
+//! functions that run in the child.
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
 use std::{
@@ -131,7 +132,7 @@ impl Child {
         let stderr = process.stderr.take().map(|pipe| (Stream::Stderr, File::from(OwnedFd::from(pipe))));
         // When the machine runs out of memory, the kernel should choose the child. This is only a preference.
         let _ = fs::write(format!("/proc/{}/oom_score_adj", process.id()), "1000");
-        // Without it, the child itself still ends with this process.
+        // This is optional: without the lifeline, the child itself still ends with this process.
         let lifeline = kill_group_on_close(process.id()).ok();
         let streams = stdout.into_iter().chain(stderr).collect();
         Ok((Self { process, streams, is_reaped: false, _lifeline: lifeline }, ours))
@@ -170,7 +171,7 @@ impl Child {
         true
     }
 
-    /// Whether one of its output streams is still open. They close shortly before it has exited.
+    /// Whether one of the child's output streams is still open. The streams close shortly before the child has exited.
     pub fn has_output(&self) -> bool {
         !self.streams.is_empty()
     }
@@ -185,16 +186,19 @@ impl Child {
         Some(bytes("VmRSS:")? + bytes("VmSwap:").unwrap_or(0))
     }
 
-    /// Whether it has exited. It is not reaped, so that its id cannot be reused before [`Self::end`] has killed its group.
+    /// Whether the child has exited. This does not reap it, so that its id cannot be reused before [`Self::end`] has
+    /// killed its process group.
     pub fn has_exited(&self) -> bool {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         self.is_reaped || !matches!(waitid(WaitId::Pid(Pid::from_child(&self.process)), options), Ok(None))
     }
 
-    /// Kills whatever still runs in its process group, and reaps it. Its remaining output can still be read.
+    /// Kills all remaining processes in the child's process group, and reaps the child. Its remaining output can still
+    /// be read.
     pub fn end(&mut self) -> Exit {
         if !std::mem::replace(&mut self.is_reaped, true) {
-            // Both fail only if there is nothing to kill. The second is for a child that has left its group.
+            // Both calls fail only if there is nothing to kill. The second call covers a child that has left its
+            // process group.
             let _ = kill_process_group(Pid::from_child(&self.process), Signal::KILL);
             let _ = self.process.kill();
         }
@@ -211,7 +215,8 @@ impl Drop for Child {
     }
 }
 
-/// Has the kernel kill the child when this thread ends, and keeps descriptors from it that lack close-on-exec.
+/// Makes the kernel kill the child when this thread ends. Also prevents the child from inheriting descriptors that lack
+/// close-on-exec.
 #[cfg(target_os = "linux")]
 fn bind_to_this_thread(command: &mut Command) {
     const CLOSE_RANGE_CLOEXEC: libc::c_uint = 4;
@@ -244,7 +249,7 @@ fn bind_to_this_thread(_command: &mut Command) {}
 /// Has the kernel kill a process group when the returned descriptors close, as they do when this process is killed. The parent
 /// death signal reaches only the child, and not the processes that it has started.
 ///
-/// Closing one end of a pipe signals the owner of the other. Both are set up, since either may close first.
+/// Closing one end of a pipe signals the owner of the other end. Both ends are set up, since either may close first.
 #[cfg(target_os = "linux")]
 fn kill_group_on_close(group: u32) -> io::Result<[OwnedFd; 2]> {
     const F_SETSIG: libc::c_int = 10;

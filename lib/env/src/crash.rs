@@ -78,7 +78,7 @@ impl Drop for ThreadLabel {
 pub fn record_fatal_signals(path: &Path) -> io::Result<()> {
     let earlier = RECORD.swap(File::create(path)?.into_raw_fd(), Ordering::SeqCst);
     if earlier >= 0 {
-        // SAFETY: whoever swaps a descriptor out of `RECORD` owns it.
+        // SAFETY: the code that swaps a descriptor out of `RECORD` owns that descriptor.
         unsafe { libc::close(earlier) };
     }
     // SAFETY: all zeroes is a valid `sigaction`.
@@ -93,7 +93,7 @@ pub fn record_fatal_signals(path: &Path) -> io::Result<()> {
     });
     let mut action = empty;
     action.sa_sigaction = on_fatal_signal as *const () as usize;
-    // After a stack overflow only the alternate stack has room.
+    // Use the alternate stack, because a stack overflow leaves no space on the normal one.
     action.sa_flags = libc::SA_SIGINFO | libc::SA_ONSTACK;
     for (signal, _) in FATAL {
         // SAFETY: the handler has the signature that `SA_SIGINFO` requires, and is async-signal-safe.
@@ -121,7 +121,7 @@ extern "C" fn on_fatal_signal(signal: c_int, info: *mut siginfo_t, _: *mut c_voi
         for ((signal, _), previous) in FATAL.iter().zip(PREVIOUS.get().into_iter().flatten()) {
             libc::sigaction(*signal, previous, ptr::null_mut());
         }
-        // A fault recurs on return, so the standard library still reports a stack overflow.
+        // A hardware fault recurs when the handler returns, so the standard library still reports a stack overflow.
         if !is_fault {
             libc::raise(signal);
         }

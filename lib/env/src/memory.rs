@@ -1,7 +1,8 @@
 //! Returns the allocator's free memory to the operating system, and finds the process's memory limit.
 //!
 //! An allocator caches the memory that a thread frees, and trims that cache only while the thread is active. So a
-//! thread reports when it becomes idle, and the program that chose the allocator decides what to do.
+//! thread calls this module when it becomes idle, and the program that chose the allocator supplies the function that
+//! releases the memory.
 
 use std::path::Path;
 use std::sync::OnceLock;

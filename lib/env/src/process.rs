@@ -116,7 +116,7 @@ fn wait(
     if output.len() as u64 >= limit {
         return Ok(Outcome { ended: Ended::Flooded, output });
     }
-    // The child has closed its output. Either it is about to exit, or it closed it on purpose and is killed.
+    // The child has closed its output. If it does not exit shortly, it closed the output deliberately, and is killed.
     for _ in 0..200 {
         if let Some(status) = child.try_wait()? {
             return Ok(Outcome { ended: ended(status), output });

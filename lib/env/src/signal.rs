@@ -42,7 +42,8 @@ impl HangUp {
         Ok(Self { signal, terminal: fs::File::open("/dev/tty").is_ok() })
     }
 
-    /// Whether the signal means that the terminal has closed. For a service it means to reload the configuration.
+    /// Whether the signal means that the terminal has closed, so that the process must stop. For a service, SIGHUP
+    /// instead requests a configuration reload.
     pub fn means_stop(&self) -> bool {
         self.terminal
     }

@@ -34,8 +34,8 @@ pub struct ProxySettings {
 pub enum Redirects {
     /// None: the caller receives the redirect response.
     None,
-    /// Those that keep the method and body: 307 and 308. The others would turn a POST into a GET, and its record would
-    /// be lost.
+    /// Only 307 and 308, which keep the method and body. Other redirects would turn a POST into a GET, and its record
+    /// would be lost.
     KeepingTheBody,
     /// All.
     All,

@@ -34,7 +34,8 @@ pub fn looks_like_token(text: &str) -> bool {
         && ((digits >= 2 && lower + upper >= 3) || (lower >= 5 && upper >= 5))
 }
 
-/// The credentials in a request's URL, headers and body. With `tokens`, also what only looks like one.
+/// The credentials in a request's URL, headers and body. With `tokens`, also includes values that merely look like a
+/// token.
 pub(crate) fn of_request(call: &Call, tokens: bool) -> Vec<String> {
     let is_secret = |name: &str, value: &str| is_credential_name(name) || (tokens && looks_like_token(value));
     let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
@@ -42,7 +43,7 @@ pub(crate) fn of_request(call: &Call, tokens: bool) -> Vec<String> {
     if !url.username().is_empty() || url.password().is_some() {
         let (user, password) = (decoded(url.username()), decoded(url.password().unwrap_or_default()));
         found.push(STANDARD.encode(format!("{user}:{password}")));
-        // Without a password, the user is the key.
+        // Without a password, the user name is the API key.
         found.push(if password.is_empty() { user } else { password });
     }
     found.extend(

@@ -1,4 +1,4 @@
-//! Decodes a response, and distinguishes the registry's own verdict from a failure on the way to it.
+//! Decodes a response, and distinguishes the registry's own response from a failure of a proxy or of the connection.
 
 use crate::Route;
 use serde_json::Value as Json;
@@ -41,8 +41,9 @@ impl Response {
         matches!(self.status, 408 | 429 | 500..)
     }
 
-    /// Whether another server or a retry would give the same response. Rejected credentials are not final, because an operator can
-    /// fix them. Neither is a response that does not come from a registry, such as the 404 of a proxy whose registry is down.
+    /// Whether another server or a retry would give the same response. Rejected credentials are not final, because an
+    /// operator can fix them. A response that does not come from a registry is not final either; an example is the 404
+    /// of a proxy whose registry is down.
     pub fn is_final(&self, route: Route<'_>) -> bool {
         match (self.status, route) {
             _ if self.is_unavailable() => false,

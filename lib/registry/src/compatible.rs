@@ -11,14 +11,14 @@ const TOO_COMPLEX: &str = "SCHEMA_TOO_COMPLEX";
 pub enum Level {
     /// No check is made.
     None,
-    /// It reads the data of the latest version.
+    /// The new schema can read data written with the latest version.
     #[default]
     Backward,
-    /// It reads the data of all versions.
+    /// The new schema can read data written with any earlier version.
     BackwardTransitive,
-    /// The latest version reads its data.
+    /// The latest version can read data written with the new schema.
     Forward,
-    /// All versions read its data.
+    /// All earlier versions can read data written with the new schema.
     ForwardTransitive,
     /// Backward and forward compatible with the latest version.
     Full,

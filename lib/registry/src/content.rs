@@ -100,7 +100,8 @@ impl Content {
         out.insert("schema".into(), json!(self.schema));
     }
 
-    /// Takes `metadata` and `ruleSet` from the previous version unless this one, which becomes `version`, has its own.
+    /// Inherits `metadata` and `ruleSet` from the previous version, unless this schema has its own. `version` is the
+    /// version that this schema will get.
     pub(crate) fn inherit(&mut self, previous: &Self, version: i32) {
         if self.metadata.is_none() {
             self.metadata.clone_from(&previous.metadata);

@@ -228,7 +228,8 @@ impl State {
         Ok(Parsed::parse(content, &references)?)
     }
 
-    /// The newest version with the same schema. Without `metadata` or `ruleSet`, a schema also finds a version that has them.
+    /// The newest version with the same schema. A schema without `metadata` or `ruleSet` also matches a version that
+    /// has them.
     fn find(&self, subject: &Subject, content: &Content, normalize: bool, with_deleted: bool) -> Option<SchemaVersion> {
         let is_equivalent = |old: &Content| {
             let new = content;

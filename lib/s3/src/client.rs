@@ -80,7 +80,8 @@ pub(crate) struct Request<'a> {
     pub expect: Expect,
     /// The body's SHA-256. Without it the SDK computes one, more slowly.
     pub payload_hash: Option<&'a str>,
-    /// Whether error responses lack the body that would say that credentials have expired.
+    /// Whether this is a HEAD request. Its error responses have no body, so they cannot show that the credentials have
+    /// expired.
     pub is_head: bool,
 }
 
@@ -124,7 +125,7 @@ impl Client {
             // Many compatible stores reject the SDK's default checksums. The signed SHA-256 protects each body.
             .request_checksum_calculation(RequestChecksumCalculation::WhenRequired)
             .response_checksum_validation(ResponseChecksumValidation::WhenRequired)
-            // This crate does these four itself.
+            // This crate implements retries, timeouts, stall detection and credential caching itself.
             .retry_config(RetryConfig::disabled())
             .timeout_config(TimeoutConfig::disabled())
             .stalled_stream_protection(StalledStreamProtectionConfig::disabled())

@@ -150,7 +150,8 @@ enum Refresh {
 }
 
 impl Refresh {
-    /// Short-lived credentials last half of their remaining time, so that not every request loads new ones.
+    /// Schedules the refresh before `expiry`. Short-lived credentials are used for half of their remaining lifetime, so
+    /// that not every request loads new ones.
     fn before(expiry: Option<SystemTime>, now: SystemTime) -> Self {
         expiry.map_or(Self::Never, |expiry| {
             Self::At(expiry - REFRESH_MARGIN.min(expiry.duration_since(now).unwrap_or_default() / 2))
@@ -191,7 +192,8 @@ impl Loader {
         self.current.0.lock().clone()
     }
 
-    /// Whether the credentials may end at any time, which stores report with various error codes.
+    /// Whether the caller issues the credentials. Such credentials may be revoked at any time, which stores report with
+    /// various error codes.
     pub(crate) fn is_issued(&self) -> bool {
         matches!(self.source, CredentialSource::Issued(_))
     }
@@ -334,7 +336,8 @@ impl Loader {
         })
     }
 
-    /// The region is always given: the SDK would ask the instance metadata service for it. The client does the retries.
+    /// Always sets the region, because the SDK would otherwise ask the instance metadata service for it. Retries are
+    /// left to the client.
     fn config(&self, transport: Transport) -> ProviderConfig {
         ProviderConfig::without_region()
             .with_region(Some(Region::new(self.endpoint.region.clone())))

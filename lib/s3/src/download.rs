@@ -16,7 +16,7 @@ use std::{pin::pin, sync::Arc};
 /// Consecutive connections that may end without a new byte.
 pub(crate) const MAX_RESUMES: u32 = 5;
 
-/// An object that is being read. Its end is where the store's response ends, whatever size was listed.
+/// An object that is being read. The object ends where the store's response ends, regardless of its listed size.
 pub struct Download {
     client: Arc<Client>,
     observer: Arc<dyn Observer + Send + Sync>,
@@ -119,10 +119,12 @@ impl Download {
     }
 
     fn connect(&mut self) -> Result<(ByteStream, Extent)> {
-        // The range includes the last known byte, so that it is satisfiable at the end of the object too.
+        // Start the range at the last byte already read, so that the range is satisfiable even at the end of the
+        // object.
         let start = self.position.saturating_sub(1);
         let response = match self.get(start) {
-            // A range counts stored bytes, which may not be those that the store sends for the whole object.
+            // A range refers to the stored bytes. For an encoded object, those may differ from the bytes that the store
+            // sends for the whole object.
             Ok(response) if response.status == 206 && is_encoded(&response.headers) => self.get(0),
             Err(error) if error.status() == Some(416) => self.get(0),
             other => other,
@@ -180,7 +182,8 @@ pub(crate) fn extent(status: u16, headers: &HeaderMap, listed_size: Option<u64>)
         && !headers.contains_key("etag")
         && !is_encoded(headers)
         && length != listed_size;
-    // A chunked body marks its own end. One that ends with its connection can only be compared with the listing.
+    // A chunked body marks its own end. A body that ends when the connection closes can only be checked against the
+    // listed size.
     let unframed = listed_size.filter(|_| !headers.contains_key("transfer-encoding"));
     (status == 200 && !is_page).then(|| Extent { next: 0, min_length: length.or(unframed).unwrap_or(0) })
 }

@@ -189,7 +189,7 @@ impl Error {
 impl From<Error> for ConnectorError {
     fn from(error: Error) -> Self {
         let kind = match &error {
-            // Only a restarted task has the records again, so the restart policy must see a transient cause.
+            // Only a restarted task can deliver the records again, so the restart policy must see a transient cause.
             Error::UploadLost(cause) => {
                 return Self::retries_used_up(error.to_string(), Self::retriable(cause.to_string()));
             }

@@ -9,7 +9,7 @@ use aws_sdk_s3::{
 use reqwest::header::{ETAG, HeaderMap};
 use std::sync::{Arc, OnceLock};
 
-/// What a successful response must be. The SDK accepts any 2xx, and XML that ends early.
+/// The required form of a successful response. The SDK itself accepts any 2xx status, and truncated XML.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Expect {
     /// Only the status counts.
@@ -23,7 +23,8 @@ pub(crate) enum Expect {
 }
 
 impl Expect {
-    /// Some stores end a root element's name with `Response` where S3 has `Result`, which the SDK insists on.
+    /// Renames the root element where needed. Some stores end its name with `Response`, but the SDK requires S3's
+    /// `Result`.
     pub(crate) fn with_standard_root(self, body: Vec<u8>) -> Vec<u8> {
         let Self::Document(root) = self else { return body };
         let variant = root.replace("Result", "Response");

@@ -116,7 +116,7 @@ impl Client {
         let response = self.send(observer, &request, |attach| {
             self.sdk.list_multipart_uploads().bucket(&self.bucket).prefix(prefix).customize().interceptor(attach).send()
         })?;
-        // Some stores omit the time. Such an upload may be anyone's current one, so it never counts as old.
+        // Some stores omit the time. Such an upload may still be in use by another writer, so it never counts as old.
         let open = |upload: MultipartUpload| {
             let begun = epoch_millis(upload.initiated).unwrap_or(i64::MAX);
             Some(OpenUpload { key: upload.key?, id: upload.upload_id?, begun })

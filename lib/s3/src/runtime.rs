@@ -16,7 +16,7 @@ use tracing::{Dispatch, dispatcher};
 
 /// Time without progress after which a request is reported as stalled (invariant 11).
 const STALL: Duration = Duration::from_secs(8);
-/// Time that a request gets although its task stops, so that the task can still abort its uploads.
+/// How long a request may continue after its task was asked to stop, so that the task can still abort its uploads.
 const GRACE: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Bytes that the kernel may hold in a socket's send buffer, where their progress is invisible.
@@ -32,7 +32,7 @@ pub trait Observer {
     /// A request that was reported as stalled makes progress again.
     fn resumed(&self) {}
 
-    /// Whether the caller stops. Requests are then not retried, and given up after a few seconds.
+    /// Whether the caller is stopping. Requests are then not retried, and are abandoned after a few seconds.
     fn cancelled(&self) -> bool {
         false
     }

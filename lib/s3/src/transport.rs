@@ -182,7 +182,7 @@ fn unchanged_url(text: &str) -> Result<Url, TransportError> {
 fn sdk_response(status: u16, headers: &HeaderMap, body: SdkBody) -> Result<HttpResponse, TransportError> {
     let invalid = |cause| TransportError::InvalidResponse(format!("the response is invalid: {cause}"));
     let mut response = HttpResponse::new(status.try_into().map_err(invalid)?, body);
-    // Whoever uploads an object chooses some of its headers. The SDK fails on an `Expires` that is not a date, and on
+    // The uploader of an object chooses some of its headers. The SDK fails on an `Expires` that is not a date, and on
     // values that are not text.
     for (name, value) in headers.iter().filter(|(name, _)| **name != EXPIRES) {
         if let Ok(value) = value.to_str() {

@@ -27,7 +27,8 @@ const NAME_ENDINGS: [&str; 19] = [
 /// Names that mean a credential as a URL parameter, and often something else in a body.
 const PARAMETER_NAMES: [&str; 7] = ["key", "sig", "auth", "pass", "pw", "appid", "sas"];
 
-/// Whether a secret key's value must not be shown: all but the empty one and a placeholder that stands alone.
+/// Whether a secret key's value must be hidden. That is true unless the value is empty or consists of a single
+/// placeholder.
 pub fn is_literal(value: &str) -> bool {
     let placeholder = value.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
     !value.is_empty() && placeholder.is_none_or(|inside| inside.contains('}'))
@@ -51,8 +52,8 @@ pub fn embedded<'a>(key: &str, value: &'a str) -> Vec<&'a str> {
     let is_body = key.ends_with("body");
     let is_form = is_body && !value.trim_start().starts_with(['<', '{', '[']);
     if is_form || value.contains("://") || value.starts_with("jdbc:") || key.contains("request.param") {
-        // JDBC drivers put `;` between parameters (SQL Server, Db2, H2), or `,` (Teradata, MySQL). A password may begin with either, so
-        // each cut is tried alone.
+        // JDBC drivers separate parameters with `;` (SQL Server, Db2, H2) or `,` (Teradata, MySQL). A password may
+        // begin with either character, so each separator is tried on its own.
         let pieces = value.split(['?', '&']);
         let pieces = pieces.flat_map(|piece| [piece].into_iter().chain(piece.split(';')).chain(piece.split(',')));
         let parameters = pieces.filter_map(|parameter| parameter.split_once('='));
@@ -95,7 +96,7 @@ fn looks_random(part: &str) -> bool {
         let count = |class: fn(&u8) -> bool| run.bytes().filter(class).count();
         let (digits, upper) = (count(u8::is_ascii_digit), count(u8::is_ascii_uppercase));
         let lower = run.len() - digits - upper;
-        // A version or year in a long name is not enough, nor is camel case.
+        // A version number or year in a long name does not make the name look random, and neither does camel case.
         let digits_inside = run.trim_matches(|c: char| c.is_ascii_digit()).contains(|c: char| c.is_ascii_digit());
         run.len() >= 16 && ((digits >= 2 && digits_inside) || upper.min(lower) * 4 >= run.len())
     };

@@ -10,8 +10,8 @@ const NOT_SECRET: [&str; 7] = [".url", ".location", ".file", ".class", ".type", 
 /// The values of the keys that `definition` declares as passwords, of undeclared keys that are named like secrets, and the credentials
 /// inside all values.
 ///
-/// A password that the rest of the configuration shows anyway, such as `postgres`, is left out: hiding that word in messages would make
-/// them unreadable, and would tell a reader what the password is.
+/// A password that also appears elsewhere in the configuration, such as `postgres`, is omitted. Hiding that word in
+/// messages would make them unreadable, and would reveal the password to a reader.
 pub(crate) fn secret_values(definition: &ConfigDef, config: &Config) -> Vec<String> {
     let (mut secrets, mut visible) = (Vec::new(), String::new());
     for (key, value) in config {

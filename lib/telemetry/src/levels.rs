@@ -20,7 +20,7 @@ impl Levels {
         loggers: impl IntoIterator<Item = (&'a str, LevelFilter)>,
         renamed: Renamed,
     ) -> Self {
-        // The Raft library logs a lot, and for its own developers.
+        // The Raft library logs verbosely, and its messages are meant for its own developers.
         let raft = ("openraft", if root >= LevelFilter::DEBUG { root } else { LevelFilter::OFF });
         let loggers = [raft].into_iter().chain(loggers).map(|(name, level)| (name.replace('.', "::"), level));
         Self { root, loggers: loggers.collect(), renamed }
@@ -36,8 +36,8 @@ impl Levels {
         loggers.max_by_key(|(logger, _)| specificity(logger)).map_or(self.root, |(_, level)| *level)
     }
 
-    /// Any prefix matches, so that `levada` covers all crates. But the full name of a moved module does not reach into a longer
-    /// name: `levada_connector_s3` is not part of `levada_connect`.
+    /// Whether `logger` applies to `target`. Any prefix matches, so that `levada` covers all crates. The full name of a
+    /// moved module matches only whole path segments, so `levada_connect` does not cover `levada_connector_s3`.
     fn covers(&self, logger: &str, target: &str) -> bool {
         if self.renamed.iter().any(|(current, _)| *current == logger) {
             below(target, logger).is_some()

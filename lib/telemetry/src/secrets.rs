@@ -1,9 +1,10 @@
 //! Masks secrets in logs, traces and statuses (invariant 12): those in connectors' configurations, and all values from
 //! config providers.
 //!
-//! The process has one list, as it has one log. Values shorter than [`MIN_SECRET_LEN`] bytes are not listed, since
-//! hiding every `1` in a message protects nothing. The value of a non-secret key, such as a user name, may be a common
-//! word: it is listed from [`MIN_OTHER_LEN`] bytes on, and hidden only as a whole word. Module names are never masked.
+//! The process has one list of values, just as it has one log. Values shorter than [`MIN_SECRET_LEN`] bytes are not
+//! listed, since hiding every `1` in a message protects nothing. The value of a non-secret key, such as a user name,
+//! may be a common word. Such a value is listed only if it has at least [`MIN_OTHER_LEN`] bytes, and is hidden only as
+//! a whole word. Module names are never masked.
 
 use crate::declared;
 use base64::{Engine as _, prelude::BASE64_STANDARD_NO_PAD};
@@ -37,7 +38,7 @@ static SCOPED: RwLock<Scoped> = RwLock::new(Scoped { live: Vec::new(), lingering
 
 struct Scoped {
     live: Vec<Arc<Masks>>,
-    /// With the end of their scope, newest first.
+    /// Masks that have outlived their scope, each with the time at which the scope ended. Newest first.
     lingering: VecDeque<(Instant, Arc<Masks>)>,
 }
 
@@ -161,7 +162,8 @@ impl Masks {
                 }
             }
         }
-        // Last, since hiding a line that two secrets share would keep the second from matching as a whole.
+        // Mask single lines last. Masking a line that two secrets share would prevent the second secret from matching
+        // as a whole.
         for line in self.known.iter().filter(|known| known.secret).flat_map(|known| &known.lines) {
             if masked.contains(line.as_str()) {
                 masked = Cow::Owned(masked.replace(line.as_str(), HIDDEN));

@@ -21,7 +21,7 @@ pub struct KeyStore {
 
 /// The first bytes of a JKS file.
 const JKS: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
-/// What Java hashes between the password and the content.
+/// The fixed string that Java hashes between the password and the content.
 const WHITENER: &[u8] = b"Mighty Aphrodite";
 /// Bytes of a SHA-1 hash.
 const HASH: usize = 20;
@@ -50,7 +50,7 @@ impl KeyStore {
             let id = key.local_key_id.as_ref().map(|id| id.0.as_slice());
             let mut chain = Vec::new();
             let mut next = archive.certs.iter().find(|bag| id.is_some() && bag.local_key_id.as_deref() == id);
-            // Without ids the file has one key and its chain.
+            // Without key ids, the file has only one key and its chain.
             next = next.or(archive.certs.first());
             while let Some(bag) = next.filter(|bag| !chain.contains(&der(bag))) {
                 chain.push(der(bag));

@@ -16,8 +16,8 @@ use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate, X509Version};
 
 use crate::version1::{Version1, verify_tls12_signature, verify_tls13_signature};
 
-/// Whether a trusted certificate may sign others. If any could, one client could issue itself a certificate with
-/// another's name.
+/// Whether a trusted certificate may sign other certificates. If every trusted certificate could, a client could issue
+/// itself a certificate with another client's name.
 pub(crate) fn is_authority(certificate: &CertificateDer<'_>) -> bool {
     X509Certificate::from_der(certificate).is_ok_and(|(_, parsed)| {
         parsed.is_ca() || (parsed.version() == X509Version::V1 && parsed.subject().as_raw() == parsed.issuer().as_raw())

@@ -50,8 +50,9 @@ impl Consumed {
         self.with_key_format(format.clone()).with_value_format(format)
     }
 
-    /// Reads keys in a connector's format. The connector partitioned by bytes that differ from the key type's, so a
-    /// table is repartitioned, and so is a stream before a join or an aggregation.
+    /// Reads keys in a connector's format. The connector partitioned the topic by its own key bytes, which differ from
+    /// the serialization of the key type. So a table is repartitioned, and a stream is repartitioned before a join or
+    /// an aggregation.
     pub fn with_key_format(mut self, format: Format) -> Self {
         self.formats.key = Some(format);
         self

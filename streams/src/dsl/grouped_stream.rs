@@ -19,7 +19,7 @@ pub struct KGroupedStream<K, V> {
     pub(super) stream: KStream<K, V>,
     /// The user's name for the repartition topic, if one is needed.
     pub(super) name: Option<Rc<str>>,
-    /// The source of that topic, which the aggregations of one named group share.
+    /// The source node of the repartition topic, which the aggregations of one named group share.
     repartitioned: Rc<RefCell<Option<NodeRef>>>,
 }
 

@@ -23,7 +23,7 @@ pub struct KGroupedTable<K, V> {
     place: NodeRef,
     /// The user's name for the repartition topic.
     name: Option<Rc<str>>,
-    /// The source of that topic, which the aggregations of one named group share.
+    /// The source node of the repartition topic, which the aggregations of one named group share.
     repartitioned: Rc<RefCell<Option<NodeRef>>>,
     types: PhantomData<fn() -> (K, V)>,
 }

@@ -52,10 +52,10 @@ impl Materialized {
         Self { retention: Some(retention), ..self }
     }
 
-    /// Makes the table versioned, like Kafka Streams' `persistentVersionedKeyValueStore`: it retains the values that
-    /// each key had within `history` of the latest record. A stream record then joins the value at its own timestamp,
-    /// and out-of-order table records change no join and no aggregate. Only for tables that are read from a topic or
-    /// created by `to_table`.
+    /// Makes the table versioned, like Kafka Streams' `persistentVersionedKeyValueStore`. The store retains the values
+    /// that each key had within `history` of the latest record. A stream record then joins the value that was current
+    /// at its own timestamp. Out-of-order table records do not update joins or aggregates. Only for tables that are
+    /// read from a topic or created by `to_table`.
     pub fn with_history(self, history: Duration) -> Self {
         Self { history: Some(history), ..self }
     }

@@ -19,7 +19,7 @@ pub(crate) struct NodeRef {
     pub(super) shared: SharedBuilder,
     pub node: NodeId,
     pub name: Arc<str>,
-    /// The sources whose partitions the records here come from.
+    /// The source nodes whose partitions feed this node.
     pub sources: Rc<BTreeSet<NodeId>>,
     /// The user's name for the next operator.
     pub next_name: Option<Rc<str>>,
@@ -85,7 +85,7 @@ impl NodeRef {
         self.builder().add_timed(Timed { nodes: vec![self.node], stores, delays, ..Timed::default() });
     }
 
-    /// Whether both belong to the same builder. Records an error if not.
+    /// Whether both nodes belong to the same builder. Records an error if not.
     pub(crate) fn is_with(&self, other: &Self) -> bool {
         let same = Rc::ptr_eq(&self.shared, &other.shared);
         if !same {
@@ -94,7 +94,7 @@ impl NodeRef {
         same
     }
 
-    /// The sources of both, which must have equally many partitions.
+    /// Returns the sources of both nodes, which must be co-partitioned.
     pub(crate) fn copartitioned_with(&self, other: &Self) -> Rc<BTreeSet<NodeId>> {
         let all: BTreeSet<_> = self.sources.union(&other.sources).copied().collect();
         self.builder().copartition(all.iter().copied());

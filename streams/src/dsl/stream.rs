@@ -54,8 +54,9 @@ impl<K: 'static, V: 'static> KStream<K, V> {
         Self { place: NodeRef { next_grace: Some(millis(grace)), ..self.place.clone() }, ..self.clone() }
     }
 
-    /// Windowed aggregates, stream joins and patterns downstream of this call write the records that are too late for them to `topic`,
-    /// with the key and value that reached the operator. Without it, late records are only logged and counted.
+    /// Sets the topic for late records. Windowed aggregates, stream joins and patterns downstream of this call write
+    /// their late records to `topic`, with the key and value that reached the operator. Without a topic, late records
+    /// are only logged and counted.
     pub fn late_records_to(&self, topic: &str) -> Self {
         Self::new(NodeRef { late_topic: Some(topic.into()), ..self.place.clone() }, self.is_rekeyed)
     }

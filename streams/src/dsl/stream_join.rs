@@ -16,7 +16,8 @@ use crate::{
 };
 use std::{borrow::Cow, collections::BTreeMap, sync::Arc, time::Duration};
 
-/// How far a record may be behind the watermark and still join the row of its own time in a connector's table.
+/// How far a stream record may lag behind the watermark and still join the version of a connector's table row that was
+/// current at the record's timestamp.
 const JOIN_HISTORY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The join type: which unmatched records have a result.
@@ -158,7 +159,8 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
         // Table rows that pass through a repartition topic must be applied before stream records with later timestamps.
         let awaits_table =
             table.place.sources.iter().any(|source| self.place.builder().repartitioned_tables.contains(source));
-        // The table changes while a record waits, so the join keeps a history unless the table has one.
+        // The table may change while a stream record is buffered. So the join keeps its own history of the table,
+        // unless the table is already versioned.
         let history = (awaits_table && table.view.get_at.is_none()).then(|| {
             let store = named.as_deref().map(|name| Materialized::named(&format!("{name}-history")));
             table.to_stream().to_table(store.unwrap_or_default().with_history(JOIN_HISTORY))
@@ -192,7 +194,7 @@ impl<K: Nullable, V: Nullable> KStream<K, V> {
             place.builder().takes_null_keys(place.node);
         }
         if is_versioned {
-            // The history must reach back to the records that the stream has yet to deliver.
+            // The table's history must still cover the timestamps of stream records that have not arrived yet.
             let readers = vec![place.node, table.place.node];
             place.builder().add_timed(Timed { readers, stores: stores.clone(), ..Timed::default() });
         }

@@ -58,7 +58,7 @@ impl<K: 'static, V: 'static> KTable<K, V> {
         self.view.clone()
     }
 
-    /// The old values of a table derived from this one.
+    /// The old-value setting for a table that is derived from this table.
     fn derived_old(&self) -> Arc<OldValues> {
         let old = OldValues::new(Before::Above(vec![self.old.clone()], false));
         old.enable(&mut self.place.builder(), false);
@@ -188,7 +188,8 @@ impl<K: Serde, V: Serde> KTable<K, V> {
         if self.view.is_materialized {
             return View::new(value, get(buffer, self.view.stored.clone()), stores);
         }
-        // The buffer keeps a held row's prior value, but not the bytes that it was computed from.
+        // The buffer stores a row's prior value, but not the stored bytes that the value was computed from. So
+        // serialize the value again.
         let read = value.clone();
         let serialized: Get<K, Vec<u8>> = Arc::new(move |ctx, key| {
             read(ctx, key)?.map(|(value, time)| ctx.serialized(&value, |bytes| Ok((bytes.to_vec(), time)))).transpose()

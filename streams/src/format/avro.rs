@@ -118,7 +118,8 @@ impl Avro {
         })
     }
 
-    /// The depth is that of `json`, which its parser bounds, and of defaults.
+    /// The recursion is bounded by the depth of `json`, which its parser limits, and by the depth of the schema's
+    /// defaults.
     fn to_avro(&self, schema: &Schema, json: &Json) -> Result<Value, FormatError> {
         let schema = self.resolved(schema);
         let bytes = || json.as_str().and_then(|text| BASE64_STANDARD.decode(text).ok());
@@ -181,9 +182,9 @@ impl Avro {
     }
 }
 
-/// Removes the parts of a schema that the Avro library would interpret but this module does not need: logical types
-/// other than decimals, which stay plain numbers and strings, and defaults, which registries hold in forms that the
-/// library rejects.
+/// Removes the parts of a schema that the Avro library would interpret but this module does not need. Logical types
+/// other than decimals are removed, so their values stay plain numbers and strings. Defaults are removed because
+/// registries hold them in forms that the library rejects.
 fn simplify(schema: &mut Json, defaults: &mut HashMap<(String, String), Json>) {
     match schema {
         Json::Array(branches) => branches.iter_mut().for_each(|branch| simplify(branch, defaults)),

@@ -12,7 +12,8 @@ use serde_json::value::RawValue;
 pub struct ChangeEvent<T> {
     /// The kind of change.
     pub op: Operation,
-    /// The row before. It is JSON because, without `REPLICA IDENTITY FULL`, it lacks all but the key.
+    /// The row before the change. It is untyped JSON because it contains only the key columns, unless the table has
+    /// `REPLICA IDENTITY FULL`.
     #[serde(default)]
     pub before: serde_json::Value,
     /// The row after; `None` for a deletion.
@@ -51,13 +52,15 @@ struct Change<'a> {
     after: Option<&'a RawValue>,
 }
 
-/// What a CDC source writes for a large value that an update did not change: as a string, as bytes, and as an array of integers.
+/// The placeholder that a CDC source writes for a large value that an update did not change: as a string, as bytes, and
+/// as an array of integers.
 const UNAVAILABLE: [&str; 3] = [
     "\"__debezium_unavailable_value\"",
     "\"X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==\"",
     "[95,95,100,101,98,101,122,105,117,109,95,117,110,97,118,97,105,108,97,98,108,101,95,118,97,108,117,101]",
 ];
-/// Levada's sources set this header if such a value has a type that can't hold the placeholder, and so reads as null or empty.
+/// Levada's sources set this header if an unavailable value's type can't hold the placeholder, so that the value
+/// appears as null or empty.
 const UNAVAILABLE_HEADER: &str = "__levada.unavailable";
 
 fn incomplete() -> FormatError {

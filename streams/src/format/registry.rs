@@ -115,7 +115,8 @@ impl SchemaRegistry {
         Ok(codec)
     }
 
-    /// The name and text of every schema that `schema` refers to, each after those that it refers to itself: Avro resolves them in order.
+    /// The name and text of every schema that `schema` refers to. Each comes after its own references, because Avro
+    /// resolves them in order.
     fn references(&self, schema: &Value, serialized: bool) -> Result<Vec<(String, String)>, FormatError> {
         let listed = |schema: &Value| schema["references"].as_array().into_iter().flatten().rev().cloned().collect();
         let name = |reference: &Value| reference["name"].as_str().unwrap_or_default().to_owned();

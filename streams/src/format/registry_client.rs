@@ -47,7 +47,7 @@ fn retry(request: &Request) -> Result<Value, FormatError> {
     loop {
         let problem = match send(request) {
             Ok(Response { status: 200, json: Some(json) }) if json.is_object() => return Ok(json),
-            // Only this response shows that the record is at fault.
+            // Only a "schema not found" response shows that the record is at fault.
             Ok(response) if response.is_missing_schema() => {
                 return Err(FormatError::Invalid(format!("{place} has no such schema")));
             }

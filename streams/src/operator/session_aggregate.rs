@@ -74,7 +74,8 @@ impl<K: Nullable, V: Nullable, A: Serde> SessionAggregate<K, V, A> {
         for (_, value) in &near {
             result = (self.merge)(key, result, value.clone());
         }
-        // Runs before the store changes, so that the sessions survive if it panics and the record is skipped.
+        // Aggregate before changing the store, so that the sessions survive if the aggregator panics and the record is
+        // skipped.
         let result = (self.fold.step)(key, row.value::<V>(ctx)?, result);
         let mut windowed = Windowed { key: key.clone(), window: own };
         if merged != own {

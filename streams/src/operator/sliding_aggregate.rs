@@ -1,8 +1,9 @@
 //! Aggregates in sliding windows.
 //!
-//! A record at `t` ends the window `[t - d, t]` and starts the window `[t + 1, t + 1 + d]`; each exists only if it
-//! contains records. So the windows of a key are all distinct sets of its records that fit into `d`. A window's
-//! timestamp is that of its latest record, which shows whether it contains anything after `t`.
+//! With time difference `d`, a record at `t` ends the window `[t - d, t]` and starts the window `[t + 1, t + 1 + d]`.
+//! Each window exists only if it contains records. So a key has one window for each distinct set of its records that
+//! fits into `d`. A window's timestamp is that of its latest record, which shows whether the window contains any record
+//! after `t`.
 
 use super::{aggregate::Fold, window_aggregate::emit_closed};
 use crate::{

@@ -41,7 +41,8 @@ impl<K: Nullable, V: Nullable> TopicSource<K, V> {
         let value = decode::<V>(ctx, "value", raw.value)?;
         let accesses = ctx.store_accesses();
         ctx.forward(Row::new(&key, &value, raw.timestamp, raw.headers))?;
-        // A record that reached no store, such as a heartbeat that was filtered out, is in no join and may be in any partition.
+        // Check the partition only if the record reached a store. Other records, such as heartbeats that were filtered
+        // out, take part in no join and may be in any partition.
         match ctx.checked_partitions() {
             Some(partitions) if ctx.store_accesses() != accesses => self.check_partition(ctx, &key, partitions),
             _ => Ok(()),
@@ -75,9 +76,9 @@ impl<K: Nullable, V: Nullable> Source for TopicSource<K, V> {
             return 0;
         }
         if self.extractor.is_none() && self.formats.rows {
-            // Uses the commit time, so that a record produced just after a commit finds the row, which is captured
-            // later. Time never decreases, so log order decides between a snapshot and a change. A tombstone has the
-            // time of the preceding deletion.
+            // Use the database's commit time, not the later capture time, so that a stream record produced just after
+            // the commit joins the row. Timestamps never decrease within a partition, so log order decides between a
+            // snapshot row and a change. A tombstone gets the time of the preceding deletion.
             let committed = self.for_timestamp(self.formats.commit_time(raw.value));
             let tombstone = (raw.value.is_none() && partition_time >= 0).then_some(partition_time);
             return committed.or(tombstone).unwrap_or(raw.timestamp).max(partition_time);

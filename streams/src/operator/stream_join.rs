@@ -119,7 +119,8 @@ impl<K: Nullable, V: Serde, W: Serde, O: 'static> Side<K, V, W, O> {
             self.send(ctx, row.at(row.timestamp.max(*time)), Some(value), Some(partner))?;
         }
         let (true, Some(store)) = (is_outer && partners.is_empty(), unmatched) else { return Ok(()) };
-        // Kafka Streams ignores the grace period here. With a watermark, that would make the result depend on when it advanced.
+        // Kafka Streams ignores the grace period here. With a watermark, ignoring it would make the result depend on
+        // when the watermark advanced.
         let closes = if ctx.watermark().is_some() { to.saturating_add(windows.grace) } else { to };
         if closes < ctx.read_store(store, |store| Ok(store.unmatched()?.stream_time()))? {
             return self.send(ctx, row, Some(value), None);

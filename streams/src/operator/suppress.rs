@@ -24,8 +24,8 @@ impl<K: Serde, V: Serde> Suppress<K, V> {
         let read = |bytes: &Option<Vec<u8>>| bytes.as_deref().map(V::decode).transpose();
         let parts = || Ok::<_, StoreError>((K::decode(&held.key)?, read(&held.update.new)?, read(&held.update.old)?));
         let (key, new, old) = ctx.read_store(self.store, |_| parts())?;
-        // Rows of earlier versions have no window end. If they wait for their window to close, their buffer time is the
-        // window end.
+        // Rows that earlier versions wrote have no window end. If the buffer waits for windows to close, such a row's
+        // buffer time is its window end.
         let key = with_window_end(key, held.update.window_end.or(self.settings.wait.is_none().then_some(held.time)));
         if new.is_none() && self.settings.drop_tombstones {
             return Ok(());

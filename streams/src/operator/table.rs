@@ -15,9 +15,9 @@ pub(crate) type Keep<K, V> = Arc<dyn Fn(&K, &V) -> bool + Send + Sync>;
 /// Maps the value of a row.
 pub(crate) type Map<K, V, R> = Arc<dyn Fn(&K, &V) -> Option<R> + Send + Sync>;
 
-/// Keeps the rows that `keep` accepts. As in Kafka Streams, the others become deletions, even if they never existed
-/// downstream. A versioned table forwards repeated tombstones too, because each has its own timestamp in the key's
-/// history.
+/// Keeps the rows that `keep` accepts. As in Kafka Streams, rejected rows are forwarded as deletions, even if they
+/// never existed downstream. A versioned table forwards repeated tombstones too, because each has its own timestamp in
+/// the key's history.
 pub(crate) fn filter<K: 'static, V: 'static>(
     keep: Keep<K, V>,
     old_values: Arc<OldValues>,

@@ -10,8 +10,8 @@ use crate::{
 };
 use std::sync::Arc;
 
-/// Maps a change to the groups that it affects: one record if the old and the new value are in the same group,
-/// otherwise one for each, the old value first.
+/// Maps a change to the groups that it affects. Emits one record if the old and the new value are in the same group.
+/// Otherwise emits one record for each group, the old value first.
 pub(crate) fn regroup<K: 'static, V: 'static, K2: Nullable, V2: Nullable>(
     map: impl Fn(&K, &V) -> (K2, V2) + Send + Sync + 'static,
 ) -> Make<dyn Operator> {

@@ -101,8 +101,8 @@ impl<K: 'static, V: 'static> View<K, V> {
         Self { is_materialized: false, ..Self::new(get, stored, stores) }
     }
 
-    /// [`View::stored`], but only for rows that the table contains. A row that a filter or a join excludes changes
-    /// without an update.
+    /// [`View::stored`], but only for rows that the table contains. The stored bytes of a row that a filter or a join
+    /// excludes can change without any update being forwarded.
     pub(crate) fn stored_if_present(&self) -> Get<K, Vec<u8>> {
         let (get, stored) = (self.get.clone(), self.stored.clone());
         if self.is_materialized {
@@ -139,7 +139,7 @@ pub(crate) enum Before {
     Own,
     /// From the store of a source table, which may not be materialized yet.
     Source(StoreId),
-    /// From the upstream tables; `true` if they are materialized for this purpose.
+    /// From the upstream tables. The flag is true if they must be materialized to supply old values.
     Above(Vec<Arc<OldValues>>, bool),
 }
 

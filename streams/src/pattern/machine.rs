@@ -13,7 +13,7 @@ pub(super) struct Partial {
     pub step: usize,
     /// How many records that step has.
     pub count: u32,
-    /// Whether the record directly after the last one has been seen.
+    /// Whether the record directly after this partial match's last record has already been seen.
     pub has_passed: bool,
     /// Steps that can't accept the next record, because `until` has ended them or another partial match has taken that
     /// branch.
@@ -108,7 +108,8 @@ enum Fate {
     },
 }
 
-/// After a match, the partial matches that began before this id and by this time are discarded.
+/// The partial matches that a completed match discards: those that began before a given record id, and no later than a
+/// given time.
 struct Cut {
     before: u64,
     until: i64,
@@ -164,8 +165,8 @@ impl<V: Clone> Pattern<V> {
         outcome
     }
 
-    /// Removes the partial matches whose time limit has passed at `now`. Those that were only waiting for it become
-    /// matches.
+    /// Removes the partial matches whose time limit has passed at `now`. A partial match that was only waiting for the
+    /// time limit becomes a match.
     pub(super) fn expire(&self, partials: &mut Partials<V>, now: i64) -> Outcome {
         let mut outcome = Outcome::default();
         let Some(within) = self.within else { return outcome };
@@ -175,7 +176,7 @@ impl<V: Clone> Pattern<V> {
             } else if self.only_waits(&one) {
                 Some((one, Fate::Matches { continues: false }))
             } else {
-                // A complete one was reported as a match already.
+                // A complete partial match was already reported as a match, so it does not time out.
                 (!self.is_complete(&one)).then_some((one, Fate::TimesOut))
             }
         });
@@ -230,7 +231,8 @@ impl<V: Clone> Pattern<V> {
             && self.steps.iter().skip(one.step + 1).all(|step| step.is_absence || step.min_count == 0)
     }
 
-    /// Whether it is a match. Optional steps at the end don't keep a match open; an absence does.
+    /// Whether the partial match is complete. Trailing optional steps do not prevent completion, but a trailing absence
+    /// does.
     fn is_complete(&self, one: &Partial) -> bool {
         self.is_full(one) && self.steps.iter().skip(one.step + 1).all(|step| !step.is_absence && step.min_count == 0)
     }
@@ -243,8 +245,8 @@ impl<V: Clone> Pattern<V> {
         (one, fate)
     }
 
-    /// Adds the successors of `one` to `next`: with the record in a later step, in the current step, and skipped. If
-    /// matches may not share records, only the first of these applies.
+    /// Adds the successors of `one` to `next`. There are up to three: the record joins a later step, joins the current
+    /// step, or is skipped. If matches may not share records, only the first possible successor is added.
     fn step_on(
         &self,
         mut one: Partial,
@@ -257,7 +259,7 @@ impl<V: Clone> Pattern<V> {
         }
         let Some(current) = self.steps.get(one.step) else { return };
         let branches = !matches!(self.after_match, AfterMatch::SkipPastLastEvent | AfterMatch::SkipToNext);
-        // Whether a later record can still continue the match if this one is skipped.
+        // Whether a later record can still continue the match if the current record is skipped.
         let mut can_wait = self.only_waits(&one);
         if one.count >= current.min_count {
             for (at, step) in self.steps.iter().enumerate().skip(one.step + 1) {

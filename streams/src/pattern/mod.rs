@@ -37,20 +37,21 @@ struct Step<V> {
     until: Option<Condition<V>>,
 }
 
-/// Which partial matches of a key a match discards: Flink's `AfterMatchSkipStrategy`.
+/// Which of a key's partial matches are discarded when a match completes, like Flink's `AfterMatchSkipStrategy`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AfterMatch {
-    /// None, so all matches are found.
+    /// Discards no partial match, so all matches are found.
     NoSkip,
-    /// Those that began with the match's first record or before it: at most one match starts at each record.
+    /// Discards partial matches that began at or before the match's first record, so at most one match starts at each
+    /// record.
     SkipToNext,
-    /// Those that began with the match's last record or before it: no record is in two matches.
+    /// Discards partial matches that began at or before the match's last record, so no record is in two matches.
     #[default]
     SkipPastLastEvent,
-    /// Those that began before the first record of the step with this name.
+    /// Discards partial matches that began before the first record of the step with this name.
     SkipToFirst(String),
-    /// Those that began before the last record of the step with this name.
+    /// Discards partial matches that began before the last record of the step with this name.
     SkipToLast(String),
 }
 
@@ -76,24 +77,28 @@ pub enum AfterMatch {
 /// ```
 ///
 /// # Order
-/// - Records are matched in the order of their timestamps. Each waits until stream time, less [`Pattern::with_grace`], has reached it;
-///   behind a repartition topic, stream time is the watermark. Records with equal timestamps keep the order of their arrival.
-/// - With a grace period, a record that arrives after its turn is late and is dropped.
-/// - Without a grace period, it is matched at once. It neither continues nor ends a partial match that has a later
-///   record. If the pattern ends with an absence, the record is too late to start a match once its `within` has passed,
-///   or once a later record of its key, which may be the forbidden one, has been processed.
+/// - Records are matched in timestamp order. Each record waits until stream time minus [`Pattern::with_grace`] has
+///   reached its timestamp. Downstream of a repartition topic, stream time is the watermark. Records with equal
+///   timestamps keep their arrival order.
+/// - With a grace period, a record that arrives after the grace period has passed is late, and is dropped.
+/// - Without a grace period, an out-of-order record is matched at once. It neither continues nor ends a partial match
+///   that has a later record. If the pattern ends with an absence, such a record can't start a match in two cases: its
+///   `within` period has passed, or a later record of its key has been processed, which may have been the forbidden
+///   record.
 ///
 /// # What matches
 /// - Each record that matches the first step starts a partial match. `next` requires its record directly after the
 ///   previous one; `followed_by` skips records that don't match, and takes the first that does.
-/// - `not_next` and `not_followed_by` end a partial match when their record occurs. The first checks one record, the
-///   second all records until the next step. As the last step, `not_followed_by` waits for the time of `within` to
-///   pass.
+/// - `not_next` and `not_followed_by` end a partial match when a record matches their condition. `not_next` checks one
+///   record, and `not_followed_by` checks all records until the next step. As the last step, `not_followed_by` waits
+///   until the `within` period has passed.
 /// - `within` counts from the first record. A record exactly that much later still belongs to the match.
-/// - By default no record is in two matches. A repeated step takes records until the next step's record comes, and a record that fits both
-///   goes to the next step. If the last step is repeated, the match ends with the fewest records.
-/// - [`AfterMatch::SkipToNext`] chooses the same lengths. With the other strategies, each possible length of a repeated or optional step is
-///   a partial match of its own, so a long run needs a higher [`Pattern::with_max_partial_matches`].
+/// - By default no record is in two matches. A repeated step accepts records until one matches the next step; a record
+///   that matches both steps goes to the next step. If the last step is repeated, the match ends with the fewest
+///   records.
+/// - [`AfterMatch::SkipToNext`] chooses the same lengths as the default. With the other strategies, each possible
+///   length of a repeated or optional step is a separate partial match, so a long run of records needs a higher
+///   [`Pattern::with_max_partial_matches`].
 pub struct Pattern<V> {
     steps: Vec<Step<V>>,
     within: Option<i64>,

@@ -19,7 +19,8 @@ use std::{collections::HashMap, marker::PhantomData, sync::Arc};
 const WAITING: u8 = b'q';
 /// The first key byte of timers.
 const TIMER: u8 = b't';
-/// Records and timers that one advance of the watermark handles before the task can send and commit.
+/// The maximum number of records and timers that one advance of the watermark handles before the task can send and
+/// commit.
 const BATCH: usize = 2_000;
 /// The state of a key with more records than this stays decoded.
 const CACHED_FROM: usize = 16;
@@ -54,8 +55,8 @@ impl<K: Nullable, V: Nullable, R: 'static> Detect<K, V, R> {
     fn load(&mut self, ctx: Context<'_>, key: &[u8]) -> Result<KeyState<V::NonNull>, ProcessError> {
         match self.cache.remove(key) {
             Some(state) => Ok(state),
-            // Ids are never reused, so a changelog that a crash truncated never pairs a partial match with the wrong
-            // records.
+            // Seed record ids from the wall clock, so that they are never reused. A changelog that a crash truncated
+            // then never pairs a partial match with the wrong records.
             None => ctx.read_store(self.store, |store| KeyState::load(store, key, (ctx.now().max(0) as u64) << 16)),
         }
     }
@@ -63,7 +64,8 @@ impl<K: Nullable, V: Nullable, R: 'static> Detect<K, V, R> {
     /// The next stream time at which something in `state` expires.
     fn deadline(&self, ctx: Context<'_>, state: &KeyState<V::NonNull>) -> Option<i64> {
         let pattern = &self.pattern;
-        // Otherwise one key may lag far behind the others, and only its own records end its partial matches.
+        // Partial matches expire by stream time only in these cases. Otherwise one key may lag far behind the others,
+        // and only its own records end its partial matches.
         let follows_stream_time = pattern.keeps_latest_for().is_some()
             || pattern.grace.is_some()
             || self.timed_out.is_some()

@@ -1,7 +1,7 @@
 //! The rows that hold a key's partial matches. No row grows with a burst: each record has a row of its own, and partial matches, which
 //! refer to records by id, are spread over pages.
 //!
-//! The first bytes sort so that the changelog gets a row before the rows that refer to it.
+//! The prefix bytes are ordered so that a row reaches the changelog before the rows that refer to it.
 
 use super::{
     machine::{Partial, Partials},
@@ -179,8 +179,9 @@ fn read_page(mut bytes: &[u8], list: &mut Vec<Partial>) -> Result<(), StoreError
     Ok(())
 }
 
-/// The earlier format does not record which records are shared. All first records get their ids before the others, so a
-/// match with several records still discards the partial matches that began during it.
+/// Reads the earlier format, which does not record which records are shared. The first records of all partial matches
+/// get their ids before any other record. So a match with several records still discards the partial matches that began
+/// during it.
 fn read_earlier_format<V: Serde>(mut bytes: &[u8], partials: &mut Partials<V>) -> Result<(), StoreError> {
     let mut values = Vec::new();
     while !bytes.is_empty() {

@@ -1,7 +1,7 @@
 //! The pure assignment of tasks to the threads of all instances.
 //!
-//! The assignment is sticky as long as the threads stay equally loaded. Other tasks go to an instance that has their
-//! state on disk, or else to the least loaded thread.
+//! The assignment is sticky as long as the threads stay equally loaded. A task that must move goes to an instance that
+//! has its state on disk, or else to the least loaded thread.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -77,9 +77,9 @@ pub(crate) fn assign(
     assigned
 }
 
-/// Returns the standby replicas of each member: `replicas` for each task, on instances that have neither the task nor
-/// another standby of it. Instances with its state on disk come first, then the least loaded. With too few instances
-/// there are fewer standbys.
+/// Returns the standby replicas of each member. Each task gets `replicas` standbys, on instances that run neither the
+/// task nor another standby of it. Instances with the task's state on disk are preferred, and then the least loaded
+/// ones. With too few instances there are fewer standbys.
 pub(crate) fn assign_standbys(
     tasks: &BTreeSet<TaskId>,
     members: &BTreeMap<String, Member>,

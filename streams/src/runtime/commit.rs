@@ -20,8 +20,8 @@ const PURGE_INTERVAL: Duration = Duration::from_secs(30);
 const METRICS_INTERVAL: Duration = Duration::from_secs(1);
 
 impl StreamThread {
-    /// Whether the interval has passed, the stores' uncommitted changes exceed their memory limit, or downstream
-    /// watermarks wait for a commit.
+    /// Whether a commit is due: the commit interval has passed, the stores' uncommitted changes exceed their memory
+    /// limit, or downstream watermarks are waiting for a commit.
     pub(super) fn is_commit_due(&self) -> bool {
         let held: usize = self.tasks.values().map(|running| running.task.uncommitted_bytes()).sum();
         let limit = self.shared.config.state_memory as usize / 4 / self.shared.config.threads.max(1);

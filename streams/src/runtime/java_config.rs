@@ -4,7 +4,8 @@
 const CLIENT_PREFIXES: [&str; 6] =
     ["main.consumer.", "restore.consumer.", "global.consumer.", "consumer.", "producer.", "admin."];
 
-/// Keys that tune what this library does not have, or does in a fixed way. They change no result. One that ends with a dot is a prefix.
+/// Keys that tune features which this library lacks or does not make configurable. They change no result. An entry that
+/// ends with a dot is a prefix.
 const IGNORED: &[&str] = &[
     "acceptable.recovery.lag",
     "acks",
@@ -68,7 +69,8 @@ pub(super) fn is_ignored(key: &str) -> bool {
         || IGNORED.iter().any(|known| if known.ends_with('.') { key.starts_with(known) } else { key == *known })
 }
 
-/// For a key that names a Java class which changes results: the class that equals what happens here, and the fix for any other.
+/// For a key whose Java class affects results: returns the class that matches this library's behaviour, and the fix to
+/// suggest for any other class.
 pub(super) fn java_class(key: &str) -> Option<(&'static str, &'static str)> {
     Some(match key {
         "default.timestamp.extractor" => {

@@ -4,8 +4,8 @@
 //! distributes the tasks over all threads of all instances ([`assign`]). [`thread`] has the processing loop, and
 //! [`plan`] decides the partition counts of internal topics.
 //!
-//! By default results are at least once: after a crash, records since the last commit are processed again, on state that is as old as the commit of its
-//! store or newer. [`transaction`] makes them exactly once.
+//! By default, processing is at-least-once. After a crash, the records since the last commit are processed again, on
+//! state that is at least as recent as the store's last commit. [`transaction`] provides exactly-once processing.
 
 mod assign;
 mod assignor;

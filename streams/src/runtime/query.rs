@@ -99,8 +99,8 @@ impl KafkaStreams {
         self.scan(store, prefix.as_ref().to_vec(), prefix_end(prefix.as_ref()))
     }
 
-    /// The `application.server` of the instance that has `key`: send the query there when it is [`QueryError::NotHere`]. `None` before the
-    /// first assignment, or unless both that instance and this one have an `application.server`.
+    /// The `application.server` of the instance that has `key`. Send the query there after [`QueryError::NotHere`].
+    /// Returns `None` before the first assignment, or if either instance has no `application.server`.
     pub fn key_server<K: Serde>(&self, store: &str, key: &K) -> Result<Option<String>, QueryError> {
         let (id, group) = self.find(store)?;
         if self.global(id).is_some() {

@@ -1,14 +1,14 @@
 //! The pure decision whether a task may process its next record while some of its partitions have no fetched records.
 //!
-//! Records of several partitions are processed in the order of their timestamps, so a task waits for a partition that has records at the
-//! broker, and `max.task.idle.ms` longer for one that has none.
+//! Records of several partitions are processed in timestamp order. So a task waits for a partition that still has
+//! records at the broker. For a partition without any, it waits up to `max.task.idle.ms`.
 
 use crate::task::Input;
 
 /// Tracks the empty partitions of one task.
 #[derive(Debug, Default)]
 pub(super) struct Readiness {
-    /// Since when each partition has had no records, here and at the broker; wall time in ms.
+    /// Since when each partition has had no records, neither buffered nor at the broker. Wall-clock time in ms.
     empty_since: Vec<Option<i64>>,
 }
 

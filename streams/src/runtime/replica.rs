@@ -63,8 +63,8 @@ impl Replica {
         }
     }
 
-    /// The current end offset of each changelog. A store that is ahead of its changelog belongs to an earlier topic of
-    /// that name, and is cleared.
+    /// The current end offset of each changelog. If a store's position is beyond that offset, the store belongs to a
+    /// deleted topic of the same name, and is cleared.
     pub(super) async fn ends(&mut self) -> Result<BTreeMap<Arc<str>, i64>, StreamsError> {
         let positions = self.reader.positions();
         let ends = self.reader.high_watermarks().await?;

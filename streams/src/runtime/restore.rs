@@ -45,7 +45,7 @@ impl StreamThread {
         }
         // Persists the restored state, so that the next start does not read it again.
         task.commit_stores(&changelogs)?;
-        // Must follow the commit, because what processors write in `init` belongs to the next one.
+        // Initialize after the commit, because the writes that processors make in `init` belong to the next commit.
         task.init()?;
         Ok(Running {
             task,

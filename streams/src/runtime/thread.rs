@@ -42,10 +42,10 @@ pub(super) struct Running {
     pub task: Task,
     /// The position of each store's changelog: the offset after the last record that this task restored or wrote.
     pub changelogs: BTreeMap<usize, i64>,
-    /// Which partitions without records the task waits for.
+    /// Tracks the empty partitions that the task waits for.
     pub readiness: Readiness,
     pub watermarks: Watermarks,
-    /// Whether operators have more to do for the watermarks.
+    /// Whether operators have unfinished work from the last advance of the watermarks.
     pub is_advancing: bool,
 }
 
@@ -110,7 +110,7 @@ impl StreamThread {
                     tokio::select! {
                         biased;
                         event = &mut poll => break event?,
-                        // The poll continues: waking it would abort a join, and frequent queries would keep the thread
+                        // Do not interrupt the poll. That would abort a join, so frequent queries would keep the thread
                         // out of its group.
                         Some(query) = queries.recv() => query(&mut *tasks),
                         _ = stopped.changed() => waker.notify_one(),

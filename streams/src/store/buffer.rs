@@ -21,7 +21,8 @@ pub(crate) struct Update {
     pub old: Option<Vec<u8>>,
     pub timestamp: i64,
     pub headers: Headers,
-    /// The end of the key's window, which the key's bytes omit. A row has it where Kafka Streams has the record's offset.
+    /// The end of the key's window, which the serialized key omits. A row stores it in the field where Kafka Streams
+    /// stores the record's offset.
     pub window_end: Option<i64>,
 }
 

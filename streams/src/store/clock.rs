@@ -9,9 +9,11 @@ const META: &[u8] = b"\xffmeta";
 pub(super) struct StoreClock {
     /// The largest time written; -1 before the first row.
     stream_time: i64,
-    /// An earlier time that applies while the task reprocesses records whose changes the store already has.
+    /// An earlier time that replaces the stream time while the task reprocesses records that the store already
+    /// reflects.
     held_time: Option<i64>,
-    /// An upper bound, because records from this time on may still arrive. `i64::MAX` without watermarks.
+    /// An upper bound of the expiry time, because records with this timestamp or a later one may still arrive.
+    /// `i64::MAX` without watermarks.
     watermark: i64,
 }
 
@@ -55,7 +57,8 @@ impl StoreClock {
         }
     }
 
-    /// Expires rows by `time`, if that is before the stream time, until the stream time advances.
+    /// Makes rows expire by `time` instead of the stream time, until the stream time next advances. Has no effect
+    /// unless `time` is before the stream time.
     pub(super) fn hold(&mut self, time: i64) {
         self.held_time = Some(time).filter(|time| *time < self.stream_time);
     }

@@ -1,8 +1,8 @@
 //! Stores on disk. All stores of an instance share one database and one memory budget.
 //!
 //! Writes stay in memory until the next commit, which persists them atomically with the store's changelog position. So
-//! after a crash the rows are those of an earlier commit, and the changelog has the rest. Nothing needs to be synced or
-//! wiped.
+//! after a crash the store has the rows of an earlier commit, and the changelog has all later changes. Nothing needs to
+//! be synced or wiped.
 
 use super::{ByteStore, Order, StoreError, Value};
 use bytes::Bytes;
@@ -28,8 +28,8 @@ fn check_key(key: &[u8]) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Converts a key to its stored form. The database rejects empty keys, so a key that consists only of zeros gets one
-/// more. This preserves the order.
+/// Converts a key to its stored form. The database rejects empty keys, so a key that is empty or consists only of zero
+/// bytes gets one more zero byte. This preserves the order.
 fn to_stored(key: &[u8]) -> Cow<'_, [u8]> {
     if key.iter().all(|byte| *byte == 0) { Cow::Owned(vec![0; key.len() + 1]) } else { Cow::Borrowed(key) }
 }

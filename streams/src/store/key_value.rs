@@ -43,8 +43,8 @@ impl KeyValueRows {
         self.rows.write(key, value, timestamp)
     }
 
-    /// Logs values in the order of their keys, then deletions in reverse. So if a crash cuts the changelog short, a row still finds the
-    /// rows with smaller keys that it refers to.
+    /// Logs values in key order, and then deletions in reverse key order. A row refers only to rows with smaller keys,
+    /// so its references stay valid if a crash truncates the changelog.
     pub(super) fn flush(&mut self, log: &mut Outputs) -> Result<(), StoreError> {
         let mut deleted = Vec::new();
         for (key, Deferred { is_logged, timestamp }) in std::mem::take(&mut self.deferred) {

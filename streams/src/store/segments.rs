@@ -95,9 +95,11 @@ impl Segments {
         self.expired_until().saturating_add(1).max(self.first_time())
     }
 
-    /// Ends a restoration. Rows expire by `committed`, the expiry time of the last commit, until a write is later than all restored rows.
+    /// Ends a restoration. `committed` is the expiry time of the last commit. Rows expire by that time until a write is
+    /// later than all restored rows.
     ///
-    /// After a crash the changelog is ahead of the offsets. The records that the task reprocesses must find the rows that they found before.
+    /// After a crash the changelog is ahead of the committed input offsets. The records that the task reprocesses must
+    /// find the same rows as the first time.
     pub(super) fn restored(&mut self, committed: Option<i64>) -> Result<(), StoreError> {
         if let Some(committed) = committed {
             self.clock.hold(committed.max(self.first_time().min(self.clock.stream_time())));

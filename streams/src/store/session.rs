@@ -98,7 +98,7 @@ impl SessionRows {
             return Ok(());
         }
         let (mut low, mut high) = (Vec::new(), Vec::new());
-        // Downstream of a repartition topic, other rows may be many segments ahead.
+        // Limit the scan, because downstream of a repartition topic other rows may be many segments ahead.
         let to = self.segments.clock.stream_time().min(latest_start.saturating_add(self.longest));
         for segment in self.segments.segment(from)..=self.segments.segment(to) {
             row(&mut low, segment, key, &[&from.to_be_bytes()]);

@@ -58,7 +58,7 @@ impl StateStore {
         }
     }
 
-    /// Retains the rows that records from `watermark` (ms) on need, however far ahead other rows are.
+    /// Retains the rows that records at or after `watermark` (ms) need, even if other rows are far ahead.
     pub(crate) fn set_watermark(&mut self, watermark: i64) {
         let clock = match &mut self.kind {
             Kind::Versioned(store) => &mut store.clock,

@@ -47,8 +47,8 @@ pub(crate) struct UnmatchedRows {
     pub(super) clock: StoreClock,
     /// The largest timestamp of either side; -1 before the first record.
     stream_time: i64,
-    /// The time from which the next scan is scheduled: that of the last row scanned. As in Kafka Streams, a row may therefore wait a
-    /// little longer than its window.
+    /// The timestamp of the last row scanned, from which the next scan is scheduled. As in Kafka Streams, a row may
+    /// therefore wait a little longer than its window.
     min_time: i64,
     /// No row is earlier than this time. Scans start here, so they do not step over the tombstones of emitted rows.
     first: i64,
@@ -148,8 +148,9 @@ impl UnmatchedRows {
         Ok(())
     }
 
-    /// Removes and returns the records whose window has closed: left records more than `after` ms behind stream time,
-    /// and right records more than `before`. Both include the grace period. Only an `outer` join has right records.
+    /// Removes and returns the records whose window has closed. Those are left records more than `after` ms behind
+    /// stream time, and right records more than `before` ms behind it. Both limits include the grace period. Only an
+    /// `outer` join has right records.
     pub(crate) fn take_closed(
         &mut self,
         log: &mut Outputs,
@@ -175,7 +176,8 @@ impl UnmatchedRows {
             if timestamp.saturating_add(wait) >= now {
                 *open = true;
                 first = first.min(timestamp);
-                // All later rows are open too, except perhaps those of the other side.
+                // All later rows of this side are still open too. Only an outer join must keep scanning, for rows of
+                // the other side.
                 return outer;
             }
             found.push(Unmatched { side, timestamp, key: key.to_vec(), values: values(row) });

@@ -74,8 +74,8 @@ impl VersionedRows {
         Ok(if is_latest { Written::Latest } else { Written::Outdated })
     }
 
-    /// The value of a key at a time, and that version's timestamp. For a time before the retained history, only the
-    /// latest version can be returned, and only if it is that old.
+    /// The value of a key at a time, and that version's timestamp. For a time before the retained history, returns only
+    /// the latest version, and only if that version is not newer than the requested time.
     pub(crate) fn get(&self, key: &[u8], at: i64) -> Result<Option<(Vec<u8>, i64)>, StoreError> {
         let is_within = at >= self.history_start();
         let mut found = None;

@@ -75,17 +75,18 @@ impl<'t> Context<'t> {
         self.graph.time_of(self.node).and_then(NodeTime::stream_time)
     }
 
-    /// The operator's stream time after a record with `timestamp`, if it was `time` before.
+    /// The operator's new stream time after a record with `timestamp`, given its previous stream time `time`.
     pub(crate) fn time_after(self, time: i64, timestamp: i64) -> i64 {
         time.max(self.watermark().unwrap_or(timestamp))
     }
 
-    /// The operator's stream time after the watermark has advanced, if it was `time` before.
+    /// The operator's new stream time after the watermark has advanced, given its previous stream time `time`.
     pub(crate) fn advanced_time(self, time: i64) -> i64 {
         self.time_after(time, -1)
     }
 
-    /// The time against which the current record is late, given the operator's stream time. See [`Envelope::time`].
+    /// The time against which the current record's lateness is measured, given the operator's stream time. See
+    /// [`Envelope::time`].
     pub(crate) fn lateness_time(self, time: i64) -> i64 {
         time.max(self.record_time().unwrap_or(-1))
     }
@@ -144,7 +145,8 @@ impl<'t> Context<'t> {
         self.graph.guarded(self.name(), work)
     }
 
-    /// [`Context::isolated`] for a record whose bytes are at hand: if it fails, it is the dead letter record, not the current input.
+    /// [`Context::isolated`] for a buffered record whose bytes are available. If processing fails, that record goes to
+    /// the dead letter queue, and not the current input record.
     pub(crate) fn buffered(
         self,
         record: Raw<'_>,
@@ -214,7 +216,7 @@ impl<'t> Context<'t> {
         Failure::Store { store: name.unwrap_or_else(|| "unknown".into()), cause: cause.to_string() }.into()
     }
 
-    /// Whether the store is materialized. That of a table which is never looked up is not.
+    /// Whether the store is materialized. The store of a table that is never looked up is not.
     pub(crate) fn has_store(self, id: StoreId) -> bool {
         !matches!(self.graph.stores.get(id), None | Some(StoreSlot::Absent))
     }

@@ -1,6 +1,6 @@
-//! What a record in a repartition topic carries besides its key, value and the application's headers.
+//! The metadata that a record in a repartition topic carries besides its key, value and the application's headers.
 //!
-//! It travels in headers that the reading task removes, so operators and output topics never see them.
+//! The metadata travels in headers that the reading task removes, so operators and output topics never see it.
 
 use crate::headers::Headers;
 use levada_wire::records::RecordHeader;

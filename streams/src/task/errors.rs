@@ -48,7 +48,8 @@ impl fmt::Debug for ErrorHandler {
 }
 
 impl ErrorPolicy {
-    /// Whether the task skips the record. It never does unless the record or the application's code is the cause.
+    /// Whether the task skips the record. A record is skipped only if the record itself or the application's code
+    /// caused the error.
     fn skips(&self, error: &ProcessError) -> bool {
         let configured = match error.failure() {
             Failure::Deserialize { .. } | Failure::Timestamp { .. } => self.unreadable,

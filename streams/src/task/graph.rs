@@ -96,7 +96,7 @@ pub(crate) struct Graph {
     pub(super) is_global: bool,
     /// The envelope of the current record.
     pub(super) envelope: Cell<Envelope>,
-    /// Why the record that is being processed was skipped somewhere.
+    /// The error for which an operator skipped the current record.
     pub(super) skipped: RefCell<Option<String>>,
     /// Buffers for serialized keys and values.
     pub(super) buffers: RefCell<Vec<Vec<u8>>>,

@@ -1,8 +1,9 @@
 //! Stream time inside a task that has watermarks.
 //!
-//! Without a watermark, an operator's stream time is the largest timestamp that has reached it. With one, it is the watermark of the
-//! operator's clock, which the task's owner advances. Downstream of an operator that delays records, it is the smaller of the two: what
-//! that operator releases is older than the watermark, and must not be late for that reason.
+//! Without a watermark, an operator's stream time is the largest timestamp that has reached the operator. With a
+//! watermark, it is the watermark of the operator's clock, which the task's owner advances. Downstream of an operator
+//! that delays records, stream time is the smaller of these two values. The delayed records are older than the
+//! watermark, and must not count as late for that reason.
 
 use super::{
     Context,
@@ -31,7 +32,7 @@ pub(crate) struct NodeTiming {
     pub clock: Option<ClockId>,
     /// Whether an operator upstream in the same task delays records.
     pub is_delayed: bool,
-    /// For a sink whose progress downstream tasks follow: its repartition topic.
+    /// The repartition topic, if this node is a sink whose progress downstream tasks follow.
     pub reports: Option<String>,
 }
 
@@ -52,7 +53,7 @@ pub(super) struct NodeTime {
     watermark: Cell<i64>,
     /// Largest timestamp that has reached the node.
     seen: Cell<i64>,
-    /// Whether the operator has more to do for its watermark.
+    /// Whether the operator has unfinished work from the last advance of its watermark.
     is_unfinished: Cell<bool>,
 }
 
@@ -106,8 +107,9 @@ impl Graph {
         clocked.map_or(self.stream_time.get(), |time| time.watermark.get())
     }
 
-    /// Advances the operators to their watermarks, upstream ones first; then the stores, so no row expires before its result is sent.
-    /// Returns false if an operator has more to do. Those downstream of it keep their time until a later call.
+    /// Advances the operators to their watermarks, upstream operators first. Advances the stores last, so that no row
+    /// expires before its result is sent. Returns false if an operator has unfinished work. The operators downstream of
+    /// it keep their time until a later call.
     pub(super) fn advance(&self, watermarks: &BTreeMap<ClockId, i64>) -> Result<bool, ProcessError> {
         let of = |clock: ClockId| watermarks.get(&clock).copied().unwrap_or(-1);
         for (id, node) in self.nodes.iter().enumerate() {

@@ -26,7 +26,8 @@ pub(crate) struct GraphBuilder {
     repartition_topics: BTreeMap<String, Option<i32>>,
     /// The source of each repartition topic, by its sink.
     bridges: HashMap<NodeId, NodeId>,
-    /// Repartition sources whose upstream filter drops null keys, unless the flag is set.
+    /// The repartition sources that have an upstream filter for null keys. Setting the flag makes the filter keep null
+    /// keys.
     null_filters: Vec<(NodeId, Arc<AtomicBool>)>,
     /// Joins that have a result for null keys.
     takes_null_keys: HashSet<NodeId>,

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Timed {
     pub nodes: Vec<NodeId>,
-    /// Other nodes whose records count for the time.
+    /// Other nodes whose records also determine this stream time.
     pub readers: Vec<NodeId>,
     /// Stores whose rows expire by the time.
     pub stores: Vec<StoreId>,
@@ -50,7 +50,8 @@ pub struct Topology {
     pub(crate) sub_topologies: Vec<SubTopology>,
     /// Sources whose topics must have equally many partitions.
     pub(crate) copartitioned: Vec<Vec<NodeId>>,
-    /// Sources of input topics that are joined with a repartition topic, so their keys must be in the partitions that they hash to.
+    /// Sources of input topics that are joined with a repartition topic. Each of their keys must be in the partition
+    /// that it hashes to.
     pub(crate) hashed_inputs: Vec<NodeId>,
     /// The topics between sub-topologies, without the application id, and their partition counts where the application
     /// sets them.

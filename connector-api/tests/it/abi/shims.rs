@@ -484,7 +484,8 @@ fn tasks_report_errant_records_and_progress() {
 
 #[test]
 fn nothing_is_leaked() {
-    // Other tests create such values concurrently. A leak would leave several behind in each round.
+    // Other tests create such values concurrently, so the count is not exact. A leak would add several values in each
+    // round.
     let context = {
         let (mut task, context) = started("").unwrap();
         assert!(Arc::strong_count(&context) > 1, "the task holds it");

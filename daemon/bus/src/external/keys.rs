@@ -14,19 +14,19 @@ const GROUPS: [&[&str]; 3] = [
 const CREDENTIALS: &[&str] =
     &["sasl.jaas.config", "sasl.username", "sasl.password", oauth::CLIENT_ID, oauth::CLIENT_SECRET];
 
-/// What a client does.
+/// The role of a Kafka client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It writes source records and dead letter records.
+    /// Writes source records and dead letter records.
     Producer,
-    /// It reads for a sink.
+    /// Reads records for a sink.
     Consumer,
-    /// It creates topics, and reads and changes the offsets of groups.
+    /// Creates topics, and reads and changes the offsets of groups.
     Admin,
 }
 
 impl Role {
-    /// All of them.
+    /// All roles.
     pub const ALL: [Self; 3] = [Self::Producer, Self::Consumer, Self::Admin];
 
     /// The prefix of its keys.
@@ -38,7 +38,7 @@ impl Role {
         }
     }
 
-    /// The role and the client's key in `ROLE.KEY` or `ROLE.override.KEY`.
+    /// Splits `ROLE.KEY` or `ROLE.override.KEY` into the role and `KEY`.
     #[cfg(any(test, feature = "rdkafka"))]
     pub(crate) fn of_key(key: &str) -> Option<(Self, &str)> {
         let (first, rest) = key.split_once('.')?;
@@ -64,7 +64,7 @@ impl fmt::Debug for ClientKeys {
 }
 
 impl ClientKeys {
-    /// The entries whose keys begin with `prefix`, without it.
+    /// The entries whose keys begin with `prefix`, with the prefix removed.
     pub fn below<K: AsRef<str>, V: AsRef<str>>(prefix: &str, entries: impl IntoIterator<Item = (K, V)>) -> Self {
         let own =
             |(key, value): (K, V)| Some((key.as_ref().strip_prefix(prefix)?.to_owned(), value.as_ref().to_owned()));
@@ -93,9 +93,9 @@ impl ClientKeys {
         self.security().under(Self::below(&format!("{}.", role.name()), &self.0))
     }
 
-    /// Applies a connector's `overrides`. A user who may create connectors must not obtain the worker's secrets that
-    /// way (invariant 12), so a connector's own token endpoint gets only the connector's credentials, and cannot be a
-    /// file.
+    /// Applies a connector's `overrides`. Overrides must not leak the worker's secrets to a user who may create
+    /// connectors (invariant 12). So a token endpoint that the connector sets receives only the connector's
+    /// credentials, and cannot be a file.
     pub fn overridden(mut self, overrides: Self) -> Result<Self, String> {
         if let Some(url) = overrides.given(oauth::ENDPOINT).filter(|url| self.given(oauth::ENDPOINT) != Some(url)) {
             if !url.starts_with("https://") && !url.starts_with("http://") {

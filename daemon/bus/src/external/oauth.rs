@@ -148,7 +148,8 @@ impl TokenSource for Tokens {
     }
 }
 
-/// As in Java, a key overrides the option in `sasl.jaas.config`, whose `ssl.*` options apply to the issuer.
+/// Reads the token issuer's settings. As in Java, a configuration key overrides the same option in `sasl.jaas.config`.
+/// The `ssl.*` options in `sasl.jaas.config` apply to the connection to the issuer.
 fn issuer(url: Url, keys: &ClientKeys, options: &ClientKeys, env: &Env) -> Result<Origin, SettingsError> {
     let given = |key, option| keys.given(key).or_else(|| options.given(option));
     let encoded = |text: &str| utf8_percent_encode(text, FORM).to_string();
@@ -166,7 +167,7 @@ fn issuer(url: Url, keys: &ClientKeys, options: &ClientKeys, env: &Env) -> Resul
     Ok(Origin::Issuer { http, grant: Box::new(OauthSettings::client_credentials(url, id, secret.into(), scope)) })
 }
 
-/// A rejection is final; after any other error the endpoint is asked again.
+/// Classifies a failed token request. A rejection is permanent; any other error is retried.
 fn token_error(error: GrantError) -> TokenError {
     match error {
         GrantError::Rejected(_) if !error.is_transient() => {

@@ -10,7 +10,7 @@ const MECHANISMS: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTH
 /// The credentials and TLS settings of one client.
 #[derive(Clone, Debug)]
 pub struct Security {
-    /// What `levada-client` needs.
+    /// The settings for `levada-client`.
     pub client: ClientSecurity,
     /// The token source for OAUTHBEARER.
     pub tokens: Option<Arc<Tokens>>,

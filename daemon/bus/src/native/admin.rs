@@ -90,8 +90,8 @@ impl BusAdmin for NativeBus {
             let committed: HashMap<_, _> =
                 committed.into_iter().map(|found| ((found.topic, found.partition), found.offset)).collect();
             let starts = self.admin.list_offsets(&plain, EARLIEST, false).await.map_err(failed)?;
-            // Read the high watermark first: a transaction that keeps the end below it was then already open before
-            // this call.
+            // Read the high watermark before the last stable offset. If the last stable offset is then lower, the
+            // transaction that holds it back was already open before this call.
             let watermarks = self.admin.list_offsets(&plain, LATEST, false).await.map_err(failed)?;
             let mut ends = watermarks.clone();
             if consumer.read_committed {

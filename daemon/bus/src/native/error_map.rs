@@ -4,7 +4,7 @@ use crate::BusError;
 use levada_client::{ClientError, TransportError};
 use levada_wire::ErrorCode;
 
-/// What a failed `action` means for the Connect runtime.
+/// Converts the client error of a failed `action` to a bus error.
 pub(crate) fn bus_error(action: impl Into<String>, error: ClientError) -> BusError {
     let action = action.into();
     match error {

@@ -41,7 +41,7 @@ fn options() -> AdminOptions {
     AdminOptions::new().request_timeout(Some(CALL_DEADLINE)).operation_timeout(Some(CALL_DEADLINE / 2))
 }
 
-/// The error of a call that got no response. The client's events contain the reason, and reading them logs it.
+/// Builds the error for a call that got no response. Also reads the client's events, which logs the cause.
 fn no_response(client: &Client<AdminHandle>, action: String, fault: impl Into<Fault>) -> BusError {
     while client.next().is_some() {}
     fault.into().of(action)

@@ -39,13 +39,13 @@ pub(super) struct Auth {
     pub(super) cluster: Cluster,
     pub(super) admin: Admin,
     pub(super) direct: NativeBus,
-    /// What every client of librdkafka gets.
+    /// The properties that every librdkafka client gets.
     properties: Properties,
     tokens: Option<Arc<Tokens>>,
 }
 
 impl Auth {
-    /// Reads files.
+    /// Reads the files that the settings name.
     fn new(
         env: Env,
         runtime: Runtime,
@@ -82,8 +82,8 @@ impl Auth {
     }
 }
 
-/// Gives a client each new token, until the client is dropped. The crate's refresh callback would run only while a task polls,
-/// would block that task, and can't pass extensions.
+/// Passes each new OAuth token to a client, until the client is dropped. The `rdkafka` crate's refresh callback is
+/// unsuitable: it runs only while a task polls, blocks that task, and can't pass SASL extensions.
 async fn renew<H: Handle>(client: Weak<Client<H>>, tokens: Arc<Tokens>, env: Env) {
     loop {
         let set = tokens.current().await.map_err(|error| error.to_string()).and_then(|issued| {

@@ -97,9 +97,9 @@ struct Flight {
 /// Which open batches are closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Close {
-    /// Those that have lingered, of partitions with nothing in flight.
+    /// Batches whose linger time has passed, if their partition has nothing in flight.
     Idle,
-    /// Those that have lingered.
+    /// All batches whose linger time has passed.
     Lingered,
     All,
 }
@@ -232,14 +232,14 @@ impl Batches {
         place.closed.extend(place.open.take());
     }
 
-    /// Whether closed batches wait.
+    /// Whether any closed batch is waiting to be sent.
     pub(super) fn has_closed(&self) -> bool {
         !self.closed.is_empty()
     }
 
     /// Takes the closed batches that may be sent now, and marks them in flight. librdkafka merges a partition's records
-    /// up to one size limit for all topics, so for a topic with a lower limit it gets at most one batch's worth at a
-    /// time.
+    /// up to one size limit that applies to all topics. So if a topic has a lower limit, librdkafka gets at most one
+    /// batch's worth of its records at a time.
     pub(super) fn take_closed(&mut self) -> Vec<(TopicPartition, Batch)> {
         let mut taken = Vec::new();
         self.closed.retain(|&(index, partition)| {
@@ -300,7 +300,7 @@ impl Batches {
         }
     }
 
-    /// Lets the acknowledged prefix pass a batch.
+    /// Marks a batch as done, so that the acknowledged prefix can advance past it.
     fn done(&mut self, first: u64) {
         self.tracker.done(first);
         self.report.done.push(first);

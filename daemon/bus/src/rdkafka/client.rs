@@ -68,7 +68,7 @@ impl ConsumerContext for Context {}
 impl ProducerContext for Context {
     type DeliveryOpaque = usize;
 
-    /// Called only for what is purged while the producer is dropped.
+    /// Called only for records that are purged while the producer is dropped.
     fn delivery(&self, _result: &DeliveryResult<'_>, _batch: usize) {}
 }
 
@@ -136,7 +136,7 @@ impl Drop for Queue {
     }
 }
 
-/// An event, which owns all that librdkafka's calls on it point to.
+/// An event. It owns all memory that librdkafka's accessors for it point to.
 struct RawEvent<'a>(NonNull<rd::rd_kafka_event_t>, PhantomData<&'a Queue>);
 
 impl Drop for RawEvent<'_> {
@@ -202,7 +202,7 @@ pub(super) enum Event<'a> {
 
 /// Consecutive records with the same outcome.
 pub(super) struct Delivered {
-    /// The number that they were sent with.
+    /// The batch id that the records were sent with.
     pub(super) batch: u64,
     /// The offset of the first one; negative if there is none.
     pub(super) offset: i64,
@@ -313,7 +313,7 @@ impl<H: Handle> Client<H> {
         let _ = self.companion.set(companion);
     }
 
-    /// Waits for events, after [`Client::next`] has found none. May return without one.
+    /// Waits for events, after [`Client::next`] has returned none. May return spuriously.
     pub(super) async fn filled(&self) {
         self.parts.0.filled.notified().await;
     }
@@ -359,7 +359,7 @@ impl<H: Handle> Client<H> {
         }
     }
 
-    /// The error after which the client does nothing more.
+    /// The client's fatal error, if any. After one, the client is unusable.
     pub(super) fn fatal(&self) -> Option<Fault> {
         self.base().fatal_error().map(|(code, text)| Fault { code, text })
     }
@@ -432,7 +432,7 @@ impl ConsumerClient {
         }
     }
 
-    /// A partition's high watermark as the last fetch had it.
+    /// A partition's high watermark as of the last fetch.
     pub(super) fn high_watermark(&self, partition: &TopicPartition) -> Option<i64> {
         let (topic, mut low, mut high) = (CString::new(&*partition.topic).ok()?, -1, -1);
         // SAFETY: all pointers are valid for the call.

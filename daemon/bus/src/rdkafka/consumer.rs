@@ -33,7 +33,7 @@ const RETRY: Duration = Duration::from_millis(100);
 /// The member's phase in the rebalance cycle.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
-    /// It waits for partitions.
+    /// The member waits for an assignment.
     Joining,
     /// These partitions were assigned, and the task has not been notified yet.
     Offered(Vec<TopicPartition>),
@@ -135,7 +135,7 @@ impl RdkafkaConsumer {
         match self.subscription.refresh(&self.access.cluster, &self.options).await {
             Ok(has_changed) => {
                 self.transient_error = None;
-                // After a revocation the client is closing, and would not respond.
+                // Once the owner token is revoked, the client is closing and would not respond.
                 let _held = self.owner.hold()?;
                 match &self.subscription.names()[..] {
                     _ if !has_changed => {}
@@ -176,7 +176,7 @@ impl RdkafkaConsumer {
                 lost
             }
             Step::Released => {
-                // After a revocation the client is closing, and would not respond.
+                // Once the owner token is revoked, the client is closing and would not respond.
                 let _held = self.owner.hold()?;
                 self.client.unassign().map_err(|error| Fault::from(error).of(self.action()))?;
                 self.positions.clear();
@@ -188,8 +188,8 @@ impl RdkafkaConsumer {
         Ok((!self.positions.is_empty()).then(|| ConsumerEvent::Revoked { partitions: self.owned(), lost }))
     }
 
-    /// Joins with a new client. The former one remembers the leader epochs of a deleted topic, and may never fetch from the new
-    /// topic of that name.
+    /// Rejoins the group with a new client. The old client remembers the leader epochs of a deleted topic, and might
+    /// never fetch from a recreated topic of that name.
     async fn rejoin(&mut self) -> Result<()> {
         if let Some(member) = self.member.take() {
             member.leave().await;
@@ -240,7 +240,7 @@ impl RdkafkaConsumer {
 
     /// Takes librdkafka's events, up to a full poll or the next step of a rebalance.
     fn take(&mut self) -> Result<Polled> {
-        // After a revocation the member's own task reads the queue.
+        // Once the owner token is revoked, the background task that leaves the group reads the event queue.
         let (owner, client) = (self.owner.clone(), self.client.clone());
         let _held = owner.hold()?;
         self.failure.clone().map_or(Ok(()), Err)?;
@@ -379,7 +379,8 @@ impl BusConsumer for RdkafkaConsumer {
 
     fn commit(&mut self, offsets: Vec<(TopicPartition, i64, String)>) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            // librdkafka commits by name. Offsets of a former topic would skip records of the new one.
+            // librdkafka commits by topic name. The offsets of a deleted topic would make the group skip records of a
+            // recreated one.
             self.look_up().await?;
             let replaced: Vec<_> =
                 self.positions.iter().filter(|at| self.is_replaced(at)).map(|at| &at.partition).collect();

@@ -30,7 +30,7 @@ impl From<KafkaError> for Fault {
 }
 
 impl Fault {
-    /// What a failed `action` means for the Connect runtime.
+    /// Converts the fault of a failed `action` to a bus error.
     pub(super) fn of(self, action: impl Into<String>) -> BusError {
         let (Self { code, text }, action) = (self, action.into());
         // Broker error codes are positive, and have the same meaning on every bus.

@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A Tokio task that leaves the group. If that fails, the group rebalances when the session expires.
 pub(super) struct Member {
-    /// Dropping it makes the member leave.
+    /// Dropping this field makes the member leave its group.
     stay: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
@@ -60,16 +60,16 @@ impl Member {
 
 /// Gives up the partitions first, and closes the client afterwards.
 ///
-/// A closing client does not wait for the response to an earlier rebalance. It exits and drops the calls in its queue,
-/// so a late `unassign` would block its thread forever.
+/// A closing client does not wait for the application to handle an earlier rebalance. It exits and drops the calls in
+/// its queue, so a late `unassign` would block the calling thread forever.
 async fn close(client: &ConsumerClient) {
     client.unsubscribe();
     let _ = client.unassign();
     while client.next().is_some() {}
     let (is_closing, deadline) = (client.close_queue().is_ok(), Instant::now() + STEP_TIMEOUT);
     loop {
-        // librdkafka postpones `unsubscribe` during a rebalance. The close may then revoke partitions, and waits for
-        // this response.
+        // librdkafka postpones `unsubscribe` during a rebalance. Closing the client may then revoke partitions, and
+        // waits until `unassign` is called.
         while let Some(is_revoke) = client.next().map(|event| matches!(event, Event::Revoke)) {
             if is_revoke {
                 let _ = client.unassign();

@@ -41,7 +41,7 @@ pub struct RdkafkaBus {
     overrides: Option<[ClientKeys; 3]>,
 }
 
-/// What the worker and all its connectors share.
+/// The state that the worker's bus and all connectors' buses share.
 struct Shared {
     accesses: AuthCache,
     worker: ClientKeys,

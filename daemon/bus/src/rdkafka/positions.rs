@@ -16,7 +16,7 @@ pub(super) struct Position {
     pub(super) topic_id: Option<Uuid>,
     /// The offset to read next; `None` until `auto.offset.reset` has found one.
     pub(super) next: Option<i64>,
-    /// The offset that was out of range.
+    /// The previous position, after the broker reported it as out of range.
     pub(super) left: Option<i64>,
     /// Whether the task has set the position with a seek.
     pub(super) is_sought: bool,

@@ -51,7 +51,7 @@ pub(super) struct RdkafkaProducer {
     batches: Batches,
     max_memory: usize,
     transaction: Option<Transaction>,
-    /// Why nothing more can be written. The records that it affected are never acknowledged.
+    /// The error that ended this producer. The records that it affected are never acknowledged.
     broken: Option<BusError>,
 }
 
@@ -210,7 +210,8 @@ impl RdkafkaProducer {
     }
 }
 
-/// Has librdkafka look up a topic that has grown. It rejects records for partitions that its own metadata lacks.
+/// Makes librdkafka refresh the metadata of a topic that has new partitions. librdkafka rejects records for partitions
+/// that are missing from its metadata.
 fn known_to_client(started: StartedClient, runtime: Handle) -> GrowthCheck {
     Arc::new(move |topic: metadata::Topic| -> BoxFuture<'static, bool> {
         let client = started.get().and_then(Weak::upgrade);

@@ -1,4 +1,4 @@
-//! From the names of Kafka's Java clients to librdkafka's properties. Pure.
+//! Translates the keys of Kafka's Java clients to librdkafka's properties. Pure.
 
 use crate::{
     ConsumerOptions, ProducerOptions,
@@ -32,8 +32,8 @@ const CONSUMER: &[Role] = &[Role::Consumer];
 const HOUR: i64 = 3_600_000;
 const MAX_VALUE: i64 = i32::MAX as i64;
 
-/// Java's key, the roles that have it, librdkafka's property, and its values. Keys that every bus obeys are not here: they come
-/// in [`ProducerOptions`] and [`ConsumerOptions`].
+/// Each entry has the Java key, the roles that it applies to, librdkafka's property, and the valid values. Keys that
+/// every bus supports are not listed: they are passed in [`ProducerOptions`] and [`ConsumerOptions`].
 #[rustfmt::skip]
 const TUNING: &[(&str, &[Role], &str, Values)] = &[
     ("client.dns.lookup", ALL, "client.dns.lookup", OneOf(&["use_all_dns_ips", "resolve_canonical_bootstrap_servers_only"])),
@@ -58,7 +58,7 @@ const TUNING: &[(&str, &[Role], &str, Values)] = &[
     ("fetch.min.bytes", CONSUMER, "fetch.min.bytes", Between(1, MAX_VALUE)),
 ];
 
-/// Whether a key of Java's reaches the clients of `role` through this module.
+/// Whether this module applies a Java client key to the clients of `role`.
 pub(super) fn has_effect(role: Role, key: &str) -> bool {
     let is_tuning = TUNING.iter().any(|(name, roles, ..)| *name == key && roles.contains(&role));
     is_tuning || is_security_key(key) && !LEVADA_CLIENT_ONLY.contains(&key)
@@ -150,13 +150,14 @@ pub(super) fn producer(options: &ProducerOptions, tuning: Properties) -> Propert
         ("acks", &"all"),
         ("batch.size", &options.batch_bytes),
         ("batch.num.messages", &100_000),
-        // Batches have lingered before they get here. This only keeps the records of one batch together.
+        // Batches have already waited for their linger time. This short delay only keeps the records of one batch
+        // together.
         ("linger.ms", &2),
         ("message.max.bytes", &1_000_000_000),
         ("message.timeout.ms", &0),
         ("queue.buffering.max.messages", &0),
         ("queue.buffering.max.kbytes", &MAX_VALUE),
-        // librdkafka counts this in microseconds of 32 bits: a longer time would overflow, and mean no wait at all.
+        // librdkafka stores this as 32-bit microseconds. A longer time would overflow and disable the wait.
         ("topic.metadata.propagation.max.ms", &(HOUR / 2)),
     ]);
     properties.extend(tuning);
@@ -172,7 +173,8 @@ pub(super) fn producer(options: &ProducerOptions, tuning: Properties) -> Propert
     properties
 }
 
-/// A member of a group. Its owner finds the positions itself, to count the records that were deleted unread.
+/// The properties of a group member. The caller resets positions itself, so that it can count the records that were
+/// deleted unread.
 pub(super) fn consumer(options: &ConsumerOptions, tuning: Properties) -> Properties {
     let session = millis(options.session_timeout).clamp(1, HOUR);
     let mut properties = fetching(options.fetch_bytes, options.read_committed);
@@ -190,7 +192,8 @@ pub(super) fn consumer(options: &ConsumerOptions, tuning: Properties) -> Propert
     properties
 }
 
-/// A reader of whole topics. librdkafka wants a group's name, though the reader neither joins nor commits.
+/// The properties of a whole-topic reader. librdkafka requires a group id, although the reader neither joins nor
+/// commits.
 pub(super) fn reader(group: &str) -> Properties {
     let mut properties = fetching(1 << 20, true);
     properties.extend(of(&[

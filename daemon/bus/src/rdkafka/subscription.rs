@@ -18,7 +18,7 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct Subscription {
     /// The ids of the topics that exist.
     known: BTreeMap<Arc<str>, Uuid>,
-    /// The first id that each name had.
+    /// The topic id that was first seen for each name.
     first: BTreeMap<Arc<str>, Uuid>,
     /// Whether a topic was deleted and recreated.
     pub(super) has_replaced: bool,

@@ -30,7 +30,7 @@ pub(super) struct Transaction {
 }
 
 impl Transaction {
-    /// Takes the transactional id over, which fences its earlier producers and ends their transaction.
+    /// Takes over the transactional id, which fences its earlier producers and ends their transaction.
     pub(super) async fn init(
         client: Arc<ProducerClient>,
         runtime: tokio::runtime::Handle,
@@ -59,7 +59,7 @@ impl Transaction {
         self.failure.get_or_insert(error).clone()
     }
 
-    /// All records must have their delivery reports.
+    /// Commits the transaction. Call it only after every record's delivery report has arrived.
     pub(super) async fn commit(&mut self) -> Result<()> {
         match &self.failure {
             _ if !self.is_open => Ok(()),
@@ -70,7 +70,7 @@ impl Transaction {
 
     pub(super) async fn abort(&mut self) -> Result<()> {
         if self.running.as_ref().is_some_and(|(call, _)| *call == Call::Commit) {
-            // If the commit fails, there is something to abort.
+            // Finish the running commit first. If it fails, the transaction is still open and must be aborted.
             let _ = self.step(Call::Commit).await;
         }
         if self.is_open { self.run(Call::Abort).await } else { Ok(()) }
@@ -81,7 +81,7 @@ impl Transaction {
         loop {
             let began = Instant::now();
             match self.step(call).await {
-                // Only a call whose time ran out is repeated here; the caller waits before it repeats others.
+                // Retry here only if the call timed out. The caller retries other errors after a back-off.
                 Err(error) if error.is_retriable() && began.elapsed() >= STEP / 2 && Instant::now() < deadline => {}
                 done => return done,
             }
@@ -117,7 +117,7 @@ fn failed(client: &ProducerClient, action: &str, error: KafkaError) -> BusError 
         }
         (None, KafkaError::Transaction(error)) if error.txn_requires_abort() => {
             match Fault::from(KafkaError::Transaction(error)).in_transaction(action) {
-                // The same commit can't succeed later.
+                // Retrying the same commit can't succeed.
                 error if error.is_retriable() => BusError::Fenced { cause: error.to_string() },
                 error => error,
             }

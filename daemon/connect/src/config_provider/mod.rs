@@ -25,7 +25,7 @@ pub struct Resolved {
     values: Vec<Revealed>,
 }
 
-/// A value that a placeholder stands for.
+/// The value that a placeholder resolved to.
 #[derive(Clone, PartialEq, Eq)]
 struct Revealed {
     placeholder: String,

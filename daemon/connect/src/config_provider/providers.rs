@@ -134,7 +134,8 @@ impl Providers {
         self.providers.iter().any(|(name, _)| name == provider)
     }
 
-    /// The value of a placeholder in the connector's key `of`; `None` when there is no such provider.
+    /// Looks up the value of a placeholder that occurs in the connector key `of`. Returns `None` if there is no such
+    /// provider.
     pub(super) fn get(&self, of: &str, provider: &str, path: &str, key: &str) -> Result<Option<String>, ProviderError> {
         let Some((_, kind)) = self.providers.iter().find(|(name, _)| name == provider) else { return Ok(None) };
         let value = match kind {

@@ -43,15 +43,16 @@ pub(super) fn assign(configured: &TaskSet, claims: &BTreeMap<String, Claim>) -> 
     plan
 }
 
-/// Revokes the tasks that exceed each worker's even share of `total`. The busiest workers keep the remainder, so the
-/// fewest tasks move.
+/// Revokes the tasks that exceed each worker's even share of `total`. If `total` does not divide evenly, the busiest
+/// workers keep one extra task each, so that the fewest tasks move.
 fn take_surplus(plan: &mut Plan, total: usize) {
     let count = plan.workers.len();
     let mut busiest_first: Vec<&mut Placement> = plan.workers.iter_mut().collect();
     busiest_first.sort_by_key(|worker| Reverse(worker.tasks.len()));
     for (rank, worker) in busiest_first.into_iter().enumerate() {
         let share = total / count + usize::from(rank < total % count);
-        // Revoke high task numbers first, so that each connector spreads out and its instance stays.
+        // Revoke the highest task numbers first. That spreads each connector over the workers, and keeps task 0 and the
+        // connector instance in place.
         let mut tasks: Vec<_> = std::mem::take(&mut worker.tasks).into_iter().collect();
         tasks.sort_by_key(|(_, number)| *number);
         plan.moving.extend(tasks.split_off(share.min(tasks.len())));

@@ -222,7 +222,7 @@ async fn retrying<F: Future<Output = Result<i16, ClientError>>>(attempt: impl Fn
     }
 }
 
-/// Whether the broker behind `transport` coordinates a group of that id with workers in it.
+/// Whether the broker behind `transport` coordinates a worker group with this id that has members.
 pub async fn has_workers(transport: &dyn Transport, group_id: &str) -> bool {
     let request = DescribeGroupsRequest { groups: vec![group_id.to_owned()], ..Default::default() };
     let groups = call(transport, request, BRIEF).await.map(|response| response.groups).unwrap_or_default();

@@ -1,8 +1,9 @@
 //! A worker's group membership: it joins, passes each plan to the herder, and rejoins when the plan is out of date.
 //!
-//! Tasks keep running during a rebalance. A worker that the coordinator has removed, or that has had no response for a
-//! session timeout, stops all its tasks at once without a final commit, because other workers may already run them
-//! (invariant 8). Until it notices, its [`WriteLease`] prevents it from writing as their owner.
+//! Tasks keep running during a rebalance. A worker loses its membership when the coordinator removes it, or when it
+//! gets no response for a session timeout. It then stops all its tasks at once without a final commit, because other
+//! workers may already run them (invariant 8). Until it notices the loss, its [`WriteLease`] prevents it from writing
+//! as their owner.
 
 use super::{
     assignor,
@@ -23,7 +24,8 @@ use tokio::sync::watch;
 /// The initial and the maximum back-off before a failed round is retried.
 const FIRST_RETRY: Duration = Duration::from_millis(20);
 const LONGEST_RETRY: Duration = Duration::from_secs(1);
-/// The heartbeat interval after a failed heartbeat, and while tasks are moving and the next round is imminent.
+/// The shorter heartbeat interval. It applies after a failed heartbeat, and while tasks are moving, when the next
+/// rebalance round is imminent.
 const QUICK_HEARTBEAT: Duration = Duration::from_millis(200);
 /// A start that takes longer may be waiting for a transaction that the worker's last process left open.
 const SLOW_START: Duration = Duration::from_secs(1);

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 
 /// The group's protocol type, as with Apache Connect.
 pub(super) const PROTOCOL_TYPE: &str = "connect";
-/// No Java worker offers this protocol, so the coordinator never lets both kinds of worker into one group.
+/// Apache Kafka's workers do not offer this protocol, so the coordinator never admits them and Levada's workers to the
+/// same group.
 pub(super) const PROTOCOL: &str = "levada";
 
 /// The metadata that a worker sends when it joins.

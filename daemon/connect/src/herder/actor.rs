@@ -284,7 +284,8 @@ impl Actor {
             self.reconciler.operation_ended(&name);
         }
         let Some(slot) = self.reconciler.slot(&name) else { return };
-        // An error that was raised during a start or a reconfiguration found no instance in the slot.
+        // If the connector raised an error during a start or a reconfiguration, its instance was not in the slot at the
+        // time. So check again when an operation ends.
         let may_have_raised = ends_operation || matches!(outcome, Outcome::ErrorRaised);
         match outcome {
             Outcome::InstanceStopped | Outcome::Released | Outcome::ErrorRaised | Outcome::ReadRequested(_) => {}
@@ -334,7 +335,7 @@ impl Actor {
         };
         match written {
             Ok(changes) => self.apply(changes),
-            // The connector requests the reconfiguration again.
+            // Postpone the reconfiguration: the connector will request it again.
             Err(failure) if is_reconfiguration && failure.is_retriable() => {
                 self.progress.reconfiguration_postponed(name, &failure);
             }

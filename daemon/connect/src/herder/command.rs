@@ -26,15 +26,15 @@ pub(super) enum Command {
         expected: Option<Config>,
         reply: Reply<bool>,
     },
-    /// Deletes a connector. Responds when nothing of it runs any more.
+    /// Deletes a connector. Responds when its instance and tasks have stopped.
     Delete { name: String, reply: Reply<()> },
     /// Pauses or resumes a connector. Responds when the target state is written.
     SetTarget { name: String, target: TargetState, reply: Reply<()> },
-    /// Stops a connector. Responds when nothing of it runs any more.
+    /// Stops a connector. Responds when its instance and tasks have stopped.
     Stop { name: String, reply: Reply<()> },
     /// Restarts a connector without its tasks. Responds when it has started or failed.
     RestartConnector { name: String, reply: Reply<()> },
-    /// Restarts what the request covers. Responds with the restart plan.
+    /// Restarts the instance and tasks that the request selects. Responds with the restart plan.
     Restart { name: String, request: RestartRequest, reply: Reply<ConnectorStatus> },
     /// Restarts one task. Responds when it has been started.
     RestartTask { name: String, task: usize, reply: Reply<()> },

@@ -27,7 +27,7 @@ pub(super) enum Action<'a> {
     Run(&'a mut Slot, ReconcileStep, Option<ConnectorEntry>),
     /// The connector is in its desired state.
     Settled(&'a mut Slot, ConnectorEntry),
-    /// The connector was deleted and nothing of it runs. Its slot is gone.
+    /// The connector was deleted, and its instance and tasks have stopped. Its slot was removed.
     Removed,
 }
 
@@ -123,8 +123,8 @@ impl Reconciler {
         }
     }
 
-    /// The error that the current instance has raised, with its configuration, if the connector has not failed yet.
-    /// Its tasks keep running, as in Kafka Connect.
+    /// Returns the error that the current instance has raised, with the instance's configuration, unless the connector
+    /// has already failed. The connector's tasks keep running, as in Kafka Connect.
     pub(super) fn raised_error(&self, name: &str) -> Option<(Config, Failure)> {
         let slot = self.slots.get(name).filter(|slot| slot.failed.is_none() && !slot.restart)?;
         let (instance, failure) = (slot.instance.as_ref()?, slot.raised.get()?);
@@ -157,7 +157,8 @@ impl Reconciler {
         }
     }
 
-    /// Collects what the operations in progress start, so that the shutdown stops it too.
+    /// Waits for the operations in progress, and collects the instances and tasks that they start, so that the shutdown
+    /// stops those too.
     async fn await_operations(&mut self, completions: &mut Receiver<Done>, deadline: Instant) {
         while self.slots.values().any(|slot| slot.busy) {
             let Ok(Some(Done { name, outcome })) = time::timeout_at(deadline, completions.recv()).await else { return };

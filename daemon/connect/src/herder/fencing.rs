@@ -4,8 +4,9 @@
 //! Each commit of task configurations begins a generation. The connector's owner fences the transactional ids of as many tasks as the last
 //! `tasks-fencing-NAME` record counts, and then writes the new count. The tasks on all workers wait for that record.
 //!
-//! With the defaults, a group can mix nodes that have transactions and workers without a broker that have none. Such a worker never fences
-//! as an owner, so a node whose tasks have waited for [`OWNER_TIME`] fences in its place.
+//! With the default settings, a group can mix nodes that use transactions with brokerless workers that do not. A worker
+//! without transactions never fences, even if it owns the connector. So a node whose tasks have waited for
+//! [`OWNER_TIME`] fences instead of the owner.
 
 use super::{
     command::{Done, Outcome},
@@ -29,10 +30,12 @@ use tokio::{
     task::JoinSet,
 };
 
-/// The timeout of one attempt, which blocks other operations on the connector, and the delay before the next.
+/// The timeout of one fencing attempt, and the delay before the next attempt. An attempt blocks other operations on the
+/// connector.
 const FENCE_TIME: Duration = Duration::from_secs(10);
 const FENCE_RETRY: Duration = Duration::from_secs(1);
-/// How long another worker leaves the fencing to the connector's owner.
+/// How long a worker waits for the connector's owner to fence the previous generation. After that, the worker does the
+/// fencing.
 const OWNER_TIME: Duration = Duration::from_secs(5);
 
 /// How many tasks must be fenced. A single task that replaces a single task fences its predecessor when it starts.
@@ -118,8 +121,8 @@ async fn fenced_or_replaced(view: &View, name: &str, generation: u64) {
         view.config_changed.subscribe().wait_for(|()| !view.config.read().connector(name).is_some_and(is_due)).await;
 }
 
-/// Fences with the client and credentials of the connector's tasks. These may have transactions where the worker's own
-/// client does not: as another user, or on Apache Kafka before 4.0.
+/// Fences with the client and credentials of the connector's tasks. Their client may support transactions when the
+/// worker's own client does not: it may authenticate as another user, or the cluster may be Apache Kafka before 4.0.
 async fn fence_all(
     bus: Arc<dyn Bus>,
     config: Config,
@@ -141,7 +144,8 @@ async fn fence_all(
     }
     while let Some(joined) = fencings.join_next().await {
         match joined.map_err(|_| BusError::Closed)? {
-            // The tasks are rejected in the same way, so none has a transaction with this id.
+            // The broker rejects the tasks' own requests in the same way, so no task can have a transaction with this
+            // id.
             (Err(error @ BusError::Rejected { .. }), id) => {
                 tracing::warn!(transactional_id = id, %error, "a former task can't be fenced, and the connector continues");
             }
@@ -151,7 +155,8 @@ async fn fence_all(
     Ok(())
 }
 
-/// A task that has acquired its transactional id. If it did so after the fencing, only this check stops it.
+/// The check that a task must pass after acquiring its transactional id. If the task acquired the id after the fencing,
+/// only this check stops it.
 struct AdmissionCheck {
     name: String,
     generation: u64,

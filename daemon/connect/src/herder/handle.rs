@@ -19,7 +19,7 @@ use levada_env::crash::ThreadLabel;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
-/// Attempts of the read-validate-write cycle of a patch.
+/// The maximum attempts of a patch's read-validate-write cycle.
 const PATCH_TRIES: usize = 5;
 
 /// Sends requests to the herder. Cheap to clone.
@@ -219,7 +219,7 @@ impl HerderHandle {
         self.request(|reply| Command::RestartConnector { name: name.to_owned(), reply }).await
     }
 
-    /// Restarts what the request covers. Returns the plan before the restart completes.
+    /// Restarts the instance and tasks that the request selects. Returns the restart plan before the restart completes.
     pub async fn restart(&self, name: &str, request: RestartRequest) -> Result<ConnectorStatus, HerderError> {
         self.request(|reply| Command::Restart { name: name.to_owned(), request, reply }).await
     }

@@ -93,7 +93,7 @@ impl Herder {
         Self { options, bus, registry, converters, clock, statuses, reports, offsets, workload: Workload::Alone }
     }
 
-    /// Sets what the herder runs until the first [`HerderHandle::assign`].
+    /// Sets the workload that the herder runs until the first [`HerderHandle::assign`].
     #[must_use]
     pub fn on_workload(self, workload: Workload) -> Self {
         Self { workload, ..self }

@@ -20,7 +20,7 @@ pub(super) struct GeneratedTasks {
     /// The connector configuration that they were generated from.
     pub config: Config,
     pub tasks: Result<Vec<Config>, Failure>,
-    /// False at the start of an instance.
+    /// False if the task configurations come from the start of an instance.
     pub is_reconfiguration: bool,
 }
 
@@ -189,7 +189,8 @@ impl ProgressRecorder {
             let key = StatusKey::Connector(name.to_owned());
             self.view.statuses.put(key, state, None, Some(self.view.plugin_version(entry)));
         }
-        // A task may have been assigned to this worker and lost its configuration before it started.
+        // A task may have been assigned to this worker and then deleted before it started. Its status must be removed
+        // too.
         let is_gone = |number: &usize| *number >= entry.tasks.len() && slot.share.has_task(*number);
         let gone: Vec<usize> =
             self.view.statuses.read(|all| all.tasks(name).map(|(number, _)| number).filter(is_gone).collect());
@@ -245,7 +246,7 @@ fn finish_task_configs(
     let class = running.task_class();
     let plugin = view.registry().lookup(config).cloned();
     let sink = plugin.as_ref().is_some_and(|plugin| plugin.info.kind == ConnectorKind::Sink);
-    // The Java host names the class, since a connector may choose it when it starts.
+    // Keep the `task.class` that the Java host has set, because a Java connector may choose its task class at startup.
     let has_own_class = plugin.is_some_and(|plugin| plugin.placement == Placement::Java);
     let finish = |mut task: Config| {
         if !(has_own_class && task.contains_key("task.class")) {

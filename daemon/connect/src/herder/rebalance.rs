@@ -23,7 +23,7 @@ const REMOTE_STOP_POLL: Duration = Duration::from_millis(20);
 pub(super) struct Ownership {
     view: Arc<View>,
     offsets: Arc<OffsetStore>,
-    /// Connectors whose share has changed and that have not settled yet.
+    /// Connectors whose share has changed and that have not reached their desired state yet.
     unsettled: BTreeSet<String>,
     /// Completed when `unsettled` becomes empty.
     handover: Option<Reply<()>>,
@@ -41,7 +41,8 @@ impl Ownership {
         Ok(())
     }
 
-    /// Switches to `workload`. Returns those of `connectors` whose share has changed; `reply` completes when they have settled.
+    /// Switches to `workload`, and returns those of `connectors` whose share has changed. `reply` completes when they
+    /// have reached their desired state.
     pub(super) fn assign(&mut self, workload: Workload, mut connectors: Vec<String>, reply: Reply<()>) -> Vec<String> {
         if let Some(assignment) = workload.assignment() {
             self.view.statuses.set_generation(assignment.generation.into());
@@ -57,7 +58,7 @@ impl Ownership {
         connectors
     }
 
-    /// Notes that only this worker's share of the connector still runs here.
+    /// Notes that the connector has reached its desired state: only this worker's share of it still runs here.
     pub(super) fn settled(&mut self, connector: &str) {
         self.unsettled.remove(connector);
         self.complete_handover();
@@ -80,7 +81,8 @@ impl Ownership {
         }
     }
 
-    /// The status of a connector or task that changes its worker is no longer accurate (invariant 11).
+    /// Resets the statuses of connectors and tasks that move to another worker, because those statuses are no longer
+    /// accurate (invariant 11).
     fn reset_statuses(&self, previous: &Workload, workload: &Workload) {
         for key in self.view.status_keys(|key| previous.owns(key) != workload.owns(key)) {
             let state = match (&key, self.view.target_state(key.connector())) {

@@ -1,4 +1,4 @@
-//! Reloads `plugin.path`, and restarts what this worker runs of the connectors whose code has changed.
+//! Reloads `plugin.path`, and restarts this worker's instances and tasks of the connectors whose code has changed.
 
 use super::{command::Command, error::HerderError, handle::HerderHandle};
 use crate::{
@@ -20,7 +20,8 @@ pub struct Reloaded {
 impl HerderHandle {
     /// Scans `plugin.path` again. Returns when the restarts have begun.
     pub async fn reload_plugins(&self) -> Result<Reloaded, HerderError> {
-        // A caller that gives up must not leave the new plugins in place without the restarts.
+        // Run in a separate task, so that a cancelled caller cannot leave the new plugins installed without the
+        // restarts.
         let herder = self.clone();
         let reloaded = tokio::spawn(async move { herder.reload().await }).await;
         reloaded.map_err(|cause| HerderError::Plugin(format!("the reload failed: {cause}")))?

@@ -91,7 +91,8 @@ impl Restarts {
     /// Marks the instance and tasks on this worker that `request` covers.
     pub(super) fn apply(&self, name: &str, mut slot: Option<&mut Slot>, request: RestartRequest) {
         self.release_hold(name, slot.as_deref_mut());
-        // The instance and its tasks restart in turn, so their plugin process would never become idle and exit.
+        // Retire the plugin process explicitly. The instance and its tasks restart one after another, so the process
+        // would never become idle and exit.
         if request.include_tasks
             && !request.only_failed
             && let Some(loader) = self.view.registry().loader()
@@ -118,7 +119,8 @@ impl Restarts {
         self.view.events.add(name, "restart", None, "restart after a reload of its plugin");
     }
 
-    /// Restarts everything that runs an old plugin, but not during an operation, which may still start something from it.
+    /// Restarts the instance and tasks if they run an old plugin. Waits until no operation is in progress, because an
+    /// operation may still start an instance or task from the old plugin.
     pub(super) fn replace_old_plugin(&self, name: &str, slot: &mut Slot) {
         if !slot.busy && std::mem::take(&mut slot.has_old_plugin) {
             slot.failed = None;
@@ -139,7 +141,8 @@ impl Restarts {
         let is_transient = self.view.entry(name).is_some_and(|entry| {
             entry.tasks.get(task).into_iter().chain(&entry.config).any(|config| self.is_transient(config, kinds))
         });
-        // A previous owner that resumed late displaced the sink from its consumer group, and has stopped since.
+        // A previous owner of the task resumed late and fenced this sink out of its consumer group. That owner has
+        // stopped since, so a restart succeeds.
         let is_displaced = kinds.is_fenced_instance && !self.view.workload().is_alone();
         if is_transient || is_displaced {
             self.schedule(name, Some(task));

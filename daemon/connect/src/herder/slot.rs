@@ -26,7 +26,7 @@ pub(super) struct TaskSlot {
     pub generation: u64,
     /// `None` if it failed to start.
     pub running: Option<Arc<dyn RunningTask>>,
-    /// Whether the last request to it was to pause.
+    /// Whether the task was last asked to pause.
     pub paused: bool,
     /// Whether it reported FAILED.
     pub failed: bool,
@@ -44,15 +44,16 @@ pub(super) struct Slot {
     pub raised: Raised,
     /// The configuration of the last failed start. It is not retried until something changes.
     pub failed: Option<Config>,
-    /// Whether the instance must be recreated: on request, or because the connector was stopped or deleted since it
-    /// started. In the latter case its task configurations are gone, so it cannot be reused even with an unchanged
-    /// configuration.
+    /// Whether the instance must be recreated: on request, or because the connector was stopped or deleted since the
+    /// instance started. A stop or deletion removes the task configurations, so the instance cannot be reused even with
+    /// an unchanged configuration.
     pub restart: bool,
     /// Whether the connector has requested new task configurations.
     pub reconfigure: bool,
-    /// Whether all tasks end with each commit of task configurations, and new ones wait for the fencing: see [`super::fencing`].
+    /// Whether tasks run in generations: each commit of task configurations stops all tasks, and the new tasks wait
+    /// until the old ones are fenced. See [`super::fencing`].
     pub has_generations: bool,
-    /// Whether this worker fences in place of an owner that does not.
+    /// Whether this worker fences on behalf of an owner that has not done so.
     pub stands_in: bool,
     /// Whether the last fencing attempt failed.
     pub fencing_failed: bool,
@@ -64,7 +65,8 @@ pub(super) struct Slot {
 }
 
 impl Slot {
-    /// Whether nothing of the connector runs here, is starting, or has failed to start.
+    /// Whether this worker has no instance or task of the connector that is running, is starting, or has failed to
+    /// start.
     pub(super) fn is_empty(&self) -> bool {
         self.instance.is_none() && self.failed.is_none() && self.tasks.is_empty() && !self.busy
     }
@@ -90,7 +92,8 @@ impl Slot {
         }
     }
 
-    /// Losing the instance clears its failure, so it is retried if it returns to this worker.
+    /// Sets this worker's share. If the instance moves away, its failed start is forgotten, so the start is retried if
+    /// the instance moves back.
     pub(super) fn set_share(&mut self, share: Share) {
         if !share.has_instance() {
             self.failed = None;
@@ -118,7 +121,7 @@ pub(super) enum ReconcileStep {
     StartTasks(Vec<usize>),
     /// Pauses (`true`) or resumes these tasks.
     SetPaused(Vec<usize>, bool),
-    /// The connector is deleted and nothing of it runs: removes its slot.
+    /// Removes the slot of a deleted connector whose instance and tasks have stopped.
     Forget,
 }
 
@@ -161,8 +164,8 @@ pub(super) fn next_step(desired: Option<&ConnectorEntry>, slot: &Slot) -> Reconc
         })
         .map(|(n, _)| *n)
         .collect();
-    // If no instance is to run, stop tasks first, so that STOPPED and deletion are quick. Otherwise changed tasks stop
-    // only after the instance has taken the new configuration.
+    // If the instance should not run, stop the tasks first, so that a stop or deletion completes quickly. Otherwise
+    // stop changed tasks only after the instance has applied the new configuration.
     if !runs && !stop.is_empty() {
         return ReconcileStep::StopTasks(stop);
     }
@@ -199,8 +202,8 @@ fn is_outdated(task: &TaskSlot, desired: Option<&Config>, connector: Option<&Con
     task.restart || task.config != *desired || worker_keys_differ(&task.connector, connector)
 }
 
-/// Whether two connector configurations differ in keys that the worker reads for the tasks. Changes of keys that only
-/// the plugin reads show in the task configurations.
+/// Whether two connector configurations differ in keys that the worker reads to run the tasks. A change to a key that
+/// only the plugin reads is detected through the task configurations instead.
 fn worker_keys_differ(a: &Config, b: &Config) -> bool {
     let one_way = |a: &Config, b: &Config| a.iter().any(|(key, value)| is_worker_key(key) && b.get(key) != Some(value));
     one_way(a, b) || one_way(b, a)

@@ -50,7 +50,7 @@ impl View {
         let _ = ready.wait_for(|ready| *ready).await;
     }
 
-    /// What this worker has to run.
+    /// The connectors and tasks that this worker must run.
     pub fn workload(&self) -> Workload {
         self.workload.borrow().clone()
     }

@@ -37,7 +37,8 @@ impl Waiters {
         self.queues.entry(name.to_owned()).or_default().push(waiter);
     }
 
-    /// Responds to the requests of a settled connector. A granted hold makes the slot busy, and later requests keep waiting.
+    /// Responds to the requests for a connector that has reached its desired state. Granting a hold makes the slot
+    /// busy, so later requests keep waiting.
     pub(super) fn settled(&mut self, name: &str, slot: &mut Slot, config: Config) {
         let mut waiters = self.queues.remove(name).unwrap_or_default().into_iter();
         for waiter in waiters.by_ref() {
@@ -81,7 +82,7 @@ impl Waiters {
         }
     }
 
-    /// Responds to the requests of a connector that was deleted and no longer runs.
+    /// Responds to the requests for a connector that was deleted and no longer runs.
     pub(super) fn removed(&mut self, name: &str) {
         for waiter in self.queues.remove(name).unwrap_or_default() {
             match waiter {

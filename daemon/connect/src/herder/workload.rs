@@ -4,7 +4,7 @@ use super::plan::Plan;
 use crate::store::{StatusKey, WriteLease, WriteMode};
 use std::{collections::BTreeSet, sync::Arc};
 
-/// What this worker has to run.
+/// The connectors and tasks that this worker must run.
 #[derive(Clone, Debug, Default)]
 pub enum Workload {
     /// Everything: there is no other worker.
@@ -12,7 +12,7 @@ pub enum Workload {
     Alone,
     /// Nothing, until the worker has joined its group.
     Waiting,
-    /// What the group's plan gives this worker.
+    /// The tasks that the group's plan assigns to this worker.
     Member(Arc<Assignment>),
 }
 
@@ -25,7 +25,8 @@ pub struct Assignment {
     pub member_id: String,
     /// Where all tasks run.
     pub plan: Plan,
-    /// This worker's write lease. `None` while a formerly standalone node keeps its tasks and joins.
+    /// This worker's write lease. `None` while a formerly standalone node is joining the group and still runs its
+    /// tasks.
     pub lease: Option<WriteLease>,
 }
 
@@ -83,7 +84,7 @@ impl Workload {
         Share::Only(own.map(|own| own.tasks.range(bounds).map(|(_, number)| *number).collect()).unwrap_or_default())
     }
 
-    /// Whether a status is about something that this worker runs.
+    /// Whether a status belongs to a connector or task that this worker runs.
     pub(super) fn owns(&self, key: &StatusKey) -> bool {
         match key {
             StatusKey::Connector(name) => self.share(name).has_instance(),

@@ -57,14 +57,16 @@ levada_telemetry::metrics! {
 
 const PLUGIN: &str = "postgres";
 
-/// Adds Debezium's metrics if `progress` is that of a PostgreSQL CDC task. Debezium calls the `topic.prefix` `name`.
+/// Adds Debezium's metrics if `progress` comes from a PostgreSQL CDC task. Debezium's label `name` holds the
+/// `topic.prefix`.
 pub(super) fn write(connector: &str, name: &str, progress: &Progress, health: &TaskHealth, page: &mut MetricsPage) {
     let gauge = |name: &str| progress.gauges.iter().find(|gauge| gauge.name == name).map(|gauge| gauge.value);
     let Some(changes) = gauge("postgres_changes") else { return };
     let mut add =
         |metric: &Metric<4>, context: &str, value: i64| page.add(metric, [&PLUGIN, &name, &context, &connector], value);
 
-    // The slot's state is the last one that could be read, so it is outdated once the server is unreachable.
+    // The reported slot state is the last one that the task could read, so it is outdated once the server is
+    // unreachable.
     let is_interrupted = health.ended
         || health.failing.iter().any(|failing| failing.call == "poll")
         || health.problems.iter().any(|problem| problem.severity == Severity::Stalled);

@@ -57,7 +57,7 @@ pub(super) fn write(id: &TaskId, problems: &[Problem], progress: Option<&Progres
     }
 }
 
-/// A valid metric or label name for whatever a plugin supplies (invariant 9).
+/// Converts any string that a plugin supplies to a valid metric or label name (invariant 9).
 fn sanitize(name: &str) -> String {
     let letter = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' };
     let valid: String = name.chars().take(100).map(letter).collect();

@@ -66,7 +66,7 @@ impl Revision {
         })
     }
 
-    /// A revision that also changes with `more`.
+    /// Combines this revision with `more`, so that the result changes when either does.
     pub(super) fn with(self, more: impl Hash) -> Self {
         let mut hasher = DefaultHasher::new();
         (self, more).hash(&mut hasher);

@@ -17,8 +17,8 @@ use std::{
 const RUNNING: u8 = 0;
 const DONE: u8 = 1;
 const ABANDONED: u8 = 2;
-/// The maximum number of requests to a plugin process in one call: `hello`, `create`, two about transactions, and
-/// `task`.
+/// The maximum number of requests to a plugin process in one call: `hello`, `create`, two queries about transaction
+/// support, and `task`.
 const MAX_PROCESS_REQUESTS: u32 = 5;
 
 /// Why a connector or task could not be started, as reported in its status.
@@ -53,7 +53,7 @@ pub struct PluginCalls {
     timeout: Duration,
     /// The key that sets `timeout`, for error messages.
     key: &'static str,
-    /// How many times `timeout` a call may last.
+    /// The number of requests that one call may make. The call's deadline is this multiple of `timeout`.
     requests: u32,
 }
 
@@ -114,7 +114,7 @@ impl PluginCalls {
             }
             Ok(Err(_)) => Err(Failure::connect(format!("the thread of {what} ended without a result"))),
             Err(_) => {
-                // Increment first: the thread may end and decrement the count right after the exchange.
+                // Increment first: the thread may end and decrement the count right after the compare-and-exchange.
                 self.abandoned.add();
                 if state.compare_exchange(RUNNING, ABANDONED, Ordering::AcqRel, Ordering::Acquire).is_err() {
                     self.abandoned.remove();

@@ -1,5 +1,5 @@
-//! Compares a scan of `plugin.path` with what is in use: which files are used next, what to report, and which connectors are
-//! affected. Pure.
+//! Compares a scan of `plugin.path` with the plugins in use. Decides which files the next registry uses, which changes
+//! are reported, and which connectors are affected. Pure.
 
 use super::{
     ComponentKind, Origin, Registry,
@@ -16,7 +16,7 @@ const KEPT: &str = "Its connectors were not restarted, but they cannot start aga
 const IN_DAEMON: &str =
     "a library that is loaded into the daemon (plugin.placement=dylib) cannot be unloaded; restart the node";
 
-/// What a reload found out about one library or Java plugin.
+/// The change that a reload found in one library or Java plugin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// The file or directory.
@@ -32,11 +32,11 @@ pub struct Change {
 /// What happened to a library or Java plugin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChangeKind {
-    /// It is new.
+    /// The file is new.
     Added,
-    /// Its new version is used.
+    /// The file's new version is used.
     Replaced,
-    /// It is gone.
+    /// The file was removed.
     Removed,
     /// The new file cannot be used.
     Failed,
@@ -84,7 +84,7 @@ pub(super) enum Found {
     Failed(Failed),
 }
 
-/// What the next registry consists of.
+/// The contents of the next registry.
 #[derive(Default)]
 pub(super) struct Plan {
     pub(super) bundles: Vec<Arc<Bundle>>,
@@ -124,7 +124,7 @@ impl Plan {
                 }
             }
         }
-        // Last, so that a new file with the same classes takes over.
+        // Handle removed files last, so that a new file with the same classes takes precedence.
         for old in unseen.into_iter().filter(|old| !old.classes().is_empty()) {
             let unreadable = plan.failed.iter().find(|it| it.revision.is_some() && old.path().starts_with(it.path()));
             if old.is_loaded {
@@ -138,7 +138,8 @@ impl Plan {
         plan
     }
 
-    /// Another JVM or host may see more classes in the same jars.
+    /// Keeps a bundle whose files have not changed. A different JVM or Java host may still find more classes in the
+    /// same jars.
     fn unchanged(&mut self, old: Arc<Bundle>, new: Arc<Bundle>) {
         if old.classes() == new.classes() { self.bundles.push(new) } else { self.replace(old, new) }
     }
@@ -154,7 +155,8 @@ impl Plan {
         self.bundles.push(new);
     }
 
-    /// A version in which a class in use has become unusable is broken. One that no longer has the class is not.
+    /// Replaces a bundle with its new version, unless that version is broken. It is broken if it has no usable class,
+    /// or if a class in use has become unusable. Removing a class is allowed.
     fn replace(&mut self, old: Arc<Bundle>, new: Arc<Bundle>) {
         let (before, classes) = (old.classes(), new.classes());
         let reason = match new.rejected.iter().find(|(class, _)| before.contains(class)) {

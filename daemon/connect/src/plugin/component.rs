@@ -49,7 +49,7 @@ impl Component {
         Arc::new(Self { class, aliases, kind, version, config_def, origin, artifact, loaded })
     }
 
-    /// Where it runs unless a connector asks for a process.
+    /// The component's placement, unless a connector requests a process.
     pub fn placement(&self) -> Placement {
         match (&self.loaded, &self.artifact.jvm) {
             (Some(_), _) => Placement::Dylib,
@@ -64,8 +64,8 @@ impl Component {
         names(&self.class) || self.aliases.iter().any(names)
     }
 
-    /// The code for the tasks of the connector with this configuration. They share a process, with the connector too if it comes
-    /// from the same file. Blocks.
+    /// Opens the component's code for the tasks of the connector with this configuration. The tasks share one process.
+    /// The connector shares it too if its class comes from the same file. Blocks.
     pub fn open(&self, connector: &Config) -> Result<Code> {
         self.open_for(connector, Lifetime::Connector)
     }

@@ -52,9 +52,9 @@ pub struct Plugin {
     pub origin: Origin,
     /// Where the instances of `factory` run.
     pub placement: Placement,
-    /// Only a Java plugin names it.
+    /// The class of the connector's tasks. Only Java plugins declare one.
     pub(super) task_class: Option<String>,
-    /// What a process for it loads; `None` on a worker that starts no processes.
+    /// The code that a plugin process loads for this plugin; `None` on a worker that starts no processes.
     pub(super) artifact: Option<Arc<Artifact>>,
     /// The plugin from another origin that has the same class.
     pub(super) namesake: Option<Arc<Plugin>>,
@@ -81,7 +81,7 @@ impl Plugin {
         }
     }
 
-    /// This plugin for the connector with `config`: in its placement, with its limits. Runs no plugin code.
+    /// Binds this plugin to the placement and limits of the connector with `config`. Runs no plugin code.
     pub(crate) fn placed(self: &Arc<Self>, config: &Config, lifetime: Lifetime) -> Arc<Self> {
         let placement = self.placement.for_connector(config);
         let Some(artifact) = self.artifact.as_ref().filter(|_| placement.is_isolated()) else {
@@ -89,8 +89,8 @@ impl Plugin {
         };
         let mut info = self.info.clone();
         let (def, checks) = (&mut info.config_def, artifact.launcher(config, Lifetime::Request));
-        // Only a plugin process can determine whether a library or jar has checks. Kafka Connect's plugins return no
-        // warnings.
+        // Only a plugin process can determine whether a library or jar has validation rules. Kafka Connect's plugins
+        // return no warnings.
         let is_known = !self.placement.is_isolated();
         if !is_known || !def.rules.is_empty() {
             let (checks, class) = (checks.clone(), info.class.clone());
@@ -125,14 +125,16 @@ impl Plugin {
         }
     }
 
-    /// Whether `name` refers to this plugin: its full class, simple class or alias, each with or without `Connector`. A
-    /// plugin also has the names of another with the same class, so that a restriction applies to both.
+    /// Whether `name` refers to this plugin: its full class name, simple name or alias, each with or without the suffix
+    /// `Connector`. The names of another plugin with the same class match too, so that a restriction applies to both
+    /// plugins.
     pub fn is_called(&self, name: &str) -> bool {
         std::iter::once(&self.info.class).chain(&self.info.aliases).any(|class| is_name_of(class, name))
             || self.namesake.as_ref().is_some_and(|other| other.is_called(name))
     }
 
-    /// The built-in connector of this class. A library or jar with the class of one reads the same keys.
+    /// The built-in connector with the same class, if any. A library or jar that reuses a built-in class reads the same
+    /// configuration keys.
     pub fn built_in_namesake(&self) -> Option<&Self> {
         if self.origin == Origin::Static { Some(self) } else { self.namesake.as_ref()?.built_in_namesake() }
     }

@@ -99,7 +99,7 @@ pub(super) fn in_parallel<T: Send + 'static, R: Send + 'static>(
     let helpers: Vec<_> = (1..threads).filter_map(|_| thread::spawn("plugin-scan", work.clone()).ok()).collect();
     work();
     for helper in helpers {
-        // A helper holds no lock during anything that could panic.
+        // A helper thread holds no lock while it runs code that could panic.
         let _ = helper.join();
     }
     std::mem::take(&mut *found.lock()).into_values().collect()

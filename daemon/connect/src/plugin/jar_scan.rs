@@ -21,7 +21,7 @@ use std::{path::Path, sync::Arc};
 pub(super) struct JarScan {
     /// Locations in the order of `plugin.path`.
     pub(super) found: Vec<Found>,
-    /// What is wrong with whole entries of `plugin.path`.
+    /// Problems that affect a whole entry of `plugin.path`.
     pub(super) notes: Vec<SkippedFile>,
     /// The descriptions of the present locations.
     pub(super) cache: JarCache,
@@ -83,7 +83,8 @@ pub(super) fn scan(
 }
 
 impl JarScan {
-    /// Adds one note for each entry instead of one for each jar, and keeps the bundles that are in use.
+    /// Skips the jars of `plugin.path`, and keeps the bundles that are in use. Adds one note for each entry of
+    /// `plugin.path`, not one for each jar.
     fn skip(
         mut self,
         settings: &PluginSettings,
@@ -113,7 +114,8 @@ fn scan_failure(error: &str) -> String {
     format!("its scan failed: {error}")
 }
 
-/// Detects that `plugin.path` names a plugin's own directory, where jars without a plugin lie beside the plugin's.
+/// Returns a hint if `plugin.path` appears to name one plugin's own directory instead of its parent. The symptom is
+/// dependency jars without any plugin next to the plugin's jar.
 fn own_directory_note(entry: &Path, locations: &[Location], found: &[Found]) -> Option<SkippedFile> {
     let archives: Vec<_> = locations.iter().zip(found).filter(|(location, _)| location.is_archive_in(entry)).collect();
     let is_useless = |found: &Found| matches!(found, Found::Bundle(bundle) if bundle.classes().is_empty());

@@ -89,7 +89,7 @@ impl Loader {
         Arc::new(Self { settings, disk, built_in: registry, processes, cache: Mutex::default() })
     }
 
-    /// Scans `plugin.path`. Returns the registry that follows `previous`, and how their files differ.
+    /// Scans `plugin.path`. Returns the registry that replaces `previous`, and the changes between their files.
     pub fn load(
         self: Arc<Self>,
         previous: Arc<Registry>,
@@ -112,7 +112,7 @@ impl Loader {
         })
     }
 
-    /// Stores what the last scan found in jars. Blocks.
+    /// Saves the results of the last jar scan. Blocks.
     pub fn save_cache(&self) {
         let cache = self.cache.lock().clone();
         if let Some(cache) = cache.filter(|cache| !cache.0.is_empty()) {

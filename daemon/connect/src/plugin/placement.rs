@@ -1,7 +1,7 @@
 //! Decides where a connector runs, from the worker's settings and the connector's own keys. Pure.
 //!
-//! A connector can ask for more isolation than its plugin has by default, never for less: only the operator lets a library into
-//! the daemon.
+//! A connector can request more isolation than its plugin has by default, but never less. Only the operator can allow a
+//! library to be loaded into the daemon.
 
 use levada_connector_api::{Config, config::KeyError};
 
@@ -45,12 +45,13 @@ impl Placement {
         Self::ALL.into_iter().find(|placement| placement.name().eq_ignore_ascii_case(value.trim()))
     }
 
-    /// What a connector's configuration asks for.
+    /// The placement that a connector's configuration requests.
     pub(crate) fn requested(config: &Config) -> Option<Self> {
         Self::parse(config.get(PLACEMENT_KEY)?)
     }
 
-    /// The placement of a connector whose plugin has this one by default. A request that cannot be granted has no effect.
+    /// The placement of a connector, given `self` as its plugin's default placement. A request that cannot be granted
+    /// has no effect.
     pub fn for_connector(self, config: &Config) -> Self {
         match (self, Self::requested(config)) {
             (Self::Static | Self::Dylib, Some(Self::Process)) => Self::Process,
@@ -69,8 +70,8 @@ pub(super) fn memory_bytes(config: &Config) -> Option<u64> {
     config.get(MEMORY_KEY)?.trim().parse().ok().filter(|bytes| *bytes >= MIN_MEMORY_BYTES)
 }
 
-/// What is wrong with the placement keys of a connector whose plugin has the placement `default`. `config` is the stored
-/// configuration: these keys are read before config providers run.
+/// Validates the placement keys of a connector whose plugin has the placement `default`. `config` is the stored
+/// configuration, because these keys are read before config providers run.
 pub(crate) fn errors(default: Placement, config: &Config) -> Vec<KeyError> {
     let mut errors = Vec::new();
     if let Some(value) = config.get(PLACEMENT_KEY) {

@@ -25,7 +25,8 @@ pub struct ProcessSettings {
     pub stop_timeout: Duration,
 }
 
-/// Outlives reloads. It keeps no process alive: each ends with the last connector, task or transform in it.
+/// The worker's plugin processes. This list outlives reloads. It keeps no process alive: a process ends when its last
+/// connector, task or transform is dropped.
 #[derive(Debug)]
 pub(super) struct Processes {
     pub(super) settings: ProcessSettings,
@@ -76,7 +77,7 @@ impl Processes {
 
     fn entry(&self, spec: &HostSpec, revision: Revision) -> Arc<Shared> {
         let mut all = self.shared.lock();
-        // Nobody holds the lock of an entry that only this list refers to.
+        // Locking cannot block here: if only this list refers to an entry, no other thread can hold the entry's lock.
         all.retain(|entry| Arc::strong_count(entry) > 1 || entry.host.lock().strong_count() > 0);
         if let Some(entry) = all.iter().find(|entry| entry.revision == revision && entry.spec == *spec) {
             return Arc::clone(entry);

@@ -69,7 +69,7 @@ pub enum NotFound {
 pub struct Registry {
     /// The plugin that each class name refers to by default.
     plugins: Vec<Arc<Plugin>>,
-    /// The connectors of jars, also those that a native class hides.
+    /// The connectors from jars, including those hidden by a native plugin of the same class.
     jars: Vec<Arc<Plugin>>,
     components: Vec<Arc<Component>>,
     superseded: Vec<Superseded>,
@@ -193,7 +193,7 @@ impl Registry {
         self.loader.as_ref()
     }
 
-    /// The plugin that a class name means by default. A jar never takes a name that a native plugin has.
+    /// The plugin that a class name resolves to by default. Native plugins take precedence over jars.
     pub fn find(&self, name: &str) -> Option<&Arc<Plugin>> {
         if self.natives().any(|plugin| plugin.is_called(name)) {
             return self.native(name);
@@ -236,7 +236,8 @@ impl Registry {
         })
     }
 
-    /// Why there is no transform, predicate or converter of this name, as further sentences; often empty.
+    /// Hints on why no transform, predicate or converter has this name, as sentences to append to an error. Often
+    /// empty.
     pub fn why_missing(&self, name: &str) -> String {
         match self.unusable.iter().find(|(class, ..)| is_name_of(class, name)) {
             Some((_, path, reason)) => format!(". {}: {reason}", path.display()),
@@ -249,7 +250,8 @@ impl Registry {
         self.hints.iter().take(MAX_HINTS).flat_map(|hint| [". It may be in ", hint]).collect()
     }
 
-    /// The transform, predicate or converter of a library or jar: by its class, or else by a name that only it has.
+    /// Finds a transform, predicate or converter of a library or jar. Matches the full class name first, and then any
+    /// other name that is unambiguous.
     pub fn component(&self, kind: ComponentKind, name: &str) -> Option<&Arc<Component>> {
         let mut of_kind = self.components.iter().filter(|component| component.kind == kind);
         let called = of_kind.clone().filter(|component| component.is_called(name));

@@ -1,4 +1,4 @@
-//! A connector's converters, of which the built-in ones never register a schema here.
+//! A connector's converters for a preview. The built-in converters never register a schema here.
 
 use super::{
     PreviewError,
@@ -131,7 +131,7 @@ pub(super) fn unconverted(from: &TopicPartition, raw: &ConsumedRecord) -> JsonRe
     }
 }
 
-/// Text as it is. Of binary data only the size is shown, since a secret in it could not be found.
+/// Returns text unchanged. For binary data returns only the size, because a secret inside it could not be masked.
 fn readable(bytes: Option<&[u8]>) -> String {
     let Some(bytes) = bytes else { return "(null)".to_owned() };
     match str::from_utf8(bytes) {

@@ -33,7 +33,7 @@ const MAX_BYTES: usize = 4 << 20;
 /// The limit for reading, and again for a sink's plan.
 const MAX_TIME: Duration = Duration::from_secs(10);
 
-/// What a preview uses of the worker.
+/// The parts of the worker that a preview uses.
 pub(crate) struct Node {
     pub(crate) plugins: Arc<Registry>,
     pub(crate) converters: Arc<dyn Converters>,
@@ -75,8 +75,8 @@ impl Node {
         run().map_err(|error| redactor.error(error))
     }
 
-    /// Validates as for creating the connector, except for the plugin's own rules: they may send requests or run configured
-    /// statements. A connector checks its keys in its `preview`.
+    /// Validates as for creating the connector, but skips the plugin's own rules, because they may send requests or run
+    /// configured statements. The connector checks its keys in its `preview` method instead.
     fn validate(&self, request: &Request) -> Result<Validation, PreviewError> {
         let (policy, providers) = (self.options.policy.offline(), &self.options.providers);
         let validation = validate::validate(&self.plugins, &*self.converters, &policy, providers, &request.config)
@@ -199,7 +199,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// The sink's input. A record that the converters reject is the trace of that failure.
+    /// Reads the sink's input records. A record that the converters reject is returned as a trace of that failure.
     fn sink_records(&mut self) -> Result<Vec<Result<SinkRecord, Box<Trace>>>, PreviewError> {
         if let Some(input) = self.input {
             return Ok(sample::sink_records(self.config, input)?.into_iter().map(Ok).collect());

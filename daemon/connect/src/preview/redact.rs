@@ -8,7 +8,7 @@ use levada_connector_api::{Config, ConfigDef};
 use levada_telemetry::secrets::{self, Masks, ScopedMasks};
 use serde_json::Value as Json;
 
-/// Knows the secrets of one configuration. Values of config providers are on the process's own list.
+/// Holds the secrets of one configuration. Values from config providers are on the process-wide list instead.
 pub(super) struct Redactor(ScopedMasks);
 
 impl Redactor {

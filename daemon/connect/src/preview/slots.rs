@@ -20,7 +20,7 @@ impl Default for Slots {
 }
 
 impl Slots {
-    /// Runs a preview. A thread that hangs keeps its slot, and never keeps a task from starting.
+    /// Runs a preview. A hung preview thread keeps its slot, but never prevents a task from starting.
     pub(crate) async fn run(&self, calls: &PluginCalls, node: Node, request: Request) -> Result<Preview, PreviewError> {
         let slot = Arc::clone(&self.0).try_acquire_owned().map_err(|_| PreviewError::Busy)?;
         let preview = move || {

@@ -47,7 +47,7 @@ struct Replay {
     reader: Option<Box<dyn TopicReader>>,
     /// Copied on a change while a snapshot is in use.
     state: Arc<State>,
-    /// The accepted proposal whose records have not all followed yet.
+    /// The accepted proposal whose records have not all been appended yet.
     open: Option<Proposal>,
 }
 
@@ -133,8 +133,8 @@ impl SchemaRegistry {
         self.commit(|state| std::future::ready(decide(&state).map_err(SchemasError::from))).await
     }
 
-    /// Decides on the topic's current state, and commits the decision before returning. Calls `decide` again if another
-    /// node's change came first: see [`Proposal`].
+    /// Runs `decide` on the topic's current state, and commits the resulting change before returning. Calls `decide`
+    /// again if another node's change came first: see [`Proposal`].
     async fn commit<T, F>(&self, decide: impl Fn(Arc<State>) -> F) -> Result<T, SchemasError>
     where
         F: Future<Output = Result<Change<T>, SchemasError>>,
@@ -166,7 +166,7 @@ impl SchemaRegistry {
         Err(levada_bus::BusError::Retriable { action, cause }.into())
     }
 
-    /// Reads until no proposal is open. Completes a proposal that its own node fails to complete.
+    /// Reads until no proposal is open. Completes another node's proposal if that node fails to do so.
     async fn settle(&self, replay: &mut Replay) -> Result<(), SchemasError> {
         self.refresh(replay, None).await?;
         while let Some(open) = replay.open.clone() {
@@ -191,7 +191,7 @@ impl SchemaRegistry {
         self.topic.write(records.collect()).await
     }
 
-    /// Reads to the end of the topic. Returns whether the proposal `own` was accepted on the way.
+    /// Reads to the end of the topic. Returns whether this read saw the proposal `own` being accepted.
     async fn refresh(&self, replay: &mut Replay, own: Option<&Proposal>) -> Result<bool, SchemasError> {
         if !self.enabled {
             return Err(SchemasError::Disabled);
@@ -216,7 +216,8 @@ impl SchemaRegistry {
             }
             return Err(error.into());
         }
-        // An accepted change counts even before its records follow. Applying them again changes nothing.
+        // An accepted change takes effect even before its records are appended. Applying those records again later
+        // changes nothing.
         for record in open.iter().flat_map(|proposal| &proposal.records) {
             Arc::make_mut(state).apply(&record.key, record.value.as_deref());
         }

@@ -1,4 +1,4 @@
-//! The offset commit of a sink task: asks the task what is durable, and commits exactly that in one request.
+//! The offset commit of a sink task: asks the task which offsets are durable, and commits exactly those in one request.
 
 use super::offsets::Offsets;
 use crate::task::{SharedTaskState, TaskFailure, TaskMetrics};

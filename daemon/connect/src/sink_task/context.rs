@@ -37,7 +37,7 @@ pub(super) struct Context {
     outputs: Mutex<Outputs>,
 }
 
-/// What is needed to handle the errant records that a task reports.
+/// The state for handling the errant records that a task reports.
 pub(super) struct Reports {
     pub(super) errors: ErrorPolicy,
     pub(super) dead_letters: SharedDeadLetters,
@@ -173,12 +173,13 @@ impl SinkTaskContext for Context {
         let mut queue = self.reports.dead_letters.lock();
         let Some(queue) = &mut *queue else { return Ok(()) };
         queue.settle(shared, self.reports.timeout).map_err(unreported)?;
-        // The wait also returns for a task that has lost its partitions, although its records are unacknowledged.
+        // `settle` also returns if the task has lost its partitions, although its dead letter records are still
+        // unacknowledged.
         if queue.is_settled() { Ok(()) } else { Err(ConnectorError::cancelled()) }
     }
 
     fn publish(&self, topic: &OutputTopic, records: &[OutputRecord]) -> Result<()> {
-        // Well within the deadline of the task's own call.
+        // Use a quarter of the timeout, so that this returns well before the task's own call times out.
         self.outputs.lock().publish(&self.shared, topic, records, self.reports.timeout / 4)
     }
 

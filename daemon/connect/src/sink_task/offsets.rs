@@ -8,9 +8,10 @@ struct Entry {
     /// Next offset after the last put that succeeded; `None` before the first.
     consumed: Option<i64>,
     committed: Option<i64>,
-    /// `consumed` is only the starting offset; no record was put yet.
+    /// Whether `consumed` is only the starting offset, because no record was put yet.
     begun: bool,
-    /// Records below `committed` are read again, so reaching it does not mean that the task has made them durable.
+    /// Whether records below `committed` are being read again. If so, reaching `committed` does not mean that the task
+    /// has made them durable.
     is_rewound: bool,
 }
 
@@ -87,7 +88,7 @@ impl Offsets {
         self.entries.iter().filter_map(|entry| Some((entry.partition.clone(), entry.consumed?))).collect()
     }
 
-    /// Whether something was put that isn't committed.
+    /// Whether any records were put but not yet committed.
     pub(super) fn is_dirty(&self) -> bool {
         self.entries
             .iter()

@@ -119,7 +119,7 @@ impl SinkTaskOptions {
                 };
             }
             "max.poll.records" => consumer.max_poll_records = (number()?.clamp(1, 1_000_000)) as usize,
-            // Keys are applied in order, so a cap that `fetch.max.bytes` has set must be preserved.
+            // Keys are applied in order, so keep any lower limit that `fetch.max.bytes` has already set.
             "fetch.max.bytes" => consumer.fetch_bytes = consumer.fetch_bytes.min(fetch_bytes(number()?)),
             "max.partition.fetch.bytes" => {
                 let is_capped = consumer.fetch_bytes < ConsumerOptions::default().fetch_bytes;

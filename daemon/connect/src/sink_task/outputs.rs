@@ -92,7 +92,8 @@ impl OpenProducer {
                 if topic.replication_factor.is_none() {
                     return Err(error);
                 }
-                // A configuration that was written for a larger cluster keeps running.
+                // Fall back to the default replication factor, so that a configuration written for a larger cluster
+                // keeps running.
                 bus.create_topic(new(None)).await?;
                 tracing::warn!(
                     connector = %shared.id.connector, topic = %topic.name, %error,

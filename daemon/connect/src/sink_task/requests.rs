@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 /// The pending seeks and the paused partitions of one task.
 #[derive(Debug, Default)]
 pub(super) struct Requests {
-    /// `None` before the first assignment. Seeks from `start` wait for that.
+    /// The assigned partitions; `None` before the first assignment. Seeks requested in `start` wait for that
+    /// assignment.
     assigned: Option<BTreeSet<TopicPartition>>,
     /// As in Kafka Connect, a pause survives a rebalance that reassigns the partition to this task.
     paused: BTreeSet<TopicPartition>,

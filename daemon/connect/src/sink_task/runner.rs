@@ -25,8 +25,8 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 const IDLE_POLL: Duration = Duration::from_secs(10);
 /// The timeout of the first empty polls, which is short so that memory is released soon.
 const FIRST_IDLE_POLL: Duration = Duration::from_secs(1);
-/// The counts of empty polls at which memory is released: once the task is idle, and again later for what other threads
-/// have freed since.
+/// The numbers of consecutive empty polls at which memory is released. The first release comes once the task is idle.
+/// The second covers memory that other threads have freed since.
 const RELEASE_AT_IDLE_POLLS: [u32; 5] = [2, 5, 6, 7, 11];
 
 /// Polls without records after which a movable task is suspended.
@@ -157,7 +157,7 @@ struct Runner {
     /// Batches that the task has not accepted yet, oldest first: one that is being retried, and one that was converted
     /// meanwhile.
     waiting: VecDeque<Batch>,
-    /// When the first of them is put again.
+    /// When the first waiting batch is retried.
     retry_at: Option<Instant>,
     /// Records that were fetched before the task paused their partition; one partition in each batch.
     held: Vec<Batch>,
@@ -231,7 +231,7 @@ impl Runner {
                 ConsumerEvent::Records(fetched) => self.fetched(fetched)?,
             }
             self.await_put()?;
-            // Between two puts, so that the commit does not wait for the one that starts next.
+            // Commit between two puts, so that the commit does not have to wait for the next put.
             self.commit_if_due(settled)?;
             if self.put_waiting()? && !self.task.is_pending() {
                 self.commit_if_due(settled)?;
@@ -253,7 +253,8 @@ impl Runner {
 
     fn commit_if_due(&mut self, settled: bool) -> Result<(), TaskFailure> {
         let requested = self.context.take_commit_request();
-        // A Java sink may close a file at each flush, so it is not flushed merely because its input pauses.
+        // No early commit for a task with idle puts: a Java sink may close a file at each flush, so a pause in its
+        // input must not flush it.
         let may_be_early = settled && self.offsets.is_dirty() && self.idle_puts.is_none();
         if self.needs_pre_commit() && (requested || self.timer.is_due(Instant::now(), may_be_early)) {
             self.commit()?;
@@ -509,7 +510,7 @@ impl Runner {
         self.committing = result.is_err();
         self.timer.committed(began, Instant::now());
         if let Some(queue) = &mut *self.dead_letters.lock() {
-            // The next batch may already be fetched.
+            // Release only committed records, because the next batch may already be fetched.
             self.offsets.all_committed().for_each(|(partition, offset)| queue.forget(partition, offset));
         }
         if !self.offsets.is_dirty() {
@@ -518,10 +519,12 @@ impl Runner {
         result
     }
 
-    /// After a failure, commits what was put before the failed batch, as Kafka Connect does when it closes partitions,
-    /// so that the next run does not write it again. The task reports the original failure whatever the result.
+    /// After a failure, commits the records that were put before the failed batch, so that the next run does not write
+    /// them again. Kafka Connect does the same when it closes partitions. The task reports the original failure whether
+    /// or not this commit succeeds.
     fn save(&mut self) {
-        // The conversion of the next batch may have failed during a put. If that put fails too, it is not committed.
+        // The conversion of the next batch may have failed while a put was in progress. If that put fails too, its
+        // records are not committed.
         let _ = self.await_put();
         if self.committing
             || !self.offsets.is_dirty()

@@ -1,17 +1,18 @@
 //! When an exactly-once source task ends its transaction. Pure.
 //!
 //! A transaction ends only directly after a checkpoint. Otherwise it would contain records that its offsets do not
-//! cover, and the task would resend them after a restart. The exception is a task whose transactions are enabled only
-//! by default: see [`Transaction::is_overdue`].
+//! cover, and the task would resend them after a restart. The exception is a task that uses transactions only because
+//! they are the default: see [`Transaction::is_overdue`].
 
 use levada_connector_api::Config;
 use levada_env::Instant;
 use std::time::Duration;
 
-/// With `poll`, polls that follow each other without a pause share a transaction for this long. A commit waits for the disk several times.
+/// With the boundary `poll`, back-to-back polls share one transaction for this long, because each commit waits for
+/// several disk syncs.
 const BUSY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a pause waits for a checkpoint, where the task may commit without one.
+/// How long a pause waits for a checkpoint, if the task is allowed to commit without one.
 const PAUSE_CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// `transaction.boundary`.
@@ -61,9 +62,10 @@ pub(super) enum PollPosition {
 #[derive(Debug)]
 pub(super) struct Transaction {
     boundary: TransactionBoundary,
-    /// Whether only the task's explicit ends count. A checkpoint then neither ends nor covers the transaction.
+    /// Whether only the boundaries that the task defines explicitly count. A checkpoint then neither ends nor covers
+    /// the transaction.
     pub(super) is_task_defined: bool,
-    /// When the transaction before this one was committed.
+    /// When the previous transaction was committed.
     pub(super) since: Instant,
     /// Whether the offsets that wait for the commit cover every record of the transaction.
     pub(super) is_covered: bool,
@@ -76,7 +78,7 @@ pub(super) struct Transaction {
 }
 
 impl Transaction {
-    /// `timeout` is the transaction timeout of a task that may commit without a checkpoint, and `None` for a strict task.
+    /// `timeout` is the transaction timeout if the task may commit without a checkpoint, and otherwise `None`.
     pub(super) fn new(boundary: TransactionBoundary, timeout: Option<Duration>, now: Instant) -> Self {
         // The rest of the timeout is for a slow poll and the commit.
         let checkpoint_timeout = timeout.map(|timeout| timeout / 4);
@@ -103,8 +105,9 @@ impl Transaction {
         (self.since, self.is_covered, self.opened) = (now, true, None);
     }
 
-    /// Whether the task commits records that no checkpoint covers. Otherwise the transaction would time out on every
-    /// attempt and block readers. Once the task is ahead of its offsets, further waiting protects nothing.
+    /// Whether the task must commit now, although no checkpoint covers its records. Otherwise the transaction would
+    /// time out on every attempt and block readers. Once committed records are ahead of the committed offsets, waiting
+    /// for a checkpoint no longer prevents duplicates.
     pub(super) fn is_overdue(&self, is_pausing: bool, now: Instant) -> bool {
         let (Some(opened), Some(checkpoint_timeout), false) = (self.opened, self.checkpoint_timeout, self.is_covered)
         else {

@@ -18,8 +18,8 @@ pub struct SourceTaskOptions {
     pub producer: ProducerOptions,
     /// Where transactions end, if the producer has a transactional id.
     pub boundary: TransactionBoundary,
-    /// Whether transactions are enabled only by default. The task then falls back to at-least-once where it would
-    /// otherwise fail or block its readers.
+    /// Whether transactions are on only because they are the default. If so, the task falls back to at-least-once
+    /// delivery instead of failing or blocking its readers.
     pub may_leave_transactions: bool,
     /// How missing topics are created. `None` without `topic.creation.*` or with `topic.creation.enable=false`. The
     /// broker's automatic topic creation then applies, and if that is off the task waits for the topic.
@@ -28,7 +28,7 @@ pub struct SourceTaskOptions {
     pub reserved_topics: Vec<String>,
     /// Keys that are accepted and have no effect, for the herder to warn about.
     pub ignored: Vec<String>,
-    /// The task's keys that have placeholders of config providers, with the placeholders in place.
+    /// The task's configuration entries that contain config provider placeholders, unresolved.
     pub unresolved: Config,
 }
 

@@ -1,9 +1,10 @@
-//! The outcome of each polled record in poll order, for a task that asked for it. Pure.
+//! Tracks the outcome of each polled record in poll order, for a task that requested record metadata. Pure.
 
 use levada_connector_api::RecordMetadata;
 use std::collections::VecDeque;
 
-/// Unreported records at which an at-least-once task stops polling (invariant 9). The task retains each of them too.
+/// The number of unreported records at which an at-least-once task stops polling (invariant 9). The connector's task
+/// retains these records too.
 const MAX_UNREPORTED: usize = 65_536;
 
 /// Merges the records that were skipped with those that the producer reports.
@@ -11,7 +12,7 @@ const MAX_UNREPORTED: usize = 65_536;
 pub(super) struct Outcomes {
     /// For each unreported record, whether it was appended to the producer.
     is_appended: VecDeque<bool>,
-    /// The producer's results for the first appended ones.
+    /// The producer's results for the oldest appended records.
     results: VecDeque<Option<RecordMetadata>>,
 }
 

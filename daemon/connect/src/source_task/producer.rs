@@ -9,8 +9,8 @@ use levada_wire::ErrorCode;
 
 const TIMEOUT: &str = "producer.override.transaction.timeout.ms";
 
-/// The producer at the task's start. Returns `None` if the task is asked to stop first. If the broker rejects
-/// transactions that are enabled only by default, this removes the transactional id from `spec`.
+/// Opens the producer when the task starts. Returns `None` if the task is asked to stop first. If transactions are on
+/// only by default and the broker rejects them, removes the transactional id from `spec`.
 pub(super) fn first(
     shared: &SharedTaskState,
     spec: &mut SourceTaskSpec,
@@ -41,7 +41,7 @@ fn connect(shared: &SharedTaskState, spec: &SourceTaskSpec) -> Connected {
     shared.wait_for_bus(what, || shared.runtime.bus.producer(spec.options.producer.clone(), shared.owner.clone()))
 }
 
-/// A task that has taken its transactional id must still be the current one (invariant 8).
+/// Checks that the task is still the current one after it has acquired its transactional id (invariant 8).
 fn admit(
     shared: &SharedTaskState,
     spec: &SourceTaskSpec,

@@ -195,7 +195,7 @@ fn bytes_of<'a>(
 ) -> Option<Result<Written<'a>, ConvertError>> {
     let mut header = None;
     if converter.may_wait() {
-        // Wait for external lookups here, so that the conversion itself finds their results.
+        // Wait for external lookups here, so that the conversion itself finds their results cached.
         let asked = converted(shared, errors, true, || {
             header = converter.header(topic, schema, value)?;
             converter.from_connect(topic, schema, value, scratch).map(drop)

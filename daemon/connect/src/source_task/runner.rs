@@ -32,13 +32,13 @@ use std::{
 
 /// How long a poll may wait for records while the task is idle. A pause takes effect between polls.
 const IDLE_POLL: Duration = Duration::from_secs(1);
-/// The same for a task whose waits a pause can interrupt. It is below the threshold for a stalled call.
+/// The idle poll timeout for a task whose waits a pause can interrupt. It is below the threshold for a stalled call.
 const LONG_IDLE_POLL: Duration = Duration::from_secs(5);
-/// The counts of empty polls at which memory is released: once the task is idle, and again later for what other threads
-/// have freed since.
+/// The numbers of consecutive empty polls at which memory is released. The first release comes once the task is idle.
+/// The second covers memory that other threads have freed since.
 const RELEASE_AT_IDLE_POLLS: [u32; 5] = [2, 5, 6, 7, 11];
 
-/// Polls without records after which a movable task is offered a suspension.
+/// The number of empty polls after which a movable task may be suspended.
 const POLLS_BEFORE_SUSPENSION: u32 = 2;
 /// A smaller batch means that the source has little more available, so polling ahead gains nothing.
 const MIN_RECORDS_TO_POLL_AHEAD: usize = 100;
@@ -135,7 +135,7 @@ struct Runner {
     is_movable: bool,
     /// The duration of the last poll.
     last_poll: Duration,
-    /// Whether a suspension ended only by its timeout. The next poll then does not wait.
+    /// Whether the last suspension ended by its timeout and not by a wake-up. The next poll then does not wait.
     is_due_after_suspension: bool,
     producer: Box<dyn BusProducer>,
     sender: RecordSender,
@@ -170,7 +170,7 @@ impl Runner {
     async fn suspended(mut self: Box<Self>, duration: Duration) -> Body {
         self.is_due_after_suspension = time::timeout(duration, self.shared.nudged()).await.is_err();
         if !self.is_due_after_suspension {
-            // Frequent wake-ups without records must not start a thread each.
+            // Reset the count, so that frequent wake-ups without records do not each start a new thread.
             self.idle_polls = 0;
         }
         Box::new(move |_| self.run())
@@ -248,7 +248,8 @@ impl Runner {
 
     /// Submits open batches after a poll that returned this number of `records`.
     fn submit(&mut self, records: usize) -> Result<(), TaskFailure> {
-        // The commit sends them in one request with the offsets, which saves a sync of the transaction log.
+        // A commit follows. It sends the open batches in one request with the offsets, which saves a sync of the
+        // transaction log.
         if self.is_boundary(PollPosition::Idle) {
             return Ok(());
         }
@@ -287,7 +288,7 @@ impl Runner {
         let is_due = std::mem::take(&mut self.is_due_after_suspension);
         let wait = match self.idle_polls {
             _ if is_due => Duration::ZERO,
-            // The commit waits only for records that the source has available.
+            // A commit is due, so poll only the records that the source already has available.
             _ if self.is_boundary(PollPosition::Idle) => Duration::ZERO,
             _ if !self.is_settled() => self.busy_wait(),
             0..=4 => IDLE_POLL,
@@ -370,7 +371,8 @@ impl Runner {
                     self.appended += 1;
                     self.outcomes.iter_mut().for_each(|outcomes| outcomes.push(true));
                     match &mut self.transaction {
-                        // Offsets need not wait for single records: the commit waits for all of them.
+                        // In a transaction, offsets need not track individual records, because the commit waits for all
+                        // records.
                         Some(transaction) => transaction.appended(),
                         None => self.submitted.appended(batch),
                     }
@@ -413,7 +415,7 @@ impl Runner {
             if self.transaction.is_some() {
                 return Err(self.batch_failed(first));
             }
-            // Records whose loss is tolerated here appear as done in the next report.
+            // A batch whose loss is tolerated here appears as done in the producer's next report.
             failures.into_iter().map(|failure| self.batch_rejected(failure)).fold(Ok(()), Result::and)?;
         }
         self.shared.metrics.source_records_settled(self.settled, Instant::now());
@@ -423,8 +425,8 @@ impl Runner {
         Ok(())
     }
 
-    /// Handles a batch that the log rejected permanently. It is skipped if errors are tolerated. In both cases nothing
-    /// waits for it any more.
+    /// Handles a batch that the log rejected permanently. Skips the batch if errors are tolerated. In either case, the
+    /// runner stops waiting for it.
     fn batch_rejected(&mut self, failure: ProduceFailure) -> Result<(), TaskFailure> {
         self.settled += failure.records as u64;
         let position = format!("topic {}, partition {}", failure.partition.topic, failure.partition.partition);
@@ -437,7 +439,7 @@ impl Runner {
         Ok(())
     }
 
-    /// Notifies a task that asked for it of the offsets whose records are in the log.
+    /// Passes the offsets whose records are in the log to the task, if it requested acknowledgements.
     fn notify_acknowledged(&mut self) {
         if self.context.wants_acks.load(Ordering::Acquire) && self.submitted.has_committable() {
             let offsets = self.submitted.committable();

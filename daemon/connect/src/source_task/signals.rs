@@ -71,8 +71,8 @@ async fn start_offsets(bus: &(impl BusAdmin + ?Sized), topic: &SignalTopic) -> R
     Ok(from)
 }
 
-/// Rewinds partitions that end before the next expected offset, which means that the topic was recreated or lost
-/// records. Their records are read from the beginning instead of being skipped silently.
+/// Rewinds partitions whose end offset is below the next expected offset, which means that the topic was recreated or
+/// lost records. Those partitions are read from the beginning, so that no signal is skipped silently.
 async fn rewind_recreated(
     shared: &SharedTaskState,
     topic: &SignalTopic,

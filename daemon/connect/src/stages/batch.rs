@@ -28,8 +28,8 @@ pub(crate) struct RecordFailure {
 /// The outcome of a record.
 pub(crate) enum Fate<R> {
     Passed(R),
-    /// A transform dropped it. This also marks the records after a failure that is not tolerated, which ends the task
-    /// first.
+    /// A transform dropped the record. Also used for the records after a failure that is not tolerated; that failure
+    /// ends the task before they are reached.
     Dropped,
     Failed(Box<RecordFailure>),
 }

@@ -38,16 +38,16 @@ impl<'a> PluginStages<'a> {
         Self { registry: Some(registry), request_hosts: Some(RequestHosts::default()), ..Self::default() }
     }
 
-    /// Ties the stages to their task, so that one that hangs is killed when the task must stop.
+    /// Ties the stages to their task, so that a hung stage is killed when the task must stop.
     pub(crate) fn attach(&self, task: &TaskHandle) {
         self.task.get_or_init(|| task.clone());
     }
 
-    /// The plugin's class that `name` means, unless it means a built-in one.
+    /// The plugin class that `name` resolves to, unless a built-in class has that name.
     pub(crate) fn find(&self, kind: StageKind, name: &str) -> Option<StageClass> {
         let component = Arc::clone(component(self.registry?, kind, name)?);
         let mut config_def = component.config_def.clone();
-        // Kafka's converters declare it as required, and the host sets it.
+        // Kafka's converters declare this key as required, but the plugin host sets it itself.
         config_def.keys.retain(|key| key.name != "converter.type");
         let (class, aliases, version) = (component.class.clone(), component.aliases.clone(), component.version.clone());
         let (hosts, task) = (self.request_hosts.clone(), Arc::clone(&self.task));

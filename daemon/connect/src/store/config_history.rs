@@ -11,7 +11,8 @@ use serde_json::json;
 
 /// The number of earlier configurations that are kept.
 const MAX_VERSIONS: usize = 10;
-/// Earlier configurations are dropped until the record is no larger, so that they never cause a broker to reject it.
+/// The record size limit. Earlier configurations are dropped until the record fits, so that the history never makes a
+/// broker reject the record.
 const MAX_RECORD_BYTES: usize = 256 * 1024;
 
 /// A configuration that a connector has, or had.

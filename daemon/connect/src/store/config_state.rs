@@ -21,7 +21,8 @@ pub(crate) struct ConnectorEntry {
     pub target: TargetState,
     /// Identifies the last commit of task configurations within this replay.
     pub generation: u64,
-    /// Whether no task count record has followed that commit: tasks of an earlier generation may still be able to write.
+    /// Whether the last commit still lacks its task count record. If so, tasks of an earlier generation may still be
+    /// able to write.
     pub is_fencing_due: bool,
     /// Task configurations without a commit.
     pending: HashMap<usize, Config>,
@@ -55,7 +56,8 @@ pub(crate) enum ConfigChange {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConfigState {
     connectors: BTreeMap<String, ConnectorEntry>,
-    /// The last task count records. They outlive their connectors: a new one of that name has the same transactional ids.
+    /// The last task count record of each connector. It outlives the connector, because a new connector of that name
+    /// has the same transactional ids.
     task_counts: HashMap<String, usize>,
     histories: HashMap<String, History>,
     commits: u64,
@@ -152,9 +154,9 @@ impl ConfigState {
         entry.config.is_some().then_some(ConfigChange::Tasks(name))
     }
 
-    /// Activates the task configurations that precede this commit. Those of unchanged tasks need not have been
-    /// rewritten. If one is missing, because of compaction or a crash, the previous set stays, and the connector's next
-    /// start recomputes it.
+    /// Activates the task configurations that precede this commit. The configurations of unchanged tasks need not have
+    /// been rewritten. If a configuration is missing because of compaction or a crash, the previous set stays in effect
+    /// until the connector's next start recomputes it.
     fn commit(&mut self, name: String, count: usize) -> Option<ConfigChange> {
         let entry = self.connectors.entry(name.clone()).or_default();
         let former = std::mem::take(&mut entry.tasks);

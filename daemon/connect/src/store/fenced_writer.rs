@@ -2,12 +2,12 @@
 //! id.
 //!
 //! A transaction has three steps: append, confirm the worker's membership with the group coordinator, and commit. The
-//! group reassigns a worker's tasks only after removing the worker. Anything that commits therefore precedes all writes
-//! of a later owner, and that owner waits for it when it reads to the end (invariant 8). This holds at whichever step
-//! the process freezes.
+//! group reassigns a worker's tasks only after removing the worker. So every committed write precedes all writes of a
+//! later owner, and that owner waits for the transaction when it reads the topic to its end (invariant 8). This holds
+//! even if the process freezes at any step.
 //!
-//! If the cluster does not allow the worker transactions, the writer warns, and confirms the membership before a plain
-//! write. A process that freezes between the two can then write late.
+//! If the cluster does not allow the worker to use transactions, the writer logs a warning, and confirms the membership
+//! before each plain write. A process that freezes between the confirmation and the write can then write late.
 
 use super::write_lease::Membership;
 use levada_bus::{Bus, BusError, BusProducer, OwnerToken, ProducerOptions, ProducerRecord, WriteRecord};
@@ -25,14 +25,14 @@ const BATCH_BYTES: usize = 16 * 1024;
 /// Readers of the worker's topics wait this long for a transaction whose worker has died, unless another worker fences it.
 pub(super) const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of a transaction's first attempt. A partition leader would wait longer for a frozen coordinator, whereas
-/// a new producer finds its successor.
+/// a new producer finds the new coordinator.
 const FIRST_TRY: Duration = Duration::from_secs(3);
 /// How long writes wait for the first producer before they proceed without it.
 const FIRST_PRODUCER: Duration = Duration::from_secs(5);
 /// How long a write is retried, and the delay between attempts.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_millis(200);
-/// Longest wait for an abort. The next producer aborts too.
+/// The timeout of an abort. If it expires, the next producer aborts the transaction.
 const ABORT: Duration = Duration::from_secs(1);
 
 /// Records for one topic, and the channel for the result.
@@ -137,8 +137,8 @@ impl FencedWriter {
         );
     }
 
-    /// Writes and completes the requests. If the log rejected one permanently, returns them all, and each must then be
-    /// written separately.
+    /// Writes the requests and completes them. If the log rejects one permanently, returns all requests, and the caller
+    /// must write each separately.
     async fn write(&mut self, mut round: Vec<Request>) -> Vec<Request> {
         let (give_up, token) = (Instant::now() + DELIVERY_TIMEOUT, self.membership.token.clone());
         let mut timeout = FIRST_TRY;
@@ -196,8 +196,8 @@ impl FencedWriter {
             let _ = time::timeout(ABORT, producer.abort_transaction()).await;
         }
         match result {
-            // The transaction timed out, or another worker fenced an earlier lease late. A current member reacquires
-            // its id.
+            // The transaction timed out, or another worker belatedly fenced an earlier lease of this worker. The error
+            // is retriable: a worker that is still a member reacquires its transactional id.
             Err(BusError::Fenced { cause }) => Err(BusError::Retriable { action: "the transaction".to_owned(), cause }),
             result => result,
         }
@@ -215,7 +215,7 @@ impl FencedWriter {
         let producer = self.producer.as_deref_mut().ok_or(BusError::Closed)?;
         append(producer, round, &self.membership.token).await?;
         self.membership.confirm().await?;
-        // The worker gives up a task only after it has revoked the task's token.
+        // Check the tokens again, because the worker revokes a task's token before it gives up the task.
         if round.iter().any(Request::is_revoked) {
             return Err(BusError::Revoked);
         }

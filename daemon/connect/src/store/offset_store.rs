@@ -18,7 +18,7 @@ pub struct OffsetStore {
     replay: tokio::sync::Mutex<Replay>,
     /// How the commits of tasks are written.
     write_mode: Mutex<WriteMode>,
-    /// Allows one writer or reader per connector at a time. A write of a task's previous run either completes before
+    /// Allows one writer or reader per connector at a time. A write from a task's previous run either completes before
     /// the next run reads, or is rejected (invariant 8).
     turns: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
@@ -99,7 +99,7 @@ impl OffsetStore {
         offsets: &[(SourcePartition, Option<SourceOffset>)],
         owner: Option<&OwnerToken>,
     ) -> levada_bus::Result<()> {
-        // Any worker may write a user's request.
+        // A write without an owner comes from a user's request, which any worker may write.
         let write_mode = if owner.is_some() { self.write_mode.lock().clone() } else { WriteMode::Plain };
         let turn = self.turn(connector).lock_owned().await;
         let (records, former) = self.records(connector, offsets).await?;

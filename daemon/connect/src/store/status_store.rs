@@ -44,13 +44,13 @@ pub struct StatusStore {
     drained: Notify,
 }
 
-/// Keys whose value the topic does not have yet. Pure state.
+/// The keys whose current value has not been written to the topic yet. Pure state.
 #[derive(Debug, Default)]
 struct Backlog {
     dirty: BTreeSet<StatusKey>,
-    /// Whether an append is in progress, whose keys are no longer marked dirty.
+    /// Whether an append is in progress. Its keys are no longer marked dirty.
     writing: bool,
-    /// How they are written.
+    /// How statuses are written.
     write_mode: WriteMode,
 }
 
@@ -125,8 +125,8 @@ impl StatusStore {
         self.generation.store(generation, Ordering::Release);
     }
 
-    /// Applies other workers' writes until it is dropped. For keys that this worker `owns`, it keeps and rewrites its
-    /// own value, so that a previous owner's late status does not remain the latest (invariant 11).
+    /// Applies other workers' writes until the future is dropped. For keys that this worker `owns`, it keeps its own
+    /// value and writes it again, so that a previous owner's late status does not remain the latest (invariant 11).
     pub async fn follow(&self, owns: impl Fn(&StatusKey) -> bool + Sync) {
         self.topic.tail(|record| self.take_in(&record, &owns)).await;
     }
@@ -184,8 +184,8 @@ impl StatusStore {
         });
     }
 
-    /// As [`StatusStore::change`], for a connector or task that moves between workers. A failure's trace is kept only
-    /// until another worker takes over.
+    /// Like [`StatusStore::change`], for a connector or task that moves between workers. The trace of a failure is kept
+    /// while the state is UNASSIGNED, and cleared when another worker takes over.
     pub(crate) fn take_over(&self, key: StatusKey, to: State) {
         self.update(key, |known| {
             let Some(StatusValue::Status(known)) = known else { return None };
@@ -236,7 +236,7 @@ impl StatusStore {
         self.wake.notify_one();
     }
 
-    /// Writes the backlog until it is dropped. The herder spawns it, and aborts it after a final
+    /// Writes the backlog until the future is dropped. The herder spawns this future, and aborts it after a final
     /// [`StatusStore::flush`].
     pub(crate) async fn run_writer(self: Arc<Self>) {
         let mut failures = 0usize;
@@ -253,7 +253,8 @@ impl StatusStore {
             let records = self.records(&keys);
             let outcome = self.topic.write_as(&write_mode, records, None).await;
             let error = {
-                // Decide under the lock, so that statuses of an ended lease do not enter the backlog of the next.
+                // Check the lease under the lock, so that statuses from an ended lease do not enter the next lease's
+                // backlog.
                 let mut backlog = self.backlog.lock();
                 let error = outcome.err().filter(|_| !write_mode.has_ended());
                 backlog.wrote(keys, error.is_none());

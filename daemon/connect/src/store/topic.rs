@@ -106,7 +106,8 @@ impl InternalTopic {
         self.write_as(&WriteMode::Plain, records, None).await
     }
 
-    /// As [`InternalTopic::write`]; nothing is written once the worker's `write_mode` has ended, or the task's `owner` is revoked (invariant 8).
+    /// Like [`InternalTopic::write`], but writes nothing once the worker's `write_mode` has ended or the task's `owner`
+    /// is revoked (invariant 8).
     pub async fn write_as(
         &self,
         write_mode: &WriteMode,
@@ -139,12 +140,12 @@ impl InternalTopic {
         Ok(())
     }
 
-    /// Notifies `written` of new records until it is dropped.
+    /// Notifies `written` of new records until the future is dropped.
     pub async fn follow(self, written: Arc<Notify>) {
         self.tail(|_| written.notify_one()).await;
     }
 
-    /// Delivers the last record of each key and then all new records, until it is dropped. Starts again after a
+    /// Delivers the last record of each key and then all new records, until the future is dropped. Starts over after a
     /// failure.
     pub(crate) async fn tail(&self, mut each: impl FnMut(TopicRecord) + Send) {
         loop {

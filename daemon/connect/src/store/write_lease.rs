@@ -14,7 +14,7 @@ const QUEUE: usize = 1024;
 /// Confirms with the cluster that a worker or task is still the owner. Fails with [`BusError::Revoked`] if it is not.
 pub(crate) type OwnerCheck = Arc<dyn Fn() -> BoxFuture<'static, levada_bus::Result<()>> + Send + Sync>;
 
-/// How a worker writes what only the owner of a task may write.
+/// How a worker writes the records that only a task's owner may write.
 #[derive(Clone, Debug, Default)]
 pub enum WriteMode {
     /// Without transactions: there is no other worker.
@@ -22,7 +22,7 @@ pub enum WriteMode {
     Plain,
     /// No writes: the worker is not a member of its group.
     Missing,
-    /// In transactions that commit only while the lease lasts.
+    /// In transactions that commit only while the lease is valid.
     Fenced(WriteLease),
 }
 
@@ -46,7 +46,7 @@ pub(super) struct Membership {
 }
 
 impl Membership {
-    /// Succeeds if the coordinator knows the member at a moment after this call began.
+    /// Succeeds if the coordinator confirms the membership at some point after this call began.
     pub(super) async fn confirm(&self) -> levada_bus::Result<()> {
         let response = if self.token.is_revoked() { Err(BusError::Revoked) } else { (self.check)().await };
         if response == Err(BusError::Revoked) {
@@ -77,12 +77,12 @@ impl WriteLease {
         self.membership.token.revoke();
     }
 
-    /// Waits for the end. A write can be the first to learn that the coordinator has dropped the worker.
+    /// Waits until the lease ends. A write may be the first to detect that the coordinator has removed the worker.
     pub async fn ended(&self) {
         self.membership.token.revoked().await;
     }
 
-    /// Asks the coordinator whether the lease lasts; [`BusError::Revoked`] if it does not.
+    /// Asks the coordinator whether the lease is still valid. Fails with [`BusError::Revoked`] if it is not.
     pub(crate) async fn confirm(&self) -> levada_bus::Result<()> {
         self.membership.confirm().await
     }

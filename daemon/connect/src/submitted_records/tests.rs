@@ -212,8 +212,8 @@ fn committable_offsets_match_a_naive_model() {
             for (of, committed) in committed.iter().enumerate() {
                 let allowed = model.committable(of, &done);
                 assert!(*committed <= allowed, "seed {seed}: {committed:?} of {of} is committed, {allowed:?} is true");
-                // Records without an owner are treated more strictly than in the model, so the result may lag. Without
-                // such records it must match.
+                // The implementation is stricter than the model for records without a source partition, so its result
+                // may lag. Without such records the results must match.
                 if model.records.iter().all(|(_, owner)| owner.is_some()) {
                     assert_eq!(*committed, allowed, "seed {seed}, partition {of}");
                 }

@@ -12,7 +12,7 @@ pub(super) struct CallWatch(Mutex<State>);
 struct State {
     last: Option<&'static str>,
     panicked: Option<&'static str>,
-    /// A transform can run beside an overlapped `poll` or `put`, so there are two.
+    /// The running calls. There are two entries, because a transform can run during an overlapped `poll` or `put`.
     running: [Option<(&'static str, Instant)>; 2],
 }
 

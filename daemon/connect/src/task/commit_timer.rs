@@ -47,8 +47,9 @@ impl CommitTimer {
         self.min_gap = (now.saturating_duration_since(began) * PAUSE_FACTOR).clamp(MIN_GAP, MAX_GAP);
     }
 
-    /// A commit is due every flush interval, several times a second while [`CommitTimer::count`] reports many records,
-    /// and soon after the task has become idle with everything `settled`.
+    /// Whether a commit is due. That is the case at each flush interval, and several times a second while
+    /// [`CommitTimer::count`] reports many records. It is also the case soon after the task has become idle with all
+    /// records `settled`.
     pub(crate) fn is_due(&self, now: Instant, settled: bool) -> bool {
         let idle = settled && now.saturating_duration_since(self.active) >= self.times.idle_commit_delay;
         // An idle task that failed to commit tries again after a delay, not at once.

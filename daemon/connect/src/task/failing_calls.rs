@@ -18,20 +18,21 @@ pub struct FailingCall {
     pub error: String,
 }
 
-/// A call that returns no records for this long without failing has recovered. A connector that starts over after each
-/// failure returns none for a second or two before it fails again.
+/// A failing call counts as recovered once it has returned no records and no error for this long. A shorter time would
+/// be misleading: a connector that starts over after each failure returns no records for a second or two before it
+/// fails again.
 const RECOVERED: Duration = Duration::from_secs(10);
 
 struct Entry {
     call: &'static str,
     since: Instant,
-    /// Since when it has returned no records without failing.
+    /// Since when the call has returned neither records nor an error.
     idle_since: Option<Instant>,
     tries: u64,
     error: String,
 }
 
-/// The failing calls of one task. There are only a few calls, so they are looked up one by one.
+/// The failing calls of one task. There are only a few, so a linear search suffices.
 #[derive(Default)]
 pub(super) struct FailingCalls(Mutex<Vec<Entry>>);
 
@@ -54,8 +55,8 @@ impl FailingCalls {
         }
     }
 
-    /// Notes that `call` neither failed nor did any work. It has recovered if that lasts. Returns true if it has
-    /// recovered or never failed.
+    /// Notes that `call` neither failed nor did any work. The call counts as recovered if it stays that way for a
+    /// while. Returns true if it has recovered or never failed.
     pub(super) fn idle(&self, call: &'static str) -> bool {
         let mut entries = self.0.lock();
         let Some(at) = entries.iter().position(|entry| entry.call == call) else { return true };

@@ -75,7 +75,8 @@ pub struct TaskHealth {
     pub in_flight_bytes: u64,
     /// Source: the current guarantee. `None` until the task has its producer.
     pub guarantee: Option<Guarantee>,
-    /// Sink: records between the position and the end of its partitions. What is read may be uncommitted for long.
+    /// Sink: the number of records between the consumer's position and the end of its partitions. Records that were
+    /// already read are not counted, although they may stay uncommitted for a long time.
     pub unread: Option<u64>,
     /// Sink: the partitions that it has, or had when it failed.
     pub partitions: Vec<TopicPartition>,
@@ -125,8 +126,8 @@ impl TaskHandle {
         self.shared.request_stop();
     }
 
-    /// Stops the task: flushes, commits, calls its `stop`. After `graceful` its handles are revoked
-    /// and the thread is abandoned. When this returns the incarnation writes nothing any more.
+    /// Stops the task: flushes, commits and calls its `stop`. After the `graceful` timeout, its handles are revoked and
+    /// its thread is abandoned. Once this returns, this run of the task can no longer write.
     pub fn stop(&self, graceful: Duration) -> BoxFuture<'_, StopOutcome> {
         Box::pin(self.shared.stop(graceful))
     }

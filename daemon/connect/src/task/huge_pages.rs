@@ -1,8 +1,8 @@
 //! Turns transparent huge pages off once the process runs many tasks.
 //!
 //! The allocator gives each thread its own pages, and an idle task uses little of them. A huge page makes the unused
-//! parts resident too: 1,000 idle tasks take three times the memory. The allocator does not request huge pages, but a
-//! kernel with the setting `always` uses them anyway.
+//! parts resident too, so 1,000 idle tasks take three times as much memory. The allocator does not request huge pages,
+//! but a kernel with the setting `always` uses them anyway.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 

@@ -1,9 +1,9 @@
-//! What source and sink task runners share: identity, status, the thread's handle, the watch over
-//! calls into connector code, counters, and the rules of `errors.*`.
+//! The parts that source and sink task runners share: identity, status, the thread's handle, the monitoring of calls
+//! into connector code, counters, and the rules of `errors.*`.
 //!
-//! A task runs on a thread of its own, which a movable task gives up while it is idle. A supervisor outside of that thread
-//! watches each call into the connector (invariant 10): past its deadline the task is FAILED, its [`OwnerToken`] revoked,
-//! and the thread abandoned and counted.
+//! A task runs on its own thread, which a movable task releases while it is idle. A supervisor outside of that thread
+//! monitors each call into the connector (invariant 10). If a call exceeds its deadline, the task becomes FAILED, its
+//! [`OwnerToken`] is revoked, and its thread is abandoned and counted.
 //!
 //! [`OwnerToken`]: levada_bus::OwnerToken
 
@@ -73,7 +73,7 @@ pub struct TaskTimes {
     pub offset_flush_timeout: Duration,
     /// `task.call.timeout.ms`: the deadline of one call into the connector.
     pub call_timeout: Duration,
-    /// How long a task without new records waits before it commits what it has.
+    /// How long a task without new records waits before it commits its pending offsets.
     pub idle_commit_delay: Duration,
     /// The broker's `transactional.id.expiration.ms`.
     pub transactional_id_expiration: Duration,

@@ -39,21 +39,21 @@ impl<T: ?Sized + Send + 'static, R: Send + 'static> Overlapped<T, R> {
         Self { shared, task: Arc::new(Mutex::new(task)), helper: None, is_running: false, result: None }
     }
 
-    /// The task, once no background call runs. The result of that call is kept for [`Self::finish`].
+    /// Waits for any background call, and then locks the task. The result of that call is kept for [`Self::finish`].
     pub(crate) fn lock(&mut self) -> MutexGuard<'_, Box<T>> {
         self.join();
         self.task.lock()
     }
 
-    /// Makes a watched call on this thread.
+    /// Runs a monitored call on this thread.
     pub(crate) fn call<V>(&mut self, name: &'static str, call: impl FnOnce(&mut T) -> V) -> V {
         self.join();
         let _call = self.shared.calling(name);
         call(&mut self.task.lock())
     }
 
-    /// Starts a watched call on the second thread, or makes it here if no thread can be started. The result of the previous one must
-    /// have been taken.
+    /// Starts a monitored call on the second thread, or runs it on this thread if no thread can be started. The result
+    /// of the previous call must have been taken.
     pub(crate) fn start(&mut self, name: &'static str, call: impl FnOnce(&mut T) -> R + Send + 'static) {
         assert!(!self.is_pending(), "the result of the previous background call would be lost");
         let (shared, task) = (Arc::clone(&self.shared), Arc::clone(&self.task));
@@ -89,7 +89,7 @@ impl<T: ?Sized + Send + 'static, R: Send + 'static> Overlapped<T, R> {
         self.helper = None;
     }
 
-    /// A panic of the background call continues on this thread (invariant 10).
+    /// Waits for the background call. If it panicked, the panic resumes on this thread (invariant 10).
     fn join(&mut self) {
         if std::mem::take(&mut self.is_running)
             && let Some(helper) = &self.helper
@@ -101,8 +101,8 @@ impl<T: ?Sized + Send + 'static, R: Send + 'static> Overlapped<T, R> {
 }
 
 impl<T: ?Sized, R> Drop for Overlapped<T, R> {
-    /// A panic of the task's own thread must not end the task during a background call: its successor would write beside that call
-    /// (invariant 8), and the supervisor would no longer notice a hang.
+    /// Waits for the background call, even if the task's own thread panics. Otherwise the task's successor could write
+    /// concurrently with that call (invariant 8), and the supervisor would no longer notice a hang.
     fn drop(&mut self) {
         if self.is_running
             && let Some(helper) = &self.helper

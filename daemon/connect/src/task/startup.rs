@@ -1,4 +1,4 @@
-//! The start of every task: a paused one waits, then it connects to the log.
+//! The start of every task: it waits while it is paused, and then connects to the log.
 
 use super::{SharedTaskState, TargetState, TaskFailure, TaskStatus};
 use levada_bus::{BoxFuture, Result as BusResult};
@@ -7,7 +7,7 @@ use std::time::Duration;
 /// Wait between tries when the log can't be reached.
 pub(crate) const BUS_RETRY: Duration = Duration::from_millis(500);
 
-/// The name of that wait in the task's health.
+/// The name of that wait, as shown in the task's health.
 const OPENING: &str = "connection to the log";
 
 impl SharedTaskState {
@@ -21,8 +21,8 @@ impl SharedTaskState {
         !self.stopping()
     }
 
-    /// Opens the task's `what` (its producer or consumer), waiting for the log if need be; `None` when
-    /// asked to stop.
+    /// Opens the task's producer or consumer, which `what` names. Waits for the log if necessary, and returns `None` if
+    /// the task is asked to stop first.
     pub(crate) fn open_bus<'a, T>(
         &'a self,
         what: &str,

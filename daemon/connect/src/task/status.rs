@@ -35,8 +35,8 @@ pub enum TaskStatus {
 
 /// Receives a task's state changes. Task threads and supervisors call it, so it must not block.
 ///
-/// Each incarnation of a task reports in order, and nothing after `Failed` or `Unassigned`, nor
-/// after it was abandoned (invariant 8).
+/// Each run of a task reports its states in order. It reports nothing after `Failed` or `Unassigned`, or after it was
+/// abandoned (invariant 8).
 pub trait TaskStatusListener: Send + Sync {
     /// The task's state changed.
     fn task_status(&self, task: &TaskId, status: TaskStatus);

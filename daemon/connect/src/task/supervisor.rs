@@ -1,7 +1,7 @@
 //! The state that a task's thread shares with other threads, and the supervisor that watches it.
 //!
-//! Invariant 10: a call past its deadline makes the task FAILED, its handles revoked, its thread
-//! abandoned and counted. Invariant 8: nothing is reported for an incarnation after its end.
+//! Invariant 10: if a call exceeds its deadline, the task becomes FAILED, its handles are revoked, and its thread is
+//! abandoned and counted. Invariant 8: nothing is reported for a run of a task after that run has ended.
 
 use super::{
     Guarantee, StartError, StopOutcome, TargetState, TaskFailure, TaskHandle, TaskHealth, TaskId, TaskMetrics,
@@ -25,7 +25,7 @@ use std::{
 };
 use tokio::sync::Notify;
 
-/// How an incarnation ended.
+/// How a run of a task ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     Returned,
@@ -36,7 +36,7 @@ enum End {
 struct Signals {
     stop: bool,
     target: TargetState,
-    /// The task's own [`SharedTaskState::nudge`], until a wait has seen it.
+    /// Set by [`SharedTaskState::nudge`] when the task wakes itself, and cleared by the next wait.
     nudged: bool,
     /// The error that the task raised, if that is why it stops.
     raised: Option<TaskFailure>,
@@ -69,7 +69,7 @@ pub(crate) struct SharedTaskState {
     /// Lets a sink's blocking poll return when the task is signalled.
     bus_waker: Mutex<Option<Arc<Notify>>>,
     call: CallWatch,
-    /// `None` while it runs; the lock also orders status reports.
+    /// How the run ended; `None` while the task runs. The lock also orders status reports.
     end: Mutex<Option<End>>,
     ended: Notify,
     thread_done: AtomicBool,
@@ -278,7 +278,7 @@ impl SharedTaskState {
         for lost in lost {
             TaskMetrics::add(&self.metrics.sink_record_lost, u64::try_from(lost.to - lost.from).unwrap_or(0));
             let mut known = self.lost.lock();
-            // Merge with the partition's earlier range, although the records in between were read.
+            // Merge with the partition's earlier lost range, even though the records between the two ranges were read.
             match known.iter_mut().find(|known| known.partition == lost.partition) {
                 Some(known) => known.to = lost.to,
                 None => known.push(lost),
@@ -286,7 +286,8 @@ impl SharedTaskState {
         }
     }
 
-    /// When work arrives after an idle period, the time without progress starts now.
+    /// Notes whether the task has pending work. When work arrives after an idle period, the time without progress is
+    /// measured from now.
     fn set_work(&self, place: &AtomicU64, amount: u64) {
         if place.swap(amount, Ordering::Relaxed) == 0 && amount > 0 {
             self.progressed();
@@ -342,7 +343,7 @@ impl SharedTaskState {
         self.reported_progress.lock().clone()
     }
 
-    /// Reports a state of the live incarnation.
+    /// Reports a state, unless this run of the task has ended.
     pub(crate) fn report(&self, status: TaskStatus) {
         let end = self.end.lock();
         if end.is_none() {
@@ -358,9 +359,9 @@ impl SharedTaskState {
         }
     }
 
-    /// Ends the incarnation once: revokes its handles, then reports.
+    /// Ends this run of the task, at most once: revokes its handles, and then reports the final status.
     fn finish(&self, how: End, status: Option<TaskStatus>) {
-        // The revocation comes first: when the end is visible, nothing more can be written.
+        // Revoke first, so that the task can no longer write once its end is visible.
         self.owner.revoke();
         let mut end = self.end.lock();
         if end.is_some() {
@@ -377,7 +378,7 @@ impl SharedTaskState {
         self.ended.notify_waiters();
     }
 
-    /// The last thing that the thread does.
+    /// Called by the task's thread just before it exits.
     pub(super) fn thread_returned(&self, result: Result<(), TaskFailure>) {
         let status = match self.check_raised().and(result) {
             Err(failure) if !failure.cancelled => {

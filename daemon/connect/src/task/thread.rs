@@ -13,13 +13,14 @@ use std::{
 
 /// The name of a failed thread start in the task's health.
 const STARTING: &str = "thread start";
-/// How long after a suspension free memory is released again: other threads drop their part of the last batches later.
+/// The delay after a suspension until free memory is released again. Other threads free their share of the last batches
+/// later than the task does.
 const LATE_RELEASE: Duration = Duration::from_secs(4);
 
 /// The part of a task's run that executes on one thread.
 pub(crate) type Body = Box<dyn FnOnce(&Arc<SharedTaskState>) -> Result<Next, TaskFailure> + Send>;
 
-/// What follows a [`Body`].
+/// What happens after a [`Body`] returns.
 pub(crate) enum Next {
     /// The task has stopped.
     Ended,

@@ -18,7 +18,8 @@ pub enum ExactlyOnceSources {
     /// `disabled` or `preparing`, or unset on an external Kafka.
     #[default]
     Disabled,
-    /// Unset on the broker of this process. Transactions must not break a connector that works without them (ADR 10).
+    /// The key is unset, and the worker uses the built-in broker. Transactions must then not break a connector that
+    /// works without them (ADR 10).
     ByDefault,
     /// `enabled`.
     Enabled,
@@ -27,19 +28,20 @@ pub enum ExactlyOnceSources {
 /// Whether the tasks of a source connector write in transactions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Transactions {
-    /// The worker or the connector does not support them.
+    /// The worker or the connector does not support transactions.
     Unavailable,
-    /// The connector would work worse with them, for this reason.
+    /// Transactions are off because they would harm the connector. The string gives the reason.
     Declined(String),
-    /// They are enabled only by default. A task drops the guarantee where it would otherwise fail or block its readers.
+    /// Transactions are on only because they are the default. A task drops the guarantee instead of failing or blocking
+    /// its readers.
     Preferred,
-    /// The worker's or the connector's configuration asks for them.
+    /// The worker's or the connector's configuration requests transactions.
     Required,
 }
 
 impl Policy {
-    /// Whether the connector's tasks write in transactions. Fails with the reason when the configuration asks for transactions
-    /// that it can't have. Runs plugin code.
+    /// Decides whether the connector's tasks write in transactions. Fails with the reason if the configuration requests
+    /// transactions that are unavailable. Runs plugin code.
     pub(crate) fn transactions(
         &self,
         connector: &dyn SourceConnector,
@@ -84,7 +86,7 @@ fn demanding_key(config: &Config) -> Option<&'static str> {
     demands.into_iter().find_map(|(key, value)| is_set(config, key, value).then_some(key))
 }
 
-/// Why the connector would work worse in transactions.
+/// The reason why transactions would harm the connector, if any.
 fn obstacle(config: &Config) -> Option<String> {
     if is_set(config, TOLERANCE, "all") {
         return Some(format!(

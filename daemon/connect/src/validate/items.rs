@@ -122,7 +122,8 @@ impl Items {
                 _ => {}
             }
             for error in &mut item.errors {
-                // Masking skips short values, but a short value may be exactly what the error quotes.
+                // Replace the resolved value explicitly. General masking skips short values, but the error may quote
+                // exactly such a value.
                 let given = replaced.and_then(|text| Some((resolved.config.get(&item.name)?, text)));
                 if let Some((value, text)) = given.filter(|(value, _)| !value.is_empty()) {
                     *error = error.replace(value.as_str(), text);

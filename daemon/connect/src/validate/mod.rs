@@ -38,7 +38,7 @@ use std::sync::Arc;
 /// A configuration as it was posted; null values are still there.
 pub type RawConfig = IndexMap<String, Option<String>>;
 
-/// What validation needs to know of converters.
+/// The information about converters that validation needs.
 pub trait Converters: Send + Sync {
     /// The keys of a key or value converter class; `None` when there is no such class.
     fn converter(&self, class: &str) -> Option<ConfigDef>;
@@ -61,7 +61,7 @@ pub struct Policy {
     pub exactly_once_sources: ExactlyOnceSources,
     /// `group.id` of the worker, which no sink may use.
     pub worker_group: String,
-    /// What protects the node from connectors.
+    /// The restrictions that protect the node from connectors.
     pub restrictions: Restrictions,
     /// Whether validation skips the plugin's rules, which may connect to servers.
     pub is_offline: bool,
@@ -186,7 +186,8 @@ pub fn validate(
     let mut slips = transforms::check(&mut items, &stages, config);
     rules::topic_creation(&mut items, plugin.info.kind, config, policy);
     let violations = policy.restrictions.violations(plugin, config);
-    // The plugin's rules would open the forbidden file, or connect to a server.
+    // Skip the plugin's rules after a violation or in an offline validation, because they could open the forbidden file
+    // or connect to a server.
     plugin_checks::own_keys(&mut items, plugin, config, violations.is_empty() && !policy.is_offline);
     let default_placement = registry.lookup(&stored).map_or(plugin.placement, |listed| listed.placement);
     plugin_checks::placement_keys(&mut items, default_placement, &stored);

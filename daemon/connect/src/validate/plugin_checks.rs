@@ -12,7 +12,8 @@ pub(super) fn own_keys(items: &mut Items, plugin: &Plugin, config: &Config, runs
         let def = ConfigDef { keys: own.keys.clone(), rules, ..ConfigDef::default() };
         return items.add(&def, def.validate(config));
     }
-    // A Java plugin may override `validate`, and its key list is often stricter than that. So only the JVM decides.
+    // A Java plugin may override `validate`, and its declared keys are often stricter than that method. So only the
+    // JVM's result counts.
     let base = base_def(plugin.info.kind);
     let keys = own.keys.iter().filter(|key| base.key(&key.name).is_none()).cloned().collect();
     let listed = ConfigDef { keys, ..ConfigDef::default() };
@@ -35,7 +36,7 @@ pub(super) fn own_keys(items: &mut Items, plugin: &Plugin, config: &Config, runs
     }
 }
 
-/// Adds the errors of `plugin.placement` and its relatives. `default` is the placement of the connector's plugin.
+/// Adds the errors of `plugin.placement` and the related keys. `default` is the placement of the connector's plugin.
 pub(super) fn placement_keys(items: &mut Items, default: Placement, stored: &Config) {
     for error in placement::errors(default, stored) {
         if !items.list().iter().any(|item| item.name == error.key && !item.errors.is_empty()) {

@@ -50,7 +50,7 @@ pub(super) fn check(items: &mut Items, plugins: &PluginStages<'_>, config: &Conf
     warnings
 }
 
-/// The key that a message names in the way of Kafka's `ConfigException`.
+/// Extracts the key from a message in the format of Kafka's `ConfigException`.
 fn key_of(class: &StageClass, own: &Config, message: &str) -> Option<String> {
     let is_named = |key: &&String| {
         message.contains(&format!("configuration {key}:")) || message.contains(&format!("configuration \"{key}\""))

@@ -1,6 +1,8 @@
-//! What protects the node from a configuration: disabled classes, local files, the worker's topics and the number of tasks.
+//! Restrictions that protect the node from a configuration: disabled classes, local files, the worker's topics and the
+//! number of tasks.
 //!
-//! Validation reports all of it. A stored configuration is checked again at each start, since it may be older than the restriction.
+//! Validation reports every violation. A stored configuration is checked again at each start, since it may be older
+//! than the restriction.
 
 use super::Policy;
 use crate::plugin::Plugin;
@@ -8,7 +10,8 @@ use levada_connector_api::{Config, ConnectorKind, config::KeyError};
 use levada_java::regex::JavaRegex;
 use std::{fmt::Debug, sync::Arc};
 
-/// Kafka Connect's usual config topic. If this worker has another, it may hold the passwords of a Connect cluster on the same brokers.
+/// Kafka Connect's usual config topic. If this worker uses a different topic, this topic may hold the passwords of
+/// another Connect cluster on the same brokers.
 pub const USUAL_CONFIG_TOPIC: &str = "connect-configs";
 /// Default of `tasks.max.limit`.
 const TASKS_MAX_LIMIT: usize = 1000;
@@ -66,7 +69,7 @@ impl Restrictions {
         self.config_topics.iter().chain(&self.state_topics).cloned().collect()
     }
 
-    /// What keeps a connector from running at all. May block.
+    /// The violations that prevent a connector from running at all. May block.
     pub(crate) fn violations(&self, plugin: &Plugin, config: &Config) -> Vec<KeyError> {
         if self.disabled_classes.iter().any(|name| plugin.is_called(name)) {
             let reason = "this class is turned off by worker.connector.classes.disabled";
@@ -114,7 +117,7 @@ impl Restrictions {
         } else {
             format!("each task has a copy of this large configuration, so it runs at most {max} tasks; lower it")
         };
-        // The key's own check reports what is not an INT.
+        // A value that is not an integer is reported by the key's own check.
         let asked = usize::try_from(value.trim().parse::<i32>().ok()?).ok()?;
         (asked > max).then(|| KeyError::invalid("tasks.max", value, &reason))
     }

@@ -82,7 +82,8 @@ fn transform(items: &mut Items, plugins: &PluginStages<'_>, config: &Config, ali
     guard(items, config, &prefix);
 }
 
-/// A predicate that is named must be among `predicates`, and there is nothing to negate without one.
+/// Checks that a transform's predicate is listed in `predicates`, and that `negate` is set only together with a
+/// predicate.
 fn guard(items: &mut Items, config: &Config, prefix: &str) {
     let (key, negate) = (format!("{prefix}predicate"), format!("{prefix}negate"));
     let named = config.get(&key).map(|name| name.trim()).filter(|name| !name.is_empty());
@@ -176,7 +177,7 @@ fn unknown(items: &mut Items, plugins: &PluginStages<'_>, prefix: &str, name: &s
     items.error(&key, Some(name), message);
 }
 
-/// An error that a class found itself, under the key's full name.
+/// Adds an error that the class itself reported, under the key's full name.
 pub(super) fn own_error(items: &mut Items, config: &Config, prefix: &str, error: &KeyError) {
     let key = format!("{prefix}{}", error.key);
     let message = error.message.replace(&format!("configuration {}:", error.key), &format!("configuration {key}:"));

@@ -21,7 +21,7 @@ pub fn unknown_keys(plugin: &Plugin, converters: &dyn Converters, config: &Confi
     }
     for name in ["key.converter", "value.converter"] {
         let prefix = format!("{name}.");
-        // These are often set for converters that do not need them, and then change nothing.
+        // These keys are often set for converters that do not need them, where they have no effect.
         let is_harmless =
             |key: &str| ["schemas.enable", "plugin.version"].contains(&key) || key.starts_with("schema.registry.");
         let given = config.iter().filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?, value)));

@@ -41,7 +41,7 @@ impl ClientDefaults {
         Ok((Self(defaults), ignored))
     }
 
-    /// Adds these defaults to a connector's configuration. Its own overrides take precedence.
+    /// Adds these defaults to a connector's configuration. The connector's own overrides take precedence.
     pub(crate) fn under(&self, mut connector: Config) -> Config {
         for (key, value) in &self.0 {
             if !connector.contains_key(key) {

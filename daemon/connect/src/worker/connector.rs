@@ -123,7 +123,7 @@ impl RunningConnector for PluginConnector {
         };
         Box::pin(async move {
             let configs = self.calls.call("task_configs", reconfigure).await?;
-            // Task configurations are stored and shown, so they hold placeholders again.
+            // Restore the placeholders, because task configurations are stored and displayed.
             let back = |config| self.stored.resolved.unresolve(&self.stored.config, config);
             Ok(configs.into_iter().map(back).collect())
         })

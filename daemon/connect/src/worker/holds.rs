@@ -8,7 +8,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use tokio::sync::Notify;
 
-/// The [`ThreadLabel`](levada_env::crash::ThreadLabel) of a validation. Other threads that run a connector's code have its name.
+/// The [`ThreadLabel`](levada_env::crash::ThreadLabel) of a validation. Other threads that run a connector's code are
+/// labelled with the connector's name.
 pub const VALIDATION_LABEL: &str = "";
 
 /// The held connectors.
@@ -27,7 +28,8 @@ struct State {
 }
 
 impl Holds {
-    /// Holds the connectors of `held`, each for its reason, and with `all` every other connector that exists at the start.
+    /// Holds each connector in `held` for its given reason. With `all`, also holds every other connector that exists at
+    /// startup.
     pub fn new(held: BTreeMap<String, String>, all: Option<String>) -> Self {
         Self { state: Mutex::new(State { held, all }), changed: Notify::new() }
     }

@@ -175,7 +175,8 @@ impl ConnectWorker {
         spec.spawn(runtime, task, launch.target).map_err(start_failure)
     }
 
-    /// The runtime with the connector's own clients. Warns of `admin.override.*` and those of `unread` that the bus does not use.
+    /// Returns the task runtime with the connector's own clients. Warns about keys in `admin.override.*` and in
+    /// `unread` that the bus does not use.
     fn runtime_of(&self, launch: &TaskLaunch, unread: &[String]) -> TaskRuntime {
         let bus = &self.runtime.bus;
         let admin = launch.connector.keys().filter(|key| key.starts_with("admin.override."));
@@ -234,7 +235,7 @@ impl Worker for ConnectWorker {
         Box::pin(async move {
             let resolved = self.admit(&plugin, config.clone()).await?;
             let stored = Stored { config, resolved };
-            // Within the deadline of the connector's own call.
+            // The read must time out before the connector's own call does.
             let context =
                 super::connector::with_offsets(context, Arc::clone(&self.offsets), self.options.call_timeout / 2);
             let calls = self.calls.in_placement(plugin.placement);

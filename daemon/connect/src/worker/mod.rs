@@ -1,7 +1,7 @@
 //! Runs connectors and tasks for the herder.
 //!
-//! The [`Worker`] trait is what the herder sees; [`ConnectWorker`] is the one that runs real plugins. Every call into
-//! plugin code happens on a thread of its own with a deadline (invariant 10), so a plugin that hangs costs one thread.
+//! The herder uses the [`Worker`] trait, and [`ConnectWorker`] is the implementation that runs real plugins. Every call
+//! into plugin code runs on its own thread with a deadline (invariant 10), so a hung plugin costs only one thread.
 
 mod clients;
 mod connector;
@@ -49,7 +49,7 @@ pub trait RunningTask: Send + Sync {
     fn pause(&self);
     /// Asks it to stop, without waiting.
     fn request_stop(&self);
-    /// Stops it; after `graceful` it is abandoned and can write nothing any more (invariant 8).
+    /// Stops the task. After the `graceful` timeout it is abandoned and can no longer write (invariant 8).
     fn stop(&self, graceful: Duration) -> BoxFuture<'_, ()>;
     /// Its counters.
     fn metrics(&self) -> Option<Arc<TaskMetrics>>;
@@ -80,7 +80,7 @@ pub struct TaskLaunch {
     pub config: Config,
     /// Whether it starts running or paused.
     pub target: TargetState,
-    /// For a task that shares its connector with other workers, if it writes in transactions.
+    /// The ownership check for a task that writes in transactions and shares its connector with other workers.
     pub admission: Option<Admission>,
 }
 

@@ -69,7 +69,7 @@ impl SchemaCache {
             PlanEntry::Times(_) => {
                 let plan = make();
                 *sight = PlanEntry::Plan(Arc::clone(&plan));
-                // Plugin libraries create new schema instances for each batch.
+                // Evict unused plans, because plugin libraries create new schema instances for each batch.
                 plans.retain(|_, sight| !matches!(sight, PlanEntry::Plan(plan) if plan.is_orphaned()));
                 return Some(plan);
             }
@@ -115,7 +115,7 @@ impl SchemaCache {
         }
         let schema = read(json)?;
         if let Some(schema) = &schema {
-            // A clone of the JSON would keep alive the whole record that it is a slice of.
+            // Cloning the JSON would retain the whole record, because the JSON is a slice of it.
             put(&mut self.read.lock(), self.size, (json.detached(), schema.clone()));
         }
         Ok(schema)

@@ -1,7 +1,8 @@
 //! Reads JSON straight into Connect values, without building a [`Json`] tree first.
 //!
-//! This is the fast path for what converters write: the fields of a struct in the order of its schema. For anything else,
-//! every error included, it returns `None`. The caller then reads the tree, which defines the result.
+//! This is the fast path for typical converter output, in which a struct's fields are in schema order. For any other
+//! input, including every error, it returns `None`. The caller then parses the tree, which is the reference
+//! implementation.
 
 use super::{
     read::{self, counted},
@@ -77,7 +78,8 @@ impl Parser<'_> {
         Some(())
     }
 
-    /// An object as a struct. `present` reads the value of the field of an index, and `missing` supplies an omitted one.
+    /// Reads an object as a struct. `present` reads the value of the field with a given index, and `missing` supplies
+    /// the value of an omitted field.
     #[inline(never)]
     pub(crate) fn structure(
         &mut self,
@@ -151,7 +153,7 @@ impl Parser<'_> {
             parser.colon()?;
             parser.schemaless(depth + 1, value)
         })?;
-        // Sinks account for a value's memory by its length.
+        // Free unused capacity, because sinks estimate a value's memory from its length.
         if entries.len() < entries.capacity() / 2 {
             entries.shrink_to_fit();
         }

@@ -215,7 +215,7 @@ impl JsonConverter {
     }
 }
 
-/// Adds the matching converter to an error about bytes that are not JSON.
+/// Names the converter that would read the bytes, in an error about bytes that are not JSON.
 fn other_format(mut error: ConvertError, bytes: &[u8]) -> ConvertError {
     if !looks_like_json(bytes) {
         error.message = format!("{}; the record's bytes look like {}", error.message, looks_like(bytes));

@@ -20,9 +20,9 @@ const MAX_SHARED_BYTES: usize = 4096;
 enum Shared {
     #[default]
     None,
-    /// Seen once. The weak reference only prevents its address from being reused.
+    /// Seen once. The weak reference only prevents the struct's address from being reused.
     Seen(Weak<Struct>),
-    /// Seen again, with its JSON cached. The reference prevents it from being mutated.
+    /// Seen again, with its JSON cached. The strong reference prevents the struct from being mutated.
     Written(Arc<Struct>, Box<[u8]>),
 }
 

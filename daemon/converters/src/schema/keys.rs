@@ -23,7 +23,7 @@ pub(super) fn check_supported(class: &str, config: &Config) -> Result<(), Conver
 }
 
 fn check_of((_, _, default, doc): &Row) -> Check {
-    // A check is a plain function, so each default needs its own.
+    // A check is a function pointer and cannot capture the default, so each default needs its own function.
     let check: fn(&str) -> Result<(), String> = match default.filter(|_| *doc == ONLY_DEFAULT) {
         None => return Check::Any,
         Some("true") => |value: &str| only("true", value),
@@ -34,7 +34,7 @@ fn check_of((_, _, default, doc): &Row) -> Check {
     Check::Custom(check)
 }
 
-/// A class may have its simple name.
+/// Accepts only the default value. A class may be given by its simple name.
 fn only(default: &str, value: &str) -> Result<(), String> {
     let simple = |value: &str| value.trim().rsplit('.').next().unwrap_or_default().to_ascii_lowercase();
     let is_default = value.trim().is_empty() || simple(value) == simple(default);

@@ -124,7 +124,8 @@ impl<F: Format> SchemaConverter<F> {
     fn new_writer(&self, topic: &str, schema: Option<&Arc<Schema>>) -> Result<Writer, ConvertError> {
         let plain = schema.map(AsRef::as_ref);
         let (content, name) = match (self.format.schema(plain), self.options.choice) {
-            // These choices write with a registered schema, so it does not matter if the format cannot generate one.
+            // These choices write with an already registered schema, so it does not matter if the format cannot
+            // generate a schema.
             (Err(_), Choice::Latest | Choice::Id(_) | Choice::Guid(_)) => {
                 (Content::default(), plain.and_then(|schema| schema.name.clone()))
             }

@@ -6,7 +6,7 @@ use levada_connector_api::Config;
 use serde_json::Value as Json;
 use std::collections::HashMap;
 
-/// What a converter does with a record.
+/// Whether a converter writes or reads a record.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Direction {
     Write,

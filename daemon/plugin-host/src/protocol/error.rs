@@ -1,4 +1,4 @@
-//! Errors as JSON, and the errors that the boundary itself causes.
+//! Errors as JSON, and the errors that the process boundary itself causes.
 
 use levada_connector_api::{ConnectorError, ErrorKind, StackTrace};
 use serde_json::{Value as Json, json};
@@ -20,7 +20,7 @@ const HOST_ENDED: &str = "a restart starts a new plugin process";
 
 type Source = Box<dyn Error + Send + Sync>;
 
-/// A cause that had a type of its own on the other side.
+/// A cause whose original type exists only in the other process.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 struct Cause {
@@ -28,8 +28,8 @@ struct Cause {
     source: Option<Source>,
 }
 
-/// The error of every call to a child that has ended. The restart policy looks for its retriable cause. The error itself is
-/// fatal, since repeating the call cannot succeed.
+/// The error that every call to a terminated child returns. The error itself is fatal, since repeating the call cannot
+/// succeed. Its cause is retriable, so that the restart policy restarts the connector.
 pub(crate) fn host_failure(message: &str) -> ConnectorError {
     ConnectorError::retries_used_up(message, ConnectorError::retriable(HOST_ENDED))
 }
@@ -60,7 +60,7 @@ pub(crate) fn error_to_json(error: &ConnectorError) -> Json {
     json!({ "kind": name(error.kind), "message": message, "causes": causes, "trace": trace })
 }
 
-/// Any JSON is an error; an unknown kind is fatal.
+/// Decodes an error from any JSON value. An unknown kind counts as fatal.
 pub(crate) fn error_from_json(error: &Json) -> ConnectorError {
     let kind = |error: &Json| KINDS.iter().find(|(name, _)| error["kind"] == *name).map(|(_, kind)| *kind);
     let message = |error: &Json| bounded(error["message"].as_str().unwrap_or("no message"), MAX_MESSAGE_BYTES);

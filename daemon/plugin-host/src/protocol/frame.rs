@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use std::io::{self, IoSlice, Read, Write};
 
-/// The size of the largest record batch that crosses in one call.
+/// The maximum size of the record batch in one call.
 pub const MAX_DATA_BYTES: usize = 256 << 20;
 /// The size of the largest JSON head.
 pub(crate) const MAX_HEAD_BYTES: usize = 64 << 20;

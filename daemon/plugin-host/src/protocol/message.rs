@@ -1,4 +1,4 @@
-//! Requests, notifications and results, once they are out of their frames.
+//! Requests, notifications and results, decoded from their frames.
 
 use bytes::Bytes;
 use levada_connector_api::{ConnectorError, Result};

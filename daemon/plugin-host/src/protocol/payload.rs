@@ -70,7 +70,7 @@ pub(crate) fn of_transaction_ends(ends: &[TransactionEnd]) -> Json {
     json!({ "transaction_ends": ends })
 }
 
-/// Reads the result of a `poll` that returned so many `records`.
+/// Reads the result of a `poll` that returned the given number of `records`.
 pub(crate) fn to_transaction_ends(mut result: Json, records: usize) -> Result<Vec<TransactionEnd>> {
     #[derive(Deserialize)]
     struct End {
@@ -92,7 +92,7 @@ pub(crate) fn of_planned_writes(writes: &[PlannedWrite]) -> Json {
     writes.iter().map(one).collect()
 }
 
-/// Reads the result of a sink's `preview` of so many `records`.
+/// Reads the result of a sink's `preview` of the given number of `records`.
 pub(crate) fn to_planned_writes(result: Json, records: usize) -> Result<Option<Vec<PlannedWrite>>> {
     #[derive(Default, Deserialize)]
     #[serde(default)]

@@ -83,7 +83,8 @@ impl Peer {
     fn write(&self, kind: Kind, id: u32, head: &[u8], data: &[u8]) {
         let _writing = self.writing.lock();
         if frame::write(&mut &self.socket, kind, id, head, data).is_err() {
-            // Nothing may follow a partial frame. This ends the reader, whose owner finds the cause and closes the connection.
+            // Nothing may be written after a partial frame. The shutdown ends the reader, and the reader's owner then
+            // determines the cause and closes the connection.
             self.shut_down(Shutdown::Both);
         }
     }
@@ -140,7 +141,7 @@ impl Peer {
 }
 
 impl Calls {
-    /// Positive also as a Java `int`, and not in use.
+    /// The next request id: one that is not in use, and that is also positive as a Java `int`.
     fn next_id(&mut self) -> u32 {
         loop {
             self.last_id = self.last_id % i32::MAX as u32 + 1;

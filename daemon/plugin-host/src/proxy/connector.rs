@@ -51,8 +51,9 @@ impl ConnectorProxy {
         self.object.call("preview", params, data)
     }
 
-    /// Whether the connector supports the feature. Also true if the child has died: the next call then fails with that
-    /// cause and leads to a restart, whereas false would be reported as an invalid configuration, which does not.
+    /// Whether the connector supports the feature. Also returns true if the child has died, so that the next call fails
+    /// with that cause and triggers a restart. Returning false would be reported as an invalid configuration, which
+    /// triggers no restart.
     fn supports(&self, method: &'static str, config: &Config) -> bool {
         let outcome = self.object.query::<Option<bool>>(method, json!({ "config": config }));
         outcome.as_ref().is_err_and(is_host_failure) || self.object.logged(method, outcome) == Some(Some(true))

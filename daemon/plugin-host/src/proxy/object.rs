@@ -14,10 +14,10 @@ use std::sync::Arc;
 pub(super) struct Object {
     pub(super) host: Arc<Host>,
     pub(super) id: u32,
-    /// For its calls.
+    /// The deadline of the object's calls.
     deadline: Deadline,
     pub(super) cancellation: Option<Arc<Cancellation>>,
-    /// False once it is released, and while it is not created.
+    /// False before the object is created and after it is released.
     exists: bool,
 }
 
@@ -42,7 +42,7 @@ impl Object {
         Self { host: Arc::clone(host), id: host.next_object(), deadline, cancellation: None, exists: false }
     }
 
-    /// Connects it to its context, and starts it.
+    /// Connects the object to its context, and starts it.
     pub(super) fn start(
         &mut self,
         listener: Arc<dyn Listener>,
@@ -65,12 +65,12 @@ impl Object {
         self.call(method, params, &[]).map(|reply| reply.result)
     }
 
-    /// A call with a result of a type.
+    /// A call with a typed result.
     pub(super) fn query<T: DeserializeOwned>(&self, method: &'static str, params: Json) -> Result<T> {
         decode(self.request(method, params)?, method)
     }
 
-    /// For a method whose trait cannot return an error. The end of the child is reported through the contexts.
+    /// Logs the error of a trait method that cannot return one. If the child has ended, the contexts report that.
     pub(super) fn logged<T>(&self, method: &str, outcome: Result<T>) -> Option<T> {
         let log = |error: &ConnectorError| {
             if !is_host_failure(error) {
@@ -85,7 +85,7 @@ impl Object {
         self.logged("stop", self.request("stop", Json::Null));
     }
 
-    /// Drops it in the child, and waits for that.
+    /// Drops the object in the child, and waits for the response.
     pub(super) fn release(&mut self) {
         if std::mem::take(&mut self.exists) {
             self.logged("release", self.request("release", Json::Null));
@@ -108,7 +108,7 @@ impl Drop for Object {
     }
 }
 
-/// A task's object, or why there is none: `task` cannot return an error, so `start` does.
+/// A task's object, or the error from creating it. `task` cannot return an error, so `start` returns it instead.
 pub(super) struct TaskObject(Result<Object, Option<ConnectorError>>);
 
 impl TaskObject {
@@ -128,7 +128,7 @@ impl TaskObject {
         object.logged(method, object.call(method, params, data)).map(|reply| reply.result)
     }
 
-    /// Also releases the object, so that a successor never finds its locks or files in use.
+    /// Stops the task and releases its object, so that a successor never finds the task's locks or files in use.
     pub(super) fn stop(&mut self) {
         if let Ok(object) = &mut self.0 {
             object.stop();

@@ -17,7 +17,8 @@ pub(super) struct SinkProxy {
     task: TaskObject,
     /// The result of `start`.
     started: Json,
-    /// Whether the task has accepted only some parts of a split batch. What it holds then matches no consumed offset.
+    /// Whether the task has accepted only some parts of a split batch. Its buffered records then match no consumed
+    /// offset.
     has_partial_batch: bool,
 }
 

@@ -156,7 +156,7 @@ fn check_signal(process: &Weak<Process>, task: u32, signal: &TaskSignal) -> Resu
     let params = json!({ "task": task, "signal": json::of_signals(std::slice::from_ref(signal))[0] });
     let call = Watched { object: HOST, method: "check_signal", deadline: process.limits.call, cancellation: None };
     let ((sender, outcome), own) = (mpsc::sync_channel(1), Arc::clone(&process));
-    // Nobody receives an outcome that comes too late.
+    // After the timeout the receiver is gone, so a late outcome is dropped.
     process.in_background(move || drop(sender.send(own.call(call, params, &[]))));
     match outcome.recv_timeout(SIGNAL_CHECK_TIME) {
         Ok(Err(error)) if !is_host_failure(&error) => Err(error),

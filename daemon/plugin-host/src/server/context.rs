@@ -17,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-/// An object's connection to the node, with the state that other threads than its own use.
+/// An object's connection to the node, and the part of its state that other threads use.
 pub(super) struct Link {
     pub(super) peer: Arc<Peer>,
     pub(super) object: u32,
@@ -111,7 +111,7 @@ impl SourceTaskContext for TaskContext {
         self.link.is_cancelled.load(Ordering::Acquire)
     }
 
-    /// The node waits, since it also knows of pauses and signals.
+    /// Waits in the node, because the node also knows about pauses and signals.
     fn wait(&self, timeout: Duration) -> bool {
         if !SourceTaskContext::cancelled(self)
             && self.link.query("wait", json!({ "timeout_ms": millis(timeout) })).unwrap_or(true)

@@ -22,7 +22,7 @@ use std::{
     time::Duration,
 };
 
-/// How long an object has no request before its thread returns free memory to the system.
+/// The idle time after which an object's thread returns free memory to the system.
 const IDLE: Duration = Duration::from_secs(2);
 
 /// Serves the node on descriptor 0 until it closes the connection. `builtin` is called if the node asks for those classes.
@@ -55,7 +55,7 @@ struct Server {
 
 struct Entry {
     link: Arc<Link>,
-    /// Short, since the node waits for each response.
+    /// The object's request queue. It stays short, because the node waits for each response.
     requests: Sender<(u32, Message)>,
 }
 
@@ -76,7 +76,7 @@ impl Server {
             if sent { Ok(()) } else { Err(ConnectorError::fatal(format!("{method} was called on a released object"))) }
         };
         if let Err(error) = queued {
-            // The node's reader never waits for a write, so this one ends.
+            // This write cannot deadlock, because the node's reader thread never waits for a write.
             self.peer.respond(id, &method, Err(error));
         }
     }
@@ -152,7 +152,8 @@ impl Server {
 
     fn run(self: &Arc<Self>, mut object: Object, link: &Arc<Link>, requests: &Receiver<(u32, Message)>) {
         log::set_object(link.object);
-        // After a panic, the object's state is unknown. It fails its next call too, in case the node could only log the first.
+        // After a panic, the object's state is unknown. So its next call fails too, in case the node could only log the
+        // first failure.
         let mut panic: Option<String> = None;
         while let Some((id, mut request)) = next(requests) {
             if request.method == "release" {
@@ -161,7 +162,7 @@ impl Server {
                     Ok(Reply::default())
                 });
                 self.objects.lock().remove(&link.object);
-                // A check may own the context that owns the link.
+                // Break a possible reference cycle: the signal check may own the context, which owns the link.
                 drop(link.signal_check.lock().take());
                 self.peer.respond(id, "release", outcome);
                 return memory::release_memory();

@@ -30,8 +30,9 @@ pub struct Plugins {
 }
 
 impl Plugins {
-    /// Loads a library from a copy in memory, since overwriting a mapped file crashes the process. A library that finds others
-    /// relative to its own path cannot be loaded from there, and is loaded from its file.
+    /// Loads a library from an in-memory copy, because overwriting a mapped file crashes the process. A library that
+    /// finds its dependencies relative to its own path cannot be loaded from the copy, and is loaded from its file
+    /// instead.
     pub(super) fn load(path: &Path) -> Result<Self> {
         let copied = levada_env::child::private_copy(path).ok().map(|copy| Self::of_library(&copy));
         let loaded = match copied {

@@ -11,7 +11,7 @@ use std::{
     },
 };
 
-/// Whether the runtime has asked a task to stop, and whether the child knows.
+/// Whether the runtime has asked a task to stop, and whether the child was notified.
 pub(crate) struct Cancellation {
     is_cancelled: Box<dyn Fn() -> bool + Send + Sync>,
     is_sent: AtomicBool,
@@ -22,7 +22,7 @@ impl Cancellation {
         Arc::new(Self { is_cancelled: Box::new(is_cancelled), is_sent: AtomicBool::new(false) })
     }
 
-    /// True once, when the child must be notified.
+    /// Returns true once after the cancellation, when the child must be notified.
     pub(super) fn take_unsent(&self) -> bool {
         (self.is_cancelled)() && !self.is_sent.swap(true, Ordering::AcqRel)
     }
@@ -33,7 +33,7 @@ pub(crate) struct Watched {
     pub(crate) object: u32,
     pub(crate) method: &'static str,
     pub(crate) deadline: Deadline,
-    /// Of a started task.
+    /// The cancellation state, if the object is a started task.
     pub(crate) cancellation: Option<Arc<Cancellation>>,
 }
 

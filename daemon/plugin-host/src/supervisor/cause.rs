@@ -6,7 +6,7 @@ use std::{fmt, io};
 
 #[derive(Debug)]
 pub(super) enum Cause {
-    /// Nothing uses it any more.
+    /// No connector, task or stage uses the child any more.
     Released,
     /// [`crate::Host::kill`].
     Killed,

@@ -60,7 +60,8 @@ fn request(
     let mut total = pending.lock();
     total.count += 1;
     total.bytes += message.bytes;
-    // A child may send its next request before the thread that responded to the last one has subtracted it.
+    // Allow twice the limit: a child may send its next request before the thread that responded to the previous one has
+    // decremented the count.
     if total.count > 2 * MAX_REQUESTS || total.bytes > MAX_REQUEST_BYTES {
         return Err(FrameError::TooManyRequests);
     }

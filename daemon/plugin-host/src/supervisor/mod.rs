@@ -1,7 +1,7 @@
 //! The node's side of one child: starts it, serves its requests, and kills it when it exceeds a limit.
 //!
-//! Two threads belong to a child. One spawns, watches and reaps it; the kernel kills the child if that thread ends, and so when the
-//! node dies. The other reads its frames.
+//! Each child has two threads in the node. One thread spawns, monitors and reaps the child. The kernel kills the child
+//! if that thread ends, which includes the death of the node. The other thread reads the child's frames.
 
 mod calls;
 mod cause;

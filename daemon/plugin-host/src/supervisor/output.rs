@@ -42,7 +42,7 @@ pub(super) fn log(connector: &str, task: Option<usize>, level: &str, logger: &st
     }
 }
 
-/// Masks first, since the start of a secret would not be recognized after the cut (invariant 12).
+/// Masks secrets before truncating, because a truncated secret would not be recognized (invariant 12).
 fn masked_prefix(text: &str, max_bytes: usize) -> String {
     let mut masked = secrets::masked_plugin_output(&text[..text.floor_char_boundary(max_bytes + MASKING_MARGIN_BYTES)]);
     masked.truncate(masked.floor_char_boundary(max_bytes));
@@ -77,7 +77,7 @@ impl Output {
         });
     }
 
-    /// Renews the allowance of lines once a second.
+    /// Resets the rate limit for printed lines once a second.
     pub(super) fn tick(&mut self, now: Instant) {
         if now.duration_since(self.second_started) >= Duration::from_secs(1) {
             self.second_started = now;
@@ -92,7 +92,8 @@ impl Output {
         }
     }
 
-    /// The end of a status message: the last lines, indented so that none looks like an exception of the trace.
+    /// Returns the last printed lines for a status message. They are indented, so that none looks like an exception in
+    /// the trace.
     pub(super) fn finish(mut self) -> String {
         self.push(Stream::Stdout, b"\n");
         self.push(Stream::Stderr, b"\n");

@@ -41,20 +41,20 @@ pub(crate) struct Process {
     listeners: Mutex<Listeners>,
 }
 
-/// The steps towards a child's end.
+/// The progress of a child's termination.
 #[derive(Default)]
 pub(super) struct Ending {
-    /// False until the end is certain.
+    /// Whether the child is certain to terminate.
     has_begun: bool,
-    /// The reason to kill it now.
+    /// The reason to kill the child now.
     pub(super) kill: Option<Cause>,
-    /// Since when it is expected to exit, and why.
+    /// Since when the child is expected to exit, and why.
     pub(super) exit: Option<(Instant, Cause)>,
 }
 
 #[derive(Default)]
 struct Listeners {
-    /// With whether the object has not been stopped yet.
+    /// Each object's listener, and whether the object is still running.
     by_object: HashMap<u32, (Arc<dyn Listener>, bool)>,
     has_started_any: bool,
 }
@@ -73,7 +73,7 @@ impl Process {
         }
     }
 
-    /// Makes a call, which returns at the latest when its deadline has killed the child.
+    /// Makes a call. The call returns at the latest when its deadline expires and the child is killed.
     pub(crate) fn call(&self, call: Watched, params: Json, data: &[u8]) -> Result<Reply> {
         let (object, method) = (call.object, call.method);
         let is_newly_cancelled = call.cancellation.as_ref().is_some_and(|cancellation| cancellation.take_unsent());
@@ -86,7 +86,8 @@ impl Process {
         outcome
     }
 
-    /// Runs what may block, such as a write to a child that does not read, for a thread that must not.
+    /// Runs blocking work on a background thread, for a caller that must not block. An example is a write to a child
+    /// that does not read.
     pub(crate) fn in_background(&self, job: impl FnOnce() + Send + 'static) {
         if let Err(error) = self.pool.run(job) {
             self.kill_for(Cause::NoThread(error));
@@ -97,7 +98,7 @@ impl Process {
         !self.ending.lock().has_begun
     }
 
-    /// Whether something was started in it, and all of that has stopped.
+    /// Whether at least one object was started in the child, and all started objects have stopped.
     pub(crate) fn has_finished(&self) -> bool {
         let listeners = self.listeners.lock();
         listeners.has_started_any && !listeners.by_object.values().any(|(_, is_running)| *is_running)
@@ -127,7 +128,7 @@ impl Process {
 
     /// Fails every call and every running object, once the child is reaped.
     pub(super) fn ended(&self, message: &str) {
-        // First, so that whatever the errors restart gets a new child.
+        // Set this first, so that any restart that the errors below trigger gets a new child.
         self.ending.lock().has_begun = true;
         let listeners = std::mem::take(&mut self.listeners.lock().by_object);
         self.peer.close(message);
@@ -151,7 +152,7 @@ impl Process {
     }
 
     pub(crate) fn forget(&self, object: u32) {
-        // The runtime's context is dropped after the lock.
+        // Drop the runtime's context only after the lock is released.
         let removed = self.listeners.lock().by_object.remove(&object);
         drop(removed);
     }

@@ -23,14 +23,15 @@ const TICK: Duration = Duration::from_millis(100);
 const EXIT_TICK: Duration = Duration::from_millis(2);
 /// How long a child may take to exit once the connection has ended.
 const EXIT_TIME: Duration = Duration::from_secs(2);
-/// Enough to empty both pipes. A process that has left the child's group could write forever.
+/// The number of final reads, which is enough to drain both pipes. It is limited because a process that has left the
+/// child's process group could write forever.
 const LAST_READS: usize = 256;
 
 /// Starts a child and its threads.
 pub(crate) fn start(spec: &HostSpec) -> Result<Arc<Process>> {
     let (sender, started) = mpsc::sync_channel(1);
     let own = spec.clone();
-    // The receiver waits for the one message.
+    // The send cannot fail, because the receiver waits for this one message.
     let supervise = move || match spawn(own) {
         Ok((child, process)) => {
             drop(sender.send(Ok(Arc::clone(&process))));

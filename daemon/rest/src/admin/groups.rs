@@ -192,8 +192,8 @@ impl GroupAdmin {
         Ok(offsets)
     }
 
-    /// Moves the offsets of a group without members: of all partitions that it has committed, of one topic or of one partition.
-    /// With `dry_run` nothing changes.
+    /// Moves the offsets of a group without members. The scope is all partitions with a committed offset, one topic, or
+    /// one partition. With `dry_run` nothing changes.
     pub(crate) async fn move_offsets(
         &self,
         group: &str,
@@ -212,7 +212,7 @@ impl GroupAdmin {
             let read = view.offsets.iter().any(|offset| offset.topic == name && offset.partition == number);
             topic.map_or(read, |topic| topic == name) && partition.is_none_or(|partition| partition == number)
         };
-        // Partitions without a leader count too: the offsets move together or not at all.
+        // Include partitions without a leader, so that either all offsets move or none.
         let all = metadata.topics.iter().flat_map(|topic| {
             let name = topic.name.as_deref().unwrap_or_default();
             topic.partitions.iter().map(move |one| (name.to_owned(), one.partition_index, one.leader_id))

@@ -1,6 +1,7 @@
-//! Redacts the values of PASSWORD keys once authentication is on (invariant 12). Placeholders of config providers are not
-//! secrets and stay. A redacted value that is sent back stands for the stored one, so that a configuration that was read can be
-//! written again. A URL, a list of HTTP headers or a request body that contains a credential is redacted too.
+//! Redacts the values of PASSWORD keys once authentication is on (invariant 12). Config provider placeholders are not
+//! secrets, and stay visible. If a client sends a redacted value back, the stored value is kept, so that a
+//! configuration that was read can be written again. A URL, a list of HTTP headers or a request body that contains a
+//! credential is redacted too.
 
 use crate::{RestState, error::RestError};
 use levada_connect::{
@@ -52,7 +53,8 @@ pub(crate) fn without_secrets(rest: &RestState, mut config: Config) -> Config {
     config
 }
 
-/// Hides credentials in the URLs of source offsets. Earlier releases stored an HTTP source's URL whole, and it stays until the source runs.
+/// Hides credentials in the URLs of source offsets. Earlier releases stored an HTTP source's full URL, and that offset
+/// remains until the source runs again.
 pub(crate) fn redact_urls(offsets: &mut Value) {
     match offsets {
         Value::String(url) if url.starts_with("http") => {
@@ -90,7 +92,8 @@ pub(crate) fn reveal(rest: &RestState, name: &str, mut config: RawConfig) -> Res
     Ok(config)
 }
 
-/// The values that a validation result must not repeat: they contain a password, which [`reveal`] may have put there.
+/// The values that a validation result must not echo. Each contains a password, which [`reveal`] may have restored from
+/// the stored configuration.
 fn values_to_hide<'a>(rest: &RestState, config: &'a RawConfig) -> Vec<&'a str> {
     if rest.users.is_none() {
         return Vec::new();

@@ -187,8 +187,8 @@ enum FileProblem {
 }
 
 impl RestUsers {
-    /// Reads the file. A file without users is rejected: it would lock everyone out, or with Connect's extension, admit
-    /// everyone.
+    /// Reads the file. A file without users is rejected: it would lock everyone out, or, with Connect's extension,
+    /// admit everyone.
     pub fn open(file: UsersFile, disk: Arc<dyn Disk>) -> Result<Self, UsersFileError> {
         let path = match &file {
             UsersFile::Own(path) | UsersFile::OfConnect(path) => path.clone(),

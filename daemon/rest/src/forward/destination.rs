@@ -11,15 +11,18 @@ pub(crate) enum Forwarding {
     CatchUp,
     /// Handled here, with each connector's row taken from its owner.
     Overview,
-    /// To the first worker of the plan, so that only one of two requests for the same new name succeeds.
+    /// Forwarded to the first worker of the plan, so that only one of two concurrent requests to create the same
+    /// connector succeeds.
     FirstWorker,
-    /// To the owner of `{connector}`. If that is unreachable, this worker acts through the internal topics.
+    /// Forwarded to the owner of `{connector}`. If the owner is unreachable, this worker handles the request through
+    /// the internal topics.
     Owner,
     /// To the owner of `{connector}`, and no other worker.
     OwnerOnly,
     /// To the worker that runs `{task}` of `{connector}`, and no other.
     Task,
-    /// `Owner` with `includeTasks` or `onlyFailed`, which go through the config topic; otherwise `OwnerOnly`.
+    /// Like `Owner` if `includeTasks` or `onlyFailed` is set, because such a restart goes through the config topic.
+    /// Otherwise like `OwnerOnly`.
     Restart,
 }
 

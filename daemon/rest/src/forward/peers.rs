@@ -87,8 +87,8 @@ impl Peers {
             .no_proxy()
             .redirect(Policy::none())
             .connect_timeout(CONNECT_TIMEOUT)
-            // Only a connection failure proves that a dead worker did not receive the request, so connections are not
-            // reused.
+            // Do not reuse connections. Only a failure to connect proves that a dead worker did not receive the
+            // request.
             .pool_max_idle_per_host(0)
             .tls_backend_preconfigured(ssl.client(&|path| disk.read_file(Path::new(path), LARGEST as u64))?)
             .build()

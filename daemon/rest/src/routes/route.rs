@@ -60,7 +60,8 @@ impl Resource {
         self.routes.iter().find(|route| route.method == method)
     }
 
-    /// The access that `method` needs. Without a route no handler runs, and this only decides who sees the `Allow` response.
+    /// The access level that `method` needs. If no route serves the method, no handler runs, and the result only
+    /// decides who may see the `Allow` response.
     pub(crate) fn access(self, method: &Method) -> Access {
         let method = if method == Method::OPTIONS { &Method::GET } else { method };
         if let Some(route) = self.route(method) {
@@ -74,7 +75,7 @@ impl Resource {
 
     /// The segment of `request_path` at the position of `parameter`, such as `{task}`, still percent-encoded.
     pub(crate) fn parameter<'a>(self, parameter: &str, request_path: &'a str) -> Option<&'a str> {
-        // From the end, because a table may be mounted under a prefix.
+        // Match the segments from the end, because a route table may be mounted under a prefix.
         self.path.rsplit('/').zip(request_path.rsplit('/')).find(|(name, _)| *name == parameter).map(|(_, value)| value)
     }
 }

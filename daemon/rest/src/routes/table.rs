@@ -57,9 +57,9 @@ pub(crate) static API: &[Route] = routes! {
     GET    "/v1/connectors/{connector}/history" => config_history::list, Read, CatchUp;
     POST   "/v1/connectors/{connector}/rollback" => config_history::roll_back, Admin, Owner;
     GET    "/v1/connectors/{connector}/definition" => definition::get, Read, CatchUp;
-    // It confirms a guessed password.
+    // Needs the admin role, because a comparison could confirm a guessed password.
     POST   "/v1/connectors/{connector}/compare" => definition::compare, Admin, CatchUp;
-    // A snapshot's filters are SQL.
+    // Needs the admin role, because a snapshot's filters are SQL.
     POST   "/v1/connectors/{connector}/snapshot" => snapshot::execute, Admin, OwnerOnly;
     POST   "/v1/connectors/{connector}/snapshot/{action}" => snapshot::action, Operate, OwnerOnly;
     GET    "/v1/connectors/{connector}/metrics" => monitoring::metrics, Read, Owner;

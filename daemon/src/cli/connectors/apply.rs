@@ -109,7 +109,8 @@ async fn post(rest: &Rest, name: &str, config: &RawConfig, state: TargetState) -
     Ok(())
 }
 
-/// Pauses or stops before the configuration changes, and resumes after it, so that no record moves under the wrong one.
+/// Updates a connector. Pauses or stops it before the configuration changes, and resumes it afterwards, so that no
+/// record is processed with the wrong configuration.
 async fn update(rest: &Rest, plan: &Plan, config: &RawConfig) -> Result<(), CliError> {
     let name = plan.name.as_str();
     let step = plan.state_change().map(Step::towards);
@@ -194,7 +195,7 @@ async fn check(rest: &Rest, config: &RawConfig) -> Result<(), CliError> {
     }
 }
 
-/// Prints the names for programs; the table format has had its messages.
+/// Prints the connector names in the machine-readable formats. In the table format, the messages were already printed.
 fn print_names(names: Vec<String>, format: Format) -> Result<(), CliError> {
     let data: Vec<Json> = names.iter().map(|name| json!({ "name": name })).collect();
     Output { data: data.into(), names, text: String::new() }.print(format)

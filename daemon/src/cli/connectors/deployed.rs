@@ -1,4 +1,4 @@
-//! Reads connectors as a node has them, through Levada's routes where they exist and Connect's elsewhere.
+//! Reads the deployed connectors from a node. Uses Levada's routes if the node has them, and otherwise Connect's.
 
 use crate::cli::{
     CliError,
@@ -57,7 +57,8 @@ pub(super) async fn existing(rest: &Rest, name: &str) -> Result<Deployed, CliErr
 }
 
 impl Deployed {
-    /// Has the node compare its hidden values with those in `wanted`, and fills in the equal ones. Returns false if it cannot compare them.
+    /// Asks the node to compare its hidden values with those in `wanted`, and fills in the values that are equal.
+    /// Returns false if the node cannot compare them.
     pub(super) async fn confirm_secrets(
         &mut self,
         rest: &Rest,

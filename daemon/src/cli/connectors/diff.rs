@@ -35,7 +35,8 @@ pub(super) async fn run(rest: &Rest, arguments: &DiffArgs, format: Format) -> Re
     Err(CliError::drift(format!("{} from the files", counted(plans.len(), "connector differs", "connectors differ"))))
 }
 
-/// Loads the files. Pruning against none is more likely a wrong path than a request to delete everything.
+/// Loads the files. With `prune`, an empty result is an error: a wrong path is more likely than a request to delete
+/// every connector.
 pub(super) fn load(paths: &[PathBuf], prune: bool) -> Result<Vec<Definition>, CliError> {
     let definitions = connector_files::load(paths)?;
     if definitions.is_empty() {
@@ -69,7 +70,7 @@ pub(super) async fn compare(rest: &Rest, definition: &Definition) -> Result<(Pla
     Ok((Plan::new(name, old.as_ref(), &config, state, &secrets), config))
 }
 
-/// Plans to delete the connectors that `definitions` lack.
+/// Plans the deletion of the connectors that are not in `definitions`.
 pub(super) async fn undefined(rest: &Rest, definitions: &[Definition]) -> Result<Vec<Plan>, CliError> {
     let mut names = deployed::names(rest).await?;
     names.retain(|name| definitions.iter().all(|definition| definition.name != *name));

@@ -71,7 +71,8 @@ fn raw(version: &ConfigVersion) -> RawConfig {
 
 fn plan(name: &str, deployed: &Deployed, target: &ConfigVersion) -> Plan {
     let (mut config, mut secrets) = (raw(target), Secrets::default());
-    // Two different secrets both read `[hidden]`; any other text makes the plan see the change.
+    // Two different secrets are both shown as `[hidden]`. Substitute another string, so that the plan detects the
+    // change.
     for (key, value) in config.iter_mut().filter(|(key, _)| target.differs.contains(key)) {
         if value.as_deref() == Some(HIDDEN) {
             *value = Some("another secret".to_owned());

@@ -51,7 +51,8 @@ pub(super) async fn perform(rest: &Rest, step: Step, name: &str) -> Result<(), C
     Ok(())
 }
 
-/// What the connector will leave behind in its external system. A failure to read its configuration does not stop the deletion.
+/// Describes what the connector will leave behind in its external system. A failure to read its configuration does not
+/// stop the deletion.
 #[cfg(feature = "postgres")]
 async fn deletion_notice(rest: &Rest, name: &str) -> Option<String> {
     let config = rest.get(&["connectors", name, "config"]).await.ok()?;

@@ -105,7 +105,7 @@ fn joined(all: Json, health: Option<Json>) -> Result<Vec<Overview>, CliError> {
             read(name, &entry["status"], &entry["info"]["config"], health)
         })
         .collect();
-    // Connect's list leaves out the connectors that have no status yet, also those whose start hangs.
+    // Connect's list omits connectors that have no status yet, including those whose start hangs.
     all.extend(health.into_iter().map(|(name, health)| read(name, &Json::Null, &Json::Null, Some(health))));
     all.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(all)
@@ -114,7 +114,7 @@ fn joined(all: Json, health: Option<Json>) -> Result<Vec<Overview>, CliError> {
 /// One connector.
 pub(in crate::cli) async fn overview_of(rest: &Rest, name: &str) -> Result<Overview, CliError> {
     let info = rest.get(&["connectors", name]).await?;
-    // One that was created a moment ago has no status yet.
+    // A connector that was just created has no status yet.
     let status = match rest.get(&["connectors", name, "status"]).await {
         Err(failure) if failure.is_not_found() => Json::Null,
         response => response?,

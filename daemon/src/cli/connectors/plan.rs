@@ -44,7 +44,7 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// From `old` to `config`. Without a `state`, the connector keeps its own.
+    /// Plans the change from `old` to `config`. Without a `state`, the connector keeps its current state.
     pub(super) fn new(
         name: &str,
         old: Option<&Deployed>,
@@ -81,7 +81,7 @@ impl Plan {
         Self { name: name.to_owned(), action: Action::Delete, changes, old_state: None, state }
     }
 
-    /// The new state, if it is not the old one or, for a new connector, the default.
+    /// The new state, if it differs from the old state. For a new connector, it must differ from the default state.
     pub(super) fn state_change(&self) -> Option<TargetState> {
         Some(self.state).filter(|state| self.action != Action::Delete && *state != self.old_state.unwrap_or_default())
     }

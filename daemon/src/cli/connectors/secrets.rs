@@ -17,7 +17,8 @@ pub(in crate::cli) struct Secrets {
 }
 
 impl Secrets {
-    /// Asks the node about the classes of `configs`. It declares nothing for a class that it lacks.
+    /// Asks the node for the password keys of the classes in `configs`. A class that the node lacks contributes no
+    /// keys.
     pub(in crate::cli) async fn of(rest: &Rest, configs: &[&RawConfig]) -> Result<Self, CliError> {
         let classes = configs.iter().filter_map(|config| config.get("connector.class")?.as_deref());
         let mut declared = BTreeSet::new();

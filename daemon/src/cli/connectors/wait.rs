@@ -12,14 +12,15 @@ use levada_env::{
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Consecutive polls that must see it running, because a restart may not have begun at the first poll.
+/// The number of consecutive polls that must see the connector running, because a restart may not have begun at the
+/// first poll.
 const DONE_POLLS: u32 = 2;
 
 /// How many polls a healthy CDC source gets for its first progress report.
 const REPORT_POLLS: u32 = 15;
 
-/// Consecutive polls that must see it failing, because after a change the old failure shows until the tasks have
-/// restarted.
+/// The number of consecutive polls that must see the connector failing. After a change, the old failure stays visible
+/// until the tasks have restarted.
 const FAILED_POLLS: u32 = 8;
 
 /// Whether to wait for what was asked for.
@@ -65,7 +66,8 @@ enum Poll {
     Failed,
 }
 
-/// Waits, and reports each change. An initial snapshot prolongs the wait, but outlasting the timeout is not a failure.
+/// Waits for the connector, and reports each change. The wait also covers an initial snapshot, but a snapshot that
+/// outlasts the timeout is not a failure.
 pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waiting: &Waiting) -> Result<(), CliError> {
     let end = Instant::now() + Duration::from_secs(waiting.timeout.min(86_400));
     let (mut reported, mut reported_at, mut seen, mut failed) = (String::new(), Instant::now(), 0, 0);
@@ -100,7 +102,8 @@ pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waitin
                 say(&format!("{name} is running and continues its {}", progress_text(&snapshot)));
                 return Ok(());
             }
-            // Its first report, which may be of a snapshot, comes a second after it is healthy.
+            // A CDC source sends its first progress report about a second after it becomes healthy. Wait for it,
+            // because it may show a snapshot.
             None if is_cdc
                 && wanted == Wanted::Running
                 && !has_reported
@@ -125,7 +128,7 @@ fn is_cdc_source(found: &Overview) -> bool {
     found.kind == "source" && class.contains("postgres") && !class.contains("query")
 }
 
-/// True also if the worker has no such reports.
+/// Whether a task has reported progress. Also true if the worker does not support progress reports.
 async fn has_reported_progress(rest: &Rest, name: &str) -> bool {
     let Ok(response) = rest.get(&["v1", "connectors", name, "progress"]).await else { return true };
     response["tasks"].as_array().into_iter().flatten().any(|task| !task["progress"].is_null())

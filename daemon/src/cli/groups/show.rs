@@ -26,7 +26,7 @@ use std::{
     sync::Arc,
 };
 
-/// The list is shown without a lag that takes longer to read.
+/// The timeout for reading a group's lag. After it, the group is listed without a lag.
 const LAG_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn list(kafka: &Kafka) -> Result<Output, CliError> {
@@ -48,7 +48,8 @@ pub(super) async fn list(kafka: &Kafka) -> Result<Output, CliError> {
     Ok(Output::list(data.into(), "name", &table))
 }
 
-/// The lag of each group; `None` if it has no offsets, or if its offsets or the end of one of its partitions cannot be read.
+/// The lag of each group. It is `None` if the group has no offsets, or if its offsets or one of its partitions' end
+/// offsets cannot be read.
 async fn total_lags(kafka: &Kafka, groups: &[&str]) -> Result<Vec<Option<i64>>, CliError> {
     let topics = kafka.metadata(None).await?.topics;
     let names = topic_names(kafka).await?;

@@ -1,4 +1,5 @@
-//! The last filter before standard output: no name or message that a user chose controls the terminal.
+//! The last filter before standard output. It prevents user-chosen names and messages from injecting terminal control
+//! sequences.
 
 use super::Tone;
 use levada_telemetry::escape::{is_unsafe, push_escaped};

@@ -9,7 +9,7 @@ pub(crate) fn render(value: &Json) -> String {
     out
 }
 
-/// Writes `value`. `begun` is whether only spaces, or `- `, precede it on the line.
+/// Writes `value`. `begun` is true if the current line so far holds only spaces or `- `.
 fn write(out: &mut String, value: &Json, indent: usize, begun: bool) {
     match value {
         Json::Object(map) if !map.is_empty() => {

@@ -43,7 +43,7 @@ impl Decoder {
         if key_format.is_none() && value_format.is_none() {
             return Ok(None);
         }
-        // The default REST address may belong to another cluster.
+        // With only bootstrap servers given, the default REST address may belong to another cluster.
         if target.bootstrap.is_some() && target.url.is_none() {
             return Err(CliError::config(
                 "--keys-as and --values-as need a Levada node of this cluster: name its REST address with --url",
@@ -70,7 +70,7 @@ impl Decoder {
             }
             left -= 1;
             let mut found = known.remove(&record.offset);
-            // The records of a page share a limit of characters.
+            // The records of a page share one character limit, so fetch a truncated record again on its own.
             if found.as_ref().is_some_and(|found| found.key.iter().chain(&found.value).any(|part| part.cut)) {
                 found = self.page(topic, partition, record.offset, 1, is_filtered).await?.remove(&record.offset);
             }

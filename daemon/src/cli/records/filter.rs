@@ -52,7 +52,7 @@ impl Filter {
         })
     }
 
-    /// Reports how many records were skipped, if there were more than the one already named.
+    /// Reports how many records were skipped, if there were more than the first, which was already reported.
     pub(super) fn finish(self) {
         if self.failures > 1 {
             say(&format!("--filter could not be evaluated for {}", counted(self.failures, "record", "records")));

@@ -111,7 +111,8 @@ pub(super) async fn record_positions(
     Ok(found)
 }
 
-/// The offset from which `offsets` holds `count` committed records, or its start. Reads backwards in growing steps.
+/// The offset from which `offsets` holds `count` committed records, or the start of the range if it has fewer. Reads
+/// backwards in growing steps.
 async fn start_of_last(
     kafka: &Kafka,
     (topic, partition): &(Arc<str>, i32),

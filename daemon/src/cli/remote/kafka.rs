@@ -76,7 +76,7 @@ impl Kafka {
         call(&self.cluster as &dyn Transport, request, TIMEOUT + Duration::from_secs(5)).await.map_err(CliError::from)
     }
 
-    /// A connection to one broker, for what only that broker knows.
+    /// A connection to one broker, for data that only that broker has.
     pub(in crate::cli) fn broker(&self, host: &str, port: i32) -> TcpTransport {
         TcpTransport::new(&tokio::runtime::Handle::current(), format!("{host}:{port}"), self.options.clone())
     }

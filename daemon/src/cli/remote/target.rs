@@ -83,7 +83,7 @@ pub(super) fn of_flags(flags: &Server, mut target: Target) -> Result<Target, Cli
         (target.token, target.login, target.password) = (Some(first_line(path)?), None, None);
     }
     if let Some(path) = given(flags.ca_file.as_ref()).or_else(|| former("LEVADA_TRUST")) {
-        // A context is used from other directories too.
+        // Store an absolute path, because a context is used from other directories too.
         let path = std::path::absolute(&path).unwrap_or_else(|_| path.into());
         target.trust = Some(path.display().to_string());
     }

@@ -94,7 +94,7 @@ keys! {
     /// With true, the client id and secret are URL-encoded for the token endpoint.
     SASL_OAUTHBEARER_HEADER_URLENCODE: Option<Text> = "sasl.oauthbearer.header.urlencode", Kind::Text;
 
-    // A prefix, so that `sasl.jaas.config` without a table stays the broker's key.
+    // Declared as a prefix, so that `sasl.jaas.config` without a table name still resolves to the broker's key.
     /// worker.sasl.jaas.config has the user and password for the external cluster.
     SASL_JAAS_PREFIX: Prefix = "sasl.jaas.", Kind::Prefix;
 

@@ -16,7 +16,7 @@ pub(super) struct History {
     pub crashes: Vec<Crash>,
     /// The held connectors, with the reason.
     pub held: BTreeMap<String, String>,
-    /// The last count that the run saw, while it was within the window.
+    /// The last OOM kill count that the run saw while it was within the crash loop window.
     pub oom_kills: Option<OomKills>,
 }
 
@@ -28,14 +28,15 @@ pub(super) struct Crash {
 }
 
 impl History {
-    /// The crash that ended the last run. Without evidence it was `kill -9` or a power cut, which no connector causes.
+    /// The crash that ended the last run. Without evidence of a crash, the cause was `kill -9` or a power cut, and no
+    /// connector is at fault.
     pub(super) fn last_crash(&self, signal: Option<FatalSignal>, oom_kills: Option<&OomKills>) -> Option<Crash> {
         match signal {
-            // No stored connector would repeat this crash.
+            // A validation caused this crash, so no stored connector would repeat it.
             Some(signal) if signal.label.as_deref() == Some(VALIDATION_LABEL) => None,
             Some(signal) => Some(Crash { cause: signal.name, connector: signal.label }),
-            // The kernel does not report which process it killed. But this process died without a trace, before it saw
-            // the count rise.
+            // The kernel does not report which process it killed. Assume an OOM kill if this process died without a
+            // record, and the count has risen since the process last read it.
             None => {
                 let (before, now) = (self.oom_kills.as_ref()?, oom_kills?);
                 (now.0 == before.0 && now.1 > before.1)
@@ -44,7 +45,8 @@ impl History {
         }
     }
 
-    /// After `limit` crashes, holds the connectors that caused them. If none is known, returns the reason to hold all.
+    /// After `limit` crashes, holds the connectors that caused them. If no crash can be attributed to a connector,
+    /// returns the reason to hold all connectors.
     pub(super) fn hold_suspects(&mut self, limit: usize) -> Option<String> {
         if self.crashes.len() < limit {
             return None;

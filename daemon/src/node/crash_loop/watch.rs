@@ -1,4 +1,4 @@
-//! Reads what the last run left in the data directory, and keeps that up to date for the next.
+//! Reads the crash history that the last run left in the data directory, and keeps it up to date for the next run.
 
 use super::history::History;
 use crate::config::{Settings, keys};
@@ -21,10 +21,11 @@ use tokio::{sync::oneshot, task::JoinHandle};
 pub(in crate::node) const DIRECTORY: &str = "crash-loop";
 const HISTORY: &str = "history.json";
 const LARGEST_HISTORY: u64 = 16 << 20;
-/// An OOM kill of another process that is older than this is not mistaken for this one's.
+/// How often the OOM kill count is read. An older OOM kill of another process is not mistaken for a kill of this
+/// process.
 const OOM_POLL: Duration = Duration::from_secs(1);
 
-/// Watches this run. Without a usable data directory, or when turned off, it holds nothing.
+/// Monitors this run for crashes. Holds no connector if it is disabled or has no usable data directory.
 #[derive(Default)]
 pub(in crate::node) struct CrashWatch {
     holds: Arc<Holds>,
@@ -39,7 +40,7 @@ struct Store {
 }
 
 impl CrashWatch {
-    /// Call it just before connectors start: an earlier crash is not theirs.
+    /// Call it just before connectors start, so that an earlier crash is not attributed to them.
     pub(in crate::node) fn start(env: &Env, settings: &Settings) -> Self {
         let data_dir = Path::new(settings.get(keys::node::DATA_DIR));
         let limit = usize::try_from(settings.get(keys::node::CRASH_LOOP_CRASHES)).unwrap_or_default();
@@ -78,7 +79,7 @@ impl CrashWatch {
                 "all connectors are held: {reason}. Release one at a time with `levada connectors restart NAME`"
             );
         }
-        // Before a connector can crash this run.
+        // Save the history before a connector can crash this run.
         store.save(&history);
         let holds = Arc::new(Holds::new(history.held.clone(), all));
         let (stop, stopped) = oneshot::channel();

@@ -64,7 +64,8 @@ fn export_then_apply_changes_nothing_and_reveals_no_secret() {
         assert_eq!(cli.run("connectors export --show-secrets", 0).out.contains("hush-1"), cli.user.is_none());
         assert_eq!(cli.run("connectors history a -o name", 0).out, "1\n");
 
-        // The marker keeps the secret beside a change, and cannot create a connector.
+        // The `[hidden]` marker preserves the stored secret when another key changes, but cannot be used to create a
+        // connector.
         cli.piped(&["connectors", "apply", "-"], &exported.replace("topic: a", "topic: b"), 0);
         assert_eq!(cli.json("connectors diff git", 4)[0]["changes"].as_array().unwrap().len(), 1);
         assert_has(

@@ -49,7 +49,7 @@ impl Plugin for Hash {
                 let fields = Arc::make_mut(fields);
                 fields.schema.field(field_name).and_then(|(index, field)| {
                     let value = fields.values.get_mut(index)?;
-                    // A converter would write the default in the clear.
+                    // Hash the schema's default too, because a converter would otherwise write it in plaintext.
                     if let (Value::Null, Some(default)) = (&*value, &field.schema.default) {
                         *value = default.clone();
                     }

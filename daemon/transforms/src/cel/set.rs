@@ -37,7 +37,7 @@ impl ConnectorConfig for Config {
         ConfigDef { keys, ..ConfigDef::default() }
     }
 
-    /// A reader knows only keys with fixed names, so [`Self::parse`] does the work.
+    /// The reader supports only keys with fixed names, so [`Self::parse`] parses the configuration instead.
     fn read(_: &mut Reader<'_>) -> Option<Self> {
         Some(Self::default())
     }
@@ -155,7 +155,7 @@ impl Plugin for CelSet {
                 }
                 record.set_part(Part::Value, None, Value::Map(map));
             }
-            // A struct has a schema, and a tombstone has been returned.
+            // Unreachable: a struct always has a schema, and tombstones were handled above.
             (Taken::Struct(_) | Taken::Null, _) => {}
         }
         Ok(Some(record))

@@ -258,7 +258,7 @@ impl ExtractNewRecordState {
             values.push(Value::string(if state == State::Before { "true" } else { "false" }));
         }
         for reference in &self.fields {
-            // A field that the envelope lacks is not in the schema either.
+            // Skip a field that the envelope lacks, because the flattened schema omits it too.
             if reference.schema(&envelope.schema).is_some() {
                 values.push(reference.value(envelope));
             }

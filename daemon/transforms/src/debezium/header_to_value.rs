@@ -104,8 +104,9 @@ impl Plugin for HeaderToValue {
     }
 }
 
-/// Sets the field at `path` of `target`, whose schema in the incoming record was `original`. As in Debezium, a struct that was
-/// there becomes required. One that is null, such as `after` in a delete, stays null and optional.
+/// Sets the field at `path` of `target`, whose schema in the incoming record was `original`. As in Debezium, an
+/// existing struct on the path becomes required. A null struct, such as `after` in a delete event, stays null and
+/// optional.
 fn insert(
     target: &mut Struct,
     original: Option<&Schema>,

@@ -51,7 +51,7 @@ impl Rule {
 }
 
 fn rules(key: &str, items: &[String]) -> Result<Vec<Rule>, KeyError> {
-    // As in Debezium, an item without a prefix has that of the item before it.
+    // As in Debezium, an item without a prefix inherits the prefix of the previous item.
     let (mut rules, mut scope) = (Vec::<Rule>::new(), Scope::Either);
     for item in items {
         let parts: Vec<_> = item.split(':').collect();
@@ -83,7 +83,7 @@ fn rules(key: &str, items: &[String]) -> Result<Vec<Rule>, KeyError> {
 pub(super) struct TimezoneConverter {
     zone: TimeZone,
     rules: Vec<Rule>,
-    /// Whether the rules say what to convert, or what not to.
+    /// Whether the rules list the fields to convert, rather than the fields to exclude.
     includes: bool,
 }
 

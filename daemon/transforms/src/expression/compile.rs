@@ -17,11 +17,13 @@ use std::borrow::Cow;
 pub(super) const MAX_SOURCE_BYTES: usize = 8192;
 /// Levels of brackets, and operators in one chain.
 pub(super) const MAX_NESTING: u16 = 32;
-/// Levels of the tree, which both kinds of nesting add to. This bounds the stack that evaluation needs.
+/// The maximum depth of the tree, to which both brackets and operator chains add. This bounds the stack that evaluation
+/// needs.
 const MAX_TREE_DEPTH: usize = 2 * MAX_NESTING as usize;
 /// The generated parser has large frames, so it gets a stack of its own. Only the pages that it touches take memory.
 const PARSER_STACK_BYTES: usize = 64 << 20;
-/// Limits on a compiled regular expression. The cost of a match grows with the first one that it fits.
+/// Size limits for a compiled regular expression, in ascending order. The cost of a match grows with the smallest limit
+/// that the expression fits.
 const REGEX_BYTES: [usize; 4] = [16 << 10, 64 << 10, 256 << 10, 1 << 20];
 
 /// Regular expressions in one expression, which bounds their memory and the time to compile them.
@@ -280,7 +282,8 @@ fn fold(node: Node, dialect: Dialect) -> Compiled {
         }
         _ => None,
     };
-    // A constant that has grown is left to evaluation, where its size counts against the limit.
+    // Do not fold a large result. It is computed during evaluation instead, where its size counts against the step
+    // limit.
     let folded = folded.filter(|value| value.steps() <= MAX_SOURCE_BYTES / super::val::BYTES_PER_STEP);
     Ok(match folded {
         Some(value) => Node { op: Op::Constant(value), position: node.position },
@@ -312,7 +315,8 @@ fn not_portable(op: &Op, dialect: Dialect) -> Option<String> {
     })
 }
 
-/// Whether the result may be that of `||` or `&&`, which in JavaScript is one of their operands, as in `value.country || 'none'`.
+/// Whether the result may come from `||` or `&&`. In JavaScript these operators return one of their operands, as in
+/// `value.country || 'none'`.
 fn is_logical(op: &Op) -> bool {
     match op {
         Op::Logical(..) => true,

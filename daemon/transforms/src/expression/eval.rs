@@ -24,8 +24,8 @@ pub(super) const MAX_VALUE_DEPTH: usize = 100;
 
 type Evaluated<T> = Result<T, ExpressionError>;
 
-/// The language that an expression is written in. A script is accepted if it parses as CEL and uses only constructs that have
-/// the same meaning, and its treatment of null and of string concatenation is kept.
+/// The language that an expression is written in. A script is accepted if it parses as CEL and uses only constructs
+/// that have the same meaning in CEL. The script language's rules for null and for string concatenation still apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
     Cel,
@@ -62,7 +62,7 @@ enum Parts<'a> {
         headers: &'a [Header],
     },
     Json(&'a RecordView<'a>),
-    /// While constants are folded.
+    /// There is no record, because constants are being folded.
     None,
 }
 
@@ -184,7 +184,8 @@ impl<'a> Evaluator<'a> {
         Self { topic, partition, timestamp, reported, ..Self::new(parts, expression.dialect) }
     }
 
-    /// Warns once for each field: `has` hides a typo or a renamed column, so a guarded mask would leak without a trace.
+    /// Warns once for each unknown field. `has` would otherwise hide a typo or a renamed column, and a mask that it
+    /// guards would silently leak data.
     #[cold]
     fn report_unknown_field(&self, name: &str, position: Position) {
         let Some(reported) = self.reported else { return };
@@ -281,7 +282,8 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    /// As CEL specifies, an operand that decides the result hides an error in the other, whichever comes first.
+    /// Evaluates `&&` or `||`. As CEL specifies, if either operand decides the result, an error in the other operand is
+    /// ignored.
     fn logical(&mut self, decisive: bool, [left, right]: &'a [Node; 2]) -> Evaluated<bool> {
         let first = self.boolean(left);
         if first == Ok(decisive) {
@@ -357,7 +359,7 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    /// What the innermost local variable yields, if it meets the macro's condition.
+    /// The result for the macro's current element, or `None` if the element fails the macro's condition.
     fn element(&mut self, iteration: &'a Loop) -> Evaluated<Option<Val<'a>>> {
         if let Some(condition) = &iteration.condition
             && !self.boolean(condition)?

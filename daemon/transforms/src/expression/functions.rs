@@ -23,7 +23,7 @@ pub(super) enum Returns {
     Timestamp,
     Duration,
     Decimal,
-    /// The type of the first argument; for a decimal, at the scale that the second gives.
+    /// The type of the first argument. For a decimal, the second argument gives the scale.
     Rounded,
     Argument,
 }
@@ -35,7 +35,7 @@ type Body = for<'a> fn(&str, &[Val<'a>], &mut Context) -> Outcome<'a>;
 #[derive(Debug)]
 pub(super) struct Function {
     pub(super) name: &'static str,
-    /// How many it takes, including a receiver.
+    /// The number of arguments, including a receiver.
     pub(super) arguments: RangeInclusive<usize>,
     pub(super) returns: Returns,
     pub(super) usage: &'static str,
@@ -238,7 +238,8 @@ fn convert<'a>(name: &str, arguments: &[Val<'a>], _: &mut Context) -> Outcome<'a
         ("bytes", Val::String(text)) => Val::Bytes(Cow::Owned(text.as_bytes().to_vec())),
         ("timestamp", Val::String(text)) => Val::Timestamp(time::parse_timestamp(text)?),
         ("timestamp", Val::Int(seconds)) => {
-            // Ending at the year 9999, as CEL does, catches milliseconds that are passed for seconds.
+            // The range ends at the year 9999, as in CEL. That catches milliseconds that are mistakenly passed as
+            // seconds.
             const SECONDS: RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
             if !SECONDS.contains(seconds) {
                 return Err(Fault::Range("timestamp(), which takes seconds; use fromMillis() for milliseconds"));

@@ -71,7 +71,8 @@ impl Type {
         matches!(self, Self::Known(_)) && self.kind() == Some(Kind::Decimal(None))
     }
 
-    /// The schema of a field of this type: its `current` one if that holds the type, or else an optional one.
+    /// The schema for a field of this type. That is the field's `current` schema if it can hold the type, and otherwise
+    /// a new optional schema.
     pub(super) fn field_schema(&self, current: Option<&Arc<Schema>>) -> Option<Arc<Schema>> {
         let holds = |current: &&Arc<Schema>| match (Kind::of(current), self.kind()) {
             (Kind::Decimal(None), Some(Kind::Int | Kind::Double | Kind::Decimal(_))) => true,
@@ -241,7 +242,7 @@ fn common(left: Type, right: Type) -> Type {
         (Some(Kind::Bytes), Some(Kind::Bytes)) => plain(SchemaType::Bytes),
         (Some(Kind::Duration(_)), Some(Kind::Duration(_))) => duration(),
         (Some(Kind::Timestamp(one)), Some(Kind::Timestamp(other))) => {
-            // The finer unit holds both.
+            // The finer unit can represent both values.
             if one as u8 >= other as u8 { left } else { right }
         }
         _ => number(Binary::Add, left, right),

@@ -98,7 +98,7 @@ fn follow<'a>(start: &Val<'a>, steps: &[Val<'_>], context: &mut Context) -> Resu
     context.charged(current).map(Some)
 }
 
-/// As in Java's implementation, a string equals the number that it spells.
+/// As in Java's implementation, a numeric string equals the number that it represents.
 fn equal(left: &Val<'_>, right: &Val<'_>, context: &mut Context) -> Result<bool, Fault> {
     match (left, right) {
         (Val::String(text), number @ (Val::Int(_) | Val::Double(_) | Val::Decimal(_)))

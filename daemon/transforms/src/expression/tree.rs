@@ -17,13 +17,13 @@ pub(super) enum Op {
     Field(Box<Node>, String),
     Has(Box<Node>, String),
     Not(Box<Node>),
-    /// `||` if the flag is true, else `&&`: the flag is the operand that decides the result.
+    /// `||` if the flag is true, else `&&`. The flag is the operand value that short-circuits the operator.
     Logical(bool, Box<[Node; 2]>),
     Conditional(Box<[Node; 3]>),
     Binary(Binary, Box<[Node; 2]>),
     /// A receiver is the first argument.
     Call(&'static Function, Vec<Node>),
-    /// With the steps that each 4 bytes of input cost.
+    /// A regular expression match, with the number of steps that each 4 bytes of input cost.
     Matches(Box<Node>, regex::Regex, usize),
     List(Vec<Node>),
     Map(Vec<(Node, Node)>),

@@ -37,7 +37,7 @@ pub(super) enum Val<'a> {
 
 #[derive(Clone, Debug)]
 pub(super) enum List<'a> {
-    /// With the schema of the elements.
+    /// A Connect array, with the schema of its elements.
     Connect(&'a [Value], Option<&'a Schema>),
     Json(&'a [Json]),
     Built(Arc<[Val<'a>]>),
@@ -46,7 +46,7 @@ pub(super) enum List<'a> {
 #[derive(Clone, Debug)]
 pub(super) enum Map<'a> {
     Struct(&'a Struct),
-    /// With the schema of the map.
+    /// A Connect map, with its schema.
     Connect(&'a [(Value, Value)], Option<&'a Schema>),
     Headers(&'a [Header]),
     Json(&'a serde_json::Map<String, Json>),
@@ -93,7 +93,7 @@ impl<'a> Val<'a> {
             Value::Int16(number) => Self::Int(i64::from(*number)),
             Value::Int32(number) => integer(i64::from(*number))?,
             Value::Int64(number) => integer(*number)?,
-            // Through its shortest digits, so that a float of 0.1 equals the literal 0.1.
+            // Convert through the shortest decimal representation, so that a float of 0.1 equals the literal 0.1.
             Value::Float32(number) => Self::Double(number.to_string().parse().unwrap_or(f64::from(*number))),
             Value::Float64(number) => Self::Double(*number),
             Value::String(text) => match time_kind() {
@@ -126,7 +126,7 @@ impl<'a> Val<'a> {
         Self::from_connect(value, Some(&field.schema), dialect)
     }
 
-    /// A number that is not an integer is the decimal that its digits spell.
+    /// Converts a JSON value. A number that is not an integer becomes the exact decimal with the same digits.
     pub(super) fn from_json(json: &'a Json) -> Result<Self, Fault> {
         Ok(match json {
             Json::Null => Self::Null,
@@ -166,7 +166,7 @@ impl<'a> Val<'a> {
         })
     }
 
-    /// The steps that producing the value costs, which also pay for one pass over it.
+    /// The cost of producing the value, in steps. It also covers one traversal of the value.
     pub(super) fn steps(&self) -> usize {
         match self {
             Self::String(text) => 1 + text.len() / BYTES_PER_STEP,

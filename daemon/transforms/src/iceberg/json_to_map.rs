@@ -88,7 +88,7 @@ impl Kind {
         Arc::new(schema.optional())
     }
 
-    /// The value of `json`, which is of this kind unless this is a string.
+    /// Converts `json` to a value of this kind. `json` already has this kind, unless the kind is a string.
     fn value(&self, json: &Json) -> Result<Value> {
         let value = match (self, json) {
             (Self::Map, Json::Object(members)) => Some(string_map(members)),

@@ -24,7 +24,7 @@ pub(super) fn classes() -> Vec<Class> {
     ]
 }
 
-/// Whether `name` is what Tabular's sink called `class`, before it moved to Apache.
+/// Whether `name` is the former name of `class` in Tabular's sink, before that sink moved to Apache.
 pub(super) fn is_former_name(name: &str, class: &str) -> bool {
     name.strip_prefix("io.tabular.iceberg.").is_some_and(|rest| class.strip_prefix("org.apache.iceberg.") == Some(rest))
 }

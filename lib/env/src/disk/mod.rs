@@ -142,9 +142,9 @@ pub trait Disk: Send + Sync + Debug + 'static {
     /// The file system of the directory `dir`, for syncing all of it at once. Fails with `Unsupported` and the cause if
     /// that is not reliable. Open it before writing to the file system.
     fn file_system(&self, dir: &Path) -> io::Result<Arc<dyn FileSystem>>;
-    /// Sets the callback that frees file descriptors when the process has run out. The failing operation calls
-    /// `relief`, on its own thread and under its caller's locks, and retries; it fails only after a long wait. Each
-    /// call replaces the previous callback.
+    /// Sets the callback that frees file descriptors when the process has run out. The failing operation calls `relief`
+    /// and retries, and fails only after a long wait. `relief` runs on that operation's thread, while its caller's
+    /// locks are held. Each call replaces the previous callback.
     fn set_relief(&self, relief: Relief) {
         drop(relief);
     }

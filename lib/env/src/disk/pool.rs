@@ -68,8 +68,8 @@ impl Pool {
         }
     }
 
-    /// Handles a failure to start a thread. The job waits for another thread of the pool; without any the process
-    /// cannot work.
+    /// Handles a failure to start a thread. The job waits for another thread of the pool. If the pool has no thread at
+    /// all, the process cannot continue.
     fn no_thread(&self, error: &std::io::Error) {
         let mut state = self.shared.state.lock();
         state.threads -= 1;

@@ -315,7 +315,8 @@ impl Disk for SimDisk {
         if inside.is_empty() {
             return Err(not_found(path));
         }
-        // Children before their directory, each its own change: a crash may leave it half removed.
+        // Remove children before their directory, each as a separate change, so that a crash may leave the directory
+        // partly removed.
         inside.reverse();
         for path in inside {
             state.change(DirOp::Remove { path });
@@ -376,8 +377,9 @@ impl Disk for SimDisk {
         self.inner.relief.lock().0 = Some(relief);
     }
 
-    /// Runs the job as a task after a delay that depends on the seed and the class, so that jobs of different partitions overlap and
-    /// overtake each other; each log has at most one job of a kind in flight, so its own order holds.
+    /// Runs the job as a task after a delay that depends on the seed and the class, so that jobs of different
+    /// partitions overlap and overtake each other. Each log has at most one job of a kind in flight, so the order
+    /// within a log is preserved.
     fn submit(&self, class: IoClass, job: Job) {
         let micros = match class {
             IoClass::Append { .. } => self.inner.rng.below(300),

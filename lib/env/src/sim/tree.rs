@@ -43,7 +43,8 @@ impl Inode {
         }
     }
 
-    /// The content after a power loss: each sector of each unsynced write is there or not, and a hole reads as zeros.
+    /// The content after a power loss. Each sector of each unsynced write either survives or is lost, and a hole reads
+    /// as zeros.
     fn after_crash(&self, rng: &SeededRng, keep_per_mille: u64) -> Self {
         let mut content = self.durable.clone();
         for op in &self.pending {
@@ -171,7 +172,8 @@ impl State {
         self.inodes.retain(|id, _| named.contains(id));
     }
 
-    /// The disk after a power loss: a journalling file system keeps a prefix of the unsynced directory changes, another one any of them.
+    /// The disk after a power loss. A journalling file system keeps a prefix of the unsynced directory changes; any
+    /// other file system keeps an arbitrary subset.
     pub(super) fn after_crash(&self, rng: &SeededRng) -> Self {
         let mut tree = self.durable_tree.clone();
         let prefix = rng.below(2) == 0;

@@ -46,7 +46,7 @@ fn has_distinct_branches(union: &Schema) -> bool {
     union.fields.len() > 1
         && union.fields.iter().all(|field| {
             let branch = &*field.schema;
-            // Files have enums as strings, and named types are known by the last part of their names.
+            // Enums are written as strings in files, and named types are identified by the last part of their names.
             let named = branch.kind == SchemaType::Struct || branch.parameters.contains_key(FIXED_SIZE);
             let name = branch.name.as_deref().filter(|_| named).and_then(|name| name.rsplit('.').next());
             let kind = match branch.kind {

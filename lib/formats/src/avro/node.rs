@@ -15,7 +15,8 @@ pub struct AvroSchema(pub(super) Arc<Node>);
 pub(super) struct Node {
     pub schema: Arc<Schema>,
     pub form: Arc<Form>,
-    /// What a record that lacks this field gets. Connect's schema may omit it, so that it does not replace an explicit null.
+    /// The value for a record that lacks this field. The Connect schema may omit this default, so that it does not
+    /// replace an explicit null.
     pub default: Option<Value>,
 }
 
@@ -95,7 +96,8 @@ impl AvroSchema {
     }
 }
 
-/// Reads the branch of a union of at most two types, in which `null` is the number of the null branch, or negative.
+/// Reads the branch index of a union of at most two types, and returns whether it is the null branch. `null` is the
+/// index of that branch, or negative if there is none.
 #[inline]
 fn is_null(cursor: &mut Cursor, null: i64) -> Result<bool> {
     Ok(cursor.index(if null < 0 { 1 } else { 2 }, "union")? as i64 == null)

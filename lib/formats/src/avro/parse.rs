@@ -35,7 +35,7 @@ struct Mapper<'a> {
     deepest: usize,
 }
 
-/// A named type. Its uses share the node, and each counts in full.
+/// A named type. All uses share one node, but each use counts in full against the size limit.
 #[derive(Clone)]
 struct Mapped {
     node: Arc<Node>,
@@ -125,7 +125,7 @@ impl Mapper<'_> {
             if !names.insert(name.clone()) {
                 return Err(wrong(format!("a union has two types that Connect would name {name}")));
             }
-            // A default would make a branch look set.
+            // Remove the default, because it would make the branch appear to be set.
             let optional = Arc::new(Schema { optional: true, default: None, ..(*node.schema).clone() });
             schema.fields.push(Field { name, schema: optional });
         }
@@ -230,9 +230,9 @@ impl Mapper<'_> {
 
     /// A field's type with the field's own default, unless the type has one.
     ///
-    /// Connect substitutes a schema's default for a null, while Avro uses it only for a missing field. So, as in
-    /// AvroData, the Connect schema of a nullable field does not get the default. That of any other field is marked, so
-    /// that it converts back to the same Avro schema.
+    /// Connect substitutes a schema's default for a null, while Avro uses the default only for a missing field. So, as
+    /// in AvroData, the Connect schema of a nullable field does not get the default. The schema of any other field gets
+    /// the default and a marker, so that it converts back to the same Avro schema.
     fn with_field_default(&mut self, node: Arc<Node>, json: Option<&Json>) -> Result<Arc<Node>> {
         let Some(default) = self.default(&node, json.filter(|_| node.default.is_none()))? else { return Ok(node) };
         let mut schema = Arc::clone(&node.schema);
@@ -262,7 +262,8 @@ impl Mapper<'_> {
             (Some("date"), SchemaType::Int32) => logical::DATE,
             (Some("time-millis"), SchemaType::Int32) => logical::TIME,
             (Some("timestamp-millis"), SchemaType::Int64) => logical::TIMESTAMP,
-            // Connect's logical types have no microseconds, so use the names that consumers of change events know.
+            // Connect has no logical types for microseconds, so use the schema names that consumers of change events
+            // already know.
             (Some("time-micros"), SchemaType::Int64) if named_microseconds => "io.debezium.time.MicroTime",
             (Some("timestamp-micros"), SchemaType::Int64) if named_microseconds => "io.debezium.time.MicroTimestamp",
             _ => "",

@@ -45,8 +45,8 @@ pub(super) fn rows(sample: &str, whole: bool, dialect: Dialect) -> Vec<(u64, Vec
     rows
 }
 
-/// The number of shorter rows above the remaining ones, which must all have the same number of fields, and at least
-/// two.
+/// The number of leading rows that are shorter than the rest. Returns `None` unless all remaining rows have the same
+/// number of fields, and that number is at least two.
 fn above(rows: &[(u64, Vec<CsvField>)]) -> Option<usize> {
     let most = rows.iter().map(|(_, row)| row.len()).max().filter(|most| *most > 1)?;
     let above = rows.iter().take_while(|(_, row)| row.len() < most).count();
@@ -64,7 +64,8 @@ pub(crate) fn declared_separator(sample: &str) -> Option<u8> {
 
 /// The separator that yields rows of equal length. Fails if several do.
 pub(super) fn separator(sample: &str, whole: bool, dialect: Dialect) -> Result<u8> {
-    // Rows are not a title if another separator splits both them and the next row: `a;b` above `1,5;2`.
+    // Leading rows are not a title if another separator splits both those rows and the next row, as with `a;b` above
+    // `1,5;2`.
     let is_title = |count: usize, separator: u8| {
         SEPARATORS.into_iter().filter(|other| *other != separator).all(|other| {
             let rows = rows(sample, whole, Dialect { separator: other, ..dialect });
@@ -96,8 +97,8 @@ pub(super) fn separator(sample: &str, whole: bool, dialect: Dialect) -> Result<u
     }
 }
 
-/// The separator of a file that has one column, or rows of different lengths. A wrong comma would turn each line of a
-/// damaged file into one field, without an error.
+/// Chooses the separator of a file that has one column, or rows of different lengths. Defaulting to a comma could
+/// silently turn each line of a damaged file into a single field.
 fn separator_of_uneven_rows(sample: &str, whole: bool, dialect: Dialect) -> Result<u8> {
     let first_line = sample.lines().next().unwrap_or_default().as_bytes();
     let is_too_wide = |separator: &u8| memchr::memchr_iter(*separator, first_line).count() >= crate::MAX_COLUMNS;

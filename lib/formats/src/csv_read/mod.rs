@@ -74,9 +74,10 @@ pub struct CsvReader {
     normalize_line_ends: bool,
     limits: ReadLimits,
     line: Vec<u8>,
-    /// What was cut off the end of `line`.
+    /// The line ending that was removed from `line`.
     ending: &'static [u8],
-    /// The line of the first row of a file without header, which the parser still holds after its columns were counted.
+    /// The line number of the first row in a file without a header. The parser still holds that row, which was read to
+    /// count the columns.
     first: Option<u64>,
 }
 

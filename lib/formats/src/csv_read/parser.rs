@@ -16,7 +16,7 @@ pub struct Dialect {
     pub quote: Option<u8>,
     /// Escapes a quote or itself inside quotes, and is an ordinary character elsewhere.
     pub escape: Option<u8>,
-    /// Whether only what is in quotes counts.
+    /// Whether text outside of quotes is ignored.
     pub strict_quotes: bool,
     /// Whether whitespace before an opening quote is ignored.
     pub ignore_leading_blanks: bool,

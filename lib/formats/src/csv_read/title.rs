@@ -1,6 +1,7 @@
 //! Finds the header of a CSV file that may have a title above it. Pure.
 //!
-//! A title is a row with one filled field. So is the header of a single column, so a title is skipped only on evidence.
+//! A title is a row with one non-empty field. The header of a single-column file looks the same, so a title is skipped
+//! only if there is further evidence.
 
 use super::parser::CsvField;
 
@@ -11,7 +12,7 @@ pub(super) const MAX_TITLE_ROWS: usize = 10;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum HeaderLine {
     Certain(u64),
-    /// The first row, or a later one below a title.
+    /// Ambiguous: the header is either the first row, or a later row below a title.
     Either(u64, u64),
 }
 
@@ -38,7 +39,8 @@ pub(super) fn header_line(rows: &[(u64, Vec<CsvField>)], expected: &[String]) ->
     if titles <= MAX_TITLE_ROWS && matches(candidate) > matches(first) {
         return HeaderLine::Certain(*line);
     }
-    // pandas writes `,name` for an index and one column. `price` above `1,5` is a header above a decimal comma.
+    // Two cases that only look like a title: pandas writes the header `,name` for an index and one column, and `price`
+    // above `1,5` is a header above a number with a decimal comma.
     let has_index = matches!(first.as_slice(), [index, _] if !is_filled(index));
     let is_widest = below.iter().all(|(_, row)| row.len() <= candidate.len());
     if has_index || matches(first) > 0 || titles > MAX_TITLE_ROWS || !is_widest || candidate.iter().all(is_number) {

@@ -65,7 +65,8 @@ fn plain_len<const ASTRAL: bool>(bytes: &[u8]) -> usize {
     }
 }
 
-/// The index of the first special byte, or [`WORD`]. A borrow can only mark bytes after that one wrongly.
+/// The index of the first byte that needs an escape, or [`WORD`] if there is none. The subtraction's borrow can cause
+/// false positives, but only in bytes after the first match.
 #[inline]
 fn plain_in_word<const ASTRAL: bool>(word: [u8; WORD]) -> usize {
     const ONES: u64 = u64::MAX / 255;

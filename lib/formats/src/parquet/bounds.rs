@@ -216,7 +216,7 @@ impl Lists {
                     }
                 }
                 Page::DictionaryPage { .. } => {}
-                // The levels follow their length.
+                // Skip the four-byte length that precedes the levels.
                 Page::DataPage { buf, rep_level_encoding: Encoding::RLE, .. } => {
                     lists.scan(buf.get(4..).unwrap_or_default(), width, values).map_err(damaged)?;
                 }

@@ -240,8 +240,8 @@ impl Columns {
 
     /// Encodes the string columns that have reached `threshold_bytes`.
     ///
-    /// The library cuts pages between batches of rows. Passing it whole batches gives the same file as one call at the
-    /// end. Columns inside lists have batches of varying length, so they are not encoded early.
+    /// The library ends pages only between batches of rows. Passing it whole batches therefore gives the same file as
+    /// one call at the end. Columns inside lists have batches of varying length, so they are not encoded early.
     pub(super) fn encode_large(
         &mut self,
         file: &SerializedFileWriter<Vec<u8>>,

@@ -17,7 +17,8 @@ pub(super) struct EarlyChunk {
     pages: Pages,
 }
 
-/// The library's page writer borrows its output, so it cannot be kept beside it.
+/// The pages of a column chunk, behind a shared handle. The library's page writer borrows its output, so the writer and
+/// the output cannot be stored in one struct.
 #[derive(Clone)]
 struct Pages(Arc<Mutex<TrackedWrite<Vec<u8>>>>);
 

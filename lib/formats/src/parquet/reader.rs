@@ -251,7 +251,8 @@ fn primitive(kind: &Type, narrow: bool) -> Schema {
         (Some(LogicalType::Float16), _) => Schema::new(SchemaType::Float32),
         (_, ConvertedType::DATE) => named(SchemaType::Int32, logical::DATE),
         (_, ConvertedType::TIME_MILLIS) => named(SchemaType::Int32, logical::TIME),
-        // Connect's logical types have no microseconds, so use the names that consumers of change events know.
+        // Connect has no logical types for microseconds, so use the schema names that consumers of change events
+        // already know.
         (_, ConvertedType::TIME_MICROS) => named(SchemaType::Int64, "io.debezium.time.MicroTime"),
         (_, ConvertedType::TIMESTAMP_MILLIS) => named(SchemaType::Int64, logical::TIMESTAMP),
         (_, ConvertedType::TIMESTAMP_MICROS) => named(SchemaType::Int64, "io.debezium.time.MicroTimestamp"),

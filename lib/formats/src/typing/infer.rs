@@ -4,7 +4,7 @@ use crate::{FormatError, Result};
 use levada_connector_api::{Schema, SchemaType, Value};
 use std::sync::Arc;
 
-/// The inferred kinds. Each either includes the values of an earlier one or is unrelated to it.
+/// The inferred kinds. Each kind either includes all values of an earlier kind, or is unrelated to it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) enum Kind {
     /// Only nulls so far.

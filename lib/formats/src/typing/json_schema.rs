@@ -35,11 +35,12 @@ pub fn plan(root: JsonNode, dialect: Dialect) -> Result<Node> {
 struct Planner {
     dialect: Dialect,
     expansion: Expansion,
-    /// The schemas that declare the part being planned or an enclosing part. Meeting one again means recursion.
+    /// The schemas that declare the current part or an enclosing part. If one of them occurs again, the schema is
+    /// recursive.
     enclosing: Vec<HashSet<*const Json>>,
 }
 
-/// A schema for a part of a value, after the schema that declares it.
+/// The schema that declares a part of a value, and the schema of that part.
 type Part<'a> = (JsonNode<'a>, JsonNode<'a>);
 
 impl Planner {

@@ -89,14 +89,15 @@ impl Node {
     /// A struct with a field for each branch.
     pub(super) fn one_of(mut branches: Vec<Self>) -> Self {
         let fields = branches.iter_mut().enumerate().map(|(index, branch)| {
-            // A default would make a branch look set.
+            // Remove the default, because it would make the branch appear to be set.
             (branch.edit().optional, branch.edit().default) = (true, None);
             (format!("{ONE_OF}.field.{index}"), Arc::clone(&branch.schema))
         });
         Self::new(Schema::structure(fields).named(ONE_OF), Form::Union(branches))
     }
 
-    /// One type for the values of both, as a column needs: objects get the properties of both, and different types are JSON.
+    /// A single type for the values of both nodes, as a column requires. Two objects merge their properties, and
+    /// different types become JSON.
     pub(super) fn widened(self, other: Self) -> Self {
         let optional = self.schema.optional || other.schema.optional;
         let is_number =
@@ -128,7 +129,7 @@ impl Node {
     pub fn score<'a>(&self, names: impl Iterator<Item = &'a str>) -> usize {
         match &self.form {
             Form::Object(object) => 2 * names.filter(|name| object.properties.contains_key(*name)).count() + 1,
-            // These keep every property, so only an object that declares them all scores higher.
+            // These forms keep every property, so only an object that declares all the properties scores higher.
             Form::Map(_) | Form::Free | Form::Json => 2 * names.count(),
             _ => 1,
         }

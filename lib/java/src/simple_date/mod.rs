@@ -45,8 +45,8 @@ impl SimpleDate {
 
 /// A pattern that rejects trailing text and values out of range, such as February 30.
 ///
-/// In three cases Java silently returns a time that the writer did not mean, and this type does not: `h` without `a` keeps hour
-/// 12 as noon, `a` also applies to `H`, and a single digit for `yy` is an abbreviated year too.
+/// In three cases Java silently returns an unintended time, and this type does not. Here, `h` without `a` reads hour 12
+/// as noon, `a` also applies to `H`, and a single digit for `yy` counts as an abbreviated year too.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StrictDate {
     tokens: Vec<Token>,

@@ -97,10 +97,11 @@ struct Comparison<'a> {
     writer: &'a Schema,
     /// Pairs that are compatible or still being compared, because a type may be recursive.
     fitting: HashSet<Pair>,
-    /// The same pairs in insertion order. A failed pair removes the later ones, which may have assumed that it is
-    /// compatible.
+    /// The same pairs in insertion order. When a pair fails, all later pairs are removed, because their results may
+    /// have assumed that it is compatible.
     added: Vec<Pair>,
-    /// The first problem of each incompatible pair. It is valid regardless of assumptions.
+    /// The first problem of each incompatible pair. Unlike a success, a failure does not depend on assumptions about
+    /// other pairs.
     failed: HashMap<Pair, Mismatch<'a>>,
     depth: usize,
     steps: usize,
@@ -152,7 +153,8 @@ impl<'a> Comparison<'a> {
         Ok(found)
     }
 
-    /// One branch of the reader's union must read what was written. A branch of the same name or kind explains a failure.
+    /// Checks that a branch of the reader's union can read the writer's type. If none can, reports the problem of the
+    /// branch with the same name or kind.
     fn branch(&mut self, union: &'a Type, branches: &'a [Type], writer: &'a Type) -> Outcome<'a> {
         self.count(branches.len())?;
         let mut closest = None;

@@ -1,7 +1,8 @@
 //! From JSON to types, and to the JSON that Java prints for the same schema.
 //!
-//! Older Avro libraries checked neither names nor defaults, and their schemas are still in registries and files. So the parser
-//! rejects only what it cannot interpret, and notes any other violation as a defect, for which a new schema is rejected.
+//! Older Avro libraries checked neither names nor defaults, and their schemas are still in registries and files. So the
+//! parser rejects only schemas that it cannot interpret. It records any other violation as a defect, and a new schema
+//! with a defect is rejected at registration.
 
 use super::{Attributes, Definition, Field, Kind, Named, Schema, Type, defaults};
 use crate::SchemaError;
@@ -74,7 +75,7 @@ impl Parser {
         for reference in references {
             self.read(reference)?;
         }
-        // A new schema may refer to an old one.
+        // Discard the defects of the references, because a new schema may refer to an old one that has defects.
         (self.defect, self.checks_defaults) = (None, checks_defaults);
         self.read(text)
     }

@@ -97,7 +97,8 @@ struct Comparison<'a> {
     fitting: HashSet<Pair<'a>>,
     /// The same pairs in insertion order. A failed pair removes all later ones.
     added: Vec<Pair<'a>>,
-    /// The problem of each incompatible pair. It is valid regardless of assumptions.
+    /// The problem of each incompatible pair. Unlike a success, a failure does not depend on assumptions about other
+    /// pairs.
     failed: HashMap<Pair<'a>, Problem>,
     patterns: HashMap<&'a str, Option<Regex>>,
     depth: usize,
@@ -291,7 +292,7 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// The entries of a schema's keywords: comparing the schema takes time in proportion to them.
+/// The number of entries in a schema's keywords. Comparing the schema takes time in proportion to this number.
 fn width(schema: &Json) -> usize {
     let entries = |value: &Json| match value {
         Json::Array(items) => items.len(),
@@ -301,8 +302,8 @@ fn width(schema: &Json) -> usize {
     schema.as_object().into_iter().flatten().map(|(_, value)| entries(value)).sum()
 }
 
-/// Whether Connect reads the value as bytes. Confluent's converters have declared a decimal as a string and as a number,
-/// so Confluent's registry lets one follow the other.
+/// Whether Connect reads the value as bytes. Confluent's converters have declared decimals both as strings and as
+/// numbers, so Confluent's registry treats the two as compatible.
 fn holds_bytes(schema: JsonNode) -> bool {
     schema.text("connect.type") == Some("bytes")
 }

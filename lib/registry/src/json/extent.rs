@@ -27,8 +27,9 @@ pub(super) fn check(root: JsonNode) -> Result<usize, SchemaError> {
 
 /// Whether the errors of an invalid value are few enough to collect.
 ///
-/// The validator memoizes whether a value is valid, but builds the errors of every branch of a union. With a recursive union their
-/// number is exponential in the depth of the value. This follows every branch too, and so overestimates them.
+/// The validator memoizes whether a value is valid, but builds the errors of every branch of a union. With a recursive
+/// union, the number of errors is exponential in the depth of the value. This function follows every branch too, and so
+/// overestimates that number.
 pub(super) fn is_explainable(root: JsonNode<'_>, value: &Json) -> bool {
     let (mut pending, mut steps) = (vec![(root, value, 0_usize)], 0);
     while let Some((node, value, pointer_bytes)) = pending.pop() {

@@ -40,7 +40,7 @@ pub(super) fn is_relative(one: &str, other: &str) -> bool {
     ends_with(one, other) || ends_with(other, one)
 }
 
-/// Finds a reference whose name is not exactly the address that a `$ref` resolves to, and reports that address.
+/// Finds a reference whose name differs from the URI that a `$ref` resolves to, and reports that URI.
 struct ByName {
     sources: Vec<Source>,
     aliases: mpsc::Sender<Source>,

@@ -81,7 +81,8 @@ impl JsonValidator {
     }
 }
 
-/// The error inside the only branch of a union that has the value's type, such as the object of a nullable object.
+/// Finds the most specific error. For a union, that is the error inside the only branch whose type matches the value,
+/// such as the object branch of a nullable object.
 fn closest<'e, 'a>(mut error: &'e ValidationError<'a>) -> &'e ValidationError<'a> {
     while let ValidationErrorKind::AnyOf { context } | ValidationErrorKind::OneOfNotValid { context } = error.kind() {
         let place = error.instance_path().as_str();

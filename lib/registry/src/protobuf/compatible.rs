@@ -95,7 +95,8 @@ impl Comparison {
         for oneof in reader.oneofs().filter(|oneof| !oneof.is_synthetic()) {
             let earlier: Vec<_> = oneof.fields().filter_map(|new| writer.get_field(new.number())).collect();
             let former = earlier.iter().find_map(declared_oneof);
-            // Of several fields that are set together, a oneof keeps only the last.
+            // A oneof keeps only the last of its fields that is set, so it can't read fields that were written
+            // together.
             if earlier.len() > 1 && (former.is_none() || earlier.iter().any(|old| declared_oneof(old) != former)) {
                 let kind =
                     if former.is_some() { "FIELD_MOVED_TO_EXISTING_ONEOF" } else { "MULTIPLE_FIELDS_MOVED_TO_ONEOF" };
@@ -105,7 +106,7 @@ impl Comparison {
         let names: HashSet<String> = reader.oneofs().map(|oneof| oneof.name().to_owned()).collect();
         let is_kept = |old: &FieldDescriptor| reader.get_field(old.number()).is_some();
         for former in writer.oneofs().filter(|oneof| !oneof.is_synthetic()) {
-            // A oneof may be removed as a whole, with its name and all its fields.
+            // Removing a whole oneof, with its name and all its fields, is compatible.
             let remains = former.fields().any(|old| is_kept(&old)) || names.contains(former.name());
             if remains && let Some(old) = former.fields().find(|old| !is_kept(old)) {
                 self.report("ONEOF_FIELD_REMOVED", old.full_name(), "the field was removed from its oneof");
@@ -128,7 +129,7 @@ fn local_name(message: &MessageDescriptor) -> &str {
     message.full_name().strip_prefix(message.package_name()).unwrap_or_default().trim_start_matches('.')
 }
 
-/// One type for all scalar types that read each other's bytes.
+/// Maps all wire-compatible scalar types to one representative type.
 fn encoding(kind: &Kind) -> Kind {
     match kind {
         Kind::Int32 | Kind::Uint32 | Kind::Uint64 | Kind::Bool | Kind::Enum(_) => Kind::Int64,

@@ -60,7 +60,8 @@ pub(super) fn compile(text: &str, references: &[(&str, &str)]) -> Result<FileDes
 fn parse(name: &str, text: &str) -> Result<File, String> {
     let file = match serialized(text) {
         Some(mut bytes) => {
-            // The last value of a field counts, so this renames the file and keeps its custom options.
+            // When a field occurs twice, the last value wins. So appending a name renames the file and keeps its custom
+            // options.
             bytes.extend(FileDescriptorProto { name: Some(name.to_owned()), ..Default::default() }.encode_to_vec());
             File::decode_file_descriptor_proto(bytes.as_slice())
                 .map_err(|cause| format!("the schema is neither .proto text nor a FileDescriptorProto: {cause}"))?

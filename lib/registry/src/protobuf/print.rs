@@ -214,8 +214,8 @@ impl Printer<'_> {
     }
 }
 
-/// Whether the maps of a message can be printed as `map<K, V>`. Clients disagree on whether such a map takes an index, so
-/// entries are written out as messages when another nested message follows them.
+/// Whether the maps of a message can be printed as `map<K, V>`. Clients disagree on whether the entry type of such a
+/// map has a message index. So entries are written out as messages if another nested message follows them.
 fn allows_short_maps(message: &MessageDescriptor) -> bool {
     let has_usual_entry = |field: FieldDescriptor| {
         let usual = format!(".{}.{}Entry", message.full_name(), camel_case(&format!("_{}", field.name())));

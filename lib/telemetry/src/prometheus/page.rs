@@ -165,8 +165,9 @@ impl MetricsPage {
         let mut text = String::new();
         // Writing to a String cannot fail.
         let _ = prometheus_text::encode(&mut text, &registry);
-        // The library appends `_total` to every counter. Some of Connect's counters have no such suffix, so they are encoded as untyped and
-        // get their type back here. Only a TYPE line can end like this: samples end in a number, and help texts in a full stop.
+        // The library appends `_total` to every counter. Some of Connect's counters have no such suffix, so they are
+        // encoded as untyped, and their type is restored here. Only a TYPE line can end in ` untyped`: samples end in a
+        // number, and help texts in a full stop.
         text.replace(" untyped\n", " counter\n")
     }
 }

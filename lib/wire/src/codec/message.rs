@@ -81,8 +81,8 @@ pub trait Message: Field + Default + Clone + Debug + PartialEq + Send + Sync + '
         Self::decode(&mut bytes, version)
     }
 
-    /// Like [`Message::from_versioned_bytes`], but a version newer than any known is read as the newest known one: members of a group
-    /// exchange subscriptions and assignments that way, since newer versions only append fields.
+    /// Like [`Message::from_versioned_bytes`], but reads an unknown newer version as the newest known one. Group
+    /// members exchange subscriptions and assignments this way, since newer versions only append fields.
     fn from_versioned_bytes_or_newer(mut bytes: Bytes) -> Result<Self, DecodeError> {
         let version = take_i16(&mut bytes)?;
         Self::decode(&mut bytes, version.min(Self::VERSIONS.max))

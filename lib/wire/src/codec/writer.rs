@@ -182,7 +182,7 @@ impl Writer {
         self.put_tag_content(tag, |content| field.write(content, version, true))
     }
 
-    /// Appends one tagged field that is a struct or null: the mark of null differs from the one outside of tagged fields.
+    /// Appends one tagged field that is a struct or null. Null is encoded differently than outside of tagged fields.
     pub(crate) fn put_tagged_struct<F: Field>(
         &mut self,
         tag: u32,

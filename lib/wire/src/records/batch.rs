@@ -7,8 +7,8 @@ use bytes::Bytes;
 use super::decoder::decoder_memory;
 use super::{BatchHeader, Compression, HEADER_LEN, RecordError, RecordIter, decompress};
 
-/// One whole batch. The header is kept by value, so the batch can come from two pieces of memory (the log patches headers in a copy and
-/// leaves the records where they were received).
+/// One whole batch. The header is stored by value, so that header and records can come from separate buffers. The log
+/// patches a copy of the header, and leaves the records in the receive buffer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
     /// The header.
@@ -80,8 +80,8 @@ impl BatchIter {
         Self::of_chunks([bytes])
     }
 
-    /// Batches of several pieces. A piece may end after a header, its records being the front of the next piece; other cuts inside a batch
-    /// cost a copy of that batch.
+    /// Iterates over the batches in several chunks. A chunk may end right after a batch header, with the records at the
+    /// start of the next chunk. Any other split inside a batch costs a copy of that batch.
     pub fn of_chunks(chunks: impl IntoIterator<Item = Bytes>) -> Self {
         Self { chunks: chunks.into_iter().filter(|chunk| !chunk.is_empty()).collect(), failed: false }
     }
@@ -114,7 +114,7 @@ impl BatchIter {
         Some(taken)
     }
 
-    /// Makes the first piece at least `length` long by copying; false where there is not that much.
+    /// Extends the first chunk to at least `length` bytes by copying. Returns false if there are not enough bytes.
     fn join(&mut self, length: usize) -> bool {
         if self.chunks.iter().map(Bytes::len).sum::<usize>() < length {
             return false;

@@ -212,8 +212,8 @@ impl RecordBatchBuilder {
         self.buffer
     }
 
-    /// The finished batch, compressed into `scratch`, which comes back holding the builder's buffer for the next batch. `level` is the
-    /// codec's own scale; `None` its default.
+    /// Returns the finished batch, compressed into `scratch`. Afterwards `scratch` holds the builder's buffer, for
+    /// reuse by the next batch. `level` is on the codec's own scale; `None` selects its default.
     pub fn finish_with(
         mut self,
         codec: Compression,

@@ -23,7 +23,7 @@ pub enum Compression {
     Zstd,
 }
 
-/// Of xerial's snappy framing: magic, version 1, compatible version 1.
+/// The header of xerial's snappy framing: magic, version 1, compatible version 1.
 pub(super) const XERIAL_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 pub(super) const XERIAL_HEADER_LEN: usize = 16;
 const XERIAL_BLOCK: usize = 32 * 1024;

@@ -13,7 +13,8 @@ const GZIP_MEMORY: usize = 64 << 10;
 const ZSTD_MEMORY: usize = 512 << 10;
 /// The largest window that zstd's decoders accept by default.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
-/// Later frames of one block may have a window of this size, whatever the first has. No producer writes several frames.
+/// The zstd window size that later frames of a block may always use, regardless of the first frame's window. No
+/// producer writes several frames.
 const ZSTD_WINDOW_LOG_FREE: u32 = 23;
 
 /// A decoder of `input`, whose output is not bounded. `block_limit` bounds one block of snappy, which has no streaming
@@ -108,7 +109,7 @@ fn snappy_memory(input: &[u8]) -> usize {
     largest
 }
 
-/// What follows xerial's header, where there is one.
+/// The bytes after the xerial header, if there is one.
 fn xerial_blocks(input: &[u8]) -> Option<&[u8]> {
     input.starts_with(&XERIAL_MAGIC).then(|| input.get(XERIAL_HEADER_LEN..).unwrap_or_default())
 }
@@ -129,7 +130,7 @@ fn next_block<'a>(rest: &mut &'a [u8]) -> Result<Option<&'a [u8]>, RecordError> 
 /// Snappy, block by block.
 struct SnappyBlocks {
     input: Bytes,
-    /// Of `input`, where the next block begins.
+    /// The position in `input` at which the next block begins.
     next: usize,
     /// Without xerial's framing all of `input` is one block.
     framed: bool,

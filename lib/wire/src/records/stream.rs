@@ -1,4 +1,5 @@
-//! Records of a batch, decompressed piece by piece as they are taken: what a batch expands to is never in memory at once.
+//! The records of a batch, decompressed piece by piece as they are read. The whole decompressed batch is never in
+//! memory at once.
 
 use std::fmt;
 use std::io::Read;
@@ -13,8 +14,8 @@ use super::{Batch, BatchHeader, Compression, Record, RecordError, RecordRef};
 /// The number of bytes that are decompressed at a time.
 const PIECE: usize = 128 << 10;
 
-/// Records of one batch with absolute offsets and timestamps. Those of an uncompressed batch share its memory; of a
-/// compressed one, those that lie in one piece share that.
+/// The records of one batch, with absolute offsets and timestamps. Records of an uncompressed batch share the batch's
+/// memory. Records of a compressed batch share the decompressed piece that contains them.
 pub struct RecordStream {
     header: BatchHeader,
     /// Decompressed; handed out up to `position`.

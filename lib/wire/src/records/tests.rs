@@ -174,7 +174,8 @@ proptest! {
             walk_records(&batch.header, &batch.records).unwrap();
             back.extend(read_back(batch));
         }
-        // It keeps headers in a map, so only records without repeated names compare.
+        // The other implementation keeps headers in a map, so only records without repeated header names can be
+        // compared.
         for (ours, model) in back.iter().zip(&records) {
             prop_assert_eq!((&ours.0, &ours.1, &ours.2), (&model.0, &model.1, &model.2));
         }

@@ -99,7 +99,7 @@ fn rounds(rounds: u64) {
                 assert_eq!(ours.left, 0, "{context}");
                 assert_eq!(ours.bytes.as_ref(), Ok(&bytes), "{context}");
                 assert_eq!(theirs.1, bytes, "{context}");
-                // Where ours knows newer versions, it has fields that theirs lacks.
+                // If this codec knows newer versions, its messages have fields that those of `kafka-protocol` lack.
                 if oracle.max == target.max {
                     assert_eq!(plain(&ours.debug), plain(&theirs.0), "{context}");
                 }

@@ -253,7 +253,7 @@ fn trailing_bytes_are_left_or_rejected() {
 
 #[test]
 fn scanning_a_highly_compressed_batch_stays_within_its_declared_memory() {
-    // zstd's memory is not counted here: it is C's.
+    // zstd allocates in C, so its memory is not counted here.
     for codec in [Compression::Gzip, Compression::Lz4, Compression::Snappy] {
         let mut builder = RecordBatchBuilder::new(Vec::new());
         for i in 0..16u8 {

@@ -1,7 +1,8 @@
 //! Foreign-key joins of tables: a left row contains the key of its right row.
 //!
-//! The left side subscribes to the right key, in the task that has the right row. That task responds at once and again whenever the
-//! right row changes. A response carries a hash of the left value that it is for; the left side drops responses for values that are gone.
+//! For each left row, the left side sends a subscription to the task that has the right row. That task responds at
+//! once, and again whenever the right row changes. A response carries a hash of the left value that it belongs to. The
+//! left side drops the response if that value has changed since.
 //!
 //! ```text
 //! left table -> subscribe -> topic -> receive -> respond -> topic -> resolve -> result

@@ -1,8 +1,9 @@
 //! Watermarks: stream time downstream of a repartition topic is the minimum over the upstream tasks.
 //!
-//! Nothing is added to the topics for it. Each commit of an upstream task reports, in the metadata of its offsets, the largest timestamp that
-//! the task has written. Every instance reads the group's offsets and then the end offsets of the topics ([`monitor`]). Whatever a commit
-//! covers lies before those end offsets, so a downstream task may use the reported times once it has read that far ([`tracker`]).
+//! Watermarks add no records to the topics. Each commit of an upstream task reports, in its offset metadata, the
+//! largest timestamp that the task has written. Every instance reads the group's offsets and then the topics' end
+//! offsets ([`monitor`]). All records that a commit covers lie before those end offsets. So a downstream task may use
+//! the reported times once it has read up to the end offsets ([`tracker`]).
 //!
 //! An upstream task is idle only if it has committed the end of its input. A task that was killed commits nothing, so it holds the watermark
 //! back as soon as its input grows.

@@ -118,8 +118,8 @@ impl<'a> Planner<'a> {
 
     fn sources(&self, nodes: &[NodeId]) -> BTreeSet<NodeId> {
         let mut sources = self.ancestors(nodes);
-        // A join that waits for a table also releases records by that table's time. Iterates backwards to include joins
-        // upstream of the table.
+        // A join that waits for a table also releases records by that table's time. Iterate backwards to include joins
+        // that are upstream of the table.
         for timed in self.topology.timed.iter().rev().filter(|timed| timed.delays) {
             if timed.nodes.iter().any(|node| sources.contains(node)) {
                 sources.extend(self.ancestors(&timed.readers));
@@ -151,7 +151,8 @@ impl<'a> Planner<'a> {
         self.topology.sub_topologies.iter().position(|group| group.nodes.contains(&node)).unwrap_or(0)
     }
 
-    /// The clock of `nodes`. They need none if no repartition topic is upstream, or if all their records come from one task in its order.
+    /// The clock of `nodes`. They need no clock if no repartition topic is upstream, or if all their records come in
+    /// order from a single task.
     fn clock(&mut self, nodes: &[NodeId]) -> Option<ClockId> {
         let sources = self.sources(nodes);
         if let Some(known) = self.known.get(&sources) {
@@ -180,7 +181,8 @@ impl<'a> Planner<'a> {
         let (id, sub_topology) = (self.result.clocks.len(), self.sub_topology(*nodes.first()?));
         self.result.clocks.push(Clock { sub_topology, inputs, writers: writers.keys().copied().collect() });
         for (node, writer) in writers {
-            // In a cycle, an inner clock has added this writer. Replacing it would make it its own upstream.
+            // In a cycle, an inner clock has already added this writer. Replacing the entry would make the writer its
+            // own upstream.
             if self.result.writers.contains_key(&node) {
                 continue;
             }

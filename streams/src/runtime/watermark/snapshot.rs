@@ -33,9 +33,10 @@ pub(crate) struct Snapshot {
 pub(super) struct Upstream {
     /// Its stream time, in ms.
     pub time: i64,
-    /// Whether it has processed its input up to the end offsets in question.
+    /// Whether the task has processed its input up to the given end offsets.
     pub is_drained: bool,
-    /// While it is idle, the watermark may pass its time up to this one: it may still receive or release records from then on.
+    /// The highest watermark that this task allows while it is idle. The task may still receive or release records with
+    /// this timestamp or a later one.
     pub limit: i64,
 }
 

@@ -12,7 +12,8 @@ use std::{
     time::Duration,
 };
 
-/// The maximum number of watermarks that wait for a task to catch up. Beyond it the steps get larger.
+/// The maximum number of watermarks that wait for a task to catch up. Beyond this limit, the watermark advances in
+/// larger steps.
 const MAX_PENDING: usize = 1024;
 
 /// The watermarks of one task.
@@ -63,7 +64,7 @@ impl Watermarks {
     }
 }
 
-/// A watermark that holds once the task has processed these of its inputs up to these offsets.
+/// A watermark that becomes valid once the task has processed the given inputs up to the given offsets.
 #[derive(Debug)]
 struct Pending {
     watermark: i64,
@@ -71,13 +72,13 @@ struct Pending {
 }
 
 /// Detects idle upstream tasks. An idle task lets the watermark advance only up to a time that was seen before its
-/// input was found empty, so an old report never counts as current idleness.
+/// input was found empty. So a stale report is never mistaken for current idleness.
 #[derive(Debug)]
 struct IdleCheck {
     since: Instant,
     /// The largest time of any upstream task when the check started.
     latest: i64,
-    /// The time of each upstream task when the check started; `None` once it is known to be idle or active.
+    /// The time of each upstream task when the check started; `None` once that task is known to be idle or active.
     times: Vec<Option<i64>>,
     /// The end offsets after the idle time had passed.
     ends: Option<Arc<Ends>>,
@@ -113,7 +114,8 @@ impl Tracker {
         for (index, input) in inputs.iter().enumerate() {
             let Some(topic) = clock.inputs.iter().find(|topic| topic.name == input.topic) else { continue };
             let end = |ends: &Ends| ends.get(&(input.topic.clone(), input.partition)).copied().unwrap_or(i64::MAX);
-            // No commit reports the records that an earlier version wrote.
+            // Include the processed records, because no commit reports the timestamps of records that an earlier
+            // version wrote.
             latest = latest.max(input.processed_time);
             if topic.is_repartition {
                 own_ends.push((index, end(&snapshot.ends)));

@@ -3,7 +3,8 @@
 use levada_connector_api::{Header, Headers, RawHeader};
 use levada_converters::{ConvertError, HeaderConverter, SchemaAndValue};
 
-/// The headers of the previous record that had any. It holds that record's buffer, so it lives for one fetch of one partition.
+/// Caches the headers of the previous record that had any. The cache retains that record's buffer, so use one reader
+/// for each fetch of a partition.
 #[derive(Default)]
 pub(super) struct HeaderReader {
     raw: Vec<RawHeader>,
@@ -20,7 +21,7 @@ impl HeaderReader {
         if raw.is_empty() {
             return Ok(Headers::new());
         }
-        // Compare from the end, where sources put the header that varies.
+        // Compare from the last header backwards, because sources put the header that varies last.
         if raw.len() == self.raw.len() && raw.iter().rev().eq(self.raw.iter().rev()) {
             return Ok(self.headers.clone());
         }

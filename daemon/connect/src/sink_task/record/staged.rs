@@ -12,7 +12,7 @@ use levada_connector_api::{SinkRecord, TopicPartition};
 use levada_converters::{raw_headers, serialized_bytes, serialized_header, serialized_value};
 use std::sync::Arc;
 
-/// Whether the task has a plugin's stage.
+/// Whether the task uses a transform, predicate or converter from a plugin.
 pub(super) fn is_staged(spec: &mut SinkTaskSpec) -> bool {
     [spec.key_converter.as_plugin(), spec.value_converter.as_plugin(), spec.header_converter.as_plugin()]
         .iter()

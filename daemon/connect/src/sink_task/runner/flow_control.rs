@@ -49,9 +49,9 @@ impl Batch {
 }
 
 impl Runner {
-    /// Applies the task's seeks and pauses to the consumer and to batches that were already fetched. They are deferred
-    /// during a put, whose completion still moves the consumed offsets, and while a fetch has not yet been added to the
-    /// batches.
+    /// Applies the task's seeks and pauses to the consumer and to batches that were already fetched. The requests are
+    /// deferred in two cases: during a put, because its completion still advances the consumed offsets, and while a
+    /// fetch has not yet been added to the batches.
     pub(super) fn apply_requests(&mut self) -> Result<(), TaskFailure> {
         if self.task.is_pending() || self.polled.is_some() {
             return Ok(());
@@ -76,8 +76,8 @@ impl Runner {
             connector = %self.shared.id.connector, task = self.shared.id.task, topic = %partition.topic,
             partition = partition.partition, offset, "seeking to the offset that the task requested"
         );
-        // This includes a batch that is being retried: its success would move the consumed offset past records that
-        // must be redelivered.
+        // Also remove the records from a batch that is being retried. Its success would advance the consumed offset
+        // past records that must be redelivered.
         for batch in self.waiting.iter_mut().chain(&mut self.held) {
             batch.split_off(partition);
         }
@@ -86,7 +86,8 @@ impl Runner {
             Err(error) if !is_owned => {
                 Err(TaskFailure::bus("could not seek to the offset that the task requested", &error))
             }
-            // The consumer releases a partition just before the task does. The last commit then carries the seek.
+            // The consumer releases a partition just before the task does, so the seek can fail. The last commit then
+            // records the new offset instead.
             Ok(()) | Err(_) => Ok(()),
         }
     }

@@ -47,7 +47,8 @@ impl Converted {
     }
 }
 
-/// Compares only the common types: `0.0` equals `-0.0` but prints differently, and structs are costly to compare.
+/// Whether two headers serialize to the same bytes. Compares only the common types: `0.0` equals `-0.0` but prints
+/// differently, and structs are costly to compare.
 fn converts_alike(one: &Header, other: &Header) -> bool {
     let same_text =
         |one: &Str, other: &Str| ptr::eq::<[u8]>(one.as_bytes().as_ref(), other.as_bytes().as_ref()) || one == other;

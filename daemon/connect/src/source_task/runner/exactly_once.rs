@@ -37,7 +37,8 @@ impl Runner {
     pub(super) fn end_as_defined(&mut self, end: TransactionEnd) -> Result<(), TaskFailure> {
         let has_records = self.transaction.as_ref().is_some_and(|transaction| transaction.opened.is_some());
         if end.is_abort && has_records {
-            // Batches in flight would fail with the abort, which could not be distinguished from a rejection.
+            // Wait for the batches in flight first. The abort would fail them, and that failure would look like a
+            // rejection.
             self.drain()?;
             self.persist(|producer| producer.abort_transaction()).map_err(|error| self.transaction_failed(&error))?;
             self.producer.acks();
@@ -112,7 +113,8 @@ impl Runner {
         Ok(())
     }
 
-    /// A failure ends the task: its source has moved past the records, and only a new task reads them again.
+    /// Commits the transaction. A failure ends the task: its source has already moved past the records, and only a new
+    /// task reads them again.
     fn commit_transaction(&mut self) -> Result<(), TaskFailure> {
         let offsets = self.submitted.take();
         if let Err(error) = self.write_and_commit(&offsets) {
@@ -123,7 +125,7 @@ impl Runner {
                 None => self.transaction_failed(&error),
             });
         }
-        // The producer's report would count the offsets as records.
+        // Take only the metadata from the producer's report, because its counts include the offset records.
         let metadata = self.producer.acks().metadata;
         TaskMetrics::add(&self.shared.metrics.source_record_write, self.appended - self.settled);
         self.settled = self.appended;
@@ -203,8 +205,8 @@ impl Runner {
         }
     }
 
-    /// As [`Self::transaction_failed`]. Without tolerance, a rejected batch is counted and reported as it is without
-    /// transactions.
+    /// Like [`Self::transaction_failed`], for a rejected batch. Unless errors are tolerated, the batch is counted and
+    /// reported in the same way as without transactions.
     pub(super) fn batch_failed(&mut self, failure: &ProduceFailure) -> TaskFailure {
         let general = self.transaction_failed(&failure.error);
         if matches!(failure.error, BusError::Rejected { .. }) && self.spec.options.errors.tolerance == Tolerance::None {
@@ -224,7 +226,8 @@ impl Runner {
                 "the transaction timed out, or another producer has taken the task's transactional id {id} ({error}); if this \
                  repeats, raise producer.override.transaction.timeout.ms"
             );
-            // The connector's owner may fence a former generation before its tasks have stopped.
+            // The connector's owner may fence a previous generation before its tasks have stopped. A task that is
+            // stopping therefore counts as cancelled, not failed.
             let cancelled = self.shared.stopping();
             return TaskFailure { cancelled, ..TaskFailure::call("commit", &ConnectorError::retriable(text)) };
         }

@@ -1,4 +1,4 @@
-//! Notifies a task that asked for it of its committed records and of offset flushes.
+//! Notifies a task of its committed records and of offset flushes, if it requested record metadata.
 
 use super::Runner;
 use crate::task::TaskFailure;

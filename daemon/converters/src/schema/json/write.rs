@@ -72,7 +72,7 @@ impl Writing<'_> {
         }
     }
 
-    /// The default of a null, and the branch that is set of a union.
+    /// Replaces a null with its default, and a union with the branch that is set.
     fn effective<'v>(&self, typed: Typed<'v>) -> Typed<'v> {
         let typed = typed.or_default(self.style.replace_null_with_default);
         if typed.name() != ONE_OF {

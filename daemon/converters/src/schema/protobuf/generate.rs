@@ -56,7 +56,7 @@ impl Scope {
     /// Declares a type unless an equal one exists, and returns its name.
     fn declare(&mut self, keyword: &str, wanted: String, body: String) -> String {
         let entry = self.declared.entry((wanted, body)).or_insert_with_key(|(wanted, body)| {
-            // The end of the name stays, since `Entry` marks a map.
+            // Add prefixes and not suffixes, because the suffix `Entry` marks a map.
             let mut name = if is_keyword(wanted) { format!("_{wanted}") } else { wanted.clone() };
             while !self.names.insert(name.clone()) {
                 name.insert(0, '_');

@@ -64,7 +64,7 @@ impl Logical {
 
     /// The values of the message's fields, from number 1; `None` if the value is not of the type of `target`.
     pub(super) fn fields(self, typed: Typed, target: &Schema) -> Option<Parts> {
-        // A number with another name, such as Debezium's microseconds, has another unit.
+        // A number with another schema name, such as Debezium's microsecond types, has a different unit.
         if !typed.name().is_empty() && Some(typed.name()) != target.name.as_deref() {
             return None;
         }

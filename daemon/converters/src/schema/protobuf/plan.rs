@@ -42,7 +42,7 @@ pub(super) struct Slot {
     pub nullable: bool,
 }
 
-/// What a field of a struct stands for.
+/// The Protobuf element that a struct field maps to.
 pub(super) enum Member {
     Field(Slot),
     Oneof(Arc<Schema>, Vec<Slot>),
@@ -115,11 +115,11 @@ impl Planner {
         let reads_default =
             is_plain && field.parent_file().syntax() == Syntax::Proto2 && !self.mapping.optional_for_proto2;
         let nullable = !repeated && field.supports_presence() && !reads_default;
-        // Where a key marks the nullable fields, the other scalars are required.
+        // If a configuration key selects how nullable fields are marked, unmarked scalars are required.
         schema.optional =
             nullable || repeated || !(self.mapping.optional_for_nullables || self.mapping.wrapper_for_nullables);
         schema.parameters.insert(TAG.to_owned(), field.number().to_string());
-        // The empty message is not a date.
+        // An empty message is not a valid date.
         let has_empty_value = declared_oneof(&field).is_none() && !matches!(form, Form::Logical(_, Logical::Date));
         let nullable = nullable && !(self.mapping.struct_for_nulls && has_empty_value);
         Ok(Slot { field, node: Node { schema: Arc::new(schema), form }, nullable })

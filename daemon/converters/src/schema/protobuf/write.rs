@@ -86,7 +86,7 @@ fn structure(descriptor: &MessageDescriptor, members: &[Member], typed: Typed, m
         Member::Oneof(_, slots) => slots,
     });
     let filled = slots.enumerate().map(|(index, slot)| {
-        // A field is usually in the same place on both sides.
+        // A field usually has the same position in the struct and in the message.
         let found = fields.get(index).into_iter().chain(&fields).find(|(name, _)| name == slot.field.name());
         (slot, found.map(|(_, field)| *field))
     });

@@ -45,7 +45,7 @@ pub(super) fn schema_id(key: &[u8], in_registry: bool) -> Option<KeyId> {
 pub(super) struct KeySchemas(HashMap<(KeyId, Option<i32>), Position>);
 
 impl KeySchemas {
-    /// With more entries than this, every key counts as changed.
+    /// The maximum number of entries. At this limit, every key's schema counts as changed.
     const MAX: usize = 10_000;
 
     pub(super) fn observe(&mut self, schema: KeyId, position: Position) {
@@ -76,12 +76,12 @@ pub(super) fn value_key_id(topic: &str, value: &Value, fields: &[String]) -> Opt
     (!key.is_empty()).then(|| digest(topic, 2, Value::Array(key).to_string().as_bytes()))
 }
 
-/// The id under which a topic's truncate events are indexed. Each supersedes all earlier change events.
+/// The id under which a topic's truncate events are indexed. A truncate event supersedes all earlier change events.
 pub(super) fn truncate_id(topic: &str) -> KeyId {
     digest(topic, 3, &[])
 }
 
-/// The id under which all of a topic's records are indexed. Each supersedes an earlier truncate event.
+/// The id under which all of a topic's records are indexed. Any record supersedes an earlier truncate event.
 pub(super) fn any_record_id(topic: &str) -> KeyId {
     digest(topic, 4, &[])
 }
@@ -148,7 +148,8 @@ impl KeyIndex {
         }
     }
 
-    /// A tombstone does not supersede a delete event: one follows each, and a sink may be set to ignore them.
+    /// Whether the key has a later record. A tombstone does not supersede a delete event, because a tombstone follows
+    /// every delete event, and a sink may be configured to ignore tombstones.
     pub(super) fn has_later(&self, key: &KeyId, position: Position, is_delete: bool) -> bool {
         let supersedes =
             |(last, is_tombstone): &(Position, bool)| last.is_after(position) && !(*is_tombstone && is_delete);

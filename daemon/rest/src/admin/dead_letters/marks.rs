@@ -17,7 +17,7 @@ pub(super) struct Mark {
     pub(super) sent: bool,
     /// The topic of the dead letter queue.
     pub(super) queue: String,
-    /// Id of that topic. A mark without one counts for every topic of that name.
+    /// The id of the queue's topic. A mark without an id applies to every topic of that name.
     #[serde(default)]
     pub(super) queue_id: Option<String>,
     /// The partition and offset of each record in the queue.
@@ -108,7 +108,7 @@ impl Marks {
         [queue.name, queue.id].into_iter().find_map(|key| self.claims.get(key)?.get(&(partition, offset)))
     }
 
-    /// Open batches whose outcome is unknown because `is_gone` reports that their sender has stopped.
+    /// The open batches whose sender has stopped according to `is_gone`. Their outcome is unknown.
     pub(super) fn abandoned_batches(&self, is_gone: impl Fn(&Mark) -> bool) -> Vec<(String, Mark)> {
         let open = self.open.iter().filter(|(_, mark)| is_gone(mark));
         open.map(|(batch, mark)| (batch.clone(), mark.clone())).collect()

@@ -30,7 +30,7 @@ pub struct Origin {
 /// Why a record was sent to the dead letter queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Failure {
-    /// The same for failures that differ in numbers only.
+    /// The error id. Failures whose messages differ only in numbers share an id.
     pub(super) id: String,
     pub(super) exception: Option<String>,
     pub(super) stage: Option<String>,
@@ -47,7 +47,7 @@ pub struct DeadLetter {
     pub offset: i64,
     /// The record's timestamp, in milliseconds since the epoch.
     pub timestamp: i64,
-    /// Id of its error, the same for errors that differ in numbers only.
+    /// The id of the record's error. Errors whose messages differ only in numbers share an id.
     pub error: String,
     /// The exception class; `None` if the queue has no context headers.
     pub exception: Option<String>,

@@ -141,7 +141,7 @@ pub(super) struct Outgoing {
     pub(super) record: NewRecord,
 }
 
-/// Runs this node's resend requests. They take turns, one batch at a time.
+/// Runs this node's resend requests. Concurrent requests alternate, one batch at a time.
 pub(crate) struct Resender {
     cluster: Arc<ClusterAdmin>,
     internal: Arc<InternalTopics>,

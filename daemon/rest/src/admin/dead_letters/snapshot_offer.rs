@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// With more keys than this in one table, the whole table is read.
 const MAX_KEYS: usize = 1000;
-/// Likewise with a longer condition for one row, in bytes.
+/// If the condition for one row exceeds this many bytes, the whole table is read too.
 const MAX_CONDITION: usize = 500;
 /// Tables beyond this many are left out.
 const MAX_TABLES: usize = 1000;
@@ -42,7 +42,7 @@ impl SnapshotOffers {
         let named = &key_index::payload(&value)["source"];
         let named =
             named["schema"].as_str().zip(named["table"].as_str()).map(|(schema, table)| format!("{schema}.{table}"));
-        // A flattened event no longer names its table.
+        // A flattened event no longer names its table, so derive the table from the topic name.
         let by_topic = || Some(topic.strip_prefix(&source.prefix)?.strip_prefix('.')?.to_owned());
         let Some(table) = named.or_else(by_topic) else { return };
         let key = format.json(&topic, letter.key.as_ref()).unwrap_or_default();
@@ -58,7 +58,7 @@ impl SnapshotOffers {
         self.add(&source.name, &table, key_index::payload(&key).as_object().filter(|_| plain));
     }
 
-    /// Adds a row. `key` is its record key, if that is known to hold the columns' values as SQL writes them.
+    /// Adds a row. `key` is the row's record key, if its fields are known to hold the column values in their SQL form.
     fn add(&mut self, connector: &str, table: &str, key: Option<&Map<String, Value>>) {
         let name = (connector.to_owned(), table.to_owned());
         if self.0.len() >= MAX_TABLES && !self.0.contains_key(&name) {
@@ -90,7 +90,8 @@ impl SnapshotOffers {
     }
 }
 
-/// Whether a key field with this logical type has the value that SQL compares with; dates, decimals and their like are encoded.
+/// Whether a key field of this logical type can be compared in SQL as it is. Dates, decimals and similar types are
+/// encoded, so they cannot.
 fn is_plain(logical_type: Option<&str>) -> bool {
     matches!(logical_type, None | Some("io.debezium.data.Uuid" | "io.debezium.data.Enum"))
 }

@@ -46,7 +46,7 @@ impl KeyOrder {
 /// A dead letter record that has a key or is a change event.
 struct Candidate {
     topic: String,
-    /// By the record key, by the sink's primary key, and by the whole table.
+    /// The ids to look up: of the record key, of the sink's primary key, and of the whole table.
     keys: [Option<KeyId>; 3],
     key_schema: Option<KeyId>,
     position: Position,
@@ -79,8 +79,8 @@ pub(super) struct Superseded {
 }
 
 impl Superseded {
-    /// Whether the record at this place in the queue has a later record, or might have had one that retention has deleted
-    /// or whose key has another schema.
+    /// Whether the record at this position in the queue is superseded by a later record. Also true if that cannot be
+    /// ruled out: retention may have deleted a later record, or a later key may have another schema.
     pub(super) fn contains(&self, partition: i32, offset: i64) -> bool {
         let Some(candidate) = self.candidates.get(&(partition, offset)) else { return false };
         let Some(scan) = self.scans.get(&candidate.topic) else { return false };
@@ -102,7 +102,7 @@ impl Superseded {
         let value = self.format.json(&topic, value.as_ref()).unwrap_or_default();
         let operation = key_index::operation(key_index::payload(&value));
         let by_value = key_index::value_key_id(&topic, &value, &self.value_key);
-        // Where the sink takes its primary key from the value, the record key may be shared by many rows.
+        // If the sink takes its primary key from the value, many rows may share the record key.
         let key = key.filter(|_| by_value.is_none() || operation.is_some());
         let in_registry = key.as_ref().is_some_and(|key| self.format.schema(&topic, key).is_some());
         let id = if in_registry { key_index::registry_key_id } else { key_index::key_id };
@@ -163,7 +163,7 @@ impl Superseded {
             let all: Vec<_> = partitions.iter().map(|(partition, ..)| (topic.clone(), *partition, 0)).collect();
             let by_time = cluster.all_offsets(&all, scan.earliest.unwrap_or_default().max(0)).await?;
             for (partition, start, end) in partitions {
-                // A negative offset means that no record is that new.
+                // A negative offset means that no record has that timestamp or a later one.
                 let from =
                     by_time.get(&(topic.clone(), partition)).map_or(start, |from| if *from < 0 { end } else { *from });
                 scan.next.entry(partition).and_modify(|next| *next = from.min(*next)).or_insert(from);

@@ -20,7 +20,8 @@ use std::{
 const INTERVAL: Duration = Duration::from_secs(3);
 /// With very many or very large queues, counting takes at most this fraction of the time.
 const IDLE_FACTOR: u32 = 20;
-/// How long one count reads a queue. Records that it has not reached count for every sink of the queue.
+/// How long one count reads a queue. Records that were not read in this time are counted for every sink that uses the
+/// queue.
 const READ_TIME: Duration = Duration::from_millis(500);
 
 /// The latest counts, by connector.
@@ -113,7 +114,7 @@ impl PartitionIndex {
         self.runs.push_back(Run { from: offset, to: offset + 1, writer });
     }
 
-    /// Forgets what retention has deleted.
+    /// Removes the entries of records that retention has deleted.
     fn start_at(&mut self, start: i64) {
         while self.runs.pop_front_if(|run| run.to <= start).is_some() {}
         if let Some(first) = self.runs.front_mut() {
@@ -122,7 +123,8 @@ impl PartitionIndex {
         self.next = self.next.max(start);
     }
 
-    /// Adds the unsent records of each of `sinks` to `counts`. A record of none of them counts for all, as it is listed for all.
+    /// Adds the unsent records of each of `sinks` to `counts`. A record that belongs to none of these sinks is counted
+    /// for all of them, because it is also listed for all of them.
     fn count(&self, end: i64, sinks: &[String], sent: impl Fn(i64, i64) -> u64, counts: &mut [u64]) {
         let unread = Run { from: self.next.min(end), to: end, writer: None };
         for run in self.runs.iter().chain([&unread]) {

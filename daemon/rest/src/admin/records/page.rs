@@ -25,9 +25,10 @@ use tokio::sync::Semaphore;
 const MAX_READERS: usize = 8;
 /// How long a search runs before it returns partial results.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long one partition is read before it is the next one's turn.
+/// How long one partition is read before the reader switches to the next.
 const TURN: Duration = Duration::from_millis(200);
-/// Maximum records in one backward step. A step is read forward in full before its newest records are known.
+/// The maximum number of records in one backward step. Each step must be read forward in full to find its newest
+/// records.
 const MAX_STEP: i64 = 20_000;
 /// Maximum total characters of the keys, and of the values, that are held at once (invariant 9).
 const MAX_TOTAL_CHARS: usize = 32 * 1024 * 1024;
@@ -107,7 +108,7 @@ struct Lane {
     step: i64,
     /// Found records in the order of the page.
     found: VecDeque<FoundRecord>,
-    /// Whether older matches were left out because there were enough.
+    /// Whether older matches were omitted because the page was full.
     more: bool,
     /// Whether it was read at all.
     tried: bool,

@@ -53,7 +53,8 @@ fn short(class: &str) -> String {
 }
 
 impl Format {
-    /// `auto` (or nothing), or a converter by its class, its simple name, or that without `Converter`, in any case.
+    /// Parses a format name, ignoring case. It is `auto`, empty, or a converter's full class name, simple name, or
+    /// simple name without `Converter`.
     pub(in crate::admin) fn parse(
         name: &str,
         is_key: bool,
@@ -78,7 +79,7 @@ impl Format {
         Ok(Self { name: short(class), waits: converter.may_wait() && schemas.is_some(), converters: vec![converter] })
     }
 
-    /// Whether a converter reads these bytes: a search must then look at the converter's text too.
+    /// Whether a converter decodes these bytes. If so, a search must also match against the decoded text.
     pub(super) fn converts(&self, bytes: &[u8]) -> bool {
         !self.converters.is_empty() && (self.is_converted() || names_schema(bytes))
     }

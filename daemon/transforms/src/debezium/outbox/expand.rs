@@ -9,7 +9,8 @@ use std::{collections::HashMap, sync::Arc};
 const CAPACITY: usize = 256;
 /// Fields of one object, or of the objects of one array together.
 const MAX_FIELDS: usize = 1000;
-/// Values of one payload. The objects of an array all get each other's fields, so they can far outnumber the document's.
+/// The maximum number of values in one expanded payload. Each object in an array gets the fields of all the others, so
+/// the result can have far more values than the document.
 const MAX_VALUES: usize = 1_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
@@ -71,8 +72,8 @@ impl Shape {
         })
     }
 
-    /// The shape of both. Debezium leaves a payload with an array of mixed numbers unexpanded, so numbers widen only where it
-    /// fails: within the objects of an array.
+    /// Merges two shapes. Debezium does not expand a payload that has an array of mixed numbers. So numbers are widened
+    /// only where Debezium fails: inside the objects of an array.
     fn merge(self, other: Self, widen: bool) -> Option<Self> {
         use SchemaType::{Float64, Int32, Int64};
         Some(match (self, other) {

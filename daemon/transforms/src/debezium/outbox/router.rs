@@ -17,7 +17,8 @@ use levada_connector_api::{
 };
 use std::sync::Arc;
 
-/// What the schema of an event's envelope depends on, besides the table: the payload's schema, the route and the version.
+/// The inputs that determine the schema of an event's envelope, besides the table: the payload's schema, the route and
+/// the version.
 type EnvelopeKey = (Arc<Schema>, Str, Option<i32>);
 
 pub(in crate::debezium) struct EventRouter {

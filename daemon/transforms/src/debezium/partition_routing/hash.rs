@@ -28,8 +28,8 @@ fn long(number: i64) -> i32 {
     (number ^ (number >> 32)) as i32
 }
 
-/// `hashCode()` of the Java object that holds the value. That of a struct differs between runs of the JVM, so structs hash as
-/// lists here.
+/// The `hashCode()` of the Java object that would hold the value. A struct's hash code differs between JVM runs, so
+/// structs are hashed as lists here.
 fn hash_code(value: &Value, schema: &Schema) -> i32 {
     let element = schema.value_schema.as_deref().unwrap_or(schema);
     match (value, schema.name.as_deref()) {

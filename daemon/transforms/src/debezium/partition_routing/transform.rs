@@ -60,7 +60,8 @@ impl Plugin for PartitionRouting {
     }
 }
 
-/// A null struct on the way is an error, because skipping it would separate a row's delete from its other events.
+/// Finds a field by its path. A null struct on the path is an error, because skipping the field would send a row's
+/// delete event to another partition than its other events.
 fn find<'a>(event: &'a Struct, path: &str) -> Result<Option<(&'a Field, &'a Value)>> {
     let mut names = path.split('.').map(str::trim);
     let last = names.next_back().unwrap_or_default();

@@ -1,8 +1,8 @@
 //! Converts between Connect structs and Protobuf's wire format, without building a `DynamicMessage`.
 //!
-//! This is the fast path for common records: structs whose fields are those of the message, and bytes whose fields come in
-//! the order of their numbers. For anything else (oneofs, maps, enums, unknown fields, every error) it returns `None`. The
-//! caller then uses `prost-reflect`, which defines the result.
+//! This is the fast path for common records: structs whose fields are those of the message, and bytes whose fields are
+//! ordered by number. For anything else (oneofs, maps, enums, unknown fields, every error) it returns `None`. The
+//! caller then uses `prost-reflect`, which is the reference implementation.
 
 mod decode;
 mod encode;
@@ -36,7 +36,7 @@ struct Field {
     item: Item,
     repeat: Repeat,
     is_required: bool,
-    /// What it reads as when it is absent; `None` leaves that to the library.
+    /// The field's value when it is absent. With `None`, `prost-reflect` must decide.
     absent: Option<Value>,
 }
 
@@ -63,7 +63,7 @@ enum Shape {
     Logical(Logical),
     Wrapper(Box<Field>),
     Message(Direct),
-    /// Only the library can convert a value, but the field may be absent.
+    /// Only `prost-reflect` can convert a value of this type. The fast path applies only if the field is absent.
     Unsupported,
 }
 
@@ -100,7 +100,7 @@ impl Field {
         let absent = if slot.nullable {
             Some(Value::Null)
         } else if matches!(slot.node.form, Form::Message(..) | Form::Json(_)) {
-            // An empty struct counts against the record's limit of values.
+            // Leave this to `prost-reflect`, because an empty struct counts against the record's limit of values.
             None
         } else {
             read::value(&slot.node, Proto::default_value_for_field(field), &ValueCount::default()).ok()
@@ -111,7 +111,7 @@ impl Field {
     }
 }
 
-/// Whether a message has the published fields of its name. A registered schema may define that name differently.
+/// Whether a well-known message has its standard fields. A registered schema may define the same name differently.
 fn is_standard(message: &MessageDescriptor, logical: Logical) -> bool {
     message.fields().len() == logical.kinds().len()
         && (1..).zip(logical.kinds()).all(|(number, kind)| {
