@@ -57,13 +57,23 @@ pub enum Job<'r, D: Catalog> {
     Truncate(Arc<D::Table>),
 }
 
-/// How far a batch has come. The runtime delivers the same records again after a retriable error.
+/// The progress of a batch. The runtime delivers the same records again after a retriable error.
 #[derive(Default)]
 struct Progress {
-    /// Identifies the batch by its first record and its length.
-    batch: Option<(Arc<str>, i32, i64, usize)>,
+    /// The topic, partition and offset of every record. After a rebalance or a seek, a different batch can have the same first
+    /// record and the same length.
+    positions: Vec<(Arc<str>, i32, i64)>,
     committed: usize,
     reported: HashSet<usize>,
+}
+
+impl Progress {
+    /// Keeps the progress if `positions` are those of the interrupted batch, and starts from the beginning otherwise.
+    fn resume_or_reset(&mut self, positions: Vec<(Arc<str>, i32, i64)>) {
+        if self.positions != positions {
+            *self = Self { positions, ..Self::default() };
+        }
+    }
 }
 
 /// A task's state between batches.
@@ -107,12 +117,8 @@ impl<D: WritePath> Writer<D> {
         records: &[SinkRecord],
         untyped: &HashMap<usize, String>,
     ) -> DriverResult<(), D> {
-        let identity = records
-            .first()
-            .map(|first| (Arc::clone(first.original_topic()), first.partition, first.offset, records.len()));
-        if self.progress.batch != identity {
-            self.progress = Progress { batch: identity, ..Progress::default() };
-        }
+        let position = |record: &SinkRecord| (Arc::clone(record.original_topic()), record.partition, record.offset);
+        self.progress.resume_or_reset(records.iter().map(position).collect());
         self.store(connection, &[]).await?;
         let mut window = records.len();
         while self.progress.committed < records.len() {
@@ -213,5 +219,26 @@ impl<'r, D: WritePath> Batch<'_, 'r, D> {
     /// Whether the task must stop.
     pub fn is_cancelled(&self) -> bool {
         self.writer.context.cancelled()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_is_kept_only_for_the_same_records() {
+        let batch =
+            |positions: [(i32, i64); 3]| positions.map(|(partition, offset)| ("t".into(), partition, offset)).to_vec();
+        let mut progress = Progress::default();
+        progress.resume_or_reset(batch([(0, 0), (1, 0), (1, 1)]));
+        (progress.committed, progress.reported) = (2, HashSet::from([2]));
+
+        progress.resume_or_reset(batch([(0, 0), (1, 0), (1, 1)]));
+        assert_eq!((progress.committed, progress.reported.len()), (2, 1));
+
+        // Partition 1 was revoked, and the refetched batch has the same first record and the same length.
+        progress.resume_or_reset(batch([(0, 0), (0, 1), (0, 2)]));
+        assert_eq!((progress.committed, progress.reported.len()), (0, 0));
     }
 }
