@@ -29,6 +29,17 @@ pub enum LogError {
         /// The value received.
         got: i32,
     },
+    /// A batch reuses a sequence number of an aborted transaction (UNKNOWN_PRODUCER_ID, after which clients abort and bump their
+    /// epoch; invariant 5).
+    #[error(
+        "producer {producer_id} sent sequence {got}, which belongs to an aborted transaction; abort this transaction and retry it"
+    )]
+    AbortedSequence {
+        /// The producer.
+        producer_id: i64,
+        /// The sequence number received.
+        got: i32,
+    },
     /// A producer's first batch for a new leader does not follow its last one (NOT_LEADER_OR_FOLLOWER, so that it retries in order).
     #[error("producer {producer_id} sent sequence {got} to a new leader that lacks the batch before it; retry")]
     GapAfterTakeover {

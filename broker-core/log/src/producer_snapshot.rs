@@ -5,12 +5,14 @@
 //! int16 version = 1 | uint32 CRC-32C of all that follows | int32 count
 //! count x { int64 producer id, int16 epoch, int32 last sequence, int64 last offset, int32 offset delta, int64 timestamp,
 //!           int32 coordinator epoch, int64 first offset of the open transaction or -1 }
-//! then ours, which Kafka's reader ignores:
+//! then Levada's extensions, which Kafka's reader ignores:
 //! "LVD1" | int32 count | count x { int64 producer id, int32 batches, batches x { int32 last sequence, int64 last offset,
 //!                                  int32 offset delta, int64 timestamp } }
+//! "LVD2" | int32 count | count x { int64 producer id, int64 last offset of a batch whose transaction was aborted }
 //! ```
-//! Kafka keeps only the last batch of each producer across a restart. The extension keeps all five, so a retry of any
-//! in-flight batch is still recognized as a duplicate (invariant 5).
+//! Kafka keeps only the last batch of each producer across a restart. The first extension keeps all five, so a retry
+//! of any in-flight batch is still recognized as a duplicate (invariant 5). Each extension is omitted when it is empty,
+//! and a reader ignores an extension that it does not know.
 
 use std::collections::VecDeque;
 
@@ -18,6 +20,7 @@ use super::producer_state::{BATCHES_KEPT, BatchMetadata, ProducerEntry, Producer
 
 const VERSION: i16 = 1;
 const EXTENSION: &[u8; 4] = b"LVD1";
+const ABORTED_EXTENSION: &[u8; 4] = b"LVD2";
 
 /// The file's content.
 pub(super) fn encode(states: &ProducerStates) -> Vec<u8> {
@@ -35,6 +38,7 @@ pub(super) fn encode(states: &ProducerStates) -> Vec<u8> {
         body.extend_from_slice(&entry.current_txn_first_offset.to_be_bytes());
     }
     encode_extension(states, &mut body);
+    encode_aborted(states, &mut body);
     let mut out = Vec::with_capacity(6 + body.len());
     out.extend_from_slice(&VERSION.to_be_bytes());
     out.extend_from_slice(&crc32c(&body).to_be_bytes());
@@ -62,6 +66,20 @@ fn encode_extension(states: &ProducerStates, body: &mut Vec<u8>) {
     }
 }
 
+fn encode_aborted(states: &ProducerStates, body: &mut Vec<u8>) {
+    let batches = states.entries.iter().flat_map(|(id, entry)| entry.batches.iter().map(move |batch| (id, batch)));
+    let aborted: Vec<_> = batches.filter(|(_, batch)| batch.is_aborted).collect();
+    if aborted.is_empty() {
+        return;
+    }
+    body.extend_from_slice(ABORTED_EXTENSION);
+    body.extend_from_slice(&(aborted.len() as i32).to_be_bytes());
+    for (producer_id, batch) in aborted {
+        body.extend_from_slice(&producer_id.to_be_bytes());
+        body.extend_from_slice(&batch.last_offset.to_be_bytes());
+    }
+}
+
 /// Decodes a snapshot file.
 pub(super) fn decode(bytes: &[u8]) -> Result<ProducerStates, &'static str> {
     let mut input = Input(bytes);
@@ -80,7 +98,11 @@ pub(super) fn decode(bytes: &[u8]) -> Result<ProducerStates, &'static str> {
         states.entries.insert(producer_id, entry);
     }
     if let Some(rest) = input.0.strip_prefix(EXTENSION) {
-        decode_extension(Input(rest), &mut states).ok_or(short)?;
+        input = Input(rest);
+        decode_extension(&mut input, &mut states).ok_or(short)?;
+    }
+    if let Some(rest) = input.0.strip_prefix(ABORTED_EXTENSION) {
+        decode_aborted(Input(rest), &mut states).ok_or(short)?;
     }
     Ok(states)
 }
@@ -93,7 +115,7 @@ fn decode_entry(input: &mut Input<'_>) -> Option<(i64, ProducerEntry)> {
     let (coordinator_epoch, current_txn_first_offset) = (input.i32()?, input.i64()?);
     let mut batches = VecDeque::new();
     if last_sequence >= 0 {
-        batches.push_back(BatchMetadata { last_sequence, last_offset, offset_delta, timestamp });
+        batches.push_back(BatchMetadata { last_sequence, last_offset, offset_delta, timestamp, is_aborted: false });
     }
     let entry = ProducerEntry {
         epoch,
@@ -106,7 +128,7 @@ fn decode_entry(input: &mut Input<'_>) -> Option<(i64, ProducerEntry)> {
     Some((producer_id, entry))
 }
 
-fn decode_extension(mut input: Input<'_>, states: &mut ProducerStates) -> Option<()> {
+fn decode_extension(input: &mut Input<'_>, states: &mut ProducerStates) -> Option<()> {
     let count = input.i32()?;
     for _ in 0..count {
         let producer_id = input.i64()?;
@@ -117,6 +139,7 @@ fn decode_extension(mut input: Input<'_>, states: &mut ProducerStates) -> Option
                 last_offset: input.i64()?,
                 offset_delta: input.i32()?,
                 timestamp: input.i64()?,
+                is_aborted: false,
             };
             if batches.len() < BATCHES_KEPT {
                 batches.push_back(batch);
@@ -124,6 +147,17 @@ fn decode_extension(mut input: Input<'_>, states: &mut ProducerStates) -> Option
         }
         if let Some(entry) = states.entries.get_mut(&producer_id) {
             entry.batches = batches;
+        }
+    }
+    Some(())
+}
+
+fn decode_aborted(mut input: Input<'_>, states: &mut ProducerStates) -> Option<()> {
+    for _ in 0..input.i32()? {
+        let (producer_id, last_offset) = (input.i64()?, input.i64()?);
+        let mut batches = states.entries.get_mut(&producer_id).into_iter().flat_map(|entry| &mut entry.batches);
+        if let Some(batch) = batches.find(|batch| batch.last_offset == last_offset) {
+            batch.is_aborted = true;
         }
     }
     Some(())
@@ -167,6 +201,7 @@ mod tests {
             last_offset: 10 + i64::from(i),
             offset_delta: 0,
             timestamp: 7,
+            is_aborted: i % 2 == 1,
         });
         ProducerEntry {
             epoch: 2,

@@ -27,6 +27,8 @@ pub(super) struct BatchMetadata {
     pub(super) last_offset: i64,
     pub(super) offset_delta: i32,
     pub(super) timestamp: i64,
+    /// Whether the batch's transaction was aborted.
+    pub(super) is_aborted: bool,
 }
 
 impl BatchMetadata {
@@ -36,6 +38,7 @@ impl BatchMetadata {
             last_offset: header.last_offset(),
             offset_delta: header.last_offset_delta,
             timestamp: header.max_timestamp,
+            is_aborted: false,
         }
     }
 
@@ -49,7 +52,7 @@ impl BatchMetadata {
     }
 }
 
-/// What is known of one producer.
+/// The state of one producer in this partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ProducerEntry {
     pub(super) epoch: i16,
@@ -182,10 +185,15 @@ impl ProducerStates {
                 Err(LogError::OutOfOrderSequence { producer_id, expected: 0, got })
             };
         }
-        let same =
-            |batch: &&BatchMetadata| batch.first_sequence() == got && batch.last_sequence == header.last_sequence();
-        if let Some(batch) = entry.batches.iter().find(same) {
-            return Ok(SequenceCheck::Duplicate(*batch));
+        if let Some(batch) = entry.batches.iter().find(|batch| batch.first_sequence() == got) {
+            // After an abort, librdkafka reuses the sequence numbers of unacknowledged batches for other records. To
+            // acknowledge them as duplicates would commit a transaction without them.
+            if batch.is_aborted {
+                return Err(LogError::AbortedSequence { producer_id, got });
+            }
+            if batch.last_sequence == header.last_sequence() {
+                return Ok(SequenceCheck::Duplicate(*batch));
+            }
         }
         // Without a batch the epoch began with a marker, and its sequence numbers start at 0.
         let expected = entry.batches.back().and_then(|last| last.last_sequence.checked_add(1)).unwrap_or(0);
@@ -220,6 +228,10 @@ impl ProducerStates {
             // A marker ends the transaction; it has no sequence number.
             let first_offset = std::mem::replace(&mut entry.current_txn_first_offset, -1);
             let is_aborted = marker.is_some_and(|marker| marker.control_type == ControlType::Abort);
+            if is_aborted && first_offset >= 0 {
+                let aborted = entry.batches.iter_mut().filter(|batch| batch.last_offset >= first_offset);
+                aborted.for_each(|batch| batch.is_aborted = true);
+            }
             let last_offset = header.last_offset();
             step = (first_offset >= 0).then_some(TransactionStep::Ends {
                 producer_id,
@@ -251,8 +263,8 @@ impl ProducerStates {
         let mut ages: Vec<_> = self.entries.values().map(age).collect();
         let surplus = ages.len().saturating_sub(PRODUCERS_KEPT);
         if surplus > 0 {
-            let (_, newest_to_go, _) = ages.select_nth_unstable(surplus - 1);
-            let limit = *newest_to_go;
+            let (_, newest_evicted, _) = ages.select_nth_unstable(surplus - 1);
+            let limit = *newest_evicted;
             self.entries.retain(|_, entry| entry.current_txn_first_offset >= 0 || age(entry) > limit);
         }
     }
@@ -278,7 +290,7 @@ impl ProducerStates {
     }
 }
 
-/// What a batch changed.
+/// The effects of a batch on the producer state.
 #[derive(Debug)]
 pub(super) struct Update {
     pub(super) undo: Undo,

@@ -60,7 +60,7 @@ async fn a_transaction_begins_only_where_the_coordinator_was_asked_after_the_las
     assert!(matches!(write_with(&log, record(1, 0, 0), None).await, Err(LogError::NoTransaction { .. })));
     let late = log.guard_transaction(1, 0);
     assert_eq!(write(&log, 1, 0, 0).await.unwrap(), 0);
-    assert_eq!(write_with(&log, record(1, 0, 1), None).await.unwrap(), 1, "it goes on");
+    assert_eq!(write_with(&log, record(1, 0, 1), None).await.unwrap(), 1, "the transaction continues");
     assert!(matches!(append(&log, idempotent(1, 0, 2, 1)).await, Err(LogError::NoTransaction { .. })));
     end(&log, 1, 0, true, 3).await.unwrap();
     let _ = late;
@@ -117,6 +117,35 @@ async fn aborted_transactions_are_known_after_rolls_stops_crashes_and_cuts() {
     assert_eq!(aborted(&log, 0, log_end).await, expected[..30]);
     end(&log, 1, 0, false, 0).await.unwrap();
     assert_eq!(aborted(&log, 0, log_end).await, expected[..31]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sequence_number_of_an_aborted_transaction_is_no_duplicate() {
+    let (sim, manager, log) = sim(3, LogConfig::default()).await;
+    write(&log, 1, 0, 0).await.unwrap();
+    end(&log, 1, 0, true, 0).await.unwrap();
+    write(&log, 1, 0, 1).await.unwrap();
+    assert_eq!(write(&log, 1, 0, 1).await.unwrap(), 2, "a retry in the open transaction is a duplicate");
+    let marker = end(&log, 1, 0, false, 0).await.unwrap();
+    let check = async |log: &PartitionLog, when: &str| {
+        assert!(matches!(write(log, 1, 0, 1).await, Err(LogError::AbortedSequence { got: 1, .. })), "{when}");
+        assert_eq!(write(log, 1, 0, 0).await.unwrap(), 0, "a committed batch is a duplicate {when}");
+        assert_eq!(log.log_end_offset(), marker + 1, "{when}");
+    };
+    check(&log, "while running").await;
+    log.wait_durable(marker + 1).await.unwrap();
+
+    let sim = sim.crash();
+    drop(manager);
+    let manager = open_manager(&sim).await;
+    check(&manager.get(&partition()).unwrap(), "after a replay of the log").await;
+    manager.shutdown().await;
+    let manager = open_manager(&sim).await;
+    let log = manager.get(&partition()).unwrap();
+    check(&log, "after loading a snapshot").await;
+    assert_eq!(write(&log, 1, 0, 2).await.unwrap(), marker + 1, "the next sequence number is accepted");
+    end(&log, 1, 1, false, 0).await.unwrap();
+    assert_eq!(write(&log, 1, 1, 0).await.unwrap(), marker + 3, "a new epoch starts at 0");
 }
 
 async fn open_manager(sim: &levada_env::sim::SimEnv) -> std::sync::Arc<LogManager> {
