@@ -20,13 +20,18 @@ impl GroupCoordinator {
         for shard in self.inner.runtime.shards().iter().filter(|shard| shard.is_loaded()) {
             for entry in shard.state.entries() {
                 let entry = entry.lock();
-                all.extend(entry.offsets.topics().filter(|_| !entry.removed).map(|(topic, partitions)| {
-                    CommittedOffsets {
-                        group: entry.group.id().to_owned(),
-                        topic: topic.to_owned(),
-                        partitions: partitions.iter().map(|(index, committed)| (*index, committed.offset)).collect(),
+                for (topic, partitions) in entry.offsets.topics().filter(|_| !entry.removed) {
+                    let id = self.inner.topics.id_of(topic);
+                    let current = partitions.iter().filter(|(_, committed)| !committed.is_stale(id));
+                    let partitions: Vec<_> = current.map(|(index, committed)| (*index, committed.offset)).collect();
+                    if !partitions.is_empty() {
+                        all.push(CommittedOffsets {
+                            group: entry.group.id().to_owned(),
+                            topic: topic.to_owned(),
+                            partitions,
+                        });
                     }
-                }));
+                }
             }
         }
         all.sort_by(|a, b| (&a.group, &a.topic).cmp(&(&b.group, &b.topic)));

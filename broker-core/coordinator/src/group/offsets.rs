@@ -5,6 +5,7 @@ mod pending;
 use std::collections::{BTreeMap, HashSet};
 
 use pending::PendingOffsets;
+use uuid::Uuid;
 
 /// A committed offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,6 +20,17 @@ pub(super) struct OffsetAndMetadata {
     pub commit_timestamp: i64,
     /// An explicit expiry time, which only clients before Kafka 2.1 request.
     pub expire_timestamp: Option<i64>,
+    /// The id that the topic had at the commit. It is nil in records that were stored without one.
+    pub topic_id: Uuid,
+}
+
+impl OffsetAndMetadata {
+    /// Whether the offset was committed in a deleted topic of the same name. `current_id` is the id that the name has now.
+    ///
+    /// A coordinator removes the offsets of a deleted topic, but it misses the deletion if it is offline or loading.
+    pub(super) fn is_stale(&self, current_id: Option<Uuid>) -> bool {
+        !self.topic_id.is_nil() && current_id != Some(self.topic_id)
+    }
 }
 
 /// Topic and partition.
@@ -134,6 +146,7 @@ mod tests {
             metadata: String::new(),
             commit_timestamp: 0,
             expire_timestamp: None,
+            topic_id: Uuid::nil(),
         }
     }
 

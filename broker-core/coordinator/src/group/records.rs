@@ -9,6 +9,7 @@ use levada_wire::schemas::{
     OffsetCommitValue,
 };
 use levada_wire::{CoordinatorRecord, DecodeError, EncodeError, Message};
+use uuid::Uuid;
 
 use super::machine::{GroupSnapshot, MemberSnapshot};
 use super::offsets::OffsetAndMetadata;
@@ -16,9 +17,9 @@ use crate::runtime::EncodedRecord;
 
 /// Written for group metadata: the last version before tagged fields, which every tool reads.
 const GROUP_METADATA_VERSION: i16 = 3;
-/// Written for offsets.
-const OFFSET_COMMIT_VERSION: i16 = 3;
-/// Written for offsets with an explicit expiry time: the only version with that field.
+/// Written for offsets: the first version with the topic id.
+const OFFSET_COMMIT_VERSION: i16 = 4;
+/// Written for offsets with an explicit expiry time: the only version with that field. It has no topic id.
 const OFFSET_COMMIT_EXPIRING_VERSION: i16 = 1;
 
 /// A decoded record. A value of `None` is a tombstone.
@@ -59,7 +60,7 @@ pub(crate) fn encode_offset(
             metadata: value.metadata.clone(),
             commit_timestamp: value.commit_timestamp,
             expire_timestamp: value.expire_timestamp.unwrap_or(-1),
-            ..OffsetCommitValue::default()
+            topic_id: if version == OFFSET_COMMIT_VERSION { value.topic_id } else { Uuid::nil() },
         };
         value.to_versioned_bytes(version)
     };
@@ -131,6 +132,7 @@ fn offset_record(group: String, topic: String, partition: i32, value: Option<Off
         metadata: value.metadata,
         commit_timestamp: value.commit_timestamp,
         expire_timestamp: (value.expire_timestamp >= 0).then_some(value.expire_timestamp),
+        topic_id: value.topic_id,
     });
     OffsetsRecord::Offset { group, topic, partition, value }
 }
@@ -180,6 +182,7 @@ mod tests {
             metadata: "m".to_owned(),
             commit_timestamp: 0x0102_0304,
             expire_timestamp: None,
+            topic_id: Uuid::from_bytes(*b"0123456789abcdef"),
         }
     }
 
@@ -209,7 +212,10 @@ mod tests {
         let record = encode_offset("g", "t", 5, Some(&offset())).unwrap();
         assert_eq!(&record.key[..], b"\0\x01\0\x01g\0\x01t\0\0\0\x05");
         let value = record.value.unwrap();
-        assert_eq!(&value[..], b"\0\x03\0\0\0\0\0\0\0\x2a\0\0\0\x03\0\x01m\0\0\0\0\x01\x02\x03\x04");
+        assert_eq!(
+            &value[..],
+            b"\0\x04\0\0\0\0\0\0\0\x2a\0\0\0\x03\x02m\0\0\0\0\x01\x02\x03\x04\x01\0\x100123456789abcdef"
+        );
         let expiring = OffsetAndMetadata { expire_timestamp: Some(9), ..offset() };
         let value = encode_offset("g", "t", 5, Some(&expiring)).unwrap().value.unwrap();
         assert_eq!(&value[..], b"\0\x01\0\0\0\0\0\0\0\x2a\0\x01m\0\0\0\0\x01\x02\x03\x04\0\0\0\0\0\0\0\x09");
@@ -221,7 +227,8 @@ mod tests {
 
     #[test]
     fn records_round_trip() {
-        let expiring = OffsetAndMetadata { expire_timestamp: Some(9), leader_epoch: -1, ..offset() };
+        let expiring =
+            OffsetAndMetadata { expire_timestamp: Some(9), leader_epoch: -1, topic_id: Uuid::nil(), ..offset() };
         for value in [Some(offset()), Some(expiring), None] {
             let record = encode_offset("g", "t", 5, value.as_ref()).unwrap();
             let expected = OffsetsRecord::Offset { group: "g".to_owned(), topic: "t".to_owned(), partition: 5, value };
@@ -233,6 +240,17 @@ mod tests {
             let expected = OffsetsRecord::Group { group: "g".to_owned(), value };
             assert_eq!(decode(record.key, record.value).unwrap(), Some(expected));
         }
+    }
+
+    #[test]
+    fn an_offset_that_was_stored_without_a_topic_id_stays_valid() {
+        let key = Bytes::from_static(b"\0\x01\0\x01g\0\x01t\0\0\0\x05");
+        let value = Bytes::from_static(b"\0\x03\0\0\0\0\0\0\0\x2a\0\0\0\x03\0\x01m\0\0\0\0\x01\x02\x03\x04");
+        let Some(OffsetsRecord::Offset { value: Some(value), .. }) = decode(key, Some(value)).unwrap() else {
+            panic!()
+        };
+        assert_eq!(value, OffsetAndMetadata { topic_id: Uuid::nil(), ..offset() });
+        assert!(!value.is_stale(Some(Uuid::from_u128(7))));
     }
 
     #[test]

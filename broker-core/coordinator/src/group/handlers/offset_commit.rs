@@ -8,6 +8,7 @@ use levada_wire::messages::offset_commit::{
 };
 use levada_wire::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use uuid::Uuid;
 
 use super::super::inner::Inner;
 use super::super::machine::{CommitRequest, GroupError, Now};
@@ -67,21 +68,21 @@ impl GroupCoordinator {
         let expires = (request.retention_time_ms >= 0).then(|| now_ms.saturating_add(request.retention_time_ms));
         let mut checked = Checked { accepted: Vec::new(), topics: Vec::with_capacity(request.topics.len()) };
         for topic in &request.topics {
-            let name = self.name_of(caller, topic);
+            let resolved = self.resolve(caller, topic);
             let mut topic_response = OffsetCommitResponseTopic {
                 name: topic.name.clone(),
                 topic_id: topic.topic_id,
                 partitions: Vec::with_capacity(topic.partitions.len()),
             };
             for partition in &topic.partitions {
-                let outcome = match &name {
+                let outcome = match &resolved {
                     Err(error) => *error,
-                    Ok(name) if !self.inner.topics.has_partition(name, partition.partition_index) => {
+                    Ok((name, _)) if !self.inner.topics.has_partition(name, partition.partition_index) => {
                         ErrorCode::UnknownTopicOrPartition
                     }
                     Ok(_) if self.is_metadata_too_long(partition) => ErrorCode::OffsetMetadataTooLarge,
-                    Ok(name) => {
-                        let value = value_of(partition, now_ms, expires);
+                    Ok((name, id)) => {
+                        let value = value_of(partition, *id, now_ms, expires);
                         checked.accepted.push(((name.clone(), partition.partition_index), value));
                         ErrorCode::None
                     }
@@ -96,12 +97,12 @@ impl GroupCoordinator {
         checked
     }
 
-    fn name_of(&self, caller: &Caller<'_>, topic: &OffsetCommitRequestTopic) -> Result<String, ErrorCode> {
+    /// The name and the id of a topic, of which a request has only one.
+    fn resolve(&self, caller: &Caller<'_>, topic: &OffsetCommitRequestTopic) -> Result<(String, Uuid), ErrorCode> {
         if caller.api_version >= TOPIC_IDS {
-            return self.inner.topics.name_of(topic.topic_id).ok_or(ErrorCode::UnknownTopicId);
+            return Ok((self.inner.topics.name_of(topic.topic_id).ok_or(ErrorCode::UnknownTopicId)?, topic.topic_id));
         }
-        let known = self.inner.topics.id_of(&topic.name).is_some();
-        if known { Ok(topic.name.clone()) } else { Err(ErrorCode::UnknownTopicOrPartition) }
+        Ok((topic.name.clone(), self.inner.topics.id_of(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition)?))
     }
 
     /// The limit counts characters as Java does.
@@ -170,13 +171,19 @@ impl GroupCoordinator {
     }
 }
 
-fn value_of(partition: &OffsetCommitRequestPartition, now_ms: i64, expires: Option<i64>) -> OffsetAndMetadata {
+fn value_of(
+    partition: &OffsetCommitRequestPartition,
+    topic_id: Uuid,
+    now_ms: i64,
+    expires: Option<i64>,
+) -> OffsetAndMetadata {
     OffsetAndMetadata {
         offset: partition.committed_offset,
         leader_epoch: partition.committed_leader_epoch,
         metadata: partition.committed_metadata.clone().unwrap_or_default(),
         commit_timestamp: now_ms,
         expire_timestamp: expires,
+        topic_id,
     }
 }
 

@@ -96,14 +96,14 @@ impl GroupCoordinator {
     fn all_offsets(&self, offsets: &GroupOffsets, options: &FetchOptions<'_>) -> Vec<OffsetFetchResponseTopics> {
         let mut topics = Vec::new();
         for (name, partitions) in offsets.topics().filter(|(name, _)| (options.may_see)(name)) {
-            let topic_id = if options.by_id { self.inner.topics.id_of(name) } else { Some(Uuid::nil()) };
-            // Offsets of a topic that is just being deleted can't be named by id any more.
-            let Some(topic_id) = topic_id else { continue };
-            topics.push(OffsetFetchResponseTopics {
-                name: name.to_owned(),
-                topic_id,
-                partitions: partitions.keys().map(|index| options.response(offsets, name, *index)).collect(),
-            });
+            let id = self.inner.topics.id_of(name);
+            // The offsets of a deleted topic cannot be named by id.
+            let Some(topic_id) = (if options.by_id { id } else { Some(Uuid::nil()) }) else { continue };
+            let current = partitions.iter().filter(|(_, value)| !value.is_stale(id));
+            let partitions: Vec<_> = current.map(|(index, _)| options.response(offsets, name, id, *index)).collect();
+            if !partitions.is_empty() {
+                topics.push(OffsetFetchResponseTopics { name: name.to_owned(), topic_id, partitions });
+            }
         }
         topics
     }
@@ -116,10 +116,11 @@ impl GroupCoordinator {
     ) -> OffsetFetchResponseTopics {
         let name =
             if options.by_id { self.inner.topics.name_of(requested.topic_id) } else { Some(requested.name.clone()) };
+        let id = name.as_ref().and_then(|name| self.inner.topics.id_of(name));
         let partition = |index: &i32| match &name {
             None => missing(*index, ErrorCode::UnknownTopicId as i16),
             Some(name) if !(options.may_see)(name) => missing(*index, ErrorCode::TopicAuthorizationFailed as i16),
-            Some(name) => options.response(offsets, name, *index),
+            Some(name) => options.response(offsets, name, id, *index),
         };
         OffsetFetchResponseTopics {
             name: requested.name.clone(),
@@ -138,8 +139,14 @@ struct FetchOptions<'a> {
 }
 
 impl FetchOptions<'_> {
-    fn response(&self, offsets: &GroupOffsets, topic: &str, index: i32) -> OffsetFetchResponsePartitions {
-        match offsets.get(topic, index) {
+    fn response(
+        &self,
+        offsets: &GroupOffsets,
+        topic: &str,
+        id: Option<Uuid>,
+        index: i32,
+    ) -> OffsetFetchResponsePartitions {
+        match offsets.get(topic, index).filter(|value| !value.is_stale(id)) {
             _ if self.stable && offsets.is_unstable(topic, index) => {
                 missing(index, ErrorCode::UnstableOffsetCommit as i16)
             }

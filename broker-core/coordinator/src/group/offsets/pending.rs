@@ -81,6 +81,7 @@ mod tests {
             metadata: String::new(),
             commit_timestamp: 0,
             expire_timestamp: None,
+            topic_id: uuid::Uuid::nil(),
         }
     }
 

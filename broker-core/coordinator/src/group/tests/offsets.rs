@@ -266,6 +266,30 @@ async fn offsets_are_deleted_with_their_topic() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn offsets_do_not_apply_to_a_recreated_topic_if_the_deletion_was_missed() {
+    let f = Fixture::new();
+    f.commit("g", "t", 0, 100).await;
+    f.commit("g", "t", 1, 100).await;
+    f.commit("g", "u", 0, 2).await;
+    let f = f.restart();
+    // The name gets a new id, and the coordinator is not notified.
+    f.topics.add("t");
+    assert_eq!([f.fetch("g", "t", 0).await, f.fetch("g", "u", 0).await], [-1, 2]);
+
+    f.commit("g", "t", 0, 7).await;
+    let f = f.restart();
+    assert_eq!([f.fetch("g", "t", 0).await, f.fetch("g", "t", 1).await], [7, -1]);
+    let lags: Vec<_> = f.coordinator.committed_offsets().into_iter().map(|offsets| offsets.partitions).collect();
+    assert_eq!(lags, [[(0, 7)], [(0, 2)]]);
+    let group =
+        OffsetFetchRequestGroup { group_id: "g".to_owned(), topics: None, ..OffsetFetchRequestGroup::default() };
+    let request = OffsetFetchRequest { groups: vec![group], ..OffsetFetchRequest::default() };
+    let response = f.coordinator.offset_fetch(&caller(8), request, &|_| true).await;
+    let all = response.groups[0].topics.iter().flat_map(|topic| &topic.partitions);
+    assert_eq!(all.map(|partition| partition.committed_offset).collect::<Vec<_>>(), [7, 2]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn duplicates_in_a_request_are_returned_once() {
     let f = Fixture::new();
     let topic = OffsetFetchRequestTopics {
