@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use levada_env::Env;
 
 use super::inner::Inner;
-use super::machine::{Partitions, Producer, Step, Transaction};
+use super::machine::{NextTransaction, Partitions, Producer, Step, Transaction};
 use super::markers::MarkerWriter;
 use super::{TransactionError, TransactionOptions, expiry};
 use crate::runtime::{self, CoordinatorLog, check};
@@ -104,7 +104,7 @@ impl TransactionCoordinator {
             };
             let given = self
                 .inner
-                .change(id, missing, |transaction, now_ms| transaction.init(expected, timeout_ms, fresh, now_ms))
+                .change(id, missing, |transaction, _, now_ms| transaction.init(expected, timeout_ms, fresh, now_ms))
                 .await;
             match given {
                 Ok(Some(producer)) => return Ok(producer),
@@ -133,7 +133,13 @@ impl TransactionCoordinator {
         version: i16,
     ) -> Result<(), TransactionError> {
         check_id(id)?;
-        let add = |transaction: &Transaction, now_ms| transaction.add(producer, partitions, version, now_ms);
+        self.inner.with_entry(id, |entry| {
+            entry.next.requested(entry.completed.as_ref().unwrap_or(&entry.transaction), producer);
+        });
+        let add = |transaction: &Transaction, next: &mut NextTransaction, now_ms| {
+            let step = transaction.add(producer, partitions, version, now_ms)?;
+            if *next == NextTransaction::Aborted { Err(TransactionError::Concurrent) } else { Ok(step) }
+        };
         self.inner.change(id, || Err(TransactionError::UnknownProducer), add).await
     }
 
@@ -145,7 +151,7 @@ impl TransactionCoordinator {
         partitions: &Partitions,
     ) -> Result<BTreeMap<(String, i32), Result<(), TransactionError>>, TransactionError> {
         check_id(id)?;
-        let verify = |transaction: &Transaction, _now_ms| {
+        let verify = |transaction: &Transaction, _: &mut NextTransaction, _now_ms| {
             let mut outcomes = BTreeMap::new();
             for (topic, index) in
                 partitions.iter().flat_map(|(topic, all)| all.iter().map(move |index| (topic, *index)))
@@ -175,7 +181,12 @@ impl TransactionCoordinator {
         check_id(id)?;
         let mut fresh = None;
         loop {
-            let end = |transaction: &Transaction, now_ms| transaction.end(producer, commits, version, fresh, now_ms);
+            let end = |transaction: &Transaction, next: &mut NextTransaction, now_ms| {
+                if !commits && next.abort(transaction, producer, version) {
+                    return Ok(Step::Respond(producer));
+                }
+                transaction.end(producer, commits, version, fresh, now_ms)
+            };
             match self.inner.change(id, || Err(TransactionError::UnknownProducer), end).await {
                 Err(TransactionError::NeedsProducerId) if fresh.is_none() => fresh = Some(self.fresh_id().await?),
                 ended => return ended,

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::TransactionError;
-use super::machine::{Step, Transaction, TransactionState};
+use super::machine::{NextTransaction, Step, Transaction, TransactionState};
 use super::markers::MarkerWriter;
 use super::options::TransactionOptions;
 use super::records::encode;
@@ -50,6 +50,8 @@ pub(super) struct Entry {
     /// The successor of an ending `transaction` whose markers are all written. It follows from the log and the markers, so the next
     /// change may start from it before it is durable.
     pub completed: Option<Transaction>,
+    /// Whether the producer waits to begin its next transaction.
+    pub next: NextTransaction,
     /// A write is in flight. No other change is decided until it ends.
     pub is_writing: bool,
     /// When the coordinator aborts the open transaction.
@@ -68,6 +70,7 @@ impl Entry {
             id: id.to_owned(),
             transaction,
             completed: None,
+            next: NextTransaction::default(),
             is_writing: false,
             deadline: None,
             armed: None,
@@ -155,7 +158,7 @@ impl Inner {
         self: &Arc<Self>,
         id: &str,
         missing: impl Fn() -> Result<Transaction, TransactionError>,
-        decide: impl Fn(&Transaction, i64) -> Result<Step<T>, TransactionError>,
+        decide: impl Fn(&Transaction, &mut NextTransaction, i64) -> Result<Step<T>, TransactionError>,
     ) -> Result<T, TransactionError> {
         self.ready(id).await?;
         let give_up = self.now() + self.options.completion_wait;
@@ -183,10 +186,12 @@ impl Inner {
     fn decide<T>(
         self: &Arc<Self>,
         entry: &mut Entry,
-        decide: &impl Fn(&Transaction, i64) -> Result<Step<T>, TransactionError>,
+        decide: &impl Fn(&Transaction, &mut NextTransaction, i64) -> Result<Step<T>, TransactionError>,
     ) -> Result<Outcome<T>, TransactionError> {
         let busy = Err(TransactionError::Concurrent);
-        let decided = if entry.is_writing { busy } else { decide(entry.current(), self.wall_ms()) };
+        let mut next = entry.next;
+        let decided = if entry.is_writing { busy } else { decide(entry.current(), &mut next, self.wall_ms()) };
+        entry.next = next;
         match decided {
             Ok(Step::Respond(response)) => Ok(Outcome::Done(response)),
             Ok(Step::Write(next, response)) => {

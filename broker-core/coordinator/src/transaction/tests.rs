@@ -1,4 +1,4 @@
-//! Tests of a coordinator that loses its partition while a transaction's markers are in flight.
+//! Tests of a coordinator while a transaction's markers are in flight.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,19 +11,23 @@ use levada_client::BoxFuture;
 use levada_env::Env;
 use levada_env::sim::SimEnv;
 use levada_env::time::{Duration, sleep};
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 
 use super::*;
 use crate::group::memory_log::MemoryLog;
 use levada_broker_config::BrokerConfig;
 
-/// Passes markers on to the test, and never completes them.
-struct StalledMarkers(mpsc::UnboundedSender<Marker>);
+/// Passes markers on to the test, and completes one for each permit.
+struct StalledMarkers(mpsc::UnboundedSender<Marker>, Arc<Semaphore>);
 
 impl MarkerWriter for StalledMarkers {
     fn write(&self, marker: Marker, _partitions: Partitions) -> BoxFuture<'static, Partitions> {
         self.0.send(marker).unwrap();
-        Box::pin(std::future::pending())
+        let permits = self.1.clone();
+        Box::pin(async move {
+            permits.acquire().await.unwrap().forget();
+            Partitions::new()
+        })
     }
 }
 
@@ -31,6 +35,7 @@ struct Fixture {
     coordinator: TransactionCoordinator,
     log: Arc<MemoryLog>,
     markers: mpsc::UnboundedReceiver<Marker>,
+    permits: Arc<Semaphore>,
     producer: Producer,
 }
 
@@ -56,16 +61,17 @@ async fn open_transaction() -> Fixture {
     let producer_ids = producer_ids(&env, config.node_id).await;
     let (log, (sender, markers)) = (MemoryLog::new(Arc::default(), 1), mpsc::unbounded_channel());
     log.leader_epoch.store(3, Ordering::Relaxed);
-    let writer = Arc::new(StalledMarkers(sender));
+    let permits = Arc::new(Semaphore::new(0));
+    let writer = Arc::new(StalledMarkers(sender, permits.clone()));
     let coordinator = TransactionCoordinator::new(env, options, log.clone(), producer_ids, writer);
     let producer = coordinator.init("a", 60_000, None).await.unwrap();
     coordinator.add("a", producer, &partitions(), 1).await.unwrap();
-    Fixture { coordinator, log, markers, producer }
+    Fixture { coordinator, log, markers, permits, producer }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_waiting_producer_is_sent_to_the_new_coordinator() {
-    let Fixture { coordinator, log, producer, markers: _markers } = open_transaction().await;
+    let Fixture { coordinator, log, producer, markers: _markers, .. } = open_transaction().await;
     coordinator.end("a", producer, true, 1).await.unwrap();
     let hand_over = async {
         sleep(Duration::from_millis(1)).await;
@@ -79,8 +85,31 @@ async fn a_waiting_producer_is_sent_to_the_new_coordinator() {
 
 #[tokio::test(start_paused = true)]
 async fn markers_carry_the_epoch_in_which_the_outcome_was_decided() {
-    let Fixture { coordinator, log, producer, mut markers } = open_transaction().await;
+    let Fixture { coordinator, log, producer, mut markers, .. } = open_transaction().await;
     log.leader_epoch.store(5, Ordering::Relaxed);
     coordinator.end("a", producer, true, 1).await.unwrap();
     assert_eq!(markers.recv().await.unwrap().coordinator_epoch, 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_that_waits_for_the_previous_markers_can_be_aborted() {
+    let Fixture { coordinator, producer, permits, markers: _markers, .. } = open_transaction().await;
+    coordinator.end("a", producer, true, 1).await.unwrap();
+    let abort = async || coordinator.end("a", producer, false, 1).await;
+    assert_eq!(abort().await, Err(TransactionError::InvalidState), "the commit itself cannot be aborted");
+
+    let next = partitions();
+    let (added, aborted) = tokio::join!(coordinator.add("a", producer, &next, 1), async {
+        sleep(Duration::from_millis(1)).await;
+        let aborted = abort().await;
+        permits.add_permits(1);
+        aborted
+    });
+    assert_eq!((added, aborted), (Err(TransactionError::Concurrent), Ok(producer)));
+    assert_eq!(coordinator.describe("a").await.unwrap().state, TransactionState::CompleteCommit);
+    assert_eq!(abort().await, Ok(producer), "a retry of the abort succeeds too");
+
+    coordinator.add("a", producer, &next, 1).await.unwrap();
+    coordinator.end("a", producer, true, 1).await.unwrap();
+    assert_eq!(abort().await, Err(TransactionError::InvalidState), "the next commit cannot be aborted either");
 }

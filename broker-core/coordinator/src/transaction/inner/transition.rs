@@ -7,6 +7,7 @@ use tokio::sync::oneshot;
 
 use super::Inner;
 use crate::runtime::{EncodedRecord, Write};
+use crate::transaction::machine::{NextTransaction, TransactionState};
 use crate::transaction::{Transaction, TransactionError};
 
 /// Delay between attempts to abort a timed-out transaction.
@@ -39,6 +40,9 @@ impl Write<Inner> for TransitionWrite {
             entry.is_writing = false;
             match (result, next) {
                 (Ok(()), Some(next)) => {
+                    if next.state == TransactionState::Ongoing {
+                        entry.next = NextTransaction::NotWaiting;
+                    }
                     (entry.transaction, entry.completed) = (next, None);
                     inner.follow_up(entry);
                 }

@@ -26,7 +26,13 @@ impl Transaction {
         match self.state {
             TransactionState::Ongoing => self.decided(wanted, version, fresh_id, now_ms),
             TransactionState::PrepareCommit | TransactionState::PrepareAbort => {
-                Err(if self.state == wanted { TransactionError::Concurrent } else { TransactionError::InvalidState })
+                // The bumped epoch shows that this abort is for the next transaction.
+                let aborts_next = bumps && !is_repeated && !commits;
+                Err(if self.state == wanted || aborts_next {
+                    TransactionError::Concurrent
+                } else {
+                    TransactionError::InvalidState
+                })
             }
             state if is_repeated || !bumps => {
                 let done = if commits { TransactionState::CompleteCommit } else { TransactionState::CompleteAbort };

@@ -11,12 +11,14 @@
 //! - no transaction begins before the markers of the previous one are written.
 
 mod end;
+mod next;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::TransactionError;
+pub(crate) use next::NextTransaction;
 
 /// The first `transaction.version` that bumps the epoch with every transaction.
 pub const EPOCH_PER_TRANSACTION: i16 = 2;
@@ -40,13 +42,13 @@ pub struct Producer {
 /// The state of a transactional id, with Kafka's names and codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum TransactionState {
-    /// Nothing was written yet.
+    /// The producer has not begun a transaction in this epoch.
     Empty,
     /// Partitions or groups are part of a transaction.
     Ongoing,
-    /// Decided: markers are being written.
+    /// The commit is decided, and its markers are being written.
     PrepareCommit,
-    /// Decided: markers are being written.
+    /// The abort is decided, and its markers are being written.
     PrepareAbort,
     /// All markers are written.
     CompleteCommit,

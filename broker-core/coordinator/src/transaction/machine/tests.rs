@@ -129,3 +129,12 @@ fn a_timed_out_transaction_is_aborted_and_its_producer_fenced() {
     assert!(!transaction.is_expired(NOW + 10_000, 1));
     assert!(aborted.completed(NOW).unwrap().is_expired(NOW + 10, 10));
 }
+
+#[test]
+fn with_an_epoch_per_transaction_an_abort_of_the_next_one_waits_for_the_markers() {
+    let (mut transaction, first) = with_records(2);
+    let step = transaction.end(first, true, 2, None, NOW);
+    let second = take(&mut transaction, step);
+    assert_eq!(transaction.end(first, false, 2, None, NOW), Err(TransactionError::InvalidState));
+    assert_eq!(transaction.end(second, false, 2, None, NOW), Err(TransactionError::Concurrent));
+}
