@@ -358,11 +358,22 @@ impl Partition {
         }
         let limits = ReadLimits { max_bytes: options.max_bytes, end_offset, at_least_one: options.at_least_one };
         let read = if options.from_files {
-            self.roles.log.read_from_files(offset, limits).await
+            self.roles.log.read_from_files(offset, limits).await?
         } else {
-            self.roles.log.read(offset, limits).await
+            self.roles.log.read(offset, limits).await?
         };
-        Ok(Some(read?))
+        // After the read, because it is the read that finds damage. A response never spans a hole.
+        if reader != Reader::Follower {
+            let found_no_batch = read.data.is_empty() && !read.more;
+            self.check_skippable(offset, if found_no_batch { end_offset - 1 } else { read.first_offset.max(offset) })?;
+        }
+        Ok(Some(read))
+    }
+
+    /// Fails if this log has lost records between the offsets `first` and `last` that another replica should still have
+    /// (invariant 1). The client then retries, and gets them from that replica once this one has resigned.
+    pub fn check_skippable(&self, first: i64, last: i64) -> Result<(), ReplicaError> {
+        self.roles.check_skippable(first, last)
     }
 
     /// The replicas in sync, as this broker knows them.

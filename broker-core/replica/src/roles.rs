@@ -5,6 +5,7 @@
 //! late sync cannot interleave.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -158,11 +159,7 @@ impl Roles {
         if self.has_spread_hole.load(Ordering::Acquire) {
             return Ok(());
         }
-        let replica = self.replica.lock();
-        let state = replica.state.image();
-        // Eligible replicas have only what is committed.
-        let eligible = if hole.end <= replica.state.high_watermark() { &state.eligible[..] } else { &[] };
-        if state.isr.iter().chain(eligible).any(|id| *id != self.context.me) {
+        if self.is_held_elsewhere(&hole) {
             return Err(ReplicaError::NotLeader);
         }
         tracing::error!(
@@ -171,6 +168,21 @@ impl Roles {
         );
         self.has_spread_hole.store(true, Ordering::Release);
         Ok(())
+    }
+
+    pub(super) fn check_skippable(&self, first: i64, last: i64) -> Result<(), ReplicaError> {
+        let hole = self.log.first_hole_after(first).filter(|hole| hole.start <= last);
+        let is_recoverable = |hole| !self.has_spread_hole.load(Ordering::Acquire) && self.is_held_elsewhere(&hole);
+        if hole.is_some_and(is_recoverable) { Err(ReplicaError::NotLeader) } else { Ok(()) }
+    }
+
+    /// Whether another candidate for leadership should have the records that this log has lost.
+    fn is_held_elsewhere(&self, hole: &Range<i64>) -> bool {
+        let replica = self.replica.lock();
+        let state = replica.state.image();
+        // Eligible replicas have only committed records.
+        let eligible = if hole.end <= replica.state.high_watermark() { &state.eligible[..] } else { &[] };
+        state.isr.iter().chain(eligible).any(|id| *id != self.context.me)
     }
 
     pub(super) fn follows(&self) -> bool {

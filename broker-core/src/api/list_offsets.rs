@@ -142,11 +142,11 @@ async fn find(partition: &Partition, timestamp: i64, committed: bool) -> Result<
             .map_or(NOTHING, |at| Found { timestamp: at.timestamp, offset: at.offset }),
         // Nothing is tiered.
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => NOTHING,
-        timestamp => partition
-            .log()
-            .offset_for_timestamp(timestamp, end)
-            .await?
-            .map_or(NOTHING, |at| Found { timestamp: at.timestamp, offset: at.offset }),
+        timestamp => {
+            let found = partition.log().offset_for_timestamp(timestamp, end).await?;
+            partition.check_skippable(position.log_start_offset, found.as_ref().map_or(end, |at| at.offset) - 1)?;
+            found.map_or(NOTHING, |at| Found { timestamp: at.timestamp, offset: at.offset })
+        }
     };
     Ok(found)
 }

@@ -324,6 +324,31 @@ async fn a_damaged_leader_is_repaired_and_its_hole_does_not_spread() {
 }
 
 #[tokio::test]
+async fn a_damaged_leader_lets_no_consumer_skip_records_that_another_replica_has() {
+    let mut nodes = Machines::three().await;
+    let topic = nodes.create("t", &[1, 3, 2], &[]).await;
+    nodes.write(topic, 0..5).await;
+    nodes.in_sync(topic).await;
+    // After a restart the records are read from the file.
+    nodes[1].stop().await;
+    nodes.start(&[1]).await;
+    nodes.in_sync(topic).await;
+    let segment = nodes[1].config().log_dir.join("t-0/00000000000000000000.log");
+    nodes[1].disk.edit(&segment, |bytes| bytes[65] ^= 1).unwrap();
+    eventually("node 1 leads", async || {
+        nodes[1].ask(ElectLeadersRequest { election_type: 0, topic_partitions: None, timeout_ms: 30_000 }).await;
+        (nodes.leader(topic).await == 1).then_some(())
+    })
+    .await;
+
+    let first_served = eventually("the leader serves records", async || {
+        Some(nodes.values_at(nodes.leader(topic).await, topic).await).filter(|values| !values.is_empty())
+    });
+    assert_eq!(first_served.await.first(), Some(&0));
+    nodes.serves(topic, 0..5).await;
+}
+
+#[tokio::test]
 async fn a_follower_that_finds_damage_while_in_sync_is_copied_again() {
     let mut nodes = Machines::three().await;
     let topic = nodes.create("t", &[1, 2, 3], &[]).await;
