@@ -35,7 +35,7 @@ pub(super) enum OffsetsRecord {
         /// The offset.
         value: Option<OffsetAndMetadata>,
     },
-    /// Writes the state of a classic group.
+    /// The state of a classic group.
     Group {
         group: String,
         /// The state.
