@@ -495,7 +495,7 @@ const LOG_KEYS: &[KeyDef] = &[
         KeyType::String,
         Some("full"),
         Allowed::OneOf(&["structural", "full"]),
-        "full decompresses each batch that clients send and validates its records against its header; structural trusts the header.",
+        "How produced batches are validated: full decompresses each batch that clients send and validates its records against its header; structural trusts the header.",
     ),
     fixed(
         "replica.catch.up.bytes.per.second",

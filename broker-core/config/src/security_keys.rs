@@ -52,7 +52,7 @@ pub(crate) const SECURITY_KEYS: &[KeyDef] = &[
     ),
     secret(
         "sasl.jaas.config",
-        "Accounts of PLAIN, as listener.name.NAME.plain.sasl.jaas.config: org.apache.kafka.common.security.plain.PlainLoginModule required user_NAME=\"PASSWORD\";",
+        "User accounts for SASL/PLAIN, set as listener.name.NAME.plain.sasl.jaas.config: org.apache.kafka.common.security.plain.PlainLoginModule required user_NAME=\"PASSWORD\";",
     ),
     fixed(
         "sasl.oauthbearer.clock.skew.seconds",

@@ -12,7 +12,7 @@ pub(crate) fn broker_keys() -> Vec<KeyDef> {
         name: LISTENER_PREFIX.into(),
         kind: Kind::Prefix,
         default: None,
-        doc: "Keys of one listener, as listener.name.NAME.ssl.keystore.location.".into(),
+        doc: "Settings of one listener, such as listener.name.NAME.ssl.keystore.location.".into(),
     };
     keys.chain([of_listeners]).collect()
 }

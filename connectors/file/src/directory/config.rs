@@ -17,10 +17,10 @@ pub(super) struct DirectorySinkConfig {
     /// Directory below which the files are written. It must exist.
     #[config(importance = "high", non_empty, required, group = "Directory")]
     pub path: String,
-    /// Compression of JSON and bytes: `none`, `gzip`, `snappy`, `zstd`.
+    /// Compression codec for JSON and byte array files: `none`, `gzip`, `snappy` or `zstd`.
     #[config(key = "compression.type", default = "none", group = "Format")]
     pub compression: Compression,
-    /// Level of the compression; -1 for its default. Levels above 19 count as 19.
+    /// Compression level; -1 uses the codec's default. Levels above 19 are treated as 19.
     #[config(key = "compression.level", default = "-1", min = -1, max = 22, importance = "low", group = "Format")]
     pub level: i32,
     /// Delay before a failed file write is retried, as on a full disk.

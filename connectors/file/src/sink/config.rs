@@ -45,15 +45,15 @@ pub(super) struct FileSinkConfig {
 /// Keys that both sinks share.
 #[derive(Debug, ConnectorConfig)]
 pub(super) struct AppendingConfig {
-    /// With `exactly.once`: what is done when the file is not the one that the committed offsets refer to, or its
-    /// content is not. `fail` fails the task; `append` continues at the end of the file as it is, where lines may then
-    /// be duplicated or missing.
+    /// With `exactly.once`, what to do when the file has been replaced or its content does not match the committed
+    /// offsets. `fail` fails the task; `append` continues at the current end of the file, which may duplicate or lose
+    /// lines.
     #[config(key = "on.mismatch", default = "fail", importance = "low")]
     pub on_mismatch: OnMismatch,
     /// Bytes that are buffered before they are written.
     #[config(key = "buffer.bytes", default = "1048576", min = 1, max = 67108864, importance = "low")]
     pub buffer_bytes: i32,
-    /// Bytes after which the sink requests an early commit.
+    /// Number of bytes written after which the sink requests an early offset commit.
     #[config(key = "commit.bytes", default = "67108864", min = 1, importance = "low")]
     pub commit_bytes: i32,
 }

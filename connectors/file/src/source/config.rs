@@ -21,7 +21,7 @@ pub(super) struct FileStreamSourceConfig {
     /// Topic that lines are written to.
     #[config(importance = "high", non_empty, required)]
     pub topic: String,
-    /// Maximum records per poll; at most 500,000 take effect.
+    /// Maximum records per poll. Values above 500,000 are treated as 500,000.
     #[config(key = "batch.size", default = "2000", importance = "low")]
     pub batch_size: i32,
     /// How to handle a line over `max.line.bytes`: `fail` fails the task, `split` makes several
@@ -47,14 +47,14 @@ pub(super) enum RecordKey {
 #[derive(Debug, ConnectorConfig)]
 #[config(rule = exclude_needs_pattern)]
 pub(super) struct FileSourceConfig {
-    /// File, or pattern of files: `*` and `?` within a name, `**` over directories, `[a-z]`, `{a,b}`.
-    /// Files and directories may appear later.
+    /// File to read, or a glob pattern: `*` and `?` match within a name, `**` matches across directories, and `[a-z]`
+    /// and `{a,b}` are supported. The files and directories need not exist yet.
     #[config(importance = "high", non_empty, required, check = check_path, group = "Files")]
     pub path: String,
-    /// Pattern of files to exclude.
+    /// Glob pattern of files to exclude.
     #[config(check = check_glob, group = "Files")]
     pub exclude: Option<String>,
-    /// Maximum number of files that the pattern may match; a task fails above it.
+    /// Maximum number of files that the glob pattern may match. The task fails if more files match.
     #[config(key = "max.files", default = "100000", min = 1, importance = "low", group = "Files")]
     pub max_files: i32,
     /// Topic that lines are written to.
@@ -63,7 +63,7 @@ pub(super) struct FileSourceConfig {
     /// Key of the records: `none` or `filename`.
     #[config(default = "none", group = "Records")]
     pub key: RecordKey,
-    /// Maximum records per poll; at most 500,000 take effect.
+    /// Maximum records per poll. Values above 500,000 are treated as 500,000.
     #[config(key = "batch.size", default = "4096", min = 1, importance = "low", group = "Records")]
     pub batch_size: i32,
     /// How to handle a line over `max.line.bytes`: `split` makes several records, each with the
@@ -100,11 +100,11 @@ pub(super) struct FollowingConfig {
     /// An incomplete last line is emitted when nothing was appended for this long; 0 waits indefinitely for its end.
     #[config(key = "idle.flush.ms", default = "0", importance = "low", group = "Lines")]
     pub idle_flush: Duration,
-    /// Bytes of text after which a poll takes no more lines; at most 64 MiB take effect.
+    /// Bytes of text after which a poll stops adding lines. Values above 64 MiB are treated as 64 MiB.
     #[config(key = "batch.bytes", default = "1048576", min = 1, importance = "low", group = "Records")]
     pub batch_bytes: i32,
-    /// Maximum interval between scans of the files. Most changes are noticed at once; this is for where the system
-    /// sends no notice, as on network mounts.
+    /// Maximum interval between scans of the files. Most changes are detected immediately; scans cover file systems
+    /// that send no change notifications, such as network mounts.
     #[config(key = "scan.interval.ms", default = "1000", min = 10, importance = "low", group = "Rotation")]
     pub scan_interval: Duration,
     /// How long a file that was replaced is watched for late lines before the new one is read.

@@ -69,7 +69,7 @@ pub(super) struct DirectoryConfig {
     /// Directory that is watched for files. It must exist and be writable.
     #[config(key = "input.path", importance = "high", non_empty, required, group = "File System")]
     pub input_path: String,
-    /// Directory that files are moved to which can't be read. It must exist and be writable.
+    /// Directory to which unreadable files are moved. It must exist and be writable.
     #[config(key = "error.path", importance = "high", non_empty, required, group = "File System")]
     pub error_path: String,
     /// Directory that files are moved to once they are read. Needed with `cleanup.policy` MOVE and MOVEBYDATE.
@@ -84,7 +84,7 @@ pub(super) struct DirectoryConfig {
     /// How to handle a file that was read: `NONE`, `DELETE`, `MOVE` or `MOVEBYDATE`.
     #[config(key = "cleanup.policy", default = "MOVE", group = "File System")]
     pub cleanup: CleanupPolicy,
-    /// Whether files keep their directory below `input.path` where they are moved to.
+    /// Whether a moved file keeps its subdirectory path relative to `input.path`.
     #[config(
         key = "cleanup.policy.maintain.relative.path",
         default = "false",
@@ -143,8 +143,8 @@ pub(super) struct TypedConfig {
     /// Schema of the values, in JSON. Not needed with `schema.generation.enabled`.
     #[config(key = "value.schema", default = "", importance = "high", check = check_schema, group = "Schema")]
     pub value_schema: String,
-    /// Whether the schema is generated from the names in each file: all fields are optional strings, or have the types
-    /// of a worksheet's cells.
+    /// Whether to generate the schema from the field names in each file. All fields are optional strings, except that
+    /// fields of a worksheet take the types of its cells.
     #[config(key = "schema.generation.enabled", default = "false", group = "Schema Generation")]
     pub generation: bool,
     /// Fields of the key, with `schema.generation.enabled`.
@@ -167,16 +167,16 @@ pub(super) struct TypedConfig {
     /// Timestamp of the records: `PROCESS_TIME`, `FILE_TIME` or `FIELD`.
     #[config(key = "timestamp.mode", default = "PROCESS_TIME", group = "Timestamps")]
     pub timestamp_mode: TimestampMode,
-    /// Field with the timestamp, with `timestamp.mode` FIELD. Its schema is a Timestamp.
+    /// With `timestamp.mode=FIELD`, the field that holds the record timestamp. It must have the Timestamp logical type.
     #[config(key = "timestamp.field", default = "", group = "Timestamps")]
     pub timestamp_field: String,
-    /// Time zone of dates and times without one.
+    /// Time zone assumed for dates and times that specify none.
     #[config(key = "parser.timestamp.timezone", default = "UTC", importance = "low", check = check_zone, group = "Timestamps")]
     pub zone: String,
     /// How dates and times are written, as patterns of Java's SimpleDateFormat; the first that matches is used.
     #[config(key = "parser.timestamp.date.formats", default = "yyyy-MM-dd'T'HH:mm:ss,yyyy-MM-dd' 'HH:mm:ss", importance = "low", check = check_dates, group = "Timestamps")]
     pub date_formats: String,
-    /// What separates the fraction of a number: `.` or `,`. The other one may separate thousands.
+    /// Decimal separator of numbers: `.` or `,`. The other character is accepted as a thousands separator.
     #[config(key = "parser.decimal.separator", default = ".", one_of(".", ","), importance = "low", group = "Schema")]
     pub decimal_separator: String,
 }
@@ -192,32 +192,34 @@ pub(super) struct CsvConfig {
     /// Keys of the schema.
     #[config(flatten)]
     pub typed: TypedConfig,
-    /// Code of the character between fields, 44 for a comma, 59 for a semicolon, 9 for a tab. Without it the separator is found in each file.
+    /// Character code of the field separator: 44 for a comma, 59 for a semicolon, 9 for a tab. If unset, the separator
+    /// is detected in each file.
     #[config(key = "csv.separator.char", min = 1, max = 127, group = "CSV Parsing")]
     pub separator: Option<i32>,
-    /// Code of the character around fields.
+    /// Character code of the quote character that encloses fields.
     #[config(key = "csv.quote.char", default = "34", min = 1, max = 127, importance = "low", group = "CSV Parsing")]
     pub quote: i32,
-    /// Code of the character before a quote, or itself, that is text; 0 for none.
+    /// Character code of the escape character, which makes a following quote or escape character literal; 0 disables
+    /// escaping.
     #[config(key = "csv.escape.char", default = "92", min = 0, max = 127, importance = "low", group = "CSV Parsing")]
     pub escape: i32,
     /// Whether the first row has the names of the fields.
     #[config(key = "csv.first.row.as.header", default = "false", group = "CSV Parsing")]
     pub header: bool,
-    /// Lines to skip at the start. Without it a title above the header is skipped, and a file that may or may not have
-    /// one is rejected.
+    /// Number of lines to skip at the start of each file. If unset, a title above the header row is skipped
+    /// automatically, and a file is rejected if it is unclear whether it has a title.
     #[config(key = "csv.skip.lines", min = 0, importance = "low", group = "CSV Parsing")]
     pub skip_lines: Option<i32>,
     /// Which empty fields are null: `NEITHER`, `EMPTY_SEPARATORS` (those without quotes), `EMPTY_QUOTES`, `BOTH`.
     #[config(key = "csv.null.field.indicator", default = "NEITHER", importance = "low", group = "CSV Parsing")]
     pub null_fields: NullFields,
-    /// Whether only what is in quotes counts.
+    /// Whether characters outside quotes are ignored.
     #[config(key = "csv.strict.quotes", default = "false", importance = "low", group = "CSV Parsing")]
     pub strict_quotes: bool,
     /// Whether blanks before an opening quote are ignored.
     #[config(key = "csv.ignore.leading.whitespace", default = "true", importance = "low", group = "CSV Parsing")]
     pub ignore_leading_blanks: bool,
-    /// Whether quotes are text.
+    /// Whether quote characters are treated as ordinary text.
     #[config(key = "csv.ignore.quotations", default = "false", importance = "low", group = "CSV Parsing")]
     pub ignore_quotes: bool,
     /// Whether a carriage return at the end of a line belongs to the text. Otherwise CRLF inside quotes becomes LF, as in SpoolDir.
@@ -226,7 +228,8 @@ pub(super) struct CsvConfig {
     /// Whether names of columns and of the schema's fields are compared case-sensitively.
     #[config(key = "csv.case.sensitive.field.names", default = "false", importance = "low", group = "CSV Parsing")]
     pub case_sensitive: bool,
-    /// Whether a quote is escaped by doubling it alone, and `csv.escape.char` is text.
+    /// Whether to parse by RFC 4180: a quote is escaped only by doubling it, and `csv.escape.char` is treated as
+    /// ordinary text.
     #[config(key = "csv.rfc.4180.parser.enabled", default = "false", importance = "low", group = "CSV Parsing")]
     pub rfc_4180: bool,
     /// Encoding of files without a byte order mark; UTF-8 where it is not set.

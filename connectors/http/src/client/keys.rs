@@ -44,25 +44,25 @@ pub(crate) fn headers<'a>(entries: impl IntoIterator<Item = &'a str>) -> Result<
 #[derive(Clone, Debug, ConnectorConfig)]
 #[config(rule = auth_rule)]
 pub(crate) struct AuthKeys {
-    /// Authentication type: `none`, `basic`, `bearer`, `api_key` or `oauth2`, in any case.
+    /// Authentication type: `none`, `basic`, `bearer`, `api_key` or `oauth2` (case-insensitive).
     #[config(key = "auth.type", default = "none", check = check_auth_type, importance = "high", group = "Authentication")]
     auth_type: String,
-    /// `basic`: user.
+    /// User name for `auth.type=basic`.
     #[config(key = "connection.user", group = "Authentication")]
     user: Option<String>,
-    /// `basic`: password.
+    /// Password for `auth.type=basic`.
     #[config(key = "connection.password", group = "Authentication")]
     password: Option<Secret>,
-    /// `bearer`: the token.
+    /// Token for `auth.type=bearer`.
     #[config(key = "bearer.token", group = "Authentication")]
     bearer: Option<Secret>,
-    /// `api_key`: name of the header or parameter.
+    /// With `auth.type=api_key`, the name of the header or query parameter that carries the API key.
     #[config(key = "api.key.name", default = "X-API-KEY", non_empty, importance = "low", group = "Authentication")]
     api_key_name: String,
-    /// `api_key`: the key.
+    /// API key for `auth.type=api_key`.
     #[config(key = "api.key.value", group = "Authentication")]
     api_key: Option<Secret>,
-    /// `api_key`: whether it is sent as a `header` or as a parameter of the URL (`query`).
+    /// With `auth.type=api_key`, whether the API key is sent as a header (`header`) or as a URL parameter (`query`).
     #[config(
         key = "api.key.location",
         default = "header",
@@ -71,19 +71,19 @@ pub(crate) struct AuthKeys {
         group = "Authentication"
     )]
     api_key_location: String,
-    /// `oauth2`: Token endpoint for the client credentials grant.
+    /// With `auth.type=oauth2`, the token endpoint for the client credentials grant.
     #[config(key = "oauth2.token.url", check = check_optional_url, group = "Authentication")]
     token_url: Option<String>,
-    /// `oauth2`: id of the client.
+    /// Client id for `auth.type=oauth2`.
     #[config(key = "oauth2.client.id", group = "Authentication")]
     client_id: Option<String>,
-    /// `oauth2`: secret of the client.
+    /// Client secret for `auth.type=oauth2`.
     #[config(key = "oauth2.client.secret", group = "Authentication")]
     client_secret: Option<Secret>,
-    /// `oauth2`: scope; none is requested if it is empty.
+    /// With `auth.type=oauth2`, the scope to request. If empty, no scope is requested.
     #[config(key = "oauth2.client.scope", default = "any", importance = "low", group = "Authentication")]
     scope: String,
-    /// `oauth2`: field of the response that holds the token.
+    /// With `auth.type=oauth2`, the field of the token response that holds the access token.
     #[config(
         key = "oauth2.token.property",
         default = "access_token",
@@ -92,7 +92,8 @@ pub(crate) struct AuthKeys {
         group = "Authentication"
     )]
     token_field: String,
-    /// `oauth2`: whether id and secret go in the Authorization `header` or in the form (`url`).
+    /// With `auth.type=oauth2`, whether the client id and secret are sent in the Authorization header (`header`) or in
+    /// the form body (`url`).
     #[config(
         key = "oauth2.client.auth.mode",
         default = "header",
@@ -168,7 +169,7 @@ impl AuthKeys {
 /// Proxy and TLS keys.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(crate) struct ConnectionKeys {
-    /// Host of a proxy that all requests go through. Proxies of the environment are never used.
+    /// Host of a proxy that all requests go through. Proxy environment variables are ignored.
     #[config(key = "http.proxy.host", default = "", group = "Connection")]
     proxy_host: String,
     /// Port of the proxy.
@@ -183,13 +184,13 @@ pub(crate) struct ConnectionKeys {
     /// File with the certificates to trust instead of the system's: PEM, PKCS#12 or JKS.
     #[config(key = "https.ssl.truststore.location", importance = "low", group = "Connection")]
     truststore: Option<String>,
-    /// Password of that file, for PKCS#12 and JKS.
+    /// Password of the trust store, for PKCS#12 and JKS files.
     #[config(key = "https.ssl.truststore.password", importance = "low", group = "Connection")]
     truststore_password: Option<Secret>,
     /// File with the client's certificates and its private key: PEM, PKCS#12 or JKS.
     #[config(key = "https.ssl.keystore.location", importance = "low", group = "Connection")]
     keystore: Option<String>,
-    /// Password of that file and of its key, for PKCS#12 and JKS.
+    /// Password of the key store and of its private key, for PKCS#12 and JKS files.
     #[config(key = "https.ssl.keystore.password", importance = "low", group = "Connection")]
     keystore_password: Option<Secret>,
 }

@@ -28,27 +28,28 @@ pub(super) struct WebhookConfig {
     /// reach.
     #[config(key = "webhook.listen", default = "127.0.0.1:8090", check = check_listen, importance = "high", group = "Webhook")]
     pub listen: String,
-    /// Path that requests must have.
+    /// URL path on which requests are accepted.
     #[config(key = "webhook.path", default = "/", check = check_path, importance = "high", group = "Webhook")]
     pub path: String,
     /// How requests are authenticated: `github` (X-Hub-Signature-256), `stripe` (Stripe-Signature, not older than five
     /// minutes), `bearer` (Authorization: Bearer SECRET), or `none`.
     #[config(key = "webhook.signature", default = "none", importance = "high", group = "Webhook")]
     pub signature: SignatureKind,
-    /// The shared secret.
+    /// Shared secret with which requests are authenticated, as selected by `webhook.signature`.
     #[config(key = "webhook.secret", importance = "high", group = "Webhook")]
     pub secret: Option<Secret>,
     /// Maximum size of a request, after decompression and as a record. A topic accepts records up to its
     /// `max.message.bytes`, 1048588 unless it is set.
     #[config(key = "webhook.max.bytes", default = "1000000", min = 1, max = 1073741824, group = "Webhook")]
     pub max_bytes: i64,
-    /// Time after which a request whose record is not in the log yet gets the status 503.
+    /// How long a request waits for its record to be written to the topic before it gets status 503.
     #[config(key = "webhook.timeout.ms", default = "8000", min = 10, importance = "low", group = "Webhook")]
     pub timeout: Duration,
-    /// Bytes of requests that are held until their records are in the log. With more a request gets the status 429.
+    /// Maximum bytes of requests buffered until their records are written to the topic. Further requests get status
+    /// 429.
     #[config(key = "webhook.queue.bytes", default = "33554432", min = 1, importance = "low", group = "Webhook")]
     pub queue_bytes: i64,
-    /// Headers of requests that become headers of records.
+    /// Names of the request headers to copy to record headers.
     #[config(
         key = "webhook.headers",
         default = "Content-Type,Idempotency-Key,Webhook-Id,X-GitHub-Event,X-GitHub-Delivery",
@@ -61,8 +62,8 @@ pub(super) struct WebhookConfig {
     /// JSON pointer from the body to the record's key.
     #[config(key = "record.key.pointer", check = Pointer::check, group = "Records")]
     pub key: Option<String>,
-    /// Values of JSON bodies as `text`, as received, or as structured data (`json`). `auto` is text where
-    /// `value.converter` is the StringConverter or the ByteArrayConverter.
+    /// Format of record values for JSON bodies: `text` keeps the body as received, and `json` parses it into structured
+    /// data. `auto` uses `text` if `value.converter` is the StringConverter or the ByteArrayConverter.
     #[config(key = "value.format", default = "auto", importance = "low", group = "Records")]
     pub value_format: ValueFormat,
 }

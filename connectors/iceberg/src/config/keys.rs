@@ -19,7 +19,7 @@ pub(crate) enum EpochUnit {
 /// The keys as they are given.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(crate) struct Keys {
-    /// The tables, as `namespace.table`. Required unless routing is dynamic.
+    /// Destination tables, as `namespace.table`. Required unless `iceberg.tables.dynamic-enabled` is `true`.
     #[config(key = "iceberg.tables", default = "", importance = "high", group = "Tables")]
     pub tables: Vec<String>,
     /// Whether each record names its table: by the value of `iceberg.tables.route-field` in lower case, or by
@@ -60,7 +60,7 @@ pub(crate) struct Keys {
     /// `none` they are rejected. Specific to Levada.
     #[config(key = "iceberg.tables.epoch-unit", default = "none", importance = "low", group = "Tables")]
     pub epoch_unit: EpochUnit,
-    /// The scale of a new column for a decimal that declares none. Specific to Levada.
+    /// Scale of a new column for a decimal that has no declared scale. Specific to Levada.
     #[config(
         key = "native.types.decimal.scale",
         default = "9",
@@ -70,17 +70,19 @@ pub(crate) struct Keys {
         group = "Tables"
     )]
     pub decimal_scale: i32,
-    /// Whether each row replaces the row with its id, and a null value deletes by the record key.
+    /// Whether to upsert: each record replaces the row with the same id columns, and a record with a null value deletes
+    /// the row identified by its key.
     #[config(key = "iceberg.tables.upsert-mode-enabled", default = "false", group = "Changes")]
     pub upsert: bool,
     /// Dotted path of a field that holds the operation. A value that starts with `D` deletes the row; any other writes it.
     #[config(key = "iceberg.tables.cdc-field", default = "", group = "Changes")]
     pub cdc_field: String,
-    /// Whether Debezium events are applied as upserts and deletes. With `false` they are rows like any other. Specific to Levada.
+    /// Whether Debezium change events are applied as upserts and deletes. If `false`, they are written as ordinary
+    /// rows. Specific to Levada.
     #[config(key = "iceberg.tables.debezium-enabled", default = "true", group = "Changes")]
     pub debezium: bool,
-    /// Whether a truncate event is applied to a table that several topic partitions feed, although it has no order relative to
-    /// their records. Specific to Levada.
+    /// Whether to apply a truncate event to a table that is fed by several topic partitions, although the event is not
+    /// ordered relative to the records of the other partitions. Specific to Levada.
     #[config(
         key = "iceberg.tables.unordered-truncate-enabled",
         default = "false",
@@ -88,7 +90,8 @@ pub(crate) struct Keys {
         group = "Changes"
     )]
     pub unordered_truncate: bool,
-    /// What a change event has in place of an unchanged large value. The column then keeps its value. Specific to Levada.
+    /// Placeholder that change events contain instead of an unchanged large (TOAST) value. A column that receives it
+    /// keeps its current value. Specific to Levada.
     #[config(
         key = "unavailable.value.placeholder",
         default = "__debezium_unavailable_value",
@@ -97,7 +100,7 @@ pub(crate) struct Keys {
         group = "Changes"
     )]
     pub placeholder: String,
-    /// How long a record may wait for its commit.
+    /// Commit interval: the longest time that a record waits before it is committed to its table.
     #[config(key = "iceberg.control.commit.interval-ms", default = "300000", importance = "high", group = "Commits")]
     pub commit_interval: Duration,
     /// How long a commit is retried after conflicts before the task reports it and backs off.
@@ -109,7 +112,8 @@ pub(crate) struct Keys {
     /// Directory of the key index; by default the node's data directory. Specific to Levada.
     #[config(key = "buffer.spill.directory", default = "", importance = "low", group = "Commits")]
     pub spill_directory: String,
-    /// Whether small and mostly deleted files are rewritten after a commit. Specific to Levada.
+    /// Whether small data files, and files whose rows are mostly deleted, are rewritten after a commit. Specific to
+    /// Levada.
     #[config(key = "iceberg.maintenance.rewrite-enabled", default = "true", group = "Commits")]
     pub rewrite: bool,
     /// Whether old snapshots are expired, and their files deleted, after a commit. Specific to Levada.

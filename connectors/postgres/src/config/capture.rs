@@ -9,10 +9,12 @@ use levada_java::regex::PatternList;
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct CaptureConfig {
-    /// Name of this database in topics, schemas and offsets. Changing it discards the stored position.
+    /// Logical name of the database, used in topic names, schema names and offsets. Changing it discards the stored
+    /// offset.
     #[config(key = "topic.prefix", importance = "high", required, check = check_prefix, group = "Topics")]
     pub topic_prefix: String,
-    /// How topics are named; only Debezium's default and its table strategy are known.
+    /// Class that derives topic names. Only Debezium's `SchemaTopicNamingStrategy` and `DefaultTopicNamingStrategy` are
+    /// supported.
     #[config(
         key = "topic.naming.strategy",
         default = "io.debezium.schema.SchemaTopicNamingStrategy",
@@ -24,7 +26,7 @@ pub(crate) struct CaptureConfig {
     /// Separator between the parts of a topic's name.
     #[config(key = "topic.delimiter", default = ".", importance = "low", check = check_delimiter, group = "Topics")]
     pub topic_delimiter: String,
-    /// Last part of the name of the topic of transactions.
+    /// Last part of the name of the transaction metadata topic.
     #[config(key = "topic.transaction", default = "transaction", importance = "low", group = "Topics")]
     pub topic_transaction: String,
     /// First part of the name of the heartbeat topic.
@@ -33,60 +35,63 @@ pub(crate) struct CaptureConfig {
     /// Full name of the heartbeat topic, instead of `topic.heartbeat.prefix` and `topic.prefix`.
     #[config(key = "topic.heartbeat.name", importance = "low", group = "Topics")]
     pub topic_heartbeat_name: Option<String>,
-    /// Only `true`: system tables are never captured.
+    /// Whether system tables are ignored. Only `true` is supported: they are never captured.
     #[config(key = "table.ignore.builtin", importance = "low", group = "Tables")]
     pub ignore_builtin: Option<String>,
-    /// Schemas to capture: regular expressions that match the whole name, any case.
+    /// Schemas to capture, as regular expressions that must match the whole name, ignoring case.
     #[config(key = "schema.include.list", check = check_patterns, group = "Tables")]
     pub schema_include: Option<PatternList>,
-    /// Schemas to exclude.
+    /// Schemas to exclude from capture, as regular expressions that must match the whole name.
     #[config(key = "schema.exclude.list", check = check_patterns, group = "Tables")]
     pub schema_exclude: Option<PatternList>,
     /// Tables to capture: regular expressions that match all of `schema.table`.
     #[config(key = "table.include.list", check = check_patterns, importance = "high", group = "Tables")]
     pub table_include: Option<PatternList>,
-    /// Tables to exclude.
+    /// Tables to exclude from capture, as regular expressions that must match all of `schema.table`.
     #[config(key = "table.exclude.list", check = check_patterns, group = "Tables")]
     pub table_exclude: Option<PatternList>,
     /// Columns to capture: regular expressions that match all of `schema.table.column`. Key columns stay in the key.
     #[config(key = "column.include.list", check = check_patterns, group = "Tables")]
     pub column_include: Option<PatternList>,
-    /// Columns to exclude.
+    /// Columns to exclude from capture, as regular expressions that must match all of `schema.table.column`.
     #[config(key = "column.exclude.list", check = check_patterns, group = "Tables")]
     pub column_exclude: Option<PatternList>,
-    /// Columns whose values are masked with this many asterisks.
+    /// Columns whose values are replaced with asterisks. The number in the property name sets how many.
     #[config(key = "column.mask.with.(d+).chars", group = "Tables")]
     pub masked: KeyFamily,
-    /// Columns whose values are truncated to this many characters.
+    /// Columns whose values are truncated to the number of characters in the property name.
     #[config(key = "column.truncate.to.(d+).chars", group = "Tables")]
     pub truncated: KeyFamily,
-    /// Columns whose values are replaced with their hash: SHA-1, SHA-256, SHA-384 or SHA-512 of the salt and the text.
+    /// Columns whose values are replaced with a hash of the salt and the value's text. The property name gives the
+    /// algorithm (SHA-1, SHA-256, SHA-384 or SHA-512) and the salt.
     #[config(key = "column.mask.hash.v2.([^.]+).with.salt.(.+)", group = "Tables")]
     pub hashed_plainly: KeyFamily,
-    /// Columns whose values are replaced with their hash: SHA-1, SHA-256, SHA-384 or SHA-512 of the salt and the text
-    /// as Java serializes it.
+    /// Columns whose values are replaced with a hash of the salt and the value's text in Java's serialized form. The
+    /// property name gives the algorithm (SHA-1, SHA-256, SHA-384 or SHA-512) and the salt.
     #[config(key = "column.mask.hash.([^.]+).with.salt.(.+)", group = "Tables")]
     pub hashed: KeyFamily,
-    /// Keys of tables instead of their primary keys: `schema.table:column,column;...`, the table a regular expression.
+    /// Columns to use as the record key instead of a table's primary key, as `schema.table:column,column;...`. The
+    /// table name is a regular expression.
     #[config(key = "message.key.columns", group = "Tables")]
     pub message_key_columns: Option<String>,
-    /// Columns whose database type goes into the parameters of their schema.
+    /// Columns whose original database type is added to the parameters of their field's schema.
     #[config(key = "column.propagate.source.type", check = check_patterns, importance = "low", group = "Tables")]
     pub column_propagate: Option<PatternList>,
-    /// Types, as `schema.table.TYPE` patterns, whose columns' database type goes into the parameters of their schema.
+    /// Database types, as patterns of `schema.table.TYPE`. For columns of these types, the original type is added to
+    /// the parameters of their field's schema.
     #[config(key = "datatype.propagate.source.type", check = check_patterns, importance = "low", group = "Tables")]
     pub datatype_propagate: Option<PatternList>,
-    /// How names of schemas are adjusted for a format.
+    /// How schema names are adjusted for compatibility with the converter: `none`, `avro` or `avro_unicode`.
     #[config(key = "schema.name.adjustment.mode", default = "none", importance = "low", group = "Topics")]
     pub schema_names: NameAdjustment,
-    /// How names of fields are adjusted for a format.
+    /// How field names are adjusted for compatibility with the converter: `none`, `avro` or `avro_unicode`.
     #[config(key = "field.name.adjustment.mode", default = "none", importance = "low", group = "Topics")]
     pub field_names: NameAdjustment,
     /// Maximum number of tables to capture; 0 for no limit.
     #[config(key = "guardrail.collections.max", default = "0", min = 0, importance = "low", group = "Tables")]
     pub max_tables: i32,
-    /// What to do about more tables than `guardrail.collections.max`: `warn` captures them and logs a warning, `fail`
-    /// fails the task.
+    /// What to do when more tables are selected than `guardrail.collections.max` allows: `warn` captures them and logs
+    /// a warning, and `fail` fails the task.
     #[config(key = "guardrail.collections.limit.action", default = "warn", importance = "low", group = "Tables")]
     pub max_tables_action: GuardrailAction,
 }

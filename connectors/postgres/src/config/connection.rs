@@ -24,47 +24,51 @@ pub(crate) enum SslMode {
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct ConnectionConfig {
-    /// Host of the server; several, separated by commas, are tried in order, each with a port of its own as `host:port`. Or
-    /// the directory of the Unix socket of a server on this machine, as `/run/postgresql`; TLS is not used there.
+    /// Host name of the database server, or a comma-separated list of hosts that are tried in order, each optionally as
+    /// `host:port`. For a server on this machine, it may instead be the directory of its Unix socket, such as
+    /// `/run/postgresql`; TLS is then not used.
     #[config(key = "database.hostname", importance = "high", non_empty, required, group = "Connection")]
     pub hostname: String,
     /// Port of the server.
     #[config(key = "database.port", default = "5432", min = 0, max = 65535, importance = "high", group = "Connection")]
     pub port: i32,
-    /// User; it needs the REPLICATION attribute and SELECT on the captured tables.
+    /// Name of the database user. The user needs the REPLICATION attribute and the SELECT privilege on the captured
+    /// tables.
     #[config(key = "database.user", importance = "high", non_empty, required, group = "Connection")]
     pub user: String,
-    /// Password of the user.
+    /// Password of the database user.
     #[config(key = "database.password", importance = "high", group = "Connection")]
     pub password: Option<Secret>,
-    /// Database.
+    /// Name of the database to capture changes from.
     #[config(key = "database.dbname", importance = "high", non_empty, required, group = "Connection")]
     pub dbname: String,
-    /// `disable`, `allow`, `prefer`, `require`, `verify-ca`, `verify-full`. `prefer` logs a warning when it falls back to plain text.
+    /// TLS mode of the connection: `disable`, `allow`, `prefer`, `require`, `verify-ca` or `verify-full`. `prefer` logs
+    /// a warning when it falls back to an unencrypted connection.
     #[config(key = "database.sslmode", default = "prefer", group = "Connection")]
     pub sslmode: SslMode,
-    /// File of the client's certificate, PEM.
+    /// Path of the PEM file with the client certificate.
     #[config(key = "database.sslcert", group = "Connection")]
     pub sslcert: Option<String>,
-    /// File of the client's key, PEM.
+    /// Path of the PEM file with the client's private key.
     #[config(key = "database.sslkey", group = "Connection")]
     pub sslkey: Option<String>,
-    /// Password of the client's key. Encrypted keys are not read yet.
+    /// Password of the client's private key. Encrypted keys are not supported yet, so setting it is an error.
     #[config(key = "database.sslpassword", group = "Connection")]
     pub sslpassword: Option<Secret>,
-    /// File of the CA certificates that the server's certificate is verified against, PEM.
+    /// Path of the PEM file with the CA certificates that the server's certificate is verified against.
     #[config(key = "database.sslrootcert", group = "Connection")]
     pub sslrootcert: Option<String>,
-    /// A Java class; has no effect.
+    /// Has no effect: Java socket factory classes are not loaded.
     #[config(key = "database.sslfactory", importance = "low", group = "Connection")]
     pub sslfactory: Option<String>,
-    /// Keep idle connections alive by probes.
+    /// Whether TCP keepalive probes are sent on idle connections.
     #[config(key = "database.tcpKeepAlive", default = "true", importance = "low", group = "Connection")]
     pub tcp_keep_alive: bool,
-    /// SQL for each new connection that reads tables, separated by `;` (`;;` is a semicolon).
+    /// SQL statements to run on each new connection that reads tables, separated by `;`. Write `;;` for a literal
+    /// semicolon.
     #[config(key = "database.initial.statements", importance = "low", group = "Connection")]
     pub initial_statements: Option<String>,
-    /// Longest time that one query, or the next row of a snapshot, may take; 0 for no limit.
+    /// Timeout for a query, or for receiving the next row of a snapshot; 0 for no limit.
     #[config(key = "database.query.timeout.ms", default = "600000", importance = "low", group = "Connection")]
     pub query_timeout: Duration,
 }

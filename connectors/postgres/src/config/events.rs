@@ -10,19 +10,21 @@ use std::time::Duration;
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct EventsConfig {
-    /// After the event of a deleted row a record of its key without a value, for compaction.
+    /// Whether a delete event is followed by a tombstone (a record with the same key and a null value), so that
+    /// compaction can remove the key.
     #[config(key = "tombstones.on.delete", default = "true", group = "Events")]
     pub tombstones_on_delete: bool,
-    /// Operations that are skipped: `c`, `u`, `d`, `t`, or `none`.
+    /// Operations for which no events are emitted: `c` (insert), `u` (update), `d` (delete), `t` (truncate), or `none`.
     #[config(key = "skipped.operations", default = "t", one_of("c", "u", "d", "t", "none"), group = "Events")]
     pub skipped: Vec<String>,
     /// Skip updates that change none of the captured columns; needs replica identity FULL.
     #[config(key = "skip.messages.without.change", default = "false", group = "Events")]
     pub skip_unchanged: bool,
-    /// Begin and end of transactions in a topic of their own, and each event's place in its transaction.
+    /// Whether to emit transaction begin and end events to a separate topic, and add to each change event its position
+    /// in the transaction.
     #[config(key = "provide.transaction.metadata", default = "false", group = "Events")]
     pub transaction_metadata: bool,
-    /// Time between two heartbeats; 0 is none. The slot advances without them.
+    /// Interval between heartbeat records; 0 disables them. The replication slot advances even without heartbeats.
     #[config(key = "heartbeat.interval.ms", default = "0", group = "Events")]
     pub heartbeat_interval: Duration,
     /// The older name of `topic.heartbeat.prefix`.
@@ -37,26 +39,29 @@ pub(crate) struct EventsConfig {
     /// Prefixes of logical decoding messages to exclude.
     #[config(key = "message.prefix.exclude.list", check = check_patterns, group = "Events")]
     pub message_exclude: Option<PatternList>,
-    /// Headers that name connector, task and run, on all records of tables.
+    /// Whether to add headers that identify the connector, task and run to all records of captured tables.
     #[config(key = "extended.headers.enabled", default = "true", importance = "low", group = "Events")]
     pub extended_headers: bool,
-    /// How to handle an event that can't be represented: `fail`, or skip it with a warning or without (`skip`).
+    /// How to handle a change event that cannot be converted: `fail` fails the task, `warn` skips the event with a
+    /// warning, and `skip` skips it silently.
     #[config(key = "event.processing.failure.handling.mode", default = "fail", group = "Events")]
     pub failure: FailureMode,
-    /// Java classes that represent columns their own way.
+    /// Custom converters for column values. Not supported, because they are Java classes: setting this property is an
+    /// error.
     #[config(importance = "low", group = "Events")]
     pub converters: Option<Vec<String>>,
-    /// A post-processor by a name of its own, whose keys begin with that name: Debezium's `ReselectColumnsPostProcessor`,
-    /// which reads large values that did not change, and nulls, from their tables.
+    /// Name of a post-processor, which is also the prefix of its properties. Only Debezium's
+    /// `ReselectColumnsPostProcessor` is supported; it re-reads unchanged large (TOAST) values and null values from the
+    /// table.
     #[config(key = "post.processors", importance = "low", group = "Events")]
     pub post_processors: Option<Vec<String>>,
-    /// Where notifications go.
+    /// Channels to which notifications are sent. Has no effect: notifications are not supported yet.
     #[config(key = "notification.enabled.channels", importance = "low", group = "Events")]
     pub notification_channels: Option<Vec<String>>,
-    /// Topic of notifications.
+    /// Topic to which notifications are sent. Has no effect: notifications are not supported yet.
     #[config(key = "notification.sink.topic.name", importance = "low", group = "Events")]
     pub notification_topic: Option<String>,
-    /// Tags of metrics.
+    /// Custom tags for the connector's metrics. Has no effect.
     #[config(key = "custom.metric.tags", importance = "low", group = "Events")]
     pub metric_tags: Option<String>,
 }

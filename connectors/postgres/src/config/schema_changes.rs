@@ -10,18 +10,19 @@ pub(crate) struct SchemaChangesConfig {
     /// the first row with the new schema. Debezium's PostgreSQL connector has no such topic.
     #[config(key = "include.schema.changes", default = "false", group = "Schema changes")]
     pub include: bool,
-    /// The topic of schema changes; without it, `topic.prefix`.
+    /// Topic to which schema changes are published. By default, the value of `topic.prefix`.
     #[config(key = "schema.changes.topic", importance = "low", check = check_topic, group = "Schema changes")]
     pub topic: Option<String>,
     /// What to do when a captured table changes: `evolve` continues with the new schema; `fail` fails the task and
     /// `pause` stops emitting records, both before the first row with the new schema and until the change is accepted.
     #[config(key = "schema.change.policy", default = "evolve", group = "Schema changes")]
     pub policy: SchemaPolicy,
-    /// Let changes pass that break no reader: added columns, other defaults, a column that became NOT NULL, another
-    /// replica identity.
+    /// Whether `schema.change.policy` applies only to breaking changes. These changes are then always allowed: an added
+    /// column, a changed default, a column that becomes NOT NULL, and a changed replica identity.
     #[config(key = "schema.change.policy.breaking.only", default = "false", group = "Schema changes")]
     pub breaking_only: bool,
-    /// Changes that are accepted, by the 16-character id that the task reports for them.
+    /// Schema changes to accept despite `schema.change.policy`, each given by the 16-character id that the task reports
+    /// for it.
     #[config(key = "schema.change.accepted", group = "Schema changes")]
     pub accepted: Option<Vec<String>>,
 }

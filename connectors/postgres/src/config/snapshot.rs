@@ -75,7 +75,7 @@ pub(crate) struct SnapshotConfig {
     /// When a snapshot is taken: `initial`, `initial_only`, `no_data`, `always`, `when_needed`, `configuration_based`.
     #[config(key = "snapshot.mode", default = "initial", importance = "high", group = "Snapshot")]
     pub mode: SnapshotMode,
-    /// `configuration_based`: read the tables.
+    /// With `snapshot.mode=configuration_based`, whether to take a snapshot of the table data.
     #[config(
         key = "snapshot.mode.configuration.based.snapshot.data",
         default = "false",
@@ -83,7 +83,7 @@ pub(crate) struct SnapshotConfig {
         group = "Snapshot"
     )]
     pub based_data: bool,
-    /// `configuration_based`: has no effect, there is no schema history.
+    /// Has no effect, even with `snapshot.mode=configuration_based`: the connector keeps no schema history.
     #[config(
         key = "snapshot.mode.configuration.based.snapshot.schema",
         default = "false",
@@ -91,7 +91,7 @@ pub(crate) struct SnapshotConfig {
         group = "Snapshot"
     )]
     pub based_schema: bool,
-    /// `configuration_based`: stream afterwards.
+    /// With `snapshot.mode=configuration_based`, whether to stream changes after the snapshot phase.
     #[config(
         key = "snapshot.mode.configuration.based.start.stream",
         default = "false",
@@ -99,7 +99,7 @@ pub(crate) struct SnapshotConfig {
         group = "Snapshot"
     )]
     pub based_stream: bool,
-    /// `configuration_based`: has no effect, there is no schema history.
+    /// Has no effect, even with `snapshot.mode=configuration_based`: the connector keeps no schema history.
     #[config(
         key = "snapshot.mode.configuration.based.snapshot.on.schema.error",
         default = "false",
@@ -107,7 +107,8 @@ pub(crate) struct SnapshotConfig {
         group = "Snapshot"
     )]
     pub based_schema_error: bool,
-    /// `configuration_based`: read the tables when the slot no longer covers the offset.
+    /// With `snapshot.mode=configuration_based`, whether to take a snapshot when the stored offset is no longer
+    /// available in the replication slot.
     #[config(
         key = "snapshot.mode.configuration.based.snapshot.on.data.error",
         default = "false",
@@ -115,40 +116,44 @@ pub(crate) struct SnapshotConfig {
         group = "Snapshot"
     )]
     pub based_data_error: bool,
-    /// A Java class.
+    /// Name of a custom snapshotter. Has no effect: custom snapshotters are Java classes and are not loaded.
     #[config(key = "snapshot.mode.custom.name", importance = "low", group = "Snapshot")]
     pub custom_name: Option<String>,
-    /// `none`, or `shared` for a lock against changes of the tables' definitions.
+    /// How tables are locked during a snapshot: `none`, or `shared` to block changes to their definitions.
     #[config(key = "snapshot.locking.mode", default = "none", importance = "low", group = "Snapshot")]
     pub locking: LockingMode,
-    /// Isolation of a snapshot that is not the slot's own; ours is always at least repeatable read.
+    /// Isolation level of a snapshot that is not exported by the replication slot. Has no effect: snapshots always use
+    /// at least repeatable read.
     #[config(key = "snapshot.isolation.mode", default = "serializable", importance = "low", group = "Snapshot")]
     pub isolation: IsolationMode,
     /// Has no effect: tables are read by COPY.
     #[config(key = "snapshot.fetch.size", default = "10240", min = 0, importance = "low", group = "Snapshot")]
     pub fetch_size: i32,
-    /// Tables read at a time.
+    /// Maximum number of tables that a snapshot reads in parallel.
     #[config(key = "snapshot.max.threads", default = "1", min = 1, group = "Snapshot")]
     pub max_threads: i32,
     /// Has no effect: a table is read by one session.
     #[config(key = "snapshot.max.threads.multiplier", default = "1", min = 1, importance = "low", group = "Snapshot")]
     pub threads_multiplier: i32,
-    /// Time before the snapshot begins.
+    /// Delay before the snapshot begins.
     #[config(key = "snapshot.delay.ms", default = "0", importance = "low", group = "Snapshot")]
     pub delay: Duration,
-    /// Longest wait for a lock.
+    /// Maximum time that a snapshot waits for a table lock.
     #[config(key = "snapshot.lock.timeout.ms", default = "10000", importance = "low", group = "Snapshot")]
     pub lock_timeout: Duration,
-    /// Tables of the snapshot, of those that are captured.
+    /// Captured tables to include in the snapshot. By default, all of them.
     #[config(key = "snapshot.include.collection.list", check = check_patterns, group = "Snapshot")]
     pub include: Option<PatternList>,
-    /// Tables whose SELECT is that of the key `snapshot.select.statement.overrides.SCHEMA.TABLE`.
+    /// Tables whose snapshot uses a custom SELECT statement. Set each statement in
+    /// `snapshot.select.statement.overrides.SCHEMA.TABLE`.
     #[config(key = "snapshot.select.statement.overrides", group = "Snapshot")]
     pub overrides: Option<Vec<String>>,
-    /// The SELECT of a table of `snapshot.select.statement.overrides`.
+    /// Custom SELECT statement for the snapshot of the table in the property name. The table must be listed in
+    /// `snapshot.select.statement.overrides`.
     #[config(key = "snapshot.select.statement.overrides.(.+)", group = "Snapshot")]
     pub statements: KeyFamily,
-    /// Order of the tables: `disabled`, or `ascending` or `descending` by their estimated rows.
+    /// Order in which a snapshot reads the tables: `ascending` or `descending` by estimated row count, or `disabled` to
+    /// not sort by row count.
     #[config(
         key = "snapshot.tables.order.by.row.count",
         default = "disabled",
@@ -157,44 +162,46 @@ pub(crate) struct SnapshotConfig {
         group = "Snapshot"
     )]
     pub order_by_rows: String,
-    /// Tables that are captured since a restart and were not before: `incremental` reads their rows, as a signal would, `off`
-    /// streams their changes only. Levada's own; what is captured is remembered while it is on.
+    /// How to handle tables that are newly captured after a restart: `incremental` reads their existing rows with an
+    /// incremental snapshot, and `off` only streams their changes. The set of captured tables is tracked only while
+    /// this is `incremental`. Specific to Levada.
     #[config(key = "snapshot.new.tables", default = "off", one_of("off", "incremental"), group = "Snapshot")]
     pub new_tables: String,
-    /// Stream at once and read the tables in chunks between the stream's transactions, as an incremental snapshot does; those
-    /// without a key are read before. Levada's own.
+    /// Whether to start streaming immediately and read the tables in chunks between streamed transactions, as an
+    /// incremental snapshot does. Tables without a key are read before streaming starts. Specific to Levada.
     #[config(key = "snapshot.while.streaming", default = "false", group = "Snapshot")]
     pub while_streaming: bool,
-    /// Table of signals, `schema.table`.
+    /// Signal table, through which signals are sent to the connector, as `schema.table`.
     #[config(key = "signal.data.collection", check = check_table, group = "Signals")]
     pub signal_table: Option<String>,
     /// Where signals come from: `source` (the signal table), `kafka` (a topic), `file`; `in-process` has no effect. The
     /// worker's REST interface is always enabled.
     #[config(key = "signal.enabled.channels", default = "source", check = check_channels, group = "Signals")]
     pub signal_channels: Vec<String>,
-    /// `kafka`: the topic; its records have `topic.prefix` as key. Without it `TOPIC.PREFIX-signal`.
+    /// Topic that the `kafka` signal channel reads. Signal records must have the value of `topic.prefix` as their key.
+    /// By default, `TOPIC.PREFIX-signal`.
     #[config(key = "signal.kafka.topic", group = "Signals")]
     pub signal_topic: Option<String>,
-    /// `kafka`: has no effect, the worker's own broker is read.
+    /// Has no effect: the `kafka` signal channel reads from the worker's own broker.
     #[config(key = "signal.kafka.bootstrap.servers", importance = "low", group = "Signals")]
     pub signal_servers: Option<String>,
-    /// `kafka`: has no effect, how far the topic is read is in the connector's offset.
+    /// Has no effect: the position of the `kafka` signal channel is stored in the connector's offset.
     #[config(key = "signal.kafka.groupId", default = "kafka-signal", importance = "low", group = "Signals")]
     pub signal_group: String,
-    /// `kafka`: has no effect.
+    /// Poll timeout of the `kafka` signal channel. Has no effect.
     #[config(key = "signal.kafka.poll.timeout.ms", default = "100", importance = "low", group = "Signals")]
     pub signal_poll_timeout: Duration,
-    /// `file`: the file, a signal a line, as JSON of id, type and data; it is renamed, and removed when its lines are
-    /// processed.
+    /// File that the `file` signal channel reads. Each line is one signal, a JSON object with `id`, `type` and `data`.
+    /// The file is renamed, and then deleted once its lines are processed.
     #[config(key = "signal.file", default = "file-signals.txt", group = "Signals")]
     pub signal_file: String,
     /// Interval between checks for signals.
     #[config(key = "signal.poll.interval.ms", default = "5000", importance = "low", group = "Signals")]
     pub signal_poll: Duration,
-    /// Rows of a chunk of an incremental snapshot.
+    /// Number of rows in each chunk of an incremental snapshot.
     #[config(key = "incremental.snapshot.chunk.size", default = "1024", min = 1, group = "Signals")]
     pub chunk_size: i32,
-    /// Has no effect: no marks are written around a chunk.
+    /// Has no effect: incremental snapshots write no watermarks.
     #[config(
         key = "incremental.snapshot.watermarking.strategy",
         default = "INSERT_INSERT",

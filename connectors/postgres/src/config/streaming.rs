@@ -12,64 +12,71 @@ use std::time::Duration;
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct StreamingConfig {
-    /// Logical decoding plug-in; `pgoutput` is what is used, whatever is named.
+    /// Logical decoding plug-in. `pgoutput` is always used, regardless of this value.
     #[config(key = "plugin.name", default = "decoderbufs", one_of("pgoutput", "decoderbufs"), group = "Streaming")]
     pub plugin: String,
-    /// Replication slot, created if it is missing.
+    /// Name of the replication slot. It is created if it does not exist.
     #[config(key = "slot.name", default = "debezium", check = check_slot, group = "Streaming")]
     pub slot_name: String,
-    /// Drop the slot when the task stops: for tests only, since changes while it is stopped are then lost.
+    /// Whether to drop the replication slot when the task stops. For tests only: changes made while the task is stopped
+    /// are lost.
     #[config(key = "slot.drop.on.stop", default = "false", group = "Streaming")]
     pub slot_drop_on_stop: bool,
-    /// Make the slot one that standbys keep (PostgreSQL 17).
+    /// Whether to create the replication slot as a failover slot, which is synchronized to standbys. Requires
+    /// PostgreSQL 17 or later.
     #[config(key = "slot.failover", default = "false", group = "Streaming")]
     pub slot_failover: bool,
-    /// Options for the decoding plug-in, as `a=b;c=d`. `streaming=off` makes the server keep large transactions on its own
-    /// disk until they commit; other values of `streaming`, and `proto_version`, have no effect. `messages` and `origin` go to the
-    /// server.
+    /// Options for the logical decoding plug-in, as `a=b;c=d`. `streaming=off` makes the server keep large transactions
+    /// on its own disk until they commit; other values of `streaming`, and `proto_version`, have no effect. `messages`
+    /// and `origin` are passed to the server.
     #[config(key = "slot.stream.params", importance = "low", check = check_stream_params, group = "Streaming")]
     pub slot_stream_params: Option<String>,
-    /// How often to try again while the slot is in use.
+    /// Maximum number of retries while the replication slot is in use by another connection.
     #[config(key = "slot.max.retries", default = "6", min = 0, importance = "low", group = "Streaming")]
     pub slot_max_retries: i32,
-    /// Time between these tries.
+    /// Delay between retries while the replication slot is in use.
     #[config(key = "slot.retry.delay.ms", default = "10000", importance = "low", group = "Streaming")]
     pub slot_retry_delay: Duration,
-    /// Longest time that creating the slot may wait for running transactions.
+    /// Maximum time, in seconds, that creating the replication slot waits for running transactions.
     #[config(key = "create.slot.command.timeout", default = "90", min = 1, importance = "low", group = "Streaming")]
     pub create_slot_timeout_seconds: i64,
     /// Maximum bytes of WAL that the slot may retain on the server; 0 for no limit.
     #[config(key = "slot.retained.max.bytes", default = "0", min = 0, group = "Streaming")]
     pub retained_max: i64,
-    /// What to do when it keeps more: `alert` reports it; `pause` fails the task and `drop` drops the slot too, both
-    /// only once the slot has stopped following.
+    /// What to do when the replication slot retains more WAL than `slot.retained.max.bytes`: `alert` reports it,
+    /// `pause` fails the task, and `drop` fails the task and drops the slot. `pause` and `drop` act only once the slot
+    /// has stopped advancing.
     #[config(key = "slot.retained.policy", default = "alert", group = "Streaming")]
     pub retained_policy: RetainedPolicy,
-    /// Directory of the files that keep large transactions until they commit; without it, the node's data directory.
+    /// Directory to which large transactions are spilled until they commit. By default, the node's data directory.
     #[config(key = "transaction.spill.directory", importance = "low", group = "Streaming")]
     pub spill_directory: Option<String>,
-    /// Publication.
+    /// Name of the PostgreSQL publication from which changes are streamed.
     #[config(key = "publication.name", default = "dbz_publication", check = check_publication, group = "Streaming")]
     pub publication_name: String,
-    /// What to do about a publication that is missing: `all_tables`, `filtered`, `no_tables`, `disabled`.
+    /// How a missing publication is created: `all_tables` for all tables, `filtered` for the captured tables, or
+    /// `no_tables` as an empty publication. With `disabled`, a missing publication is an error.
     #[config(key = "publication.autocreate.mode", default = "all_tables", group = "Streaming")]
     pub publication_mode: PublicationMode,
-    /// Create the publication with `publish_via_partition_root`: changes of partitions appear as the root table's.
+    /// Whether to create the publication with `publish_via_partition_root`, so that changes to partitions are reported
+    /// as changes to the root table.
     #[config(key = "publish.via.partition.root", default = "false", group = "Streaming")]
     pub via_partition_root: bool,
-    /// Replica identities to set at the start: `schema.table:FULL,...`; also DEFAULT, NOTHING, INDEX name.
+    /// Replica identities to set on tables at startup, as `schema.table:FULL,...`. The identity is `FULL`, `DEFAULT`,
+    /// `NOTHING` or `INDEX name`.
     #[config(key = "replica.identity.autoset.values", check = check_identities, group = "Streaming")]
     pub replica_identity: Option<PatternList>,
-    /// When the stored position is confirmed to the slot: `connector`, `manual` (never), `connector_and_driver`.
+    /// Whether the LSN of the stored offset is confirmed to the replication slot: `connector` and
+    /// `connector_and_driver` confirm it, and `manual` never does.
     #[config(key = "lsn.flush.mode", default = "connector", group = "Streaming")]
     pub flush_mode: FlushMode,
-    /// The older form of `lsn.flush.mode`: `false` is `manual`.
+    /// Older form of `lsn.flush.mode`: `false` is equivalent to `manual`.
     #[config(key = "flush.lsn.source", default = "true", importance = "low", group = "Streaming")]
     pub flush_lsn_source: bool,
-    /// Has no effect: acknowledging waits for nothing.
+    /// Has no effect: confirming an LSN to the server does not block.
     #[config(key = "lsn.flush.timeout.ms", default = "30000", importance = "low", group = "Streaming")]
     pub flush_timeout: Duration,
-    /// Has no effect: acknowledging waits for nothing.
+    /// Has no effect: confirming an LSN to the server does not block.
     #[config(
         key = "lsn.flush.timeout.action",
         default = "fail",
@@ -78,40 +85,43 @@ pub(crate) struct StreamingConfig {
         group = "Streaming"
     )]
     pub flush_timeout_action: String,
-    /// Which position to trust when offset and slot do not match. With `no_validation` a gap fails the task;
-    /// `trust_offset` resumes at the offset, `trust_slot` at the slot, `trust_greater_lsn` at the greater: what lies
-    /// between is skipped.
+    /// What to do when the stored offset and the position of the replication slot differ. With `no_validation`, a gap
+    /// fails the task. `trust_offset` resumes from the offset, `trust_slot` from the slot, and `trust_greater_lsn` from
+    /// the greater of the two; changes in the gap are skipped.
     #[config(key = "offset.mismatch.strategy", default = "no_validation", group = "Streaming")]
     pub mismatch: MismatchStrategy,
-    /// Advance the slot to the offset by SQL at the start. Has no effect: streaming begins at the offset anyhow.
+    /// Whether to advance the replication slot to the stored offset by SQL at startup. Has no effect: streaming starts
+    /// from the stored offset anyway.
     #[config(key = "slot.seek.to.known.offset.on.start", default = "false", importance = "low", group = "Streaming")]
     pub slot_seek: bool,
-    /// Time between two reports of what is stored to the server.
+    /// Interval between replication status updates, which report the stored position to the server.
     #[config(key = "status.update.interval.ms", default = "10000", importance = "low", group = "Streaming")]
     pub status_interval: Duration,
-    /// Interval between reads of the slot's xmin for `source.xmin`; 0 is never.
+    /// Interval between reads of the replication slot's xmin for the `source.xmin` field; 0 disables them.
     #[config(key = "xmin.fetch.interval.ms", default = "0", importance = "low", group = "Streaming")]
     pub xmin_interval: Duration,
-    /// Time between the end of the snapshot and streaming.
+    /// Delay between the end of the snapshot and the start of streaming.
     #[config(key = "streaming.delay.ms", default = "0", importance = "low", group = "Streaming")]
     pub streaming_delay: Duration,
-    /// Maximum records per poll; it also ends at about 256 KiB.
+    /// Maximum records per poll. A poll also ends at about 256 KiB.
     #[config(key = "max.batch.size", default = "2048", min = 1, group = "Queue")]
     pub max_batch: i32,
-    /// Maximum records queued between reading and the log; the limit by bytes usually comes first.
+    /// Maximum number of records that have been read from the database and are queued for writing to Kafka.
+    /// `max.queue.size.in.bytes` is usually reached first.
     #[config(key = "max.queue.size", default = "8192", min = 1, group = "Queue")]
     pub max_queue: i32,
-    /// Maximum bytes queued between reading and the log; 0 is 2 MiB.
+    /// Maximum bytes of records that have been read from the database and are queued for writing to Kafka; 0 means 2
+    /// MiB.
     #[config(key = "max.queue.size.in.bytes", default = "0", min = 0, group = "Queue")]
     pub max_queue_bytes: i64,
-    /// Has no effect: a poll waits for records, not for time.
+    /// Has no effect: a poll returns as soon as records are available.
     #[config(key = "poll.interval.ms", default = "500", importance = "low", group = "Queue")]
     pub poll_interval: Duration,
-    /// How often a lost connection is tried again; -1 for no limit.
+    /// Maximum number of retries after the connection is lost; -1 for no limit.
     #[config(key = "errors.max.retries", default = "-1", min = -1, importance = "low", group = "Streaming")]
     pub max_retries: i32,
-    /// Has no effect: the worker retries after 300 ms, then after twice as long each time, up to
-    /// `errors.retry.delay.max.ms`, or else 10 s.
+    /// Has no effect: the worker retries after 300 ms and doubles the delay each time, up to
+    /// `errors.retry.delay.max.ms`, or 10 s if that is not set.
     #[config(key = "retriable.restart.connector.wait.ms", default = "10000", importance = "low", group = "Streaming")]
     pub retry_wait: Duration,
 }

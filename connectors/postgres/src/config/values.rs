@@ -7,32 +7,35 @@ use levada_connector_api::ConnectorConfig;
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct TypesConfig {
-    /// `numeric`: exact bytes, a double, or text.
+    /// How `numeric` values are represented: `precise` (exact, as bytes), `double` or `string`.
     #[config(key = "decimal.handling.mode", default = "precise", group = "Types")]
     pub decimal: DecimalMode,
-    /// Maximum size of one value, as the server writes it; an event with a larger one is handled as
-    /// `event.processing.failure.handling.mode` says. 0 is no limit.
+    /// Maximum size of one column value, as sent by the server. An event with a larger value is handled according to
+    /// `event.processing.failure.handling.mode`. 0 for no limit.
     #[config(key = "max.value.bytes", default = "67108864", min = 0, group = "Types")]
     pub max_value: i64,
-    /// Digits after the decimal point of `money`.
+    /// Number of digits after the decimal point in `money` values.
     #[config(key = "money.fraction.digits", default = "2", min = 0, max = 30, importance = "low", group = "Types")]
     pub money_digits: i32,
-    /// Dates and times: `adaptive`, `adaptive_time_microseconds`, `connect`, `isostring`, `microseconds`, `nanoseconds`, `structured`.
+    /// How dates and times are represented: `adaptive`, `adaptive_time_microseconds`, `connect`, `isostring`,
+    /// `microseconds`, `nanoseconds` or `structured`.
     #[config(key = "time.precision.mode", default = "adaptive", group = "Types")]
     pub time: TimeMode,
-    /// `hstore`: JSON text or a map.
+    /// How `hstore` values are represented: `json` (a JSON string) or `map`.
     #[config(key = "hstore.handling.mode", default = "json", group = "Types")]
     pub hstore: HstoreMode,
-    /// `interval`: microseconds or ISO 8601 text.
+    /// How `interval` values are represented: `numeric` (microseconds) or `string` (ISO 8601).
     #[config(key = "interval.handling.mode", default = "numeric", group = "Types")]
     pub interval: IntervalMode,
-    /// `bytea`: bytes, or text as `base64`, `base64-url-safe` or `hex`.
+    /// How `bytea` values are represented: `bytes`, or a string encoded as `base64`, `base64-url-safe` or `hex`.
     #[config(key = "binary.handling.mode", default = "bytes", group = "Types")]
     pub binary: BinaryMode,
-    /// Values of types that are not known, as the bytes of their text; without it such columns are omitted.
+    /// Whether columns of unknown data types are emitted, as the bytes of their text representation. If `false`, they
+    /// are omitted.
     #[config(key = "include.unknown.datatypes", default = "false", group = "Types")]
     pub unknown: bool,
-    /// Placeholder for a large value that an update did not change and the server did not send; `hex:` begins bytes.
+    /// Placeholder for a large (TOAST) value that an update did not change and the server did not send. With the prefix
+    /// `hex:`, the rest is read as hex-encoded bytes.
     #[config(
         key = "unavailable.value.placeholder",
         default = "__debezium_unavailable_value",
@@ -40,10 +43,11 @@ pub(crate) struct TypesConfig {
         group = "Types"
     )]
     pub placeholder: String,
-    /// Only `fail`: a value that can't be converted never becomes null. `event.processing.failure.handling.mode` can skip its event.
+    /// How to handle a value that cannot be converted. Only `fail` is supported: such a value never becomes null. Use
+    /// `event.processing.failure.handling.mode` to skip its event.
     #[config(key = "event.converting.failure.handling.mode", importance = "low", group = "Types")]
     pub converting_failure: Option<String>,
-    /// Has no effect: schemas follow what the server announces.
+    /// Has no effect: table schemas are refreshed whenever the server reports a change.
     #[config(
         key = "schema.refresh.mode",
         default = "columns_diff",

@@ -39,16 +39,16 @@ pub(crate) struct AivenSinkConfig {
 /// The bucket and its credentials.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(crate) struct AivenStore {
-    /// Bucket. Required; `aws_s3_bucket` is its older name.
+    /// Name of the S3 bucket. Required; `aws_s3_bucket` is the older name of this property.
     #[config(key = "aws.s3.bucket.name", default = "", importance = "high", group = "S3")]
     pub bucket: String,
     /// Region of the bucket.
     #[config(key = "aws.s3.region", default = "us-east-1", non_empty, group = "S3")]
     pub region: String,
-    /// Address of a store other than AWS's, such as `http://minio:9000`.
+    /// Endpoint URL of an S3-compatible store other than AWS, such as `http://minio:9000`.
     #[config(key = "aws.s3.endpoint", check = check_url, group = "S3")]
     pub url: Option<String>,
-    /// Access key id. Without it `aws.credentials.provider` decides.
+    /// AWS access key id. If unset, credentials come from `aws.credentials.provider`.
     #[config(key = "aws.access.key.id", importance = "high", group = "S3")]
     pub access_key: Option<Secret>,
     /// Secret access key.
@@ -58,7 +58,7 @@ pub(crate) struct AivenStore {
     /// environment, web identity, profile and container that has credentials.
     #[config(key = "aws.credentials.provider", importance = "low", group = "S3")]
     pub provider: Option<String>,
-    /// A role to assume.
+    /// ARN of an IAM role to assume.
     #[config(key = "aws.sts.role.arn", group = "S3")]
     pub role: Option<String>,
     /// Name of the role's session.
@@ -73,14 +73,15 @@ pub(crate) struct AivenStore {
     /// Endpoint of the token service (STS).
     #[config(key = "aws.sts.config.endpoint", check = check_url, group = "S3")]
     pub sts_endpoint: Option<String>,
-    /// Bytes of a part of an upload, at least 5 MiB. A part is never more than an eighth of `buffer.memory.bytes`.
+    /// Size in bytes of each part of a multipart upload; at least 5 MiB. A part is never larger than an eighth of
+    /// `buffer.memory.bytes`.
     #[config(key = "aws.s3.part.size.bytes", default = "5242880", min = 5242880, group = "S3")]
     pub part_size: i32,
     /// Server-side encryption: `AES256` or `aws:kms`.
     #[config(key = "aws.s3.sse.algorithm", one_of("", "AES256", "aws:kms", "aws:kms:dsse"), group = "S3")]
     pub encryption: Option<String>,
-    /// Prefix of all object names. The sink fills in the variables of its `file.name.template`, `{{utc_date}}` and
-    /// `{{local_date}}`.
+    /// Prefix of all object names. The sink substitutes `{{utc_date}}`, `{{local_date}}` and the variables of its
+    /// `file.name.template`.
     #[config(key = "aws.s3.prefix", default = "", group = "S3")]
     pub prefix: String,
     /// Delay before the first retry of a request; it doubles with each retry.
@@ -104,9 +105,9 @@ pub(crate) struct AivenStore {
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct AivenFiles {
-    /// Names of objects, with their extension: text with `{{topic}}`, `{{partition}}`, `{{start_offset}}`,
-    /// `{{timestamp:unit=yyyy}}` and `{{key}}`. Without it, `{{topic}}-{{partition}}-{{start_offset}}` and the compression's
-    /// extension.
+    /// Template for object names, including the extension. It may contain `{{topic}}`, `{{partition}}`,
+    /// `{{start_offset}}`, `{{timestamp:unit=yyyy}}` and `{{key}}`. By default,
+    /// `{{topic}}-{{partition}}-{{start_offset}}` followed by the extension of the compression type.
     #[config(key = "file.name.template", group = "File")]
     pub template: Option<String>,
     /// Has no effect, as in Aiven's S3 sink: put the prefix into `file.name.template`.
@@ -118,13 +119,14 @@ pub(crate) struct AivenFiles {
     /// Maximum records per object; 0 for no limit.
     #[config(key = "file.max.records", default = "0", min = 0, group = "File")]
     pub records: i32,
-    /// Time after which objects are written, counted from their first record: the flush interval of Aiven's connector.
+    /// Time after its first record at which an object is written. It corresponds to the flush interval of Aiven's
+    /// connector.
     #[config(key = "file.max.age.ms", default = "60000", min = 1, importance = "low", group = "File")]
     pub age_ms: i64,
-    /// Zone of `{{timestamp}}`.
+    /// Time zone of `{{timestamp}}` in object names.
     #[config(key = "file.name.timestamp.timezone", default = "Z", check = rules::zone, importance = "low", group = "File")]
     pub zone: String,
-    /// `wallclock`, or `event` for the records' timestamps.
+    /// Source of `{{timestamp}}` in object names: `wallclock`, or `event` for the record timestamp.
     #[config(
         key = "file.name.timestamp.source",
         default = "wallclock",
@@ -133,7 +135,7 @@ pub(crate) struct AivenFiles {
         group = "File"
     )]
     pub time_source: String,
-    /// `csv`, `json`, `jsonl`, `parquet` or `avro`.
+    /// Format of the objects: `csv`, `json`, `jsonl`, `parquet` or `avro`.
     #[config(
         key = "format.output.type",
         default = "csv",
@@ -150,7 +152,7 @@ pub(crate) struct AivenFiles {
         group = "Format"
     )]
     pub fields: Vec<String>,
-    /// `csv`: whether values are in base64.
+    /// With `format.output.type=csv`, whether record values are encoded in base64.
     #[config(
         key = "format.output.fields.value.encoding",
         default = "base64",
@@ -158,7 +160,8 @@ pub(crate) struct AivenFiles {
         group = "Format"
     )]
     pub encoding: String,
-    /// Whether a record is an object with the fields in it; `false` needs a single field.
+    /// Whether each record is wrapped in an envelope object that holds the fields of `format.output.fields`. `false`
+    /// requires exactly one output field.
     #[config(key = "format.output.envelope", default = "true", group = "Format")]
     pub envelope: bool,
 }

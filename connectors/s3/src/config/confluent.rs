@@ -33,7 +33,8 @@ pub(crate) struct ConfluentSinkConfig {
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct ConfluentObjects {
-    /// Bytes of a part of an upload, at least 5 MiB. A part is never more than an eighth of `buffer.memory.bytes`.
+    /// Size in bytes of each part of a multipart upload; at least 5 MiB. A part is never larger than an eighth of
+    /// `buffer.memory.bytes`.
     #[config(key = "s3.part.size", default = "26214400", min = 5242880, importance = "high", group = "S3")]
     pub part_size: i32,
     /// Delay before a failed object write is retried.
@@ -45,10 +46,10 @@ pub(crate) struct ConfluentObjects {
     /// Server-side encryption with a customer-provided key (SSE-C): 32 bytes in base64.
     #[config(key = "s3.sse.customer.key", check = rules::customer_key, group = "S3")]
     pub customer_key: Option<Secret>,
-    /// `s3.ssea.name=aws:kms`: the key's id.
+    /// With `s3.ssea.name=aws:kms`, the id of the KMS key.
     #[config(key = "s3.sse.kms.key.id", default = "", group = "S3")]
     pub kms_key: String,
-    /// Who may read the objects, by the name of a canned ACL.
+    /// Name of the canned ACL to apply to the objects.
     #[config(key = "s3.acl.canned", check = rules::acl, importance = "low", group = "S3")]
     pub acl: Option<String>,
     /// Storage class of the objects, such as `STANDARD_IA` or `GLACIER_IR`. Specific to Levada.
@@ -60,8 +61,8 @@ pub(crate) struct ConfluentObjects {
     /// Additional tags, as `key1:value1,key2:value2`.
     #[config(key = "s3.object.tagging.key.value.pairs", default = "", check = rules::tags, importance = "low", group = "S3")]
     pub tags: Vec<String>,
-    /// `s3.object.tagging=true`: whether an object whose tags the store rejects is written without them (`ignore`), or the task
-    /// fails (`fail`).
+    /// With `s3.object.tagging=true`, what to do when the store rejects an object's tags: `ignore` writes the object
+    /// without them, and `fail` fails the task.
     #[config(
         key = "s3.object.behavior.on.tagging.error",
         default = "ignore",
@@ -70,20 +71,21 @@ pub(crate) struct ConfluentObjects {
         group = "S3"
     )]
     pub on_tagging_error: String,
-    /// Whether requests always have an MD5 digest. Otherwise they get one if the bucket requires it, as with Object Lock. They
-    /// have a SHA-256 digest in any case.
+    /// Whether requests always include an MD5 digest. If `false`, it is included only if the bucket requires it, as
+    /// with Object Lock. A SHA-256 digest is always included.
     #[config(key = "s3.send.digest", default = "false", importance = "low", group = "S3")]
     pub digest: bool,
-    /// Whether an object that exists is left as it is and compared, not overwritten.
+    /// Whether to use conditional writes, so that an existing object is first compared with the new one and is not
+    /// overwritten if it is the same.
     #[config(key = "enable.conditional.writes", default = "true", importance = "low", group = "S3")]
     pub conditional: bool,
     /// Has no effect: the sink knows from its committed offsets which objects exist.
     #[config(key = "max.files.scan.limit", default = "100", importance = "low", group = "S3")]
     pub scan_limit: i32,
-    /// Compression of JSON and bytes: `none`, `gzip`, `snappy`, `zstd`.
+    /// Compression codec for JSON and byte array files: `none`, `gzip`, `snappy` or `zstd`.
     #[config(key = "s3.compression.type", default = "none", group = "S3")]
     pub compression: Compression,
-    /// Level of the compression; -1 for its default.
+    /// Compression level; -1 uses the codec's default.
     #[config(key = "s3.compression.level", default = "-1", min = -1, max = 22, importance = "low", group = "S3")]
     pub level: i32,
     /// Has no effect: buffers grow as needed.
@@ -92,7 +94,7 @@ pub(crate) struct ConfluentObjects {
     /// Has no effect: buffers grow as needed.
     #[config(key = "s3.elastic.buffer.init.capacity", default = "131072", importance = "low", group = "S3")]
     pub elastic_capacity: i32,
-    /// `io.confluent.connect.s3.storage.S3Storage`.
+    /// Storage implementation. Only `io.confluent.connect.s3.storage.S3Storage` is supported.
     #[config(
         key = "storage.class",
         default = "io.confluent.connect.s3.storage.S3Storage",

@@ -11,16 +11,16 @@ use std::time::Duration;
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct ConfluentStore {
-    /// Bucket.
+    /// Name of the S3 bucket.
     #[config(key = "s3.bucket.name", required, non_empty, importance = "high", group = "S3")]
     pub bucket: String,
     /// Region of the bucket.
     #[config(key = "s3.region", default = "us-west-2", non_empty, group = "S3")]
     pub region: String,
-    /// Address of a store other than AWS's, such as `http://minio:9000`.
+    /// Endpoint URL of an S3-compatible store other than AWS, such as `http://minio:9000`.
     #[config(key = "store.url", check = check_url, group = "S3")]
     pub url: Option<String>,
-    /// Whether requests to `store.url` name the bucket in their path and not in their host.
+    /// Whether requests to `store.url` use path-style addressing, with the bucket in the path instead of the host name.
     #[config(key = "s3.path.style.access.enabled", default = "true", importance = "low", group = "S3")]
     pub path_style: bool,
     /// Access key id. Without it credentials come from the worker's environment, web identity, profile or container.
@@ -40,7 +40,7 @@ pub(crate) struct ConfluentStore {
         group = "S3"
     )]
     pub provider: String,
-    /// `AwsAssumeRoleCredentialsProvider`: the role.
+    /// With `AwsAssumeRoleCredentialsProvider`, the ARN of the role to assume.
     #[config(key = "s3.credentials.provider.sts.role.arn", default = "", group = "S3")]
     pub role: String,
     /// `AwsAssumeRoleCredentialsProvider`: name of the session.
@@ -49,7 +49,7 @@ pub(crate) struct ConfluentStore {
     /// `AwsAssumeRoleCredentialsProvider`: the external id that the role requires.
     #[config(key = "s3.credentials.provider.sts.role.external.id", importance = "low", group = "S3")]
     pub external_id: Option<Secret>,
-    /// Address of a token service other than that of the region.
+    /// Endpoint of the token service (STS), instead of the region's default.
     #[config(key = "s3.credentials.provider.sts.endpoint", check = check_url, importance = "low", group = "S3")]
     pub sts_endpoint: Option<String>,
     /// Maximum retries of a request.
@@ -70,7 +70,7 @@ pub(crate) struct ConfluentStore {
     /// The proxy's password.
     #[config(key = "s3.proxy.password", importance = "low", group = "S3")]
     pub proxy_password: Option<Secret>,
-    /// Has no effect: requests are not held back until the store asks for their body.
+    /// Has no effect: requests never wait for `100 Continue` before they send their body.
     #[config(key = "s3.http.send.expect.continue", default = "true", importance = "low", group = "S3")]
     pub expect_continue: bool,
     /// Which AWS endpoints are used.

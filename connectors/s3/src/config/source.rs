@@ -39,15 +39,17 @@ pub(super) struct ConfluentSourceConfig {
         group = "Source"
     )]
     pub mode: String,
-    /// `io.confluent.connect.s3.format.json.JsonFormat`, `.avro.AvroFormat`, `.parquet.ParquetFormat`,
-    /// `.bytearray.ByteArrayFormat` or `.string.StringFormat`. With `mode=GENERIC` also `CsvFormat`: the header names
-    /// the fields, and all values are strings.
+    /// Format of the objects: `io.confluent.connect.s3.format.json.JsonFormat`, `.avro.AvroFormat`,
+    /// `.parquet.ParquetFormat`, `.bytearray.ByteArrayFormat` or `.string.StringFormat`. `mode=GENERIC` also supports
+    /// `CsvFormat`: the header row names the fields, and all values are strings.
     #[config(key = "format.class", required, check = rules::source_format, importance = "high", group = "Source")]
     pub format: String,
-    /// First directory. In `GENERIC` mode objects of all directories are read where this key is not given.
+    /// Top-level directory to read from. In `GENERIC` mode, objects in all directories are read unless this property is
+    /// set.
     #[config(key = "topics.dir", default = "topics", group = "Source")]
     pub topics_dir: String,
-    /// `RESTORE_BACKUP`: the directories to restore, such as `topics/orders/`, or `orders` below `topics.dir`. By default, all.
+    /// In `RESTORE_BACKUP` mode, the directories to restore, such as `topics/orders/`, or `orders` relative to
+    /// `topics.dir`. By default, all.
     #[config(key = "folders", default = "", importance = "low", group = "Source")]
     pub folders: Vec<String>,
     /// The key with which the objects are encrypted: 32 bytes in base64.
@@ -59,7 +61,8 @@ pub(super) struct ConfluentSourceConfig {
     /// Separator between the parts of a file's name.
     #[config(key = "file.delim", default = "+", non_empty, group = "Source")]
     pub file_delimiter: String,
-    /// `GENERIC`: topics and the expressions that the names of their objects match as a whole, as `topic:regex,...`.
+    /// In `GENERIC` mode, the mapping of objects to topics, as `topic:regex,...`. The regular expression must match the
+    /// whole object name.
     #[config(key = "topic.regex.list", default = "", importance = "high", group = "Source")]
     pub topics: PatternList,
     /// Interval between scans for new objects.
@@ -76,37 +79,38 @@ pub(super) struct ConfluentSourceConfig {
         group = "Source"
     )]
     pub on_error: String,
-    /// File name extension of byte files.
+    /// File name extension of `ByteArrayFormat` files.
     #[config(key = "format.bytearray.extension", default = ".bin", importance = "low", group = "Source")]
     pub bytes_extension: String,
-    /// Separator after each value of a byte file; by default, a line break.
+    /// Separator after each value in `ByteArrayFormat` files; by default, a line break.
     #[config(key = "format.bytearray.separator", importance = "low", group = "Source")]
     pub separator: Option<String>,
-    /// `CsvFormat`: code of the character between fields, such as 59 for `;`. Without this key it is found in each object.
+    /// With `CsvFormat`, the character code of the field separator, such as 59 for `;`. If unset, the separator is
+    /// detected in each object.
     #[config(key = "csv.separator.char", importance = "low", group = "Source")]
     pub csv_separator: Option<i32>,
     /// `CsvFormat`: encoding of objects without a byte order mark; UTF-8 without this key.
     #[config(key = "csv.file.charset", importance = "low", group = "Source")]
     pub csv_charset: Option<String>,
-    /// `GENERIC`: objects that were written before this time, in milliseconds since 1970, are skipped.
+    /// In `GENERIC` mode, objects written before this time, in epoch milliseconds, are skipped.
     #[config(key = "file.discovery.starting.timestamp", default = "0", min = 0, importance = "low", group = "Source")]
     pub since: i64,
-    /// `RESTORE_BACKUP`: encoded partition of null values.
+    /// In `RESTORE_BACKUP` mode, the name of the partition directory (encoded partition) that holds tombstones.
     #[config(key = "tombstone.encoded.partition", default = "tombstone", importance = "low", group = "Source")]
     pub tombstones: String,
-    /// Has no effect: the names of files say where their records belong.
+    /// Has no effect: the topic and partition of the records are taken from the file names.
     #[config(key = "partitioner.class", default = "", importance = "low", group = "Source")]
     pub partitioner: String,
-    /// Has no effect: the names of files say where their records belong.
+    /// Has no effect: the topic and partition of the records are taken from the file names.
     #[config(key = "partition.field.name", default = "", importance = "low", group = "Source")]
     pub fields: String,
-    /// Has no effect: the names of files say where their records belong.
+    /// Has no effect: the topic and partition of the records are taken from the file names.
     #[config(key = "path.format", default = "", importance = "low", group = "Source")]
     pub path_format: String,
     /// Has no effect: a task reads one object at a time.
     #[config(key = "task.batch.size", default = "10", importance = "low", group = "Source")]
     pub task_batch: i32,
-    /// JSON with schemas in it is not read: it must be `false`.
+    /// Must be `false`: JSON with embedded schemas is not supported.
     #[config(
         key = "format.json.schema.enable",
         default = "false",
@@ -137,29 +141,33 @@ pub(super) struct AivenSourceConfig {
     /// Older names of keys.
     #[config(flatten)]
     pub old: OldNames,
-    /// Topic of all records. Without it, `{{topic}}` in `file.name.template` finds the topic in the objects' names.
+    /// Topic that all records are written to. If unset, the topic is taken from each object's name, through `{{topic}}`
+    /// in `file.name.template`.
     #[config(key = "topic", group = "Source")]
     pub topic: Option<String>,
-    /// Which objects are read: a regular expression, in which `{{topic}}`, `{{partition}}`, `{{start_offset}}` and
-    /// `{{timestamp}}` stand for themselves. It must match the whole name, apart from trailing extensions.
+    /// Regular expression that selects the objects to read. The placeholders `{{topic}}`, `{{partition}}`,
+    /// `{{start_offset}}` and `{{timestamp}}` match those parts of a name. It must match the whole name, apart from
+    /// trailing extensions.
     #[config(key = "file.name.template", default = ".*", non_empty, importance = "high", group = "Source")]
     pub template: String,
-    /// `bytes`, `jsonl`, `avro` or `parquet`.
+    /// Format of the objects: `bytes`, `jsonl`, `avro` or `parquet`.
     #[config(key = "input.format", default = "bytes", one_of("bytes", "jsonl", "avro", "parquet"), group = "Source")]
     pub format: String,
     /// Compression of the objects; by default, detected from their first bytes.
     #[config(key = "file.compression.type", group = "Source")]
     pub compression: Option<Compression>,
-    /// Has no effect: objects are shared by topic partition where their names have one, else by name.
+    /// Has no effect: objects are distributed among tasks by topic partition if their names contain one, and otherwise
+    /// by name.
     #[config(key = "distribution.type", default = "object_hash", importance = "low", group = "Source")]
     pub distribution: String,
-    /// Objects whose names come after this one are read.
+    /// Object key after which reading starts: only objects whose names sort after it are read.
     #[config(key = "native.start.key", importance = "low", group = "Source")]
     pub after: Option<String>,
     /// Maximum records per poll.
     #[config(key = "max.poll.records", default = "500", min = 1, importance = "low", group = "Source")]
     pub batch: i32,
-    /// `bytes`: maximum bytes per value, up to 128 MiB; longer objects give several.
+    /// With `input.format=bytes`, the maximum bytes per record value, up to 128 MiB. Larger objects are split into
+    /// several records.
     #[config(key = "transformer.max.buffer.size", default = "4096", min = 1, importance = "low", group = "Source")]
     pub chunk: i32,
     /// Interval between scans for new objects.
@@ -173,13 +181,13 @@ pub(super) struct AivenSourceConfig {
         group = "Source"
     )]
     pub on_error: String,
-    /// Has no effect: a page of a listing has 1,000 objects.
+    /// Has no effect: objects are always listed in pages of 1,000.
     #[config(key = "aws.s3.fetch.page.size", default = "10", importance = "low", group = "Source")]
     pub page_size: i32,
-    /// Has no effect: the offsets say which objects are done.
+    /// Has no effect: processed objects are tracked in the source offsets.
     #[config(key = "aws.s3.fetch.buffer.size", default = "1000", importance = "low", group = "Source")]
     pub fetch_buffer: i32,
-    /// Has no effect: the offsets say which objects are done.
+    /// Has no effect: processed objects are tracked in the source offsets.
     #[config(key = "ring.buffer.size", default = "1000", importance = "low", group = "Source")]
     pub ring_buffer: i32,
     /// Has no effect: Avro and Parquet objects contain their schemas.

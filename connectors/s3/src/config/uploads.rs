@@ -5,7 +5,7 @@ use levada_connector_api::ConnectorConfig;
 /// How many objects are written at a time.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(crate) struct UploadKeys {
-    /// Objects that are written at the same time by each task.
+    /// Number of objects that each task uploads in parallel.
     #[config(key = "upload.threads", default = "4", min = 1, max = 64, importance = "low", group = "Levada")]
     pub threads: i32,
 }

@@ -19,14 +19,15 @@ keys! {
     /// Format of the node's own log, written to stderr.
     LOG_FORMAT: Text = "log.format", Kind::OneOf(&["text", "json"]), default "text";
 
-    /// Most series of one metric per topic, partition or consumer group in `/metrics`. 0 leaves these series out.
+    /// Maximum number of series in `/metrics` for each metric that is labeled by topic, partition or consumer group. 0
+    /// omits these series.
     METRICS_PARTITION_SERIES_MAX: i64 = "metrics.partition.series.max", Kind::Integer(0, 10_000_000), default "10000";
 
-    /// Most series of one metric per task in `/metrics`. 0 leaves these series out.
+    /// Maximum number of series in `/metrics` for each metric that is labeled by task. 0 omits these series.
     METRICS_TASK_SERIES_MAX: i64 = "metrics.task.series.max", Kind::Integer(0, 10_000_000), default "10000";
 
-    /// Fail to start if the data directory is empty, instead of creating or joining a cluster: a volume may not be
-    /// mounted.
+    /// Fail to start if the data directory is empty, instead of creating or joining a cluster. This guards against a
+    /// volume that was not mounted.
     REQUIRE_DATA: bool = "require.data", Kind::Boolean, default "false";
 
     /// Kafka addresses of the cluster to join, as HOST:PORT,... A DNS name may stand for several nodes, and the list
@@ -50,8 +51,9 @@ keys! {
 
     /// Timeout of a graceful shutdown, after which the process exits.
     SHUTDOWN_TIMEOUT_MS: Duration = "shutdown.timeout.ms", MILLIS, default "30000";
-    /// Crashes in a row after which the node starts with the suspect connectors held in FAILED; 0 never holds one.
+    /// Number of consecutive crashes after which the node starts with the connectors suspected of causing them kept in
+    /// the FAILED state; 0 disables this.
     CRASH_LOOP_CRASHES: i64 = "crash.loop.crashes", Kind::Integer(0, 1000), default "3";
-    /// Time that the node must run for its earlier crashes to be forgotten.
+    /// How long the node must run before its count of consecutive crashes is reset.
     CRASH_LOOP_WINDOW_MS: Duration = "crash.loop.window.ms", Kind::Integer(1, i64::MAX), default "300000";
 }

@@ -30,23 +30,26 @@ keys! {
     /// authentication.
     REST_USERS_FILE: Option<Text> = "rest.users.file", Kind::Text;
 
-    /// Connect's basic authentication extension. java.security.auth.login.config names the file with its users.
+    /// REST extension class; only Connect's basic authentication extension is supported. Its users are configured
+    /// through java.security.auth.login.config.
     REST_EXTENSION_CLASSES: Option<Text> = "rest.extension.classes", Kind::Text;
 
     /// The JAAS file of Connect's basic authentication extension, with a section KafkaConnect.
     JAVA_SECURITY_AUTH_LOGIN_CONFIG: Option<Text> = "java.security.auth.login.config", Kind::Text;
 
-    /// Certificates of an https listener, as listeners.https.ssl.keystore.location.
+    /// TLS settings of an https listener, such as listeners.https.ssl.keystore.location.
     LISTENERS_HTTPS_PREFIX: Prefix = "listeners.https.", Kind::Prefix;
 
-    /// Certificates for the external cluster, and of an https listener without listeners.https.ssl.*.
+    /// TLS settings for connections to the external cluster. An https listener also uses them unless
+    /// listeners.https.ssl.* is set.
     SSL_PREFIX: Prefix = "ssl.", Kind::Prefix;
 
     /// Separate listener for the schema registry, as HOST:PORT; without it the registry is served under
     /// /registry of the REST API. It uses TLS if the REST listener does, unless it begins with http://.
     SCHEMA_REGISTRY_LISTEN: Option<Text> = "schema.registry.listen", Kind::Text;
 
-    /// Whether the built-in schema registry runs. Unset: only with the broker of this process.
+    /// Whether the built-in schema registry runs. If unset, it runs only when the worker uses the broker of this
+    /// process.
     SCHEMA_REGISTRY_ENABLE: Option<bool> = "schema.registry.enable", Kind::Boolean;
 
     /// Timeout of a REST request, after which the response has status 500.
@@ -64,7 +67,7 @@ keys! {
     /// Origin that browsers may call the REST API from; empty for none.
     ACCESS_CONTROL_ALLOW_ORIGIN: Option<Text> = "access.control.allow.origin", Kind::Text;
 
-    /// Methods that such browsers may use.
+    /// HTTP methods that browsers may use in cross-origin requests to the REST API.
     ACCESS_CONTROL_ALLOW_METHODS: Option<Text> = "access.control.allow.methods", Kind::Text;
 
     /// Brokers of an external Kafka cluster, as HOST:PORT,...; the node then runs no broker. Unset: the broker of this
@@ -176,13 +179,15 @@ keys! {
     /// Timeout for scanning one Java plugin of plugin.path.
     PLUGIN_JAVA_SCAN_TIMEOUT_MS: Duration = "plugin.java.scan.timeout.ms", Kind::Integer(1, i64::MAX), default "60000";
 
-    /// Whether S3 connectors without other credentials ask the machine's metadata service for those of its role.
+    /// Whether S3 connectors that have no other credentials fetch those of the machine's IAM role from the instance
+    /// metadata service.
     AWS_INSTANCE_METADATA: bool = "aws.instance.metadata", Kind::Boolean, default "false";
 
     /// Timeout for scanning one library of plugin.path.
     PLUGIN_SCAN_TIMEOUT_MS: Duration = "plugin.scan.timeout.ms", Kind::Integer(1, i64::MAX), default "10000";
 
-    /// Libraries of plugin.path that are skipped because they hung; the daemon adds one itself and restarts.
+    /// Libraries in plugin.path that are skipped because they hung. When a library hangs, the daemon adds it to this
+    /// list and restarts.
     PLUGIN_PATH_HANGS: List = "plugin.path.hangs", Kind::List;
 
     /// Accepted for compatibility; jars are always scanned for classes.
@@ -213,8 +218,8 @@ keys! {
     CONNECTOR_CLIENT_CONFIG_OVERRIDE_POLICY: Text =
         "connector.client.config.override.policy", Kind::OneOf(&["All", "None", "Principal"]), default "All";
 
-    /// Whether sources write records and offsets in one transaction. Unset: with the broker of this process, where a
-    /// source can.
+    /// Whether source connectors write records and offsets in one transaction. If unset, they do when the worker uses
+    /// the broker of this process and the connector supports it.
     EXACTLY_ONCE_SOURCE_SUPPORT: Option<Text> =
         "exactly.once.source.support", Kind::OneOf(&["disabled", "preparing", "enabled"]);
 
@@ -224,7 +229,7 @@ keys! {
     /// Time without a heartbeat after which other workers take over a worker's tasks.
     SESSION_TIMEOUT_MS: Duration = "session.timeout.ms", MILLIS, default "6000";
 
-    /// Time between heartbeats of a worker; at most a third of the session.
+    /// Time between heartbeats of a worker; at most a third of session.timeout.ms.
     HEARTBEAT_INTERVAL_MS: Duration = "heartbeat.interval.ms", MILLIS, default "500";
 
     /// Timeout for all workers to join a rebalance.
@@ -242,7 +247,7 @@ keys! {
     /// Names of the providers that placeholders in connector configurations may use.
     CONFIG_PROVIDERS: List = "config.providers", Kind::List;
 
-    /// A provider's class and param.* keys, below its name.
+    /// Settings of a config provider, as config.providers.NAME.class and config.providers.NAME.param.*.
     CONFIG_PROVIDERS_PREFIX: Prefix = "config.providers.", Kind::Prefix;
 
     /// Defaults of the connectors' producers.
@@ -256,7 +261,8 @@ keys! {
     /// Host names that REST requests may use besides localhost, IP addresses and the listener's own; * allows all.
     /// Unset: only a loopback listener without authentication checks names.
     REST_ALLOWED_HOSTS: List = "rest.allowed.hosts", Kind::List;
-    /// The only files and directories that built-in connectors may use. Unset: all but the node's own.
+    /// The only files and directories that built-in connectors may use. If unset, they may use any path except the
+    /// node's own files.
     FILE_ALLOWED_PATHS: List = "file.allowed.paths", Kind::List;
     /// Connector classes that may not run, by any name that connector.class accepts.
     CONNECTOR_CLASSES_DISABLED: List = "connector.classes.disabled", Kind::List;

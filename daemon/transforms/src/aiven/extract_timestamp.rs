@@ -11,7 +11,7 @@ enum Resolution {
 
 #[derive(Debug, ConnectorConfig)]
 pub(super) struct Config {
-    /// The field: a 64-bit integer, or a timestamp or date of Connect or Debezium.
+    /// The field that holds the timestamp: a 64-bit integer, or a Connect or Debezium timestamp or date.
     #[config(importance = "high", non_empty)]
     field_name: String,
     /// The unit of an integer that has no logical type.

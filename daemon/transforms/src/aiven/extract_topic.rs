@@ -12,7 +12,8 @@ pub(super) struct Config {
     /// The field that holds the topic. By default, it is the whole key or value.
     #[config(default = "")]
     field_name: String,
-    /// Whether a record without it keeps its topic. Otherwise it is an error.
+    /// Whether a record in which the topic name is missing or null keeps its topic. Otherwise such a record is an
+    /// error.
     #[config(default = "false")]
     skip_missing_or_null: bool,
 }

@@ -18,7 +18,7 @@ pub(super) struct Config {
     /// A regular expression that matches any part of the field.
     #[config(key = "field.value.pattern", default = "", importance = "high")]
     pattern: String,
-    /// Whether the records that match are kept, or the others.
+    /// Whether to keep the records that match (`true`) or those that do not (`false`).
     #[config(key = "field.value.matches", default = "true")]
     keeps_matches: bool,
 }

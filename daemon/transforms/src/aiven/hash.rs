@@ -27,7 +27,8 @@ pub(super) struct Config {
     /// The hash function. It is not salted, so values from a small set can be guessed.
     #[config(importance = "high")]
     function: Function,
-    /// Whether a record without the string passes unchanged. Otherwise it is an error.
+    /// Whether a record in which the string to hash is missing or null passes unchanged. Otherwise such a record is an
+    /// error.
     #[config(default = "false")]
     skip_missing_or_null: bool,
 }

@@ -15,7 +15,8 @@ pub(super) struct Config {
     /// The fields of the key to copy. `*` is the whole key.
     #[config(importance = "high", non_empty)]
     key_fields: Vec<String>,
-    /// Their names in the value, in the same order. By default, they keep their names, and the whole key is `_key`.
+    /// The names that the fields of `key.fields` get in the value, in the same order. By default, they keep their
+    /// names, and the whole key is named `_key`.
     #[config(default = "")]
     value_fields: Vec<String>,
 }

@@ -9,8 +9,8 @@ pub(super) struct Config {
     /// The name of the header.
     #[config(importance = "high", non_empty)]
     header: String,
-    /// The value of the header, read as the simple header converter reads one: numbers, booleans, ISO dates and times,
-    /// lists and maps become such values, everything else a text.
+    /// The value of the header, parsed as by the simple header converter: numbers, booleans, ISO dates and times, lists
+    /// and maps become typed values, and anything else is a string.
     #[config(key = "value.literal", importance = "high", non_empty)]
     value_literal: String,
 }

@@ -14,7 +14,8 @@ enum SchemaBehavior {
 
 #[derive(Debug, ConnectorConfig)]
 pub(super) struct Config {
-    /// Whether the schema is removed, kept, required to be optional, or made optional.
+    /// What happens to the schema of the dropped key or value: `nullify` removes it, `retain` keeps it, `validate`
+    /// requires it to be optional, and `force_optional` makes it optional.
     #[config(default = "nullify")]
     schema_behavior: SchemaBehavior,
 }

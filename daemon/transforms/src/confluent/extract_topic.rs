@@ -16,10 +16,11 @@ pub(super) struct Config {
     /// The field, or for `$Header` the header, that holds the topic. By default, it is the whole key or value.
     #[config(default = "")]
     field: String,
-    /// Whether field is a name, or a JSONPath such as `$.order.region`.
+    /// Whether `field` is a field name (`PLAIN`) or a JSONPath such as `$.order.region` (`JSON_PATH`).
     #[config(key = "field.format", default = "PLAIN")]
     format: FieldFormat,
-    /// Whether a record without it keeps its topic. Otherwise it is an error.
+    /// Whether a record in which the topic name is missing or null keeps its topic. Otherwise such a record is an
+    /// error.
     #[config(key = "skip.missing.or.null", default = "false")]
     skip: bool,
 }

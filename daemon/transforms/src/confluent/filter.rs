@@ -18,7 +18,7 @@ enum OnMissing {
 
 #[derive(Debug, ConnectorConfig)]
 pub(super) struct Config {
-    /// A JSONPath, such as `$[?(@.amount > 100)]`.
+    /// The JSONPath predicate that records are tested against, such as `$[?(@.amount > 100)]`.
     #[config(key = "filter.condition", importance = "high", width = "long")]
     condition: String,
     /// Whether matching records are kept or dropped.

@@ -24,17 +24,18 @@ pub(super) struct Config {
     /// Whether a field that identifies the original table is added to the key.
     #[config(default = "true")]
     key_enforce_uniqueness: bool,
-    /// The name of that field.
+    /// The name of the key field that identifies the original table.
     #[config(default = "__dbz__physicalTableIdentifier", non_empty)]
     key_field_name: String,
-    /// A regular expression over the original topic name, which derives that field. By default, the field is the name.
+    /// A regular expression that is applied to the original topic name to derive the value of the `key.field.name`
+    /// field. By default, the value is the original topic name.
     key_field_regex: Option<String>,
     /// The replacement for key.field.regex.
     key_field_replacement: Option<String>,
     /// How the new schema names are adjusted for Avro.
     #[config(default = "none", importance = "low")]
     schema_name_adjustment_mode: NameAdjustment,
-    /// Has no effect: caches size themselves.
+    /// Has no effect: caches are sized automatically.
     #[config(key = "logical.table.cache.size", default = "16", importance = "low")]
     _cache_size: i32,
 }

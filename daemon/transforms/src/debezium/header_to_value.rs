@@ -21,13 +21,14 @@ enum Operation {
 
 #[derive(Debug, ConnectorConfig)]
 pub(super) struct Config {
-    /// The names of the headers.
+    /// The names of the headers to move or copy into the record value.
     #[config(importance = "high", non_empty)]
     headers: Vec<String>,
-    /// The field for each header, in the same order. Dots lead into nested structs, as in `after.tenant`.
+    /// The destination field for each entry of `headers`, in the same order. Use dots for nested fields, as in
+    /// `after.tenant`.
     #[config(importance = "high", non_empty)]
     fields: Vec<String>,
-    /// Whether the headers are removed or kept.
+    /// Whether the headers are removed from the record (`move`) or kept (`copy`).
     #[config(importance = "high")]
     operation: Operation,
 }

@@ -22,7 +22,7 @@ struct ScriptConfig {
     /// The language of the expression. Groovy and JavaScript are accepted where they mean the same as CEL.
     #[config(importance = "high")]
     language: Language,
-    /// A regular expression. Records of topics that it does not match pass unchanged.
+    /// A regular expression that selects the topics to process. Records of other topics pass unchanged.
     #[config(importance = "low")]
     topic_regex: Option<String>,
     /// Whether tombstones are kept, dropped, or evaluated with a null `value`.

@@ -14,14 +14,14 @@ use levada_env::{Clock, RealClock};
 
 #[derive(Debug, ConnectorConfig)]
 pub(super) struct Config {
-    /// A zone such as `Europe/Berlin`, or an offset such as `+02:00`.
+    /// The time zone to convert to: a name such as `Europe/Berlin`, or an offset such as `+02:00`.
     #[config(importance = "high")]
     converted_timezone: String,
     /// What to convert: `source:TABLE[:FIELD]`, `topic:TOPIC[:FIELD]` or `NAME[:FIELD]`. A field may start with `before.`,
     /// `after.` or `source.`. By default, all columns are converted.
     #[config(default = "")]
     include_list: Vec<String>,
-    /// What not to convert, in the same form.
+    /// The tables, topics or fields not to convert, in the same form as `include.list`.
     #[config(default = "")]
     exclude_list: Vec<String>,
 }

@@ -13,7 +13,7 @@ pub(super) struct Config {
     /// The top-level field to copy.
     #[config(importance = "high", non_empty)]
     source_field: String,
-    /// The name of the copy.
+    /// The name of the new field that receives the copy.
     #[config(importance = "high", non_empty)]
     target_field: String,
 }

@@ -25,16 +25,16 @@ pub(super) struct AivenConfig {
         group = "Connection"
     )]
     pub auth_type: String,
-    /// `static`: the whole value of the Authorization header.
+    /// With `http.authorization.type=static`, the complete value of the Authorization header.
     #[config(key = "http.headers.authorization", group = "Connection")]
     pub authorization: Option<Secret>,
-    /// Content type of the bodies.
+    /// Content type of request bodies.
     #[config(key = "http.headers.content.type", importance = "low", group = "Connection")]
     pub content_type: Option<String>,
     /// Additional headers, as `name:value,name:value`.
     #[config(key = "http.headers.additional", default = "", secret, importance = "low", group = "Connection")]
     pub additional: Vec<String>,
-    /// Host of a proxy that all requests go through. Proxies of the environment are never used.
+    /// Host of a proxy that all requests go through. Proxy environment variables are ignored.
     #[config(key = "http.proxy.host", importance = "low", group = "Connection")]
     pub proxy_host: Option<String>,
     /// Port of the proxy.
@@ -46,13 +46,13 @@ pub(super) struct AivenConfig {
     /// File with the certificates to trust instead of the system's: PEM, PKCS#12 or JKS.
     #[config(key = "http.ssl.truststore.location", importance = "low", group = "Connection")]
     pub truststore: Option<String>,
-    /// Password of that file, for PKCS#12 and JKS.
+    /// Password of the trust store, for PKCS#12 and JKS files.
     #[config(key = "http.ssl.truststore.password", importance = "low", group = "Connection")]
     pub truststore_password: Option<Secret>,
     /// File with the client's certificates and its private key: PEM, PKCS#12 or JKS.
     #[config(key = "http.ssl.keystore.location", importance = "low", group = "Connection")]
     pub keystore: Option<String>,
-    /// Password of that file and of its key, for PKCS#12 and JKS.
+    /// Password of the key store and of its private key, for PKCS#12 and JKS files.
     #[config(key = "http.ssl.keystore.password", importance = "low", group = "Connection")]
     pub keystore_password: Option<Secret>,
     /// Timeout of a request, including its response, in seconds.
@@ -61,22 +61,22 @@ pub(super) struct AivenConfig {
     /// Token endpoint for the client credentials grant.
     #[config(key = "oauth2.access.token.url", check = check_url, group = "OAuth2")]
     pub token_url: Option<String>,
-    /// Grant type.
+    /// OAuth 2 grant type sent in the token request.
     #[config(key = "oauth2.grant.type", default = "client_credentials", importance = "low", group = "OAuth2")]
     pub grant: String,
-    /// Name of the grant type's field.
+    /// Name of the token request field that holds the grant type.
     #[config(key = "oauth2.request.grant.type.property", default = "grant_type", importance = "low", group = "OAuth2")]
     pub grant_field: String,
-    /// Id of the client.
+    /// OAuth 2 client id.
     #[config(key = "oauth2.client.id", group = "OAuth2")]
     pub client_id: Option<String>,
-    /// Name of the id's field.
+    /// Name of the token request field that holds the client id.
     #[config(key = "oauth2.request.client.id.property", default = "client_id", importance = "low", group = "OAuth2")]
     pub id_field: String,
-    /// Secret of the client.
+    /// OAuth 2 client secret.
     #[config(key = "oauth2.client.secret", group = "OAuth2")]
     pub client_secret: Option<Secret>,
-    /// Name of the secret's field.
+    /// Name of the token request field that holds the client secret.
     #[config(
         key = "oauth2.request.client.secret.property",
         default = "client_secret",
@@ -84,7 +84,8 @@ pub(super) struct AivenConfig {
         group = "OAuth2"
     )]
     pub secret_field: String,
-    /// Whether id and secret go in the Authorization header (`HEADER`) or in the form (`URL`).
+    /// Whether the OAuth 2 client id and secret are sent in the Authorization header (`HEADER`) or in the form body
+    /// (`URL`).
     #[config(
         key = "oauth2.client.authorization.mode",
         default = "HEADER",
@@ -92,10 +93,10 @@ pub(super) struct AivenConfig {
         group = "OAuth2"
     )]
     pub client_mode: String,
-    /// Scope.
+    /// OAuth 2 scope to request.
     #[config(key = "oauth2.client.scope", importance = "low", group = "OAuth2")]
     pub scope: Option<String>,
-    /// Field of the response that holds the token.
+    /// Field of the OAuth 2 token response that holds the access token.
     #[config(key = "oauth2.response.token.property", default = "access_token", importance = "low", group = "OAuth2")]
     pub token_field: String,
     /// Status codes that trigger a token refresh.
@@ -116,7 +117,7 @@ pub(super) struct AivenConfig {
     /// Separator between records; by default a line break.
     #[config(key = "batch.separator", group = "Batches")]
     pub batch_separator: Option<String>,
-    /// Decimals in JSON bodies: `BASE64` of the unscaled number, or `NUMERIC`.
+    /// Format of decimals in JSON bodies: `BASE64` (the unscaled value in base64) or `NUMERIC` (a JSON number).
     #[config(
         key = "decimal.format",
         default = "BASE64",
@@ -131,7 +132,7 @@ pub(super) struct AivenConfig {
     /// Delay before each retry.
     #[config(key = "retry.backoff.ms", default = "3000", group = "Errors")]
     pub retry_backoff: Duration,
-    /// Status codes that are retried, as `429,500-`. By default, all from 400 on.
+    /// Status codes that are retried, such as `429,500-`. By default, 400 and above.
     #[config(key = "retry.on.status.codes", check = check_statuses, group = "Errors")]
     pub retry_on: Option<String>,
     /// Keys that are specific to Levada.

@@ -14,11 +14,11 @@ use std::time::Duration;
 #[config(rule = patterns_rule)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(super) struct ConfluentConfig {
-    /// URL that records are sent to. `${topic}`, `${key}` and `${field}`, also `${field.of.a.field}`, are replaced with
-    /// the record's values.
+    /// URL that records are sent to. `${topic}`, `${key}` and `${field}`, including nested fields such as
+    /// `${field.of.a.field}`, are replaced with the record's values.
     #[config(key = "http.api.url", required, check = Template::check_url, importance = "high", group = "Connection")]
     pub url: String,
-    /// Method.
+    /// HTTP method of the requests.
     #[config(
         key = "request.method",
         default = "POST",
@@ -45,7 +45,7 @@ pub(super) struct ConfluentConfig {
     /// Proxy and TLS keys.
     #[config(flatten)]
     pub connection: ConnectionKeys,
-    /// Body of a record: `string` is the value's text, `json` its JSON.
+    /// Format of each record in the request body: `string` sends the value as text, `json` sends it as JSON.
     #[config(
         key = "request.body.format",
         default = "string",
@@ -73,25 +73,26 @@ pub(super) struct ConfluentConfig {
     /// Maximum records per request.
     #[config(key = "batch.max.size", default = "1", min = 1, importance = "high", group = "Batches")]
     pub batch_max: i32,
-    /// Prefix of a body.
+    /// Text added at the start of each request body.
     #[config(key = "batch.prefix", default = "", importance = "high", group = "Batches")]
     pub batch_prefix: String,
-    /// Suffix of a body.
+    /// Text added at the end of each request body.
     #[config(key = "batch.suffix", default = "", importance = "high", group = "Batches")]
     pub batch_suffix: String,
     /// Separator between records.
     #[config(key = "batch.separator", default = ",", importance = "high", group = "Batches")]
     pub batch_separator: String,
-    /// `request.body.format=json`: bodies are JSON arrays, also those of one record.
+    /// With `request.body.format=json`, whether each request body is a JSON array, even if it holds only one record.
     #[config(key = "batch.json.as.array", default = "false", group = "Batches")]
     pub batch_array: bool,
-    /// Only records for which this text, with `${topic}`, `${key}` and fields, is the same go into one request.
+    /// Template that groups records into batches; it may contain `${topic}`, `${key}` and field placeholders. Records
+    /// share a request only if the template gives the same result for them.
     #[config(key = "batch.key.pattern", default = "", group = "Batches")]
     pub batch_key: String,
-    /// Regular expressions that are replaced in the text of each record.
+    /// Regular expressions whose matches in the text of each record are replaced with `regex.replacements`.
     #[config(key = "regex.patterns", default = "", group = "Requests")]
     pub patterns: String,
-    /// Their replacements, one for each; `$1` is the first group.
+    /// Replacements for `regex.patterns`, one for each pattern. `$1` refers to the first capture group.
     #[config(key = "regex.replacements", default = "", group = "Requests")]
     pub replacements: String,
     /// Separator between regular expressions and between replacements.

@@ -15,12 +15,12 @@ pub(super) enum Compression {
 /// Keys that are specific to Levada.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(super) struct OwnKeys {
-    /// Maximum in-flight requests per task. Records of one key, or of one partition where they have no key, always
-    /// arrive in order. With 1 all records do.
+    /// Maximum in-flight requests per task. Records with the same key, and keyless records of the same partition,
+    /// always arrive in order. With 1, all records arrive in order.
     #[config(key = "max.in.flight", default = "1", min = 1, max = 1000, group = "Levada")]
     pub max_in_flight: i32,
-    /// Send the header `Idempotency-Key` with POST and PATCH: topic, partition and offset of the records, the same when a
-    /// request is repeated.
+    /// Whether to send an `Idempotency-Key` header with POST and PATCH requests. It is built from the topic, partition
+    /// and offset of the records, and stays the same when a request is retried.
     #[config(key = "idempotency.key", default = "true", importance = "low", group = "Levada")]
     pub idempotency_key: bool,
     /// Follow redirects that keep the method (307 and 308), on the same host.
@@ -29,8 +29,9 @@ pub(super) struct OwnKeys {
     /// Compression of request bodies: `none` or `gzip`.
     #[config(key = "request.compression", default = "none", importance = "low", group = "Levada")]
     pub compression: Compression,
-    /// When a request's retries are exhausted because the server is unavailable, records wait this long and are retried
-    /// indefinitely. Without it the task fails, and the worker's restart policy starts it again.
+    /// Delay before records are sent again after a request has exhausted its retries because the server is unavailable.
+    /// If set, the records are retried indefinitely. If unset, the task fails, and the worker's restart policy restarts
+    /// it.
     #[config(key = "kafka.retry.backoff.ms", max = 86400000, importance = "low", group = "Levada")]
     pub redeliver: Option<Duration>,
 }

@@ -50,10 +50,10 @@ pub(super) struct ReporterKeys {
     /// Replication factor of a new result topic. The cluster's default applies if it is unset or cannot be met.
     #[config(key = "reporter.result.topic.replication.factor", importance = "low", group = "Reporter")]
     result_replicas: Option<i32>,
-    /// Keys of the result topic: a `json` string, or the plain `string`.
+    /// Format of keys in the result topic: `json` (a JSON string) or `string` (plain text).
     #[config(key = "reporter.result.topic.key.format", default = "json", importance = "low", group = "Reporter")]
     result_key: Format,
-    /// Values of the result topic: a `json` string, or the plain `string`.
+    /// Format of values in the result topic: `json` (a JSON string) or `string` (plain text).
     #[config(key = "reporter.result.topic.value.format", default = "json", importance = "low", group = "Reporter")]
     result_value: Format,
     /// Topic for rejected records; empty for none. `${connector}` stands for the connector's name.
@@ -72,10 +72,10 @@ pub(super) struct ReporterKeys {
     /// Replication factor of a new error topic. The cluster's default applies if it is unset or cannot be met.
     #[config(key = "reporter.error.topic.replication.factor", importance = "low", group = "Reporter")]
     error_replicas: Option<i32>,
-    /// Keys of the error topic: a `json` string, or the plain `string`.
+    /// Format of keys in the error topic: `json` (a JSON string) or `string` (plain text).
     #[config(key = "reporter.error.topic.key.format", default = "json", importance = "low", group = "Reporter")]
     error_key: Format,
-    /// Values of the error topic: a `json` string, or the plain `string`.
+    /// Format of values in the error topic: `json` (a JSON string) or `string` (plain text).
     #[config(key = "reporter.error.topic.value.format", default = "json", importance = "low", group = "Reporter")]
     error_value: Format,
     /// Values of the error topic: a description (`error_string`), or the response's body (`http_response`).

@@ -18,7 +18,7 @@ pub(super) struct CastormConfig {
     /// `?datetime.iso?string['PATTERN']` format a time, in UTC.
     #[config(key = "http.request.url", required, check = check_url, importance = "high", group = "Request")]
     pub url: String,
-    /// Method.
+    /// HTTP method of the requests.
     #[config(key = "http.request.method", default = "GET", group = "Request")]
     pub method: String,
     /// Headers, as `Name: Value, Name2: Value2`.
@@ -27,16 +27,17 @@ pub(super) struct CastormConfig {
     /// Parameters of the URL, as `name=value&name2=value2`.
     #[config(key = "http.request.params", default = "", group = "Request")]
     pub params: String,
-    /// Body.
+    /// Body of the requests.
     #[config(key = "http.request.body", default = "", check = check_text, group = "Request")]
     pub body: String,
-    /// Values before the first record, as `timestamp=2020-05-08T07:55:44Z, key=1`.
+    /// Initial offset values, used until the first record is read, such as `timestamp=2020-05-08T07:55:44Z, key=1`.
     #[config(key = "http.offset.initial", default = "", group = "Request")]
     pub initial: String,
     /// Time between requests.
     #[config(key = "http.timer.interval.millis", default = "60000", group = "Request")]
     pub interval: Duration,
-    /// Time between requests while records are older than `http.timer.interval.millis`.
+    /// Time between requests while the source is catching up, that is, while the records it reads are older than
+    /// `http.timer.interval.millis`.
     #[config(key = "http.timer.catchup.interval.millis", default = "30000", group = "Request")]
     pub catchup: Duration,
     /// The former name of `http.timer.interval.millis`.
@@ -51,7 +52,7 @@ pub(super) struct CastormConfig {
     /// File with the client's certificates and its private key: PEM, PKCS#12 or JKS.
     #[config(key = "http.client.keystore", importance = "low", group = "Request")]
     pub keystore: Option<String>,
-    /// Password of that file and of its key.
+    /// Password of the key store and of its private key.
     #[config(key = "http.client.keystore.password", importance = "low", group = "Request")]
     pub keystore_password: Option<Secret>,
     /// Connection timeout.
@@ -79,7 +80,7 @@ pub(super) struct CastormConfig {
     /// Proxy password.
     #[config(key = "http.client.proxy.password", importance = "low", group = "Request")]
     pub proxy_password: Option<Secret>,
-    /// `None` or `Basic`.
+    /// Authentication type: `None` or `Basic`.
     #[config(
         key = "http.auth.type",
         default = "None",
@@ -87,20 +88,21 @@ pub(super) struct CastormConfig {
         group = "Authentication"
     )]
     pub auth: String,
-    /// User.
+    /// User name for basic authentication.
     #[config(key = "http.auth.user", default = "", group = "Authentication")]
     pub user: String,
-    /// Password.
+    /// Password for basic authentication.
     #[config(key = "http.auth.password", group = "Authentication")]
     pub password: Option<Secret>,
     /// JSON pointer to the list of records.
     #[config(key = "http.response.list.pointer", default = "/", check = Pointer::check, importance = "high", group = "Records")]
     pub list: String,
-    /// JSON pointer from a record to what becomes its value.
+    /// JSON pointer, relative to each record of the response, to the part that becomes the record value.
     #[config(key = "http.response.record.pointer", default = "/", check = Pointer::check, group = "Records")]
     pub record: String,
-    /// Fields of a record that are stored as the offset, as `key=/id, timestamp=/updated`: the key and timestamp of its
-    /// record in the topic, and values for the next request.
+    /// JSON pointers to the fields of each record that are stored as the source offset, such as
+    /// `key=/id, timestamp=/updated`. They provide the key and timestamp of the Kafka record, and placeholder values
+    /// for the next request.
     #[config(
         key = "http.response.record.offset.pointer",
         default = "",
@@ -109,17 +111,19 @@ pub(super) struct CastormConfig {
         group = "Records"
     )]
     pub pointers: String,
-    /// JSON pointers from a record to the parts of its key, which are joined with `+`. Overrides `key` of the offset.
+    /// JSON pointers, relative to each record, to the parts of its key, which are joined with `+`. Overrides `key` in
+    /// `http.response.record.offset.pointer`.
     #[config(key = "http.response.record.key.pointer", default = "", group = "Records")]
     pub key_pointers: Vec<String>,
-    /// JSON pointer from a record to its timestamp. Overrides `timestamp` of the offset.
+    /// JSON pointer, relative to each record, to its timestamp. Overrides `timestamp` in
+    /// `http.response.record.offset.pointer`.
     #[config(key = "http.response.record.timestamp.pointer", check = Pointer::check, group = "Records")]
     pub timestamp_pointer: Option<String>,
     /// How timestamps are parsed: `EpochMillisOrDelegateTimestampParser` (the default), `EpochMillisTimestampParser`,
     /// `DateTimeFormatterTimestampParser` or `RegexTimestampParser`.
     #[config(key = "http.response.record.timestamp.parser", importance = "low", group = "Records")]
     pub parser: Option<String>,
-    /// The parser of timestamps that are not milliseconds.
+    /// Parser for timestamps that are not in epoch milliseconds.
     #[config(key = "http.response.record.timestamp.parser.delegate", importance = "low", group = "Records")]
     pub delegate: Option<String>,
     /// Pattern of timestamps, for Java's `DateTimeFormatter`. Milliseconds and ISO 8601 need none.
@@ -131,13 +135,14 @@ pub(super) struct CastormConfig {
     /// `RegexTimestampParser`: a regular expression whose first group is the timestamp.
     #[config(key = "http.response.record.timestamp.parser.regex", importance = "low", group = "Records")]
     pub regex: Option<String>,
-    /// `RegexTimestampParser`: the parser of that group.
+    /// With `RegexTimestampParser`, the parser for the timestamp that the regular expression extracts.
     #[config(key = "http.response.record.timestamp.parser.regex.delegate", importance = "low", group = "Records")]
     pub regex_delegate: Option<String>,
-    /// Responses that have records, as `200..299, 404`.
+    /// Status codes of the responses from which records are read, such as `200..299, 404`.
     #[config(key = "http.response.policy.codes.process", default = "200..299", check = check_codes, importance = "low", group = "Records")]
     pub process: String,
-    /// Order of the list by time: `ASC`, `DESC`, or `IMPLICIT`, which looks at the first and the last record.
+    /// Chronological order of the records in a response: `ASC`, `DESC`, or `IMPLICIT`, which infers it from the first
+    /// and the last record.
     #[config(
         key = "http.response.list.order.direction",
         default = "IMPLICIT",
@@ -155,7 +160,8 @@ pub(super) struct CastormConfig {
         group = "Records"
     )]
     pub skip: String,
-    /// Which records are skipped: by default those up to the last one that was read.
+    /// Class that selects which records of a response are skipped. The default skips all records up to and including
+    /// the last one already read.
     #[config(
         key = "http.record.filter.factory",
         default = "com.github.castorm.kafka.connect.http.record.OffsetRecordFilterFactory",
@@ -164,7 +170,8 @@ pub(super) struct CastormConfig {
         group = "Records"
     )]
     pub filter: String,
-    /// Whether key and value are structs with one string (`SchemedKvSourceRecordMapper`) or plain strings.
+    /// Class that maps records: with `SchemedKvSourceRecordMapper`, key and value are structs with one string field;
+    /// with `StringKvSourceRecordMapper`, they are plain strings.
     #[config(
         key = "http.response.record.mapper",
         default = "com.github.castorm.kafka.connect.http.record.SchemedKvSourceRecordMapper",
@@ -173,7 +180,7 @@ pub(super) struct CastormConfig {
         group = "Records"
     )]
     pub mapper: String,
-    /// Name of the key's field.
+    /// Name of the string field in the key struct.
     #[config(
         key = "http.record.schema.key.property.name",
         default = "key",
@@ -182,7 +189,7 @@ pub(super) struct CastormConfig {
         group = "Records"
     )]
     pub key_field: String,
-    /// Name of the value's field.
+    /// Name of the string field in the value struct.
     #[config(
         key = "http.record.schema.value.property.name",
         default = "value",

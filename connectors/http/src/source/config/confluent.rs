@@ -8,21 +8,23 @@ use levada_connector_api::{Config, ConnectorConfig, config::KeyError};
 #[derive(Clone, Debug, ConnectorConfig)]
 #[config(rule = mode_rule)]
 pub(super) struct ConfluentConfig {
-    /// URL that is read. `${offset}` stands for the position, `${entityName}` for a name of `entity.names`.
+    /// URL to read. `${offset}` is replaced with the current offset, and `${entityName}` with a name from
+    /// `entity.names`.
     #[config(key = "url", required, check = check_url, importance = "high", group = "Request")]
     pub url: String,
-    /// Names that stand for `${entityName}`, each read separately. Tasks share them.
+    /// Names to substitute for `${entityName}`. Each entity is read separately, and the entities are distributed among
+    /// the tasks.
     #[config(key = "entity.names", default = "", importance = "high", group = "Request")]
     pub entities: Vec<String>,
-    /// Topic that records are written to; may have `${entityName}`.
+    /// Topic that records are written to; may contain `${entityName}`.
     #[config(key = "topic.name.pattern", required, non_empty, check = check_topic, importance = "high", group = "Records")]
     pub topic: String,
     /// Requests and how often they are sent.
     #[config(flatten)]
     pub request: RequestKeys,
-    /// What the position is: `SIMPLE_INCREMENTING` counts records, `CHAINING` takes it from the last record,
-    /// `CURSOR_PAGINATION` from the response, starting over when it has none, and `SNAPSHOT_PAGINATION` from the last
-    /// record, starting over after a response without records.
+    /// How the offset for the next request is determined. `SIMPLE_INCREMENTING` counts records. `CHAINING` takes it
+    /// from the last record. `CURSOR_PAGINATION` takes it from the response, and starts over when the response has
+    /// none. `SNAPSHOT_PAGINATION` takes it from the last record, and starts over after a response without records.
     #[config(
         key = "http.offset.mode",
         default = "SIMPLE_INCREMENTING",
@@ -31,20 +33,21 @@ pub(super) struct ConfluentConfig {
         group = "Pages"
     )]
     pub mode: String,
-    /// The first position.
+    /// Offset to use in the first request.
     #[config(key = "http.initial.offset", default = "", group = "Pages")]
     pub initial: String,
-    /// `CHAINING` and `SNAPSHOT_PAGINATION`: JSON pointer from a record to the position after it.
+    /// With `CHAINING` and `SNAPSHOT_PAGINATION`, the JSON pointer, relative to a record, to the offset for the next
+    /// request.
     #[config(key = "http.offset.json.pointer", check = Pointer::check, group = "Pages")]
     pub offset_pointer: Option<String>,
-    /// `CURSOR_PAGINATION`: JSON pointer to the next page's position or URL.
+    /// With `CURSOR_PAGINATION`, the JSON pointer to the cursor or URL of the next page.
     #[config(key = "http.next.page.json.pointer", check = Pointer::check, group = "Pages")]
     pub next_pointer: Option<String>,
     /// JSON pointer to the records of a response.
     #[config(key = "http.response.data.json.pointer", default = "", check = Pointer::check, group = "Records")]
     pub data_pointer: String,
-    /// Values as JSON `text`, as received, or as structured data (`json`). `auto` is text where `value.converter` is
-    /// the StringConverter or the ByteArrayConverter.
+    /// Format of record values: `text` keeps the JSON text as received, and `json` parses it into structured data.
+    /// `auto` uses `text` if `value.converter` is the StringConverter or the ByteArrayConverter.
     #[config(key = "value.format", default = "auto", importance = "low", group = "Records")]
     pub value_format: ValueFormat,
 }

@@ -72,8 +72,9 @@ pub(super) enum TimeFormat {
 #[derive(Clone, Debug, ConnectorConfig)]
 #[config(rule = paging_rule)]
 pub(super) struct OwnConfig {
-    /// URL that is read. `${offset}` stands for the position, in `pagination.mode=window` `${from}` and `${to}` for its
-    /// ends; without them the position is sent as a parameter.
+    /// URL to read. `${offset}` is replaced with the current pagination position; with `pagination.mode=window`,
+    /// `${from}` and `${to}` are replaced with the bounds of the window. Without these placeholders, the position is
+    /// sent as a query parameter.
     #[config(key = "url", required, check = check_url, importance = "high", group = "Request")]
     pub url: String,
     /// Topic that records are written to.
@@ -86,40 +87,42 @@ pub(super) struct OwnConfig {
     /// `Link: <...>; rel="next"`), `next-url` or `window` (by time).
     #[config(key = "pagination.mode", default = "none", importance = "high", group = "Pages")]
     pub mode: PagingMode,
-    /// Parameter that the position is sent as; without it `page`, `offset` or `cursor`, depending on the mode.
+    /// Name of the query parameter that carries the pagination position. By default `page`, `offset` or `cursor`,
+    /// depending on `pagination.mode`.
     #[config(key = "pagination.param", group = "Pages")]
     pub param: Option<String>,
-    /// Where reading begins: the first page's number (1 unless it is given), the first offset (0), a cursor, or for windows
-    /// a time in ISO 8601 or in milliseconds since 1970 (now).
+    /// Position at which reading begins, depending on `pagination.mode`: a page number (default 1), an offset (default
+    /// 0), a cursor, or for time windows a time in ISO 8601 or epoch milliseconds (default now).
     #[config(key = "pagination.start", group = "Pages")]
     pub start: Option<String>,
-    /// `cursor` and `next-url`: JSON pointer to the next page's cursor or URL.
+    /// With `pagination.mode` set to `cursor` or `next-url`, the JSON pointer to the cursor or URL of the next page.
     #[config(key = "pagination.pointer", check = Pointer::check, group = "Pages")]
     pub pointer: Option<String>,
-    /// Records of a full page. With `pagination.size.param` it is requested, and a shorter page is treated as the last.
+    /// Number of records in a full page. With `pagination.mode=page`, a shorter page is treated as the last. If
+    /// `pagination.size.param` is set, this size is sent in the request.
     #[config(key = "pagination.size", min = 1, max = 1000000, group = "Pages")]
     pub size: Option<i32>,
-    /// Parameter that `pagination.size` is sent as.
+    /// Name of the query parameter that carries `pagination.size`.
     #[config(key = "pagination.size.param", group = "Pages")]
     pub size_param: Option<String>,
-    /// After the last page: `continue` requests it again after the interval, and records that were added to it or after
-    /// it follow; `restart` begins with the first page.
+    /// What to do after the last page: `continue` polls that page again after the request interval and reads any
+    /// records added to it or after it; `restart` starts again from the first page.
     #[config(key = "pagination.after.end", default = "continue", group = "Pages")]
     pub after_end: AfterEnd,
-    /// Length of a window.
+    /// Length of each time window, with `pagination.mode=window`.
     #[config(key = "pagination.window.ms", default = "3600000", min = 1, importance = "low", group = "Pages")]
     pub window: Duration,
-    /// How far a window overlaps the previous one, for records that the endpoint shows late. Needs
-    /// `record.id.pointer`, or they are duplicated.
+    /// How far each time window overlaps the previous one, to catch records that the endpoint publishes late. Set
+    /// `record.id.pointer` too, or records in the overlap are duplicated.
     #[config(key = "pagination.window.overlap.ms", default = "0", importance = "low", group = "Pages")]
     pub overlap: Duration,
-    /// Parameter of a window's start.
+    /// Name of the query parameter that carries the start of the time window.
     #[config(key = "pagination.window.from.param", default = "from", non_empty, importance = "low", group = "Pages")]
     pub from_param: String,
-    /// Parameter of a window's end.
+    /// Name of the query parameter that carries the end of the time window.
     #[config(key = "pagination.window.to.param", default = "to", non_empty, importance = "low", group = "Pages")]
     pub to_param: String,
-    /// How these are written: `iso`, `epoch-ms` or `epoch-s`.
+    /// Format of the start and end of the time window in requests: `iso`, `epoch-ms` or `epoch-s`.
     #[config(key = "pagination.window.format", default = "iso", importance = "low", group = "Pages")]
     pub time_format: TimeFormat,
     /// Format of response bodies: `json`, `json-lines`, or `text`, where each response is one record.
@@ -128,7 +131,7 @@ pub(super) struct OwnConfig {
     /// JSON pointer to the list of records, as `/data/items`. A value that is not a list is one record.
     #[config(key = "record.pointer", default = "", check = Pointer::check, importance = "high", group = "Records")]
     pub list: String,
-    /// JSON pointer from a record to what becomes its value.
+    /// JSON pointer, relative to each record of the response, to the part that becomes the record value.
     #[config(key = "record.value.pointer", default = "", check = Pointer::check, importance = "low", group = "Records")]
     pub value: String,
     /// JSON pointer from a record to its key.
@@ -137,14 +140,15 @@ pub(super) struct OwnConfig {
     /// JSON pointer from a record to its timestamp, in milliseconds since 1970 or ISO 8601.
     #[config(key = "record.timestamp.pointer", check = Pointer::check, group = "Records")]
     pub timestamp: Option<String>,
-    /// JSON pointer from a record to its id: one that was already read is skipped.
+    /// JSON pointer, relative to each record, to its id. A record whose id has already been read is skipped.
     #[config(key = "record.id.pointer", check = Pointer::check, group = "Records")]
     pub id: Option<String>,
-    /// How many ids are remembered. They are stored with the source offset.
+    /// Number of record ids remembered for deduplication by `record.id.pointer`. They are stored with the source
+    /// offset.
     #[config(key = "record.ids.kept", default = "1000", min = 1, max = 20000, importance = "low", group = "Records")]
     pub ids: i32,
-    /// Values as JSON `text`, as received, or as structured data (`json`). `auto` is text where `value.converter` is
-    /// the StringConverter or the ByteArrayConverter.
+    /// Format of record values: `text` keeps the JSON text as received, and `json` parses it into structured data.
+    /// `auto` uses `text` if `value.converter` is the StringConverter or the ByteArrayConverter.
     #[config(key = "value.format", default = "auto", importance = "low", group = "Records")]
     pub value_format: ValueFormat,
 }
@@ -152,7 +156,7 @@ pub(super) struct OwnConfig {
 /// Request keys that are shared with Confluent's source.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(super) struct RequestKeys {
-    /// Method.
+    /// HTTP method of the requests.
     #[config(
         key = "http.request.method",
         default = "GET",
@@ -182,7 +186,7 @@ pub(super) struct RequestKeys {
     /// Body of the requests.
     #[config(key = "http.request.body", default = "", check = check_text, group = "Request")]
     pub body: String,
-    /// Time between two requests; pages that follow one another are read at once where `pagination.mode` is set.
+    /// Time between requests. If `pagination.mode` is set, consecutive pages are read without this delay.
     #[config(key = "request.interval.ms", default = "15000", importance = "high", group = "Request")]
     pub interval: Duration,
     /// Maximum requests per second; 0 sets no limit. The server's `Retry-After` and rate limit headers are always

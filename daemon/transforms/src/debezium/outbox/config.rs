@@ -40,7 +40,7 @@ pub(in crate::debezium) struct Config {
     /// More columns to emit, each as `COLUMN:PLACE[:ALIAS]`, where the place is `header`, `envelope` or `partition`.
     #[config(key = "table.fields.additional.placement", default = "")]
     placements: Vec<String>,
-    /// Whether it is an error if one of those columns does not exist.
+    /// Whether it is an error if a column listed in `table.fields.additional.placement` does not exist.
     #[config(key = "table.field.additional.missing", default = "error", importance = "low")]
     on_missing: OnMissing,
     /// The older form of table.field.additional.missing: false means ignore.
@@ -58,16 +58,18 @@ pub(in crate::debezium) struct Config {
     /// How the field names of an expanded payload are adjusted for Avro.
     #[config(key = "field.name.adjustment.mode", default = "none", importance = "low")]
     pub(super) field_names: NameAdjustment,
-    /// What an update of the outbox table does: it is dropped with a warning or an error in the log, or it fails.
+    /// How to handle an update of the outbox table: `warn` and `error` drop the event and log it at that level, and
+    /// `fatal` fails.
     #[config(key = "table.op.invalid.behavior", default = "warn")]
     pub(super) on_update: OnUpdate,
     /// The column that determines the topic.
     #[config(key = "route.by.field", default = "aggregatetype", importance = "high")]
     pub(super) route: String,
-    /// A regular expression over that column. A value that does not match is itself the topic.
+    /// A regular expression that is applied to the value of the `route.by.field` column. A value that does not match is
+    /// used as the topic name unchanged.
     #[config(key = "route.topic.regex", default = "(?<routedByValue>.*)")]
     pub(super) regex: String,
-    /// The topic, with groups of route.topic.regex.
+    /// The destination topic name, which may refer to capture groups of `route.topic.regex`.
     #[config(key = "route.topic.replacement", default = "outbox.event.${routedByValue}", importance = "high")]
     pub(super) replacement: String,
     /// Whether a null or blank payload becomes a tombstone.

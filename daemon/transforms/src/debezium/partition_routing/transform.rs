@@ -17,7 +17,7 @@ pub(in crate::debezium) struct Config {
     /// The number of partitions to use. The topic must have at least as many.
     #[config(key = "partition.topic.num", importance = "high", min = 1)]
     partitions: i32,
-    /// The hash function.
+    /// The hash function that maps the fields to a partition: `java` or `murmur`.
     #[config(key = "partition.hash.function", default = "java", importance = "low")]
     function: HashFunction,
 }

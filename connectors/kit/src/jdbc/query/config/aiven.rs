@@ -11,20 +11,23 @@ pub(crate) struct AivenQueryConfig {
     /// Keys of both dialects.
     #[config(flatten)]
     pub common: SharedKeys,
-    /// Whether tables are meant with their schema. Without it they are those that the search path finds, and offsets
-    /// are stored under the table's bare name.
+    /// Whether table names are qualified with their schema. If `false`, tables are resolved through the search path,
+    /// and offsets are stored under the unqualified table name.
     #[config(key = "table.names.qualify", default = "true", importance = "low", group = "Database")]
     pub qualify: bool,
-    /// Without it names of columns are taken in any case. Names in SQL are always quoted, as the catalog has them.
+    /// If `false`, configured column names are matched case-insensitively. Identifiers in the generated SQL are always
+    /// quoted, as spelled in the database catalog.
     #[config(key = "sql.quote.identifiers", default = "true", importance = "low", group = "Database")]
     pub quote: bool,
-    /// Where to begin without a stored offset, in milliseconds since 1970. Without it everything is read.
+    /// Timestamp, in epoch milliseconds, from which to start reading when there is no stored offset. If unset, all rows
+    /// are read.
     #[config(key = "timestamp.initial.ms", group = "Mode")]
     pub timestamp_initial: Option<i64>,
-    /// Value of the incrementing column after which to begin without a stored offset. Without it everything is read.
+    /// Value of the incrementing column after which to start reading when there is no stored offset. If unset, all rows
+    /// are read.
     #[config(key = "incrementing.initial", group = "Mode")]
     pub incrementing_initial: Option<i64>,
-    /// Most rows of one poll.
+    /// Maximum number of rows returned by one poll.
     #[config(key = "batch.max.rows", default = "100", min = 1, importance = "low", group = "Connector")]
     pub batch_rows: i32,
 }

@@ -39,31 +39,35 @@ pub(crate) struct ConfluentQueryConfig {
     /// Keys of both dialects.
     #[config(flatten)]
     pub common: SharedKeys,
-    /// Regular expressions for `schema.table`; such tables are read.
+    /// Tables to read, as regular expressions that are matched against `schema.table`.
     #[config(key = "table.include.list", default = "", check = names::check_patterns, group = "Database")]
     pub include: PatternList,
-    /// Of these, such tables are not.
+    /// Tables to exclude from those that `table.include.list` selects, as regular expressions that are matched against
+    /// `schema.table`.
     #[config(key = "table.exclude.list", default = "", check = names::check_patterns, group = "Database")]
     pub exclude: PatternList,
-    /// Timestamp columns by table: `regex:[column|column],...`.
+    /// Timestamp columns for each table, as `regex:[column|column],...`, where the regular expression selects the
+    /// tables.
     #[config(key = "timestamp.columns.mapping", default = "", check = names::check_mapping, group = "Mode")]
     pub timestamp_mapping: PatternList,
-    /// Incrementing column by table: `regex:column,...`.
+    /// Incrementing column for each table, as `regex:column,...`, where the regular expression selects the tables.
     #[config(key = "incrementing.column.mapping", default = "", check = names::check_mapping, group = "Mode")]
     pub incrementing_mapping: PatternList,
-    /// Where to begin without a stored offset, in milliseconds since 1970; -1 is now. Without it everything is read.
+    /// Timestamp, in epoch milliseconds, from which to start reading when there is no stored offset; -1 is the current
+    /// time. If unset, all rows are read.
     #[config(key = "timestamp.initial", importance = "low", group = "Mode")]
     pub timestamp_initial: Option<i64>,
-    /// `query`, hidden wherever configurations are shown.
+    /// Alternative to `query` whose value is hidden wherever the configuration is shown.
     #[config(key = "query.masked", group = "Mode")]
     pub query_masked: Option<Secret>,
-    /// Added to the end of each query, as `LIMIT 1000`.
+    /// SQL appended to each query, such as `LIMIT 1000`.
     #[config(key = "query.suffix", default = "", importance = "low", group = "Mode")]
     pub suffix: String,
     /// Has no effect: transient errors are retried, and other errors fail the task.
     #[config(key = "query.retry.attempts", default = "-1", importance = "low", group = "Mode")]
     pub retries: i32,
-    /// `NEVER` takes names of columns in any case. Names in SQL are always quoted, as the catalog has them.
+    /// With `NEVER`, configured column names are matched case-insensitively. Identifiers in the generated SQL are
+    /// always quoted, as spelled in the database catalog.
     #[config(
         key = "quote.sql.identifiers",
         default = "ALWAYS",
@@ -72,10 +76,10 @@ pub(crate) struct ConfluentQueryConfig {
         group = "Mode"
     )]
     pub quote: String,
-    /// Isolation of the transaction that reads.
+    /// Isolation level of the transactions that read the tables.
     #[config(key = "transaction.isolation.mode", default = "DEFAULT", importance = "low", group = "Mode")]
     pub isolation: Isolation,
-    /// Has no effect: dates are those of the proleptic Gregorian calendar, as the server's.
+    /// Has no effect: dates always use the proleptic Gregorian calendar, as the database does.
     #[config(
         key = "date.calendar.system",
         default = "LEGACY",
@@ -84,10 +88,10 @@ pub(crate) struct ConfluentQueryConfig {
         group = "Database"
     )]
     pub calendar: String,
-    /// Most rows of one poll.
+    /// Maximum number of rows returned by one poll.
     #[config(key = "batch.max.rows", default = "1000", min = 1, importance = "low", group = "Connector")]
     pub batch_rows: i32,
-    /// Has no effect: at most two batches wait.
+    /// Has no effect: at most two batches are buffered.
     #[config(key = "max.buffer.size", default = "0", importance = "low", group = "Connector")]
     pub buffer: i32,
     /// Has no effect: a batch is delivered as soon as it is ready.
@@ -96,11 +100,11 @@ pub(crate) struct ConfluentQueryConfig {
     /// Has no effect: rows are streamed.
     #[config(key = "db.fetch.size", default = "100", importance = "low", group = "Connector")]
     pub fetch_size: i32,
-    /// How timestamps are represented: `connect_logical`, or `micros` or `nanos` as `_long`, `_string` or
-    /// `_iso_datetime_string`.
+    /// How timestamps are represented: `connect_logical` (Connect's Timestamp, in milliseconds), `micros_long`,
+    /// `micros_string`, `micros_iso_datetime_string`, `nanos_long`, `nanos_string` or `nanos_iso_datetime_string`.
     #[config(key = "timestamp.granularity", default = "connect_logical", importance = "low", group = "Connector")]
     pub granularity: Granularity,
-    /// Has no effect: tables are listed when the work is divided.
+    /// Has no effect: tables are listed when they are assigned to tasks.
     #[config(
         key = "table.monitoring.startup.polling.limit.ms",
         default = "10000",
@@ -108,7 +112,8 @@ pub(crate) struct ConfluentQueryConfig {
         group = "Connector"
     )]
     pub startup_limit: Duration,
-    /// Has no effect: it is a Java class; `connection.user` and `connection.password` take placeholders.
+    /// Has no effect: Java credential providers are not loaded. Use config provider placeholders in `connection.user`
+    /// and `connection.password` instead.
     #[config(key = "jdbc.credentials.provider.class", importance = "low", group = "Database")]
     pub credentials_provider: Option<String>,
 }

@@ -139,20 +139,20 @@ impl Isolation {
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct SharedKeys {
-    /// `jdbc:postgresql://host:port/database?parameters`, the same with `jdbc:mysql:` or `jdbc:mariadb:`, or
-    /// `jdbc:sqlite:FILE`. Several hosts are tried in order.
+    /// JDBC URL of the database: `jdbc:postgresql://host:port/database?parameters`, the same form with `jdbc:mysql:` or
+    /// `jdbc:mariadb:`, or `jdbc:sqlite:FILE`. If it lists several hosts, they are tried in order.
     #[config(key = "connection.url", importance = "high", secret, required, check = url::check, group = "Database")]
     pub url: String,
-    /// User.
+    /// Name of the database user.
     #[config(key = "connection.user", importance = "high", group = "Database")]
     pub user: Option<String>,
-    /// Password of the user.
+    /// Password of the database user.
     #[config(key = "connection.password", importance = "high", group = "Database")]
     pub password: Option<Secret>,
-    /// How often a connection is tried before the task counts as failed.
+    /// Maximum number of attempts to connect to the database before the task fails.
     #[config(key = "connection.attempts", default = "3", min = 1, importance = "low", group = "Database")]
     pub attempts: i32,
-    /// Time between these tries.
+    /// Delay between attempts to connect to the database.
     #[config(key = "connection.backoff.ms", default = "10000", importance = "low", group = "Database")]
     pub attempts_backoff: Duration,
     /// Has no effect: `connection.url` selects the database.
@@ -164,67 +164,74 @@ pub(crate) struct SharedKeys {
         group = "Database"
     )]
     pub dialect: String,
-    /// Tables to read: `table`, `schema.table` or the same in quotes. All when it is empty.
+    /// Tables to read, as `table` or `schema.table`; the names may be quoted. If empty, all tables are read.
     #[config(key = "table.whitelist", default = "", group = "Database")]
     pub whitelist: Vec<String>,
-    /// Tables not to read.
+    /// Tables to exclude from reading.
     #[config(key = "table.blacklist", default = "", group = "Database")]
     pub blacklist: Vec<String>,
-    /// MySQL and MariaDB: the databases to read, with `%` and `_` as in LIKE; by default that of `connection.url`.
+    /// Pattern of the databases to read, with `%` and `_` as in SQL LIKE. By default, the database of `connection.url`.
+    /// MySQL and MariaDB only.
     #[config(key = "catalog.pattern", group = "Database")]
     pub catalog: Option<String>,
-    /// Schemas of tables, with `%` and `_` as in LIKE.
+    /// Pattern of the schemas whose tables are read, with `%` and `_` as in SQL LIKE.
     #[config(key = "schema.pattern", group = "Database")]
     pub schema: Option<String>,
-    /// Kinds of tables: `TABLE`, `PARTITIONED TABLE`, `VIEW`, `MATERIALIZED VIEW`, `FOREIGN TABLE`. Partitions are tables.
+    /// Types of tables to read: `TABLE`, `PARTITIONED TABLE`, `VIEW`, `MATERIALIZED VIEW`, `FOREIGN TABLE`. The
+    /// partitions of a partitioned table have the type `TABLE`.
     #[config(key = "table.types", default = "TABLE", importance = "low", group = "Connector")]
     pub table_types: Vec<String>,
     /// How `numeric(p,s)` is represented: `none` (Decimal), `precision_only`, `best_fit`, `best_fit_eager_double`.
     #[config(key = "numeric.mapping", importance = "low", group = "Database")]
     pub numeric: Option<NumericMapping>,
-    /// The older word for `numeric.mapping=precision_only`.
+    /// Older form of `numeric.mapping`: `true` is equivalent to `numeric.mapping=precision_only`.
     #[config(key = "numeric.precision.mapping", default = "false", importance = "low", group = "Database")]
     pub numeric_precision: bool,
-    /// Zone that columns of type `timestamp` are in.
+    /// Time zone in which the values of `timestamp` columns are interpreted.
     #[config(key = "db.timezone", default = "UTC", non_empty, group = "Database")]
     pub zone: String,
     /// How new rows are detected: `bulk`, `incrementing`, `timestamp`, `timestamp+incrementing`.
     #[config(key = "mode", importance = "high", required, group = "Mode")]
     pub mode: Mode,
-    /// Column that grows with each new row; when it is empty, the identity or serial column.
+    /// Strictly increasing column by which new rows are detected. If empty, the table's identity or serial column is
+    /// used.
     #[config(key = "incrementing.column.name", default = "", group = "Mode")]
     pub incrementing: String,
-    /// Columns with the time of the last change; the first that is not null counts.
+    /// Columns that hold the time at which a row was last modified. The first one that is not null is used.
     #[config(key = "timestamp.column.name", default = "", group = "Mode")]
     pub timestamps: Vec<String>,
-    /// Reject columns of `mode` that may be null: such rows would never be read.
+    /// Whether to reject nullable incrementing and timestamp columns, as used by `mode`. Rows in which they are null
+    /// would never be read.
     #[config(key = "validate.non.null", default = "true", importance = "low", group = "Mode")]
     pub non_null: bool,
-    /// How far behind the server's clock is read, for rows that are written with a time that has passed.
+    /// How far reading lags behind the database's clock, so that rows committed later than their timestamp are not
+    /// missed.
     #[config(key = "timestamp.delay.interval.ms", default = "0", importance = "high", group = "Mode")]
     pub delay: Duration,
-    /// A query to read instead of tables; it may have a WHERE of its own.
+    /// Custom query to read instead of whole tables. It may have its own WHERE clause.
     #[config(key = "query", default = "", group = "Mode")]
     pub query: String,
-    /// Time from one reading of a table to the next.
+    /// Interval between polls of each table.
     #[config(key = "poll.interval.ms", default = "5000", importance = "high", group = "Connector")]
     pub poll_interval: Duration,
     /// Interval between checks for new and dropped tables.
     #[config(key = "table.poll.interval.ms", default = "60000", importance = "low", group = "Connector")]
     pub table_poll_interval: Duration,
-    /// Begins the names of topics, before the table's; with `query` the whole name.
+    /// Prefix that is prepended to the table name to form the topic name. With `query`, it is the full topic name.
     #[config(key = "topic.prefix", importance = "high", required, group = "Connector")]
     pub prefix: String,
-    /// Read only what no transaction in progress can still add to: no row is missed because it was committed later than
-    /// the rows after it. Rows are delayed while transactions that write stay open. PostgreSQL only.
+    /// Whether to wait for transactions in progress, so that a row is not missed when it commits later than rows with a
+    /// higher id or timestamp. New rows are delayed while writing transactions stay open. PostgreSQL only.
     #[config(key = "wait.for.transactions", default = "true", group = "Levada")]
     pub wait: bool,
-    /// `numeric` without precision: `decimal` (a Decimal of scale 127), `whole` (a Decimal of scale 0, fractions are an error),
-    /// `string`, `double`. When it is not set, the form that the Java connector gives it: Confluent's `decimal`, Aiven's `whole`.
+    /// How `numeric` columns without a precision are represented: `decimal` (a Decimal of scale 127), `whole` (a
+    /// Decimal of scale 0; a fractional value is an error), `string` or `double`. The default matches the Java
+    /// connector: `decimal` for Confluent's, `whole` for Aiven's.
     #[config(key = "numeric.unbound.mapping", importance = "low", group = "Levada")]
     pub unbound: Option<UnboundNumeric>,
-    /// Types that the Java connectors have no form for (arrays, ranges, intervals, addresses, ...): `skip` leaves such
-    /// columns out with a warning, `string` gives the server's text.
+    /// How to handle column types that the Java connectors do not support, such as arrays, ranges, intervals and
+    /// network addresses: `skip` omits the column with a warning, and `string` emits the database's text
+    /// representation.
     #[config(key = "other.types.mapping", default = "skip", importance = "low", group = "Levada")]
     pub other: Other,
 }

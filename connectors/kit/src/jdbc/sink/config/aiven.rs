@@ -18,7 +18,7 @@ pub(crate) struct AivenConfig {
     /// Where the rows go.
     #[config(flatten)]
     pub connection: JdbcConnection,
-    /// How rows are written: `insert`, `multi` (the same), `upsert`, `update`.
+    /// How rows are written: `insert`, `multi` (the same as `insert`), `upsert` or `update`.
     #[config(
         key = "insert.mode",
         default = "insert",
@@ -30,13 +30,15 @@ pub(crate) struct AivenConfig {
     /// Which rows of which tables, and how often they are tried.
     #[config(flatten)]
     pub rows: JdbcRows,
-    /// Whether `${topic}` has `_` for all but letters, digits and `_`.
+    /// Whether to replace every character other than ASCII letters, digits and `_` with `_` when `${topic}` is
+    /// substituted in a table name.
     #[config(key = "table.name.normalize", default = "false", group = "Data")]
     pub normalize: bool,
-    /// Tables of topics, as `topic:table,...`; other topics go by `table.name.format`.
+    /// Mapping of topics to tables, as `topic:table,...`. Topics that are not listed use `table.name.format`.
     #[config(key = "topics.to.tables.mapping", group = "Data")]
     pub mapping: Option<Vec<String>>,
-    /// Whether names keep their case; without it they are taken in lower case, as the server takes what is not quoted.
+    /// Whether table and column names keep their case. If `false`, they are folded to lower case, as the database does
+    /// with unquoted identifiers.
     #[config(key = "sql.quote.identifiers", default = "true", group = "Data")]
     pub quote: bool,
     /// Keys of Levada's own.

@@ -20,10 +20,10 @@ pub(crate) struct ConfluentConfig {
     /// Where the rows go.
     #[config(flatten)]
     pub connection: JdbcConnection,
-    /// How often a connection is tried before a batch counts as failed.
+    /// Maximum number of attempts to connect to the database before the write of a batch fails.
     #[config(key = "connection.attempts", default = "3", min = 1, importance = "low", group = "Connection")]
     pub attempts: i32,
-    /// Time between these tries.
+    /// Delay between attempts to connect to the database.
     #[config(key = "connection.backoff.ms", default = "10000", importance = "low", group = "Connection")]
     pub attempts_backoff: Duration,
     /// How rows are written: `insert`, `upsert`, `update`.
@@ -38,10 +38,11 @@ pub(crate) struct ConfluentConfig {
     /// Which rows of which tables, and how often they are tried.
     #[config(flatten)]
     pub rows: JdbcRows,
-    /// Has no effect: tables, views and partitioned tables are all written to.
+    /// Has no effect: the sink can always write to tables, views and partitioned tables.
     #[config(key = "table.types", default = "TABLE", importance = "low", group = "Writes")]
     pub table_types: Vec<String>,
-    /// `ALWAYS` keeps the case of names; with `NEVER` they are taken in lower case, as the server takes what is not quoted.
+    /// With `ALWAYS`, table and column names keep their case. With `NEVER`, they are folded to lower case, as the
+    /// database does with unquoted identifiers.
     #[config(
         key = "quote.sql.identifiers",
         default = "ALWAYS",
@@ -49,7 +50,7 @@ pub(crate) struct ConfluentConfig {
         group = "Tables"
     )]
     pub quote: String,
-    /// Has no effect: dates are never shifted by a zone.
+    /// Has no effect: no time zone conversion is applied to dates.
     #[config(
         key = "date.timezone",
         default = "DB_TIMEZONE",
@@ -58,7 +59,7 @@ pub(crate) struct ConfluentConfig {
         group = "Data"
     )]
     pub date_zone: String,
-    /// Has no effect: dates are always those of the proleptic Gregorian calendar, as the server's.
+    /// Has no effect: dates always use the proleptic Gregorian calendar, as the database does.
     #[config(
         key = "date.calendar.system",
         default = "LEGACY",
@@ -67,11 +68,11 @@ pub(crate) struct ConfluentConfig {
         group = "Data"
     )]
     pub calendar: String,
-    /// Fields of the value to treat as timestamps, instants since 1970, although they are int64 or strings with a
-    /// number or ISO 8601.
+    /// Fields of the record value to write as timestamps. Each must be an int64 with the time since the epoch, or a
+    /// string with such a number or an ISO 8601 timestamp.
     #[config(key = "timestamp.fields.list", default = "", importance = "low", group = "Data")]
     pub timestamp_fields: Vec<String>,
-    /// What the numbers of `timestamp.fields.list` count.
+    /// Unit of the numeric values in the fields of `timestamp.fields.list`: `microseconds` or `nanoseconds`.
     #[config(
         key = "timestamp.precision.mode",
         default = "microseconds",
@@ -80,10 +81,10 @@ pub(crate) struct ConfluentConfig {
         group = "Data"
     )]
     pub timestamp_precision: String,
-    /// Column for values that are strings.
+    /// Column to which the record value is written when it is a string instead of a struct.
     #[config(key = "string.output.value.column.name", default = "record_value", importance = "low", group = "Data")]
     pub text_column: String,
-    /// Whether a null is written as its schema's default, where it has one.
+    /// Whether a null field is written as the default value of its schema, if there is one.
     #[config(key = "replace.null.with.default", default = "true", importance = "low", group = "Data")]
     pub replace_null: bool,
     /// Has no effect: values are never logged.

@@ -8,14 +8,14 @@ use std::time::Duration;
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct JdbcConnection {
-    /// `jdbc:postgresql://host:port/database?parameters`, the same with `jdbc:mysql:` or `jdbc:mariadb:`, or
-    /// `jdbc:sqlite:FILE`. Several hosts are tried in order.
+    /// JDBC URL of the database: `jdbc:postgresql://host:port/database?parameters`, the same form with `jdbc:mysql:` or
+    /// `jdbc:mariadb:`, or `jdbc:sqlite:FILE`. If it lists several hosts, they are tried in order.
     #[config(key = "connection.url", importance = "high", secret, required, check = url::check, group = "Connection")]
     pub url: String,
-    /// User.
+    /// Name of the database user.
     #[config(key = "connection.user", importance = "high", group = "Connection")]
     pub user: Option<String>,
-    /// Password of the user.
+    /// Password of the database user.
     #[config(key = "connection.password", importance = "high", group = "Connection")]
     pub password: Option<Secret>,
     /// Has no effect: `connection.url` selects the database.
@@ -33,16 +33,16 @@ pub(crate) struct JdbcConnection {
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
 pub(crate) struct JdbcRows {
-    /// Has no effect: a batch is written as it comes, whole.
+    /// Has no effect: each batch that the task receives is written in full.
     #[config(key = "batch.size", default = "3000", min = 0, importance = "low", group = "Writes")]
     pub batch_size: i32,
-    /// Whether a null value deletes the row; needs `pk.mode=record_key`.
+    /// Whether a tombstone (a record with a null value) deletes the row. Requires `pk.mode=record_key`.
     #[config(key = "delete.enabled", default = "false", group = "Writes")]
     pub delete: bool,
-    /// Name of the table: text with `${topic}`; may be `schema.table`.
+    /// Format of the destination table name. It may contain `${topic}`, and may have the form `schema.table`.
     #[config(key = "table.name.format", default = "${topic}", non_empty, group = "Data")]
     pub table_format: String,
-    /// Where key columns come from: `none`, `kafka`, `record_key`, `record_value`.
+    /// Source of the primary key columns: `none`, `kafka`, `record_key` or `record_value`.
     #[config(
         key = "pk.mode",
         default = "none",
@@ -51,14 +51,14 @@ pub(crate) struct JdbcRows {
         group = "Data"
     )]
     pub pk_mode: String,
-    /// Names of key columns: three for `kafka`, the column for a key that is not a struct, a subset of the fields
-    /// otherwise.
+    /// Names of the primary key columns. With `pk.mode=kafka`, three names, for the topic, partition and offset. For a
+    /// record key that is not a struct, the name of its column. Otherwise, the fields of the key or value to use.
     #[config(key = "pk.fields", default = "", group = "Data")]
     pub pk_fields: Vec<String>,
-    /// Fields of the value to write; all when it is empty. Key columns stay.
+    /// Fields of the record value to write. If empty, all fields are written. Primary key columns are always written.
     #[config(key = "fields.whitelist", default = "", group = "Data")]
     pub fields_whitelist: Vec<String>,
-    /// Zone of timestamps in columns without one.
+    /// Time zone in which timestamps are written to columns without a time zone.
     #[config(key = "db.timezone", default = "UTC", non_empty, group = "Data")]
     pub zone: String,
     /// Create missing tables.
@@ -67,10 +67,10 @@ pub(crate) struct JdbcRows {
     /// Add missing columns.
     #[config(key = "auto.evolve", default = "false", group = "Tables")]
     pub evolve: bool,
-    /// How often in a row a batch is tried again before the task fails.
+    /// Maximum number of consecutive retries of a failed batch before the task fails.
     #[config(key = "max.retries", default = "10", min = 0, group = "Retries")]
     pub max_retries: i32,
-    /// Time between these tries.
+    /// Delay between retries of a failed batch.
     #[config(key = "retry.backoff.ms", default = "3000", group = "Retries")]
     pub retry_backoff: Duration,
 }

@@ -24,14 +24,16 @@ pub(crate) enum NestedValues {
 /// Keys of Levada's own.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(crate) struct OwnConfig {
-    /// `transaction` keeps the offsets in a table of the database, written in the transaction of the rows, so that no
-    /// record is written twice, whatever crashes; `none` is at least once.
+    /// Delivery guarantee. `transaction` stores the offsets in a database table, in the same transaction as the rows,
+    /// so that no record is written twice, even after a crash. `none` gives at-least-once delivery.
     #[config(key = "exactly.once.mode", default = "none", group = "Levada")]
     pub exactly_once: ExactlyOnceMode,
-    /// `exactly.once.mode=transaction`: the table, created when it is missing; may be `schema.table`.
+    /// With `exactly.once.mode=transaction`, the table that stores the offsets, as `table` or `schema.table`. It is
+    /// created if it does not exist.
     #[config(key = "exactly.once.table", default = "connect_offsets", non_empty, importance = "low", group = "Levada")]
     pub offsets_table: String,
-    /// What stands in a change event for a large value that the source was not sent: such columns are left alone.
+    /// Placeholder that change events contain instead of a large (TOAST) value that the source database did not send. A
+    /// column that receives it keeps its current value.
     #[config(
         key = "unavailable.value.placeholder",
         default = "__debezium_unavailable_value",
@@ -39,16 +41,16 @@ pub(crate) struct OwnConfig {
         group = "Levada"
     )]
     pub placeholder: String,
-    /// Maps and structs without a type of their own: `fail`, or new columns of type `jsonb`. They always fit columns
-    /// that are json or jsonb already.
+    /// How to handle maps and structs that have no corresponding column type: `fail` rejects the record, and `jsonb`
+    /// creates `jsonb` columns for them. They can always be written to existing `json` and `jsonb` columns.
     #[config(key = "nested.values", default = "fail", importance = "low", group = "Levada")]
     pub nested: NestedValues,
     /// Create `timestamptz`, `timestamp`, `time` and `uuid` columns for Avro's logical types, instead of `bigint` and `text`, and
     /// give decimal columns their precision and scale.
     #[config(key = "native.types", default = "false", group = "Levada")]
     pub native: bool,
-    /// With `native.types=true`: the scale of a new column for a `numeric` that declares none. -1 creates an unconstrained
-    /// `numeric`, which holds every value.
+    /// With `native.types=true`, the scale of a new column for a `numeric` that has no declared scale. -1 creates an
+    /// unconstrained `numeric`, which holds every value.
     #[config(key = "native.types.decimal.scale", default = "9", min = -1, max = 999, importance = "low", group = "Levada")]
     pub decimal_scale: i32,
     /// Alter a column to a wider type when its field needs one and the conversion is lossless, such as `integer` to `bigint`.
@@ -58,16 +60,19 @@ pub(crate) struct OwnConfig {
     /// Let the database round or truncate a value that has more precision than its column, instead of rejecting the record.
     #[config(key = "rounding.allowed", default = "false", importance = "low", group = "Levada")]
     pub rounding: bool,
-    /// Check deferrable constraints at the end of each batch: for tables that refer to each other. PostgreSQL only.
+    /// Whether deferrable constraints are checked only at the end of each batch. Use it for tables that reference each
+    /// other. PostgreSQL only.
     #[config(key = "defer.constraints", default = "false", importance = "low", group = "Levada")]
     pub defer: bool,
-    /// A file with a JSON Schema, by which values without a schema get one: rows of plain JSON.
+    /// Path of a JSON Schema file that provides the schema for schemaless values, so that plain JSON can be written as
+    /// rows.
     #[config(key = "schemaless.schema.file", check = check_schema, importance = "low", group = "Levada")]
     pub schema_file: Option<String>,
-    /// Whether each value is validated against `schemaless.schema.file` first. An invalid record follows `errors.tolerance`.
+    /// Whether each value is validated against `schemaless.schema.file` before it is written. Invalid records are
+    /// handled according to `errors.tolerance`.
     #[config(key = "schemaless.schema.validate", default = "false", importance = "low", group = "Levada")]
     pub validate_schema: bool,
-    /// Whether values without a schema get one that is inferred from the topic's records.
+    /// Whether to infer a schema for schemaless values from the records of the topic.
     #[config(key = "schemaless.schema.infer", default = "false", importance = "low", group = "Levada")]
     pub infer: bool,
 }
