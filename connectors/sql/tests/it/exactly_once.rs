@@ -1,7 +1,10 @@
 //! Offsets that are stored in the same transaction as the rows.
 
 use crate::{database::Database, records::*};
-use levada_connector_api::{ConnectorError, ErrorKind, OffsetMap, testkit::GroupOffsets};
+use levada_connector_api::{
+    ConnectorError, ErrorKind, OffsetMap,
+    testkit::{GroupOffsets, SinkRun},
+};
 
 const KEYS: [(&str, &str); 3] = [("exactly.once.mode", "transaction"), ("auto.create", "true"), ("pk.mode", "none")];
 
@@ -9,6 +12,7 @@ scenarios!(
     writes_redelivered_records_once,
     fences_a_former_task,
     resumes_from_a_restored_target,
+    fails_if_a_restored_target_lacks_the_row_of_a_partition,
     does_not_store_offsets_past_lost_dead_letters,
     rejects_a_recreated_topic
 );
@@ -66,6 +70,24 @@ fn resumes_from_a_restored_target(database: &Database) {
     database.sql("DELETE FROM connect_offsets");
     let error = sink.put(&[row(3, 0, "d")]).unwrap_err();
     assert!(error.message.contains("has lost the row") && error.source.is_none(), "{error}");
+}
+
+fn fails_if_a_restored_target_lacks_the_row_of_a_partition(database: &Database) {
+    let start = |group: &GroupOffsets| SinkRun::start(&mut *confluent(), database.config(&KEYS), &[partition()], group);
+    // A sink that was at-least-once before has no row yet, and continues at its group's offset.
+    let mut group = GroupOffsets::from([(partition(), (1, String::new()))]);
+    let mut sink = start(&group).unwrap();
+    sink.put(&[row(1, 0, "b")]).unwrap();
+    sink.commit(&mut group).unwrap();
+    sink.stop();
+    start(&group).unwrap().stop();
+
+    database.sql("DELETE FROM t; DELETE FROM connect_offsets");
+    // A failed start must not leave a row from which the next one would continue.
+    for _ in 0..2 {
+        let Err(error) = start(&group) else { panic!("the task would skip offset 1") };
+        assert!(error.kind == ErrorKind::Fatal && error.message.contains("levada offsets set test t/0=0"), "{error}");
+    }
 }
 
 fn does_not_store_offsets_past_lost_dead_letters(database: &Database) {

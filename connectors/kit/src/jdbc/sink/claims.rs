@@ -161,6 +161,16 @@ fn fenced(table: &TableName, count: usize) -> String {
     )
 }
 
+/// The message for a partition that the sink has written before, and that has no row when the task starts.
+pub(super) fn row_is_gone(table: &TableName, partition: &TopicPartition, connector: &str) -> String {
+    let TopicPartition { topic, partition } = partition;
+    format!(
+        "table {table} has lost the row of partition {topic}-{partition}: the target seems to be restored from a backup \
+         that was taken before the sink first read this partition. To write its records again, run `levada offsets set \
+         {connector} {topic}/{partition}=0 --stop`, or give another offset to begin there"
+    )
+}
+
 /// The message for an offset that belongs to a deleted topic of the same name.
 pub(super) fn recreated(table: &TableName, partition: &TopicPartition, next: i64, connector: &str) -> String {
     let TopicPartition { topic, partition } = partition;

@@ -3,7 +3,8 @@
 //! Claiming a partition raises the epoch of its row, and a transaction can advance an offset only if it holds that
 //! epoch. This fences a task that has lost the partition (invariant 8), and a connection that its task has abandoned.
 //! An update also requires the offset that the task last wrote or read, which detects a database that was restored from
-//! a backup. The consumer group's committed offsets follow the table and are never ahead of it.
+//! a backup. The consumer group's committed offsets follow the table and are never ahead of it. Their metadata names
+//! the table, so that a row that a restore has removed is not mistaken for one that never existed.
 
 use super::{
     Dialect, Settings,
@@ -121,8 +122,13 @@ impl Ledger {
         }))
     }
 
+    /// The metadata for the consumer group's commits. It states that the partition has a row in this table.
+    pub(super) fn commit_metadata(&self) -> String {
+        format!("offset-table={}", self.table.name)
+    }
+
     /// Claims new partitions and seeks to their stored offsets. After a lost connection, also determines the outcome of
-    /// its last commit. Fails if an offset belongs to a deleted topic of the same name.
+    /// its last commit. Fails if an offset belongs to a deleted topic of the same name, or if a row has disappeared.
     pub(super) async fn claim<D: OffsetStore>(
         &mut self,
         connection: &mut D::Connection,
@@ -135,6 +141,12 @@ impl Ledger {
         }
         while let Some(committed) = self.claims.unclaimed.last() {
             let (table, partition) = (&self.table, &committed.partition);
+            // Checked before the claim, which would insert a row with the group's offset and so skip the lost records.
+            if committed.metadata == self.commit_metadata()
+                && D::read_offset(connection, table, partition).await?.is_none()
+            {
+                return Err(ConnectorError::fatal(claims::row_is_gone(&table.name, partition, &table.connector)).into());
+            }
             let id = context.topic_id(&partition.topic).filter(|_| table.has_topic_ids);
             let row = D::claim(connection, table, partition, committed.offset.unwrap_or(0), id.as_deref()).await?;
             let (claim, stored_id) = row.ok_or_else(|| {

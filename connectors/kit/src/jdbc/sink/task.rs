@@ -4,6 +4,7 @@ use super::{
     Dialect,
     batch::{WritePath, Writer},
     database::{Database, DriverResult, RetryEvent, SinkError},
+    ledger::Ledger,
     retry::{Action, ErrorClass, Retries},
     typing::Typings,
 };
@@ -99,10 +100,12 @@ impl<D: WritePath> SinkTask for Task<D> {
 
     /// Everything that `put` has accepted is already committed.
     fn pre_commit(&mut self, consumed: &[(TopicPartition, i64)]) -> Result<Vec<(TopicPartition, i64, String)>> {
-        if self.writer.ledger.is_some() {
+        let metadata = self.writer.ledger.as_ref().map(Ledger::commit_metadata);
+        if metadata.is_some() {
             self.run(Work::Store(consumed))?;
         }
-        Ok(consumed.iter().map(|(partition, offset)| (partition.clone(), *offset, String::new())).collect())
+        let metadata = metadata.unwrap_or_default();
+        Ok(consumed.iter().map(|(partition, offset)| (partition.clone(), *offset, metadata.clone())).collect())
     }
 
     fn close(&mut self, partitions: &[TopicPartition], _lost: bool) -> Result<()> {
