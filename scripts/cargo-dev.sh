@@ -13,5 +13,5 @@ export CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__
 subcommand=("$1")
 shift
 if [ "${subcommand[0]}" = nextest ]; then subcommand+=("$1"); shift; fi
-# Selecting levada-features resolves the features of the whole workspace: see xtask/features/src/lib.rs.
+# Selecting levada-features resolves the features of the whole workspace: see xtask/features/unify.rs.
 exec cargo "${subcommand[@]}" --locked --package levada-features "$@"
