@@ -107,7 +107,8 @@ pub(crate) async fn load(connection: &mut Connection, name: &TableName, key: &'s
     Ok(Some(Table { name: name.clone(), sql, version, columns, unique_keys }))
 }
 
-async fn version(connection: &mut Connection, name: &TableName) -> Result<Option<String>> {
+/// The DDL of a table; `None` if it does not exist.
+pub(crate) async fn version(connection: &mut Connection, name: &TableName) -> Result<Option<String>> {
     let action = format!("table {name} cannot be described");
     if connection.is_sqlite() {
         let name = literal::string(Backend::Sqlite, &name.name);
@@ -133,7 +134,8 @@ pub(crate) async fn columns(connection: &mut Connection, table: &TableId) -> Res
     if connection.is_sqlite() {
         let name = literal::string(backend, &table.name);
         let sql = format!(
-            "SELECT name, type, `notnull`, dflt_value, pk, hidden, cid IN (SELECT i.cid FROM pragma_index_list({name}) l, \
+            "SELECT name, iif(type = 'ANY' AND (SELECT max(strict) FROM pragma_table_list({name})), '', type), \
+             `notnull`, dflt_value, pk, hidden, cid IN (SELECT i.cid FROM pragma_index_list({name}) l, \
              pragma_index_xinfo(l.name) i WHERE l.`unique` AND i.`key` AND upper(i.coll) <> 'BINARY') \
              FROM pragma_table_xinfo({name}) WHERE hidden <> 1"
         );

@@ -19,7 +19,7 @@ pub(crate) enum Kind {
     Date,
     Time,
     DateTime,
-    /// MySQL's `TIMESTAMP`: an instant, which the session reads and writes in UTC.
+    /// MySQL's `TIMESTAMP`: an instant, which a session reads and writes in its own time zone.
     Timestamp,
     Year,
     Geometry,

@@ -2,9 +2,12 @@
 
 use crate::{
     error::{Error, Result},
+    sqlite_file::SqliteFile,
+    tunnel::Tunnel,
     watch::Watch,
 };
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream::BoxStream};
+use levada_connector_api::Bytes;
 use levada_connector_kit::jdbc::Backend;
 use sqlx::{
     AssertSqlSafe, Column as _, Connection as _, Executor as _, MySqlConnection, Row as _, SqlSafeStr as _,
@@ -27,6 +30,10 @@ pub(crate) struct Connection {
     pub backend: Backend,
     /// The size limit of one request.
     pub max_packet_bytes: usize,
+    /// MySQL's time zone for the user's SQL, as a literal.
+    pub zone: String,
+    pub file: Option<SqliteFile>,
+    pub tunnel: Option<Tunnel>,
 }
 
 /// A value as the database returned it. MySQL returns every value as bytes.
@@ -43,6 +50,12 @@ pub(crate) enum Row {
     Sqlite(SqliteRow),
 }
 
+/// The tags of cells in [`Row::to_bytes`].
+const NULL: u8 = 0;
+const INTEGER: u8 = 1;
+const REAL: u8 = 2;
+const BYTES: u8 = 3;
+
 /// The rows of a running query.
 pub(crate) struct Cursor<'a> {
     rows: BoxStream<'a, Result<Row, sqlx::Error>>,
@@ -53,7 +66,12 @@ pub(crate) struct Cursor<'a> {
 impl Connection {
     pub(crate) fn new(client: Client, backend: Backend, watch: Watch) -> Self {
         // SQLite's limit for one statement.
-        Self { client, watch, backend, max_packet_bytes: 1_000_000_000 }
+        Self { client, watch, backend, max_packet_bytes: 1_000_000_000, zone: String::new(), file: None, tunnel: None }
+    }
+
+    /// Fails if SQLite's file has been deleted or replaced.
+    pub(crate) fn check_file(&self) -> Result<()> {
+        self.file.as_ref().map_or(Ok(()), SqliteFile::check)
     }
 
     pub(crate) fn is_sqlite(&self) -> bool {
@@ -72,13 +90,15 @@ impl Connection {
 
     /// Begins a transaction that writes. SQLite takes its lock at once, because it cannot wait for it after a read.
     pub(crate) async fn begin(&mut self) -> Result<()> {
+        self.check_file()?;
         let sql = if self.is_sqlite() { "BEGIN IMMEDIATE" } else { "BEGIN" };
         self.run("a transaction cannot begin", sql).await.map(drop)
     }
 
     /// Commits a transaction of the sink.
     pub(crate) async fn commit(&mut self) -> Result<()> {
-        self.run("the batch cannot be committed", "COMMIT").await.map(drop)
+        self.run("the batch cannot be committed", "COMMIT").await?;
+        self.check_file()
     }
 
     /// Starts a query whose rows are streamed.
@@ -126,6 +146,13 @@ impl Connection {
             Client::MySql(client) => client.close().boxed(),
             Client::Sqlite(client) => client.close().boxed(),
         };
+        let closed = async {
+            closed.await?;
+            if let Some(tunnel) = self.tunnel {
+                tunnel.closed().await;
+            }
+            Ok::<_, sqlx::Error>(())
+        };
         if !matches!(tokio::time::timeout(Duration::from_secs(5), closed).await, Ok(Ok(()))) {
             tracing::debug!("a connection did not close gracefully");
         }
@@ -160,6 +187,27 @@ impl Row {
         cell.unwrap_or(Cell::Null)
     }
 
+    /// The row in a form that can wait in a file. Each cell is a tag, eight bytes with a number or a length, and its bytes.
+    pub(crate) fn to_bytes(&self) -> Bytes {
+        let width = match self {
+            Self::MySql(row) => row.len(),
+            Self::Sqlite(row) => row.len(),
+        };
+        let mut out = Vec::with_capacity(width * 32);
+        for index in 0..width {
+            let (tag, number, bytes) = match self.cell(index) {
+                Cell::Null => (NULL, 0, &[][..]),
+                Cell::Integer(number) => (INTEGER, number.cast_unsigned(), &[][..]),
+                Cell::Real(number) => (REAL, number.to_bits(), &[][..]),
+                Cell::Bytes(bytes) => (BYTES, bytes.len() as u64, bytes),
+            };
+            out.push(tag);
+            out.extend_from_slice(&number.to_le_bytes());
+            out.extend_from_slice(bytes);
+        }
+        out.into()
+    }
+
     /// A string of the catalog; empty for null.
     pub(crate) fn text(&self, index: usize) -> String {
         if let Cell::Bytes(bytes) = self.cell(index) {
@@ -179,6 +227,22 @@ impl Row {
 }
 
 impl<'a> Cell<'a> {
+    /// The cells in the result of [`Row::to_bytes`].
+    pub(crate) fn all(mut row: &'a [u8]) -> impl Iterator<Item = Self> {
+        std::iter::from_fn(move || {
+            let (tag, rest) = row.split_first()?;
+            let (number, rest) = rest.split_first_chunk().map(|(number, rest)| (u64::from_le_bytes(*number), rest))?;
+            let (bytes, rest) = rest.split_at_checked(if *tag == BYTES { number as usize } else { 0 })?;
+            row = rest;
+            Some(match *tag {
+                INTEGER => Self::Integer(number.cast_signed()),
+                REAL => Self::Real(f64::from_bits(number)),
+                BYTES => Self::Bytes(bytes),
+                _ => Self::Null,
+            })
+        })
+    }
+
     pub(crate) fn text(self) -> Option<&'a str> {
         if let Self::Bytes(bytes) = self { std::str::from_utf8(bytes).ok() } else { None }
     }

@@ -3,7 +3,9 @@
 use crate::{
     connection::{Client, Connection},
     error::{Class, Error, Result, URL_KEY},
-    tls,
+    session_zone,
+    sqlite_file::SqliteFile,
+    tls, tunnel,
     watch::Watch,
 };
 use levada_connector_api::config::Secret;
@@ -115,6 +117,7 @@ impl Endpoint<'_> {
             let client = watch.wait(Box::pin(options.connect())).await?.map_err(|error| Error::of(&action, error))?;
             let mut connection = Connection::new(Client::Sqlite(client), Backend::Sqlite, watch.clone());
             connection.rows(&action, "SELECT count(*) FROM sqlite_schema").await?;
+            connection.file = Some(SqliteFile::new(path.clone()));
             Ok(connection)
         };
         opened.await.map_err(|error: Error| match error.class() {
@@ -123,29 +126,42 @@ impl Endpoint<'_> {
         })
     }
 
-    /// Tries the hosts in order.
+    /// Tries the hosts in order. Among several, a writer skips those that are read-only, even if its user could write there.
     async fn dial(&self, access: Access, watch: Watch) -> Result<Connection> {
-        let mut options = MySqlConnectOptions::new().username(self.user.unwrap_or_default()).pipes_as_concat(false);
-        if let Some(password) = self.password.map(Secret::reveal).or_else(|| self.url.get("password")) {
+        let mut options =
+            MySqlConnectOptions::new().username(self.user.unwrap_or_default()).pipes_as_concat(false).timezone(None);
+        let password = self.password.map(Secret::reveal).or_else(|| self.url.get("password"));
+        if let Some(password) = password {
             options = options.password(password);
         }
         if !self.url.database.is_empty() {
             options = options.database(&self.url.database);
         }
-        let options = tls::configure(self.url, options.disable_statement_logging())?;
+        let (options, own_tls) = tls::configure(self.url, options.disable_statement_logging())?;
         let limit = self.duration("connectTimeout")?.unwrap_or(CONNECT_TIMEOUT);
         let mut last = Error::setup(URL_KEY, "it names no host");
         for address in self.url.hosts.split(',').map(str::trim) {
             let (host, port) = split_port(address).unwrap_or((address, "3306"));
             let options = options.clone().host(host.trim_matches(['[', ']'])).port(port.parse().unwrap_or(3306));
             let attempt = Watch { address: Arc::from(address), limit, ..watch.clone() };
-            let connected = attempt.wait(Box::pin(options.connect())).await;
-            match connected.and_then(|client| client.map_err(|error| self.explain(address, error))) {
-                Ok(client) => {
-                    let mut connection = Connection::new(Client::MySql(client), self.url.backend, watch.clone());
-                    prepare_session(&mut connection, access).await?;
-                    return Ok(connection);
+            let connect = async {
+                let Some(tls) = own_tls.clone() else { return Ok((options.connect().await?, None)) };
+                let (client, tunnel) = tunnel::connect(options, tls, password.unwrap_or_default()).await?;
+                Ok((client, Some(tunnel)))
+            };
+            let prepared = async {
+                let (client, tunnel) =
+                    attempt.wait(Box::pin(connect)).await?.map_err(|error| self.explain(address, error))?;
+                let mut connection = Connection::new(Client::MySql(client), self.url.backend, watch.clone());
+                connection.tunnel = tunnel;
+                if access != Access::Read && self.url.hosts.contains(',') && is_read_only(&mut connection).await? {
+                    connection.close().await;
+                    return Err(Error::ReadOnly(address.to_owned()));
                 }
+                prepare_session(&mut connection, self.url, access).await.map(|()| connection)
+            };
+            match Box::pin(prepared).await {
+                Ok(connection) => return Ok(connection),
                 Err(error) if error.class() == Class::Transient => last = error,
                 Err(error) => return Err(error),
             }
@@ -181,12 +197,19 @@ impl Endpoint<'_> {
     }
 }
 
-async fn prepare_session(connection: &mut Connection, access: Access) -> Result<()> {
+/// A replica has `read_only`, and a reader of a shared volume `innodb_read_only`.
+async fn is_read_only(connection: &mut Connection) -> Result<bool> {
+    let sql = "SHOW GLOBAL VARIABLES WHERE variable_name IN ('read_only', 'innodb_read_only')";
+    Ok(connection.rows("the server's role cannot be read", sql).await?.iter().any(|row| row.text(1) != "OFF"))
+}
+
+async fn prepare_session(connection: &mut Connection, url: &JdbcUrl, access: Access) -> Result<()> {
     const ACTION: &str = "the session cannot be configured";
-    let rows = connection.rows(ACTION, "SELECT VERSION(), @@max_allowed_packet, @@sql_mode").await?;
+    let rows = connection.rows(ACTION, "SELECT VERSION(), @@max_allowed_packet, @@sql_mode, @@time_zone").await?;
     let Some(row) = rows.first() else { return Ok(()) };
     connection.backend = if row.text(0).contains("MariaDB") { Backend::MariaDb } else { Backend::MySql };
     connection.max_packet_bytes = row.number(1).and_then(|bytes| bytes.try_into().ok()).unwrap_or(1 << 20);
+    session_zone::prepare(connection, url, row.text(3)).await?;
     if access != Access::Read {
         return connection.run(ACTION, WRITE_SESSION).await.map(drop);
     }
@@ -194,10 +217,7 @@ async fn prepare_session(connection: &mut Connection, access: Access) -> Result<
     let modes = row.text(2);
     let modes: Vec<_> =
         modes.split(',').filter(|mode| !mode.starts_with("NO_ZERO_") && *mode != "TRADITIONAL").collect();
-    // Raise `net_write_timeout`, because the server disconnects a client that stops reading, as a paused task does.
-    let sql = format!(
-        "SET SESSION sql_mode = '{}', autocommit = 1, net_write_timeout = 86400; SET SESSION TRANSACTION READ ONLY",
-        modes.join(",")
-    );
+    let sql =
+        format!("SET SESSION sql_mode = '{}', autocommit = 1; SET SESSION TRANSACTION READ ONLY", modes.join(","));
     connection.run(ACTION, sql).await.map(drop)
 }

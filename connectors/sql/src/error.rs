@@ -3,6 +3,7 @@
 use levada_connector_api::{ConnectorError, ErrorKind};
 use levada_connector_kit::jdbc::sink::columns::Mismatch;
 use sqlx::mysql::MySqlDatabaseError;
+use std::path::PathBuf;
 
 pub(crate) const URL_KEY: &str = "connection.url";
 
@@ -41,6 +42,11 @@ pub(crate) enum Error {
     Record(String),
     #[error("table {0} was altered while a batch was written")]
     Altered(String),
+    #[error("{0} is read-only")]
+    ReadOnly(String),
+    /// The path of an open SQLite database names another file, or none.
+    #[error("{} was deleted or replaced", .0.display())]
+    Replaced(PathBuf),
     #[error(transparent)]
     Runtime(#[from] ConnectorError),
 }
@@ -88,7 +94,11 @@ impl Error {
     pub(crate) fn class(&self) -> Class {
         match self {
             Self::Database { class, .. } => *class,
-            Self::Connection { .. } | Self::Timeout { .. } | Self::Altered(_) => Class::Transient,
+            Self::Connection { .. }
+            | Self::Timeout { .. }
+            | Self::Altered(_)
+            | Self::ReadOnly(_)
+            | Self::Replaced(_) => Class::Transient,
             Self::Record(_) => Class::Row,
             Self::Setup { .. } | Self::Runtime(_) => Class::Permanent,
         }
@@ -97,6 +107,11 @@ impl Error {
     /// The database's error code.
     pub(crate) fn code(&self) -> Option<u32> {
         if let Self::Database { code, .. } = self { Some(*code) } else { None }
+    }
+
+    /// Whether a row violates a unique index: MySQL's error, the overflow by which its upsert reports one, or SQLite's error.
+    pub(crate) fn is_duplicate(&self) -> bool {
+        self.class() == Class::Row && matches!(self.code(), Some(1062 | 1586 | 1690 | 2067))
     }
 
     /// The key to blame, which is `otherwise` unless the error names one, and the message.

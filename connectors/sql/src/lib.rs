@@ -10,9 +10,12 @@ mod endpoint;
 mod error;
 mod literal;
 mod query;
+mod session_zone;
 mod sink;
+mod sqlite_file;
 mod time;
 mod tls;
+mod tunnel;
 mod watch;
 
 use levada_connector_kit::jdbc::{

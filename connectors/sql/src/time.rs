@@ -50,6 +50,25 @@ fn digits(text: &str) -> Option<i64> {
     text.parse::<u16>().ok().filter(|_| !text.starts_with('+')).map(i64::from)
 }
 
+/// Milliseconds of a count since 1970, whose unit follows from its size: seconds from 1973 to 2286, microseconds and
+/// nanoseconds from 1973, and otherwise milliseconds.
+pub(crate) fn count_as_millis(count: i64) -> i64 {
+    match count {
+        100_000_000..10_000_000_000 => count * 1000,
+        100_000_000_000_000..100_000_000_000_000_000 => count / 1000,
+        100_000_000_000_000_000.. => count / 1_000_000,
+        _ => count,
+    }
+}
+
+/// The same in SQLite's SQL.
+pub(crate) fn count_as_millis_sql(count: &str) -> String {
+    format!(
+        "CAST(CASE WHEN {count} >= 1e17 THEN {count} / 1000000 WHEN {count} >= 1e14 THEN {count} / 1000 \
+         WHEN {count} >= 1e8 AND {count} < 1e10 THEN round({count} * 1000) ELSE {count} END AS INTEGER)"
+    )
+}
+
 /// Converts an instant to local time in `zone`.
 pub(crate) fn to_local(zone: &Zone, micros: i64) -> i64 {
     micros.saturating_add(zone.offset_ms(micros.div_euclid(1000)) * 1000)

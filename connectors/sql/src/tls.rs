@@ -3,9 +3,15 @@
 use crate::error::{Error, Result, URL_KEY};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use levada_connector_kit::{jdbc::JdbcUrl, local_files};
-use levada_tls::KeyStore;
+use levada_tls::{ClientCertificate, Identity, KeyStore, ServerVerification, TrustStore};
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
-use std::{fs::File, io::Read as _, path::Path, sync::Once};
+use std::{
+    fs::File,
+    io::Read as _,
+    path::Path,
+    sync::{Arc, Once},
+};
+use tokio_rustls::rustls::ClientConfig;
 
 /// The largest certificate file or key store (invariant 9).
 const MAX_FILE_BYTES: u64 = 16 << 20;
@@ -19,45 +25,60 @@ const TRUST_STORES: [(&str, &str); 4] = [
 const KEY_STORES: [(&str, &str); 2] =
     [("clientCertificateKeyStoreUrl", "clientCertificateKeyStorePassword"), ("keyStore", "keyStorePassword")];
 
-/// Adds the mode, the trusted certificates and the client certificate.
-pub(crate) fn configure(url: &JdbcUrl, options: MySqlConnectOptions) -> Result<MySqlConnectOptions> {
-    let mode = mode(url)?;
+/// Adds the mode and the client certificate. If the URL names the CAs to verify with, returns a TLS configuration instead, which
+/// trusts only those.
+pub(crate) fn configure(
+    url: &JdbcUrl,
+    options: MySqlConnectOptions,
+) -> Result<(MySqlConnectOptions, Option<Arc<ClientConfig>>)> {
+    let (mode, identity) = (mode(url)?, identity(url)?);
+    let verification = match mode {
+        MySqlSslMode::VerifyCa => Some(ServerVerification::Certificate as fn(_) -> _),
+        MySqlSslMode::VerifyIdentity => Some(ServerVerification::Full as fn(_) -> _),
+        _ => None,
+    };
+    if let Some((verification, (name, store))) = verification.zip(key_store(url, &TRUST_STORES)?) {
+        let unusable = |what: &str, error| Error::setup(URL_KEY, format!("its {what} cannot be used: {error}"));
+        let trusted = TrustStore::from_certificates(store.certificates).map_err(|error| unusable(name, error))?;
+        let certificate =
+            identity.map(ClientCertificate::new).transpose().map_err(|error| unusable("client certificate", error))?;
+        return Ok((options, Some(Arc::new(levada_tls::client_config(verification(trusted), certificate)))));
+    }
     if matches!(mode, MySqlSslMode::VerifyCa) {
-        // sqlx cannot exclude the system's certificate authorities.
         static WARNED: Once = Once::new();
         WARNED.call_once(|| {
             tracing::warn!(
-                "{URL_KEY}: sslMode=VERIFY_CA also accepts any certificate that a public authority has issued, for any host; \
-                 use VERIFY_IDENTITY"
+                "{URL_KEY}: sslMode=VERIFY_CA without sslrootcert accepts any certificate that a public CA has issued, for any \
+                 host; name your CA, or use VERIFY_IDENTITY"
             );
         });
     }
-    let mut options = options.ssl_mode(mode);
-    if let Some((_, store)) = key_store(url, &TRUST_STORES)? {
-        options = options.ssl_ca_from_pem(pem("CERTIFICATE", &store.certificates).into_bytes());
-    }
-    if let Some((name, store)) = key_store(url, &KEY_STORES)? {
-        let (chain, key) =
-            store.identity.ok_or_else(|| Error::setup(URL_KEY, format!("its {name} has no private key")))?;
-        // In PKCS#8, a sequence follows the version. In SEC1 it is an octet string, and in PKCS#1 an integer.
-        let der = key.secret_der();
-        let header = der.get(1).map_or(2, |length| if *length < 0x80 { 2 } else { 2 + usize::from(length & 0x7f) });
-        let label = match der.get(header + 3) {
-            Some(0x04) => "EC PRIVATE KEY",
-            Some(0x02) => "RSA PRIVATE KEY",
-            _ => "PRIVATE KEY",
-        };
-        return Ok(options
-            .ssl_client_cert_from_pem(pem("CERTIFICATE", &chain))
-            .ssl_client_key_from_pem(pem(label, &[der])));
-    }
-    match (url.get("sslcert"), url.get("sslkey")) {
-        (None, None) => Ok(options),
-        (Some(cert), Some(key)) => {
-            Ok(options.ssl_client_cert_from_pem(read("sslcert", cert)?).ssl_client_key_from_pem(read("sslkey", key)?))
+    let options = options.ssl_mode(mode);
+    let Some((chain, key)) = identity else { return Ok((options, None)) };
+    // In PKCS#8, a sequence follows the version. In SEC1 it is an octet string, and in PKCS#1 an integer.
+    let der = key.secret_der();
+    let header = der.get(1).map_or(2, |length| if *length < 0x80 { 2 } else { 2 + usize::from(length & 0x7f) });
+    let label = match der.get(header + 3) {
+        Some(0x04) => "EC PRIVATE KEY",
+        Some(0x02) => "RSA PRIVATE KEY",
+        _ => "PRIVATE KEY",
+    };
+    Ok((options.ssl_client_cert_from_pem(pem("CERTIFICATE", &chain)).ssl_client_key_from_pem(pem(label, &[der])), None))
+}
+
+/// The client's certificate chain and key.
+fn identity(url: &JdbcUrl) -> Result<Option<Identity>> {
+    let (name, store) = match (key_store(url, &KEY_STORES)?, url.get("sslcert"), url.get("sslkey")) {
+        (Some(store), ..) => store,
+        (None, None, None) => return Ok(None),
+        (None, Some(cert), Some(key)) => {
+            let both = [read("sslcert", cert)?, read("sslkey", key)?].join(&b'\n');
+            let unusable = |reason| Error::setup(URL_KEY, format!("its sslcert and sslkey cannot be used: {reason}"));
+            ("sslkey", KeyStore::parse(&both, "", "").map_err(unusable)?)
         }
-        _ => Err(Error::setup(URL_KEY, "a client certificate needs both sslcert and sslkey")),
-    }
+        _ => return Err(Error::setup(URL_KEY, "a client certificate needs both sslcert and sslkey")),
+    };
+    store.identity.map(Some).ok_or_else(|| Error::setup(URL_KEY, format!("its {name} has no private key")))
 }
 
 fn mode(url: &JdbcUrl) -> Result<MySqlSslMode> {

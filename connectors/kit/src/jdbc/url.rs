@@ -104,7 +104,11 @@ const KNOWN: [&str; 14] = [
     "prepareThreshold",
 ];
 const HARMLESS: [&str; 3] = ["reWriteBatchedInserts", "stringtype", "preferQueryMode"];
-const KNOWN_MYSQL: [&str; 26] = [
+const KNOWN_MYSQL: [&str; 30] = [
+    "connectionTimeZone",
+    "serverTimezone",
+    "forceConnectionTimeZoneToSession",
+    "timezone",
     "sslmode",
     "user",
     "password",

@@ -64,10 +64,25 @@ impl Sql {
         application: &str,
         options: &str,
     ) -> Result<Self> {
+        Self::connect_except(dialer, credentials, timeout, (application, options), "").await
+    }
+
+    /// Like [`Self::connect_with`], but the setting `kept` retains the server's value.
+    pub(crate) async fn connect_except(
+        dialer: &Dialer,
+        credentials: &Credentials,
+        timeout: Option<Duration>,
+        (application, options): (&str, &str),
+        kept: &str,
+    ) -> Result<Self> {
         credentials.check()?;
         let mut config = credentials.client();
         config.application_name(application);
-        let common = SESSION.map(|(name, value)| format!("-c {name}={}", value.replace(' ', "\\ "))).join(" ");
+        let common = SESSION.iter().filter(|(name, _)| *name != kept);
+        let common = common
+            .map(|(name, value)| format!("-c {name}={}", value.replace(' ', "\\ ")))
+            .collect::<Vec<_>>()
+            .join(" ");
         config.options(format!("{common} {options}").trim_end());
         let (client, driver) = dialer.session(async |stream| open(&config, stream).await).await?;
         Ok(Self { client, driver, timeout })

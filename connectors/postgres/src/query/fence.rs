@@ -11,6 +11,7 @@ use super::{
     instant::{self, Instant},
     statement::{self, Upper},
     tables::Target,
+    zone,
 };
 use crate::{
     error::{Error, Result},
@@ -48,13 +49,13 @@ impl Fence {
         }
         if !settings.wait {
             let open = !settings.mode.uses_timestamp();
-            return Ok(Some(if open { Upper::Open } else { self.now(sql, settings).await? }));
+            return Ok(Some(if open { Upper::Open } else { self.now(sql, settings, keys).await? }));
         }
         let began = tokio::time::Instant::now();
         let new = self.pending.is_none();
         if new {
             let value = if settings.mode.uses_timestamp() {
-                self.now(sql, settings).await?
+                self.now(sql, settings, keys).await?
             } else {
                 last_id(sql, keys, target).await?
             };
@@ -87,8 +88,8 @@ impl Fence {
         (since >= REPORT_AFTER && !std::mem::replace(&mut self.reported, true)).then_some(since)
     }
 
-    async fn now(&self, sql: &Sql, settings: &Settings) -> Result<Upper> {
-        Ok(Upper::Time(clock(sql).await?.minus(settings.delay)))
+    async fn now(&self, sql: &Sql, settings: &Settings, keys: &statement::Keys) -> Result<Upper> {
+        Ok(Upper::Time(zone::position_at(sql, settings, keys, clock(sql).await?.minus(settings.delay)).await?))
     }
 }
 

@@ -17,3 +17,4 @@ mod reader;
 mod rows;
 mod statement;
 mod tables;
+mod zone;

@@ -3,7 +3,9 @@
 
 use super::{
     config::{Mode, Settings},
+    fence,
     statement::{self, Keys, Time, Upper},
+    zone,
 };
 use crate::{
     error::Result,
@@ -25,6 +27,8 @@ pub(super) struct Obstacles {
     held: Option<String>,
     /// Why its new rows are skipped.
     skipped: Option<String>,
+    /// How `db.timezone` contradicts the server.
+    zone: Option<String>,
     looked: Option<Instant>,
 }
 
@@ -38,7 +42,7 @@ impl Obstacles {
 
     /// The messages for the user.
     pub(super) fn texts(&self) -> impl Iterator<Item = &str> {
-        [&self.gone, &self.held, &self.skipped].into_iter().flatten().map(String::as_str)
+        [&self.gone, &self.held, &self.skipped, &self.zone].into_iter().flatten().map(String::as_str)
     }
 
     /// Checks for obstacles if the interval has elapsed. `held` is the bound that transactions in progress are holding
@@ -54,6 +58,7 @@ impl Obstacles {
             return Ok(());
         }
         self.looked = Some(Instant::now());
+        self.zone = zone::mismatch(sql, settings, keys, &job.target, fence::clock(sql).await?).await?;
         self.held = match held.filter(|(_, since)| *since >= CHECK_INTERVAL) {
             Some((upper, since)) if has_rows(sql, settings, (job, keys), upper).await? => {
                 Some(holder(sql, job, since).await?)

@@ -9,6 +9,7 @@ use super::{
     rows::Plan,
     statement::{self, Keys, Time, Upper},
     tables::{self, Target},
+    zone,
 };
 use crate::{
     error::{Error, Result},
@@ -17,8 +18,8 @@ use crate::{
     problems::Problems,
     stall_probe::{self, ProbeTarget},
 };
-use levada_connector_api::{ErrorKind, Problem, SourceTaskContext};
-use levada_connector_kit::jdbc::query::{Batch, Gathering, Job};
+use levada_connector_api::{Bytes, ErrorKind, Problem, SourceTaskContext};
+use levada_connector_kit::jdbc::query::{Batch, Delivery, DeliveryError, Job};
 use std::sync::{Arc, atomic::Ordering, mpsc::SyncSender};
 use tokio::time::Instant;
 
@@ -30,6 +31,8 @@ struct Running {
     job: Job,
     due: Instant,
     fence: Fence,
+    /// Whether the last query ended before its last row.
+    has_more: bool,
     /// Columns that were already reported as omitted.
     reported_columns: Vec<String>,
     obstacles: Obstacles,
@@ -69,6 +72,7 @@ impl Reader {
             job,
             due: now,
             fence: Fence::default(),
+            has_more: false,
             reported_columns: Vec::new(),
             obstacles: Obstacles::default(),
         };
@@ -97,7 +101,9 @@ impl Reader {
                     }
                 }
             }
-            job.due = Instant::now() + self.settings.poll_interval;
+            if !std::mem::take(&mut job.has_more) {
+                job.due = Instant::now() + self.settings.poll_interval;
+            }
             let problems = jobs.iter().flat_map(|job| job.obstacles.texts()).take(MAX_PROBLEMS).map(Problem::degraded);
             self.problems.set("tables", problems.collect());
         }
@@ -141,13 +147,17 @@ impl Reader {
     }
 
     async fn read(&mut self, index: usize, running: &mut Running) -> Result<()> {
-        let sql = self.session().await?;
-        self.begin(&sql, index, running).await?;
+        let mut sql = self.session().await?;
         let mut known = None;
         if self.settings.mode != Mode::Bulk {
             known = Some(self.describe(&sql, &running.job.target).await?.1);
         }
         let keys = known.unwrap_or_default();
+        self.begin(&sql, index, running, &keys).await?;
+        if !zone::upgrade(&sql, &self.settings, (&running.job.target, &keys), &mut running.job.position).await? {
+            self.sql = Some(sql);
+            return Ok(());
+        }
         let upper = running.fence.upper(&sql, &self.settings, &keys, &running.job.target).await?;
         if let Some(since) = running.fence.held_back() {
             self.context.warn(&format!(
@@ -158,7 +168,10 @@ impl Reader {
             ));
         }
         if let Some(upper) = upper.filter(|upper| *upper != Upper::Nothing) {
-            self.copy(&sql, index, running, upper).await?;
+            sql = match self.copy(sql, index, running, upper).await? {
+                Some(sql) => sql,
+                None => return Ok(()),
+            };
         }
         let held = running.fence.pending();
         if let Err(error) = running.obstacles.check(&sql, &self.settings, (&running.job, &keys), held).await {
@@ -170,11 +183,16 @@ impl Reader {
     }
 
     /// Sets the start position of a job that has no offset.
-    async fn begin(&self, sql: &Sql, index: usize, running: &mut Running) -> Result<()> {
-        if !running.job.begin(&self.settings) {
+    async fn begin(&self, sql: &Sql, index: usize, running: &mut Running, keys: &Keys) -> Result<()> {
+        let (settings, job) = (&*self.settings, &mut running.job);
+        if job.begun {
             return Ok(());
         }
-        running.job.position.timestamp = Some(fence::clock(sql).await?);
+        job.position.in_server_zone = settings.may_compute_times() && keys.has_local_time();
+        if !job.begin(settings) {
+            return Ok(());
+        }
+        job.position.timestamp = Some(zone::position_at(sql, settings, keys, fence::clock(sql).await?).await?);
         // Stored immediately, so that a restart before the first row does not start at a later time.
         let checkpoint = Some((0, running.job.position));
         self.send(Batch { target: index, records: Vec::new(), checkpoint })
@@ -191,13 +209,13 @@ impl Reader {
         Ok((columns, keys))
     }
 
-    /// Reads the rows after the position in one transaction.
-    async fn copy(&self, sql: &Sql, index: usize, running: &mut Running, upper: Upper) -> Result<()> {
-        let Running { job: Job { target, position, .. }, reported_columns, .. } = running;
+    /// Reads the rows after the position in one transaction. Returns the session, unless it was closed to end the query early.
+    async fn copy(&self, sql: Sql, index: usize, running: &mut Running, upper: Upper) -> Result<Option<Sql>> {
+        let Running { job: Job { target, position, .. }, reported_columns, has_more, .. } = running;
         let settings = &self.settings;
         sql.execute("a transaction can't be begun", &format!("BEGIN{}", settings.isolation.sql())).await?;
         // Describe the table again inside the transaction, where it cannot be altered before it is read.
-        let (columns, keys) = self.describe(sql, target).await?;
+        let (columns, keys) = self.describe(&sql, target).await?;
         let plan = Plan::new(settings, target, &columns, &keys);
         if plan.left_out != *reported_columns {
             reported_columns.clone_from(&plan.left_out);
@@ -214,29 +232,38 @@ impl Reader {
         let list = plan.list();
         let query =
             format!("COPY (SELECT {list} FROM {} AS _q{conditions} {}) TO STDOUT", target.from, settings.suffix);
-        let mut gathering = Gathering::new(target, settings, index);
-        sql.copy_out(&target.action(), &query, async |line| {
-            let (value, reached) = plan.decode(target, &line)?;
-            if let Some(batch) = gathering.push(value, reached, line.len()) {
-                if let Some((_, reached)) = batch.checkpoint {
-                    *position = reached;
-                }
-                self.send(batch)?;
-            }
-            Ok(())
-        })
-        .await?;
-        if let Some(batch) = gathering.end() {
-            if let Some((_, reached)) = batch.checkpoint {
-                *position = reached;
-            }
-            self.send(batch)?;
-        }
-        sql.execute("a transaction can't be ended", "COMMIT").await
+        let decode = |line: &Bytes| plan.decode(target, line).map(Some);
+        let mut delivery = Delivery::new(settings, (index, target), position, &self.out, decode);
+        let action = target.action();
+        let copied = sql.copy_out(&action, &query, async |line| {
+            *has_more = !delivery.push(&line).map_err(undelivered)?;
+            if *has_more { Err(Error::Stopped) } else { Ok(()) }
+        });
+        let copied = copied.await;
+        let sql = if *has_more {
+            drop(sql);
+            // The runtime closes the socket, which must happen before this thread blocks.
+            tokio::task::yield_now().await;
+            None
+        } else {
+            copied?;
+            sql.execute("a transaction can't be ended", "COMMIT").await?;
+            Some(sql)
+        };
+        delivery.finish().map_err(undelivered)?;
+        Ok(sql)
     }
 
     /// Blocks until the channel has capacity or the task ends. The thread has no other work.
     fn send(&self, batch: Batch) -> Result<()> {
         self.out.send(batch).map_err(|_| Error::Stopped)
+    }
+}
+
+fn undelivered(error: DeliveryError<Error>) -> Error {
+    match error {
+        DeliveryError::Row(error) => error,
+        DeliveryError::Stopped => Error::Stopped,
+        DeliveryError::Spool(_) => Error::Setup(error.to_string()),
     }
 }

@@ -24,6 +24,7 @@ pub(super) struct Plan {
     extra: Vec<String>,
     has_time: bool,
     has_id: bool,
+    in_server_zone: bool,
     /// Columns of unsupported types.
     pub left_out: Vec<String>,
 }
@@ -47,7 +48,8 @@ impl Plan {
         let (has_time, has_id) = (!keys.times.is_empty(), keys.incrementing.is_some());
         let extra = has_time.then(|| time.in_utc()).into_iter();
         let extra = extra.chain(keys.incrementing.as_deref().map(column)).collect();
-        Self { schema: Arc::new(schema), fields, extra, has_time, has_id, left_out }
+        let in_server_zone = settings.may_compute_times() && keys.has_local_time();
+        Self { schema: Arc::new(schema), fields, extra, has_time, has_id, in_server_zone, left_out }
     }
 
     /// The select list.
@@ -74,7 +76,7 @@ impl Plan {
             let wrong = |cause| Error::Data(format!("column {} of {target}: {cause}", field.name));
             values.push(value.map_err(wrong)?);
         }
-        let mut position = Position::default();
+        let mut position = Position { in_server_zone: self.in_server_zone, ..Position::default() };
         if self.has_time {
             let cell = cells.next().ok_or_else(misfit)?;
             let wrong = |cause| Error::Data(format!("the timestamp column of {target}: {cause}"));

@@ -69,6 +69,7 @@ impl<'a> Time<'a> {
 pub(super) fn conditions(mode: Mode, time: &Time<'_>, position: Position, upper: Upper) -> String {
     let incrementing = time.keys.incrementing.as_deref().map(column).unwrap_or_default();
     query::conditions(mode, (&time.compared(), &|instant| time.literal(instant)), &incrementing, position, upper)
+        .to_string()
 }
 
 #[cfg(test)]
@@ -88,7 +89,8 @@ mod tests {
     fn selects_rows_after_the_position() {
         let keys = keys(&[false]);
         let time = Time::new(&keys, "UTC", true);
-        let position = Position { timestamp: Some(at("2024-02-29 00:00:00")), incrementing: Some(7) };
+        let position =
+            Position { timestamp: Some(at("2024-02-29 00:00:00")), incrementing: Some(7), ..Position::default() };
         let upper = Upper::Time(at("2024-03-01 00:00:00"));
         assert_eq!(
             conditions(Mode::TimestampIncrementing, &time, position, upper),

@@ -9,11 +9,11 @@ use crate::{
 
 pub(super) use levada_connector_kit::jdbc::query::Target;
 
-/// Opens a session.
+/// Opens a session. It has the server's time zone, so that a query returns what it returns to other clients.
 pub(super) async fn connect(settings: &Settings) -> Result<Sql> {
     let dialer = Dialer::new(&settings.connection)?;
     let application = settings.url.get("ApplicationName").unwrap_or("levada");
-    Sql::connect_with(&dialer, &settings.login, None, application, &settings.session_options()).await
+    Sql::connect_except(&dialer, &settings.login, None, (application, &settings.session_options()), "timezone").await
 }
 
 /// The relation kinds for a name in `table.types`.

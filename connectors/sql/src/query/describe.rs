@@ -34,7 +34,12 @@ pub(super) async fn columns(connection: &mut Connection, settings: &Settings, ta
         let name = format!("_q.{}", Backend::Sqlite.quote(&column.name));
         let sql = format!("SELECT typeof({name}) FROM {} AS _q WHERE {name} IS NOT NULL LIMIT 1", target.from);
         let found = connection.rows(&target.action(), sql).await?.first().map(|row| row.text(0));
-        column.kind = ColumnType::parse(Backend::Sqlite, found.as_deref().unwrap_or(&column.kind.declared));
+        // While there is no value, a column of the mode may be of any type.
+        let mut keys = [&settings.timestamps, &settings.incrementing]
+            .into_iter()
+            .flat_map(|names| names.of(target.table.as_ref()).unwrap_or_default());
+        let declared = if keys.any(|key| key.eq_ignore_ascii_case(&column.name)) { "" } else { &column.kind.declared };
+        column.kind = ColumnType::parse(Backend::Sqlite, found.as_deref().unwrap_or(declared));
     }
     Ok(columns)
 }

@@ -82,7 +82,7 @@ async fn examine_target(connection: &mut Connection, settings: &Settings, target
         && !connection.rows(&target.action(), sql).await?.is_empty()
     {
         let message =
-            format!("{target} has a time that is neither ISO 8601 nor milliseconds since 1970; convert it in a query");
+            format!("{target} has a time that is neither ISO 8601 nor a count since 1970; convert it in a query");
         return Err(Error::setup(settings.timestamps.key, message));
     }
     Ok(Vec::new())
@@ -108,8 +108,9 @@ async fn first_rows(connection: &mut Connection, settings: &Settings, jobs: &[Jo
         let action = target.action();
         let mut rows = connection.query(&action, sql);
         while let Some(row) = rows.next().await? {
-            if let Some((value, _, bytes)) = select.decode(&row)? {
-                sample.push(target, value, bytes);
+            let row = row.to_bytes();
+            if let Some((value, _)) = select.decode(&row)? {
+                sample.push(target, value, row.len());
             }
         }
     }

@@ -4,6 +4,7 @@ use crate::{
     catalog::Column,
     column_type::Kind,
     connection::Cell,
+    session_zone,
     time::{self, DAY_MICROS},
 };
 use levada_connector_api::{Bytes, Schema, SchemaType, Value, logical};
@@ -88,7 +89,11 @@ impl Field {
 
     /// The expression that selects `column`. MySQL prints only six digits of a `FLOAT`.
     pub(super) fn select(&self, column: String) -> String {
-        if matches!(self.convert, Convert::Float32) { format!("{column} + 0e0") } else { column }
+        match self.convert {
+            Convert::Float32 => format!("{column} + 0e0"),
+            Convert::Timestamp { zoned: true, .. } => session_zone::in_utc(&column),
+            _ => column,
+        }
     }
 
     /// `None` if the cell does not fit the schema.
@@ -108,8 +113,11 @@ impl Field {
             Convert::Float32 => Value::Float32(float(cell)? as f32),
             Convert::Float64 => Value::Float64(float(cell)?),
             Convert::Decimal(scale) => {
-                let (unscaled, own) = decimal::parse(std::str::from_utf8(&bytes(cell)).ok()?)?;
-                Value::Bytes(decimal::rescale(unscaled, own, scale)?.into())
+                let unscaled = |text: &str| {
+                    decimal::parse(text).and_then(|(unscaled, own)| decimal::rescale(unscaled, own, scale))
+                };
+                let exact = unscaled(std::str::from_utf8(&bytes(cell)).ok()?);
+                Value::Bytes(exact.or_else(|| unscaled(&without_float_error(cell, scale)?))?.into())
             }
             Convert::Text => Value::string(std::str::from_utf8(&bytes(cell)).ok()?),
             Convert::Bytes => Value::Bytes(Bytes::from(bytes(cell).into_owned())),
@@ -125,7 +133,12 @@ impl Field {
             }),
             Convert::Timestamp { zoned, form } => {
                 let utc = Zone::utc();
-                let micros = if self.is_zero_date(cell) { 0 } else { instant(cell, if zoned { &utc } else { zone })? };
+                let micros = match cell {
+                    _ if self.is_zero_date(cell) => 0,
+                    Cell::Integer(count) => time::count_as_millis(count).checked_mul(1000)?,
+                    Cell::Real(seconds) if (1e8..1e10).contains(&seconds) => (seconds * 1e3).round() as i64 * 1000,
+                    cell => instant(cell, if zoned { &utc } else { zone })?,
+                };
                 timestamp(micros, form, zone)?
             }
         })
@@ -135,6 +148,9 @@ impl Field {
     fn is_zero_date(&self, cell: Cell<'_>) -> bool {
         if matches!(self.convert, Convert::Year) {
             return cell.integer() == Some(0);
+        }
+        if matches!(self.convert, Convert::Timestamp { zoned: true, .. }) {
+            return cell.text().and_then(time::timestamp).is_some_and(|time| time.micros == 0);
         }
         cell.text().is_some_and(|text| text.get(4..8) == Some("-00-") || text.get(7..10) == Some("-00"))
     }
@@ -174,6 +190,15 @@ fn bytes(cell: Cell<'_>) -> Cow<'_, [u8]> {
         Cell::Real(number) => Cow::Owned(number.to_string().into_bytes()),
         Cell::Bytes(bytes) => Cow::Borrowed(bytes),
     }
+}
+
+/// SQLite computes decimals as floats, so 0.10 + 0.20 has further digits. Returns the number at its column's scale if it differs
+/// from that by no more than such an error: in its 16th digit, or by a thousandth of the scale's last digit.
+fn without_float_error(cell: Cell<'_>, scale: i32) -> Option<String> {
+    let Cell::Real(number) = cell else { return None };
+    let rounded = format!("{number:.*}", usize::try_from(scale).ok()?);
+    let error = (rounded.parse::<f64>().ok()? - number).abs();
+    (error <= (number.abs() * 1e-15).max(1e-3 / 10f64.powi(scale))).then_some(rounded)
 }
 
 fn float(cell: Cell<'_>) -> Option<f64> {

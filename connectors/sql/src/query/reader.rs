@@ -1,61 +1,78 @@
 //! Reads the targets of a task in turn, each once per poll interval, on one connection.
 
-use super::{describe, select::Select, source};
+use super::{clock, describe, rowid::NewestRows, select::Select, source};
 use crate::{
     connection::Connection,
     error::{Class, Error, Result},
 };
-use levada_connector_api::{ConnectorError, Problem};
-use levada_connector_kit::jdbc::query::{Batch, Gathering, Instant, Job, Position, ReaderInput, Upper};
-use std::mem;
+use levada_connector_api::{Bytes, ConnectorError, Problem};
+use levada_connector_kit::jdbc::query::{Delivery, DeliveryError, Instant, Job, ReaderInput, Upper};
+use std::{cell::RefCell, mem};
 use tokio::time;
 
-/// The maximum number of missing tables in the task's health.
+/// The maximum number of problems with tables in the task's health.
 const MAX_PROBLEMS: usize = 20;
+
+/// A job with the reader's state for it.
+struct Running {
+    job: Job,
+    due: time::Instant,
+    /// Whether the position has changed without a row, and must be stored.
+    is_unsaved: bool,
+    newest: NewestRows,
+    /// That the table is missing, or that its time zone is in doubt.
+    problem: Option<String>,
+}
 
 /// Reads until something fails.
 pub(super) async fn run(mut input: ReaderInput) -> Result<()> {
-    let mut jobs: Vec<_> =
-        mem::take(&mut input.jobs).into_iter().map(|job| (time::Instant::now(), job, false)).collect();
+    let running = |job| Running {
+        job,
+        due: time::Instant::now(),
+        is_unsaved: false,
+        newest: NewestRows::default(),
+        problem: None,
+    };
+    let mut jobs: Vec<_> = mem::take(&mut input.jobs).into_iter().map(running).collect();
     let mut kept = None;
     loop {
-        let Some((index, (due, job, is_missing))) = jobs.iter_mut().enumerate().min_by_key(|(_, (due, ..))| *due)
-        else {
+        let Some((index, running)) = jobs.iter_mut().enumerate().min_by_key(|(_, running)| running.due) else {
             return std::future::pending().await;
         };
-        time::sleep_until(*due).await;
+        time::sleep_until(running.due).await;
         let was_connected = kept.is_some();
         let read = async {
-            let mut connection = match kept.take() {
+            let connection = match kept.take() {
                 Some(connection) => connection,
                 None => connect(&input).await?,
             };
-            let found = read(&input, &mut connection, index, job).await?;
-            kept = Some(connection);
-            Ok(found)
+            input.problems.set("connection", Vec::new());
+            Box::pin(read(&input, connection, index, running)).await
         };
         match read.await {
-            Ok(found) => *is_missing = !found,
+            Ok(None) => {}
+            Ok(connection) => (kept, running.due) = (connection, time::Instant::now() + input.settings.poll_interval),
+            Err(Error::Replaced(path)) => {
+                input.context.warn(&format!(
+                    "{} was deleted or replaced; the task continues at its offsets in the new file",
+                    path.display()
+                ));
+                while !path.exists() {
+                    report(&input, &Error::Replaced(path.clone()));
+                    time::sleep(input.settings.poll_interval).await;
+                }
+            }
             // The server has closed an idle connection, or a table has changed since it was described.
             Err(error @ (Error::Connection { .. } | Error::Database { class: Class::Schema, .. })) if was_connected => {
                 tracing::debug!(%error, "the read is repeated on a new connection");
-                continue;
             }
             Err(error) => {
                 report(&input, &error);
                 return Err(error);
             }
         }
-        *due = time::Instant::now() + input.settings.poll_interval;
-        input.problems.set("connection", Vec::new());
-        // The next task reconfiguration removes a dropped table. The other tables continue.
-        let missing = jobs.iter().filter(|(.., is_missing)| *is_missing).take(MAX_PROBLEMS);
-        input.problems.set(
-            "tables",
-            missing
-                .map(|(_, job, _)| Problem::degraded(format!("{} does not exist and is skipped", job.target)))
-                .collect(),
-        );
+        let problems = jobs.iter().flat_map(|running| [&running.problem, &running.newest.problem]).flatten();
+        input.problems.set("tables", problems.take(MAX_PROBLEMS).map(Problem::degraded).collect());
     }
 }
 
@@ -79,44 +96,79 @@ async fn connect(input: &ReaderInput) -> Result<Connection> {
     source::connect(&input.settings, Some(&input.problems)).await
 }
 
-/// Streams the new rows of a job. Returns false if its table does not exist.
-async fn read(input: &ReaderInput, connection: &mut Connection, index: usize, job: &mut Job) -> Result<bool> {
-    let settings = &*input.settings;
-    let now = if settings.mode.uses_timestamp() { Some(source::clock(connection).await?) } else { None };
-    if job.begin(settings) {
-        // Stored immediately, so that a restart before the first row does not start at a later time.
-        let start = Position { timestamp: now.map(|now| Instant::of_micros(now.micros() - 1)), ..job.position };
-        send(
-            input,
-            &mut job.position,
-            Some(Batch { target: index, records: Vec::new(), checkpoint: Some((0, start)) }),
-        )?;
-    }
-    let Job { target, position, .. } = job;
-    let columns = describe::columns(connection, settings, target).await?;
+/// Streams the new rows of a job. Returns the connection, unless it was closed to end the query before its last row.
+async fn read(
+    input: &ReaderInput,
+    mut connection: Connection,
+    index: usize,
+    running: &mut Running,
+) -> Result<Option<Connection>> {
+    let (settings, Running { job, is_unsaved, newest, problem, .. }) = (&*input.settings, running);
+    let (target, action) = (job.target.clone(), job.target.action());
+    connection.check_file()?;
+    let now = if settings.mode.uses_timestamp() { Some(clock::now(&mut connection).await?) } else { None };
+    // SQLite's types and ids are inferred from the rows, which must not change before they are read.
+    run_in_sqlite(&mut connection, &action, "BEGIN").await?;
+    let columns = describe::columns(&mut connection, settings, &target).await?;
     if columns.is_empty() {
-        return Ok(false);
+        // The next task reconfiguration removes a dropped table. The other tables continue.
+        *problem = Some(format!("{target} does not exist and is skipped"));
+        return run_in_sqlite(&mut connection, &action, "COMMIT").await.map(|()| Some(connection));
     }
-    let select = Select::new(settings, target, &columns)?;
-    // Round the bound down to whole seconds, like the database clock.
-    let whole = |upper: Instant| Instant::of_micros(upper.micros().div_euclid(1_000_000).saturating_mul(1_000_000));
-    let upper = now.map_or(Upper::Open, |now| Upper::Time(whole(now.minus(settings.delay))));
-    let (action, mut gathering) = (target.action(), Gathering::new(target, settings, index));
-    let mut rows = connection.query(&action, select.sql(*position, upper));
-    while let Some(row) = rows.next().await? {
-        if let Some((value, reached, bytes)) = select.decode(&row)? {
-            send(input, position, gathering.push(value, reached, bytes))?;
+    let (mut select, mut upper) = (Select::new(settings, &target, &columns)?, Upper::Open);
+    *problem = None;
+    if let Some(now) = now {
+        *problem = clock::mismatch(&mut connection, &select, now).await?;
+        upper = Upper::Time(clock::position_at(&mut connection, &select, now.minus(settings.delay)).await?);
+        if !job.begun {
+            let start = clock::position_at(&mut connection, &select, now).await?;
+            job.position.in_server_zone = select.is_in_server_zone();
+            if job.begin(settings) {
+                // Stored immediately, so that a restart before the first row does not start at a later time.
+                (job.position.timestamp, *is_unsaved) = (Some(Instant::of_micros(start.micros() - 1)), true);
+            }
         }
     }
-    send(input, position, gathering.end()).map(|()| true)
+    job.begin(settings);
+    let before = job.position;
+    if !clock::upgrade(&mut connection, &select, &mut job.position).await? {
+        return Ok(Some(connection));
+    }
+    newest.prepare(&mut connection, &mut select, &mut job.position).await?;
+    *is_unsaved |= job.position != before;
+
+    let (start, newest) = (job.position, RefCell::new(newest));
+    let decode = |row: &Bytes| {
+        let decoded = select.decode(row)?;
+        if let Some((_, position)) = &decoded {
+            newest.borrow_mut().insert(*position);
+        }
+        Ok(decoded)
+    };
+    let mut delivery = Delivery::new(settings, (index, &target), &mut job.position, &input.out, decode);
+    if *is_unsaved {
+        delivery.start_at(index, start);
+    }
+    let (mut rows, mut is_complete) = (connection.query(&action, select.sql(start, upper)), true);
+    while is_complete && let Some(row) = rows.next().await? {
+        is_complete = delivery.push(&row.to_bytes()).map_err(undelivered)?;
+    }
+    drop(rows);
+    run_in_sqlite(&mut connection, &action, "COMMIT").await?;
+    let connection = is_complete.then_some(connection);
+    delivery.finish().map_err(undelivered)?;
+    *is_unsaved = false;
+    Ok(connection)
 }
 
-/// Blocks until the channel has capacity or the task ends. The thread has no other work.
-fn send(input: &ReaderInput, position: &mut Position, batch: Option<Batch>) -> Result<()> {
-    let Some(batch) = batch else { return Ok(()) };
-    if let Some((_, reached)) = batch.checkpoint {
-        *position = reached;
+async fn run_in_sqlite(connection: &mut Connection, action: &str, sql: &str) -> Result<()> {
+    if connection.is_sqlite() { connection.run(action, sql).await.map(drop) } else { Ok(()) }
+}
+
+fn undelivered(error: DeliveryError<Error>) -> Error {
+    match error {
+        DeliveryError::Row(error) => error,
+        DeliveryError::Stopped => ConnectorError::cancelled().into(),
+        DeliveryError::Spool(_) => ConnectorError::retriable(error.to_string()).into(),
     }
-    input.problems.set("connection", Vec::new());
-    input.out.send(batch).map_err(|_| ConnectorError::cancelled().into())
 }

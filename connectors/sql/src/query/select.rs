@@ -4,16 +4,16 @@ use super::{mapping::Field, source};
 use crate::{
     catalog::Column,
     column_type::Kind,
-    connection::{Cell, Row},
+    connection::Cell,
     error::{Error, Result},
-    time,
+    session_zone, time,
 };
 use levada_connector_api::{Schema, Value};
 use levada_connector_kit::{
     Zone,
     jdbc::{
         Backend,
-        query::{self, Candidate, Finding, Instant, Keys, Position, Role, Settings, Target, Upper},
+        query::{self, Candidate, Finding, Instant, Keys, Mode, Position, Role, Settings, Target, Upper},
     },
 };
 use std::sync::Arc;
@@ -22,12 +22,16 @@ use std::sync::Arc;
 const ZERO_DATE: Instant = Instant::of_micros(-63_000_000_000_000_000);
 
 pub(super) struct Select<'a> {
-    settings: &'a Settings,
-    target: &'a Target,
+    pub settings: &'a Settings,
+    pub target: &'a Target,
+    pub keys: Keys,
+    /// Whether positions have a digest of their row.
+    pub has_digests: bool,
     columns: &'a [Column],
     fields: Vec<Field>,
     schema: Arc<Schema>,
-    zone: Zone,
+    /// The zone of `db.timezone`.
+    pub zone: Zone,
     /// The expression for a row's timestamp, and its time zone.
     time: Option<(String, Zone)>,
     incrementing: Option<String>,
@@ -38,15 +42,17 @@ pub(super) fn keys(settings: &Settings, target: &Target, columns: &[Column]) -> 
     let is_sqlite = settings.url.backend == Backend::Sqlite;
     let times = settings.timestamps.of(target.table.as_ref()).unwrap_or_default();
     let candidate = |column: &Column| {
-        // SQLite has no type for time: a string is ISO 8601, and an integer counts milliseconds.
+        // SQLite has no type for time: a string is ISO 8601, and a number is a count since 1970.
         let is_time = is_sqlite
             && settings.mode.uses_timestamp()
             && times.iter().any(|name| name.eq_ignore_ascii_case(&column.name));
         let role = match column.kind.kind {
             Kind::DateTime => Role::Time { zoned: false },
             Kind::Timestamp => Role::Time { zoned: true },
-            Kind::Text | Kind::Integer(_) | Kind::Decimal if is_time => Role::Time { zoned: column.kind.is_number() },
-            Kind::Integer(_) | Kind::Decimal => Role::Number,
+            Kind::Text | Kind::Integer(_) | Kind::Decimal | Kind::Double | Kind::Any if is_time => {
+                Role::Time { zoned: column.kind.is_number() }
+            }
+            Kind::Integer(_) | Kind::Decimal | Kind::Any => Role::Number,
             _ => Role::Other,
         };
         Candidate {
@@ -79,16 +85,72 @@ impl<'a> Select<'a> {
         schema.name = target.table.as_ref().map(|table| table.name.clone());
         let (backend, zone) = (settings.url.backend, source::zone(settings)?);
         let time = keys.times.first().map(|first| {
-            let all: Vec<_> = keys.times.iter().map(|time| column(backend, &time.name)).collect();
+            let one = |time: &query::TimeColumn| match column(backend, &time.name) {
+                column if time.zoned && backend != Backend::Sqlite => session_zone::in_utc(&column),
+                column => column,
+            };
+            let all: Vec<_> = keys.times.iter().map(one).collect();
             let time = if all.len() == 1 { all.concat() } else { format!("COALESCE({})", all.join(", ")) };
             (time, if first.zoned { Zone::utc() } else { zone.clone() })
         });
-        let incrementing = keys.incrementing.map(|name| column(backend, &name));
-        Ok(Self { settings, target, columns, fields, schema: Arc::new(schema), zone, time, incrementing })
+        let incrementing = keys.incrementing.as_ref().map(|name| column(backend, name));
+        Ok(Self {
+            settings,
+            target,
+            keys,
+            has_digests: false,
+            columns,
+            fields,
+            schema: Arc::new(schema),
+            zone,
+            time,
+            incrementing,
+        })
     }
 
     fn is_sqlite(&self) -> bool {
         self.settings.url.backend == Backend::Sqlite
+    }
+
+    /// The number of fields in a record.
+    pub(super) fn width(&self) -> usize {
+        self.fields.len()
+    }
+
+    /// Whether new rows are found by SQLite's rowid alone.
+    pub(super) fn is_by_rowid(&self) -> bool {
+        let is_rowid = |column: &Column| column.numbered && self.keys.incrementing.as_ref() == Some(&column.name);
+        self.is_sqlite() && self.settings.mode == Mode::Incrementing && self.columns.iter().any(is_rowid)
+    }
+
+    /// Whether a row's time may depend on the session's time zone.
+    pub(super) fn is_in_server_zone(&self) -> bool {
+        !self.is_sqlite() && self.settings.may_compute_times() && self.keys.has_local_time()
+    }
+
+    /// A query for the greatest time.
+    pub(super) fn latest_time(&self) -> Option<String> {
+        Some(format!("SELECT MAX({}) FROM {} AS _q", self.compared_time()?, self.target.from))
+    }
+
+    pub(super) fn greatest_id_below(&self, id: i64) -> String {
+        let column = self.incrementing.as_deref().unwrap_or_default();
+        format!("SELECT MAX({column}) FROM {} AS _q WHERE {column} < {id}", self.target.from)
+    }
+
+    /// A position's time as a literal to compare with.
+    pub(super) fn literal(&self, instant: Instant) -> String {
+        let Some((time, zone)) = &self.time else { return String::new() };
+        let local = Instant::of_micros(time::to_local(zone, instant.micros()));
+        let (millis, scaled) = (local.millis(), time::count_as_millis(local.millis()));
+        match instant {
+            // Earlier releases stored a count of seconds as if it were milliseconds.
+            _ if self.is_sqlite() && scaled > millis => format!("iif(typeof({time}) = 'integer', {scaled}, {millis})"),
+            _ if self.is_sqlite() => millis.to_string(),
+            _ if instant <= ZERO_DATE && self.keys.has_local_time() => "'0000-00-00 00:00:00'".to_owned(),
+            _ if instant <= ZERO_DATE => "'1970-01-01 00:00:00'".to_owned(),
+            _ => format!("'{}'", local.text()),
+        }
     }
 
     /// A row's time as it is compared. SQLite's strings have several forms, so they become milliseconds.
@@ -98,7 +160,9 @@ impl<'a> Select<'a> {
             return Some(time.clone());
         }
         Some(format!(
-            "CASE typeof({time}) WHEN 'integer' THEN {time} ELSE CAST(round(unixepoch({time}, 'subsec') * 1000) AS INTEGER) END"
+            "iif(typeof({time}) = 'integer' OR typeof({time}) = 'real' AND {time} >= 1e8, {}, \
+             CAST(round(unixepoch({time}, 'subsec') * 1000) AS INTEGER))",
+            time::count_as_millis_sql(time)
         ))
     }
 
@@ -118,32 +182,48 @@ impl<'a> Select<'a> {
         let list: Vec<_> = fields.chain(compared.clone()).chain(self.incrementing.clone()).collect();
         // Each item gets an alias, so that a preview can select from the result.
         let list: Vec<_> = list.iter().enumerate().map(|(index, item)| format!("{item} AS _c{index}")).collect();
-        let literal = |instant: Instant| {
-            let local =
-                Instant::of_micros(self.time.as_ref().map_or(0, |(_, zone)| time::to_local(zone, instant.micros())));
-            match instant {
-                _ if self.is_sqlite() => local.millis().to_string(),
-                _ if instant <= ZERO_DATE => "'0000-00-00 00:00:00'".to_owned(),
-                _ => format!("'{}'", local.text()),
-            }
+        let (compared, incrementing) = (compared.unwrap_or_default(), self.incrementing.as_deref().unwrap_or_default());
+        let clauses = |upper| {
+            query::conditions(
+                self.settings.mode,
+                (&compared, &|instant| self.literal(instant)),
+                incrementing,
+                position,
+                upper,
+            )
         };
-        let incrementing = self.incrementing.as_deref().unwrap_or_default();
-        let conditions = query::conditions(
-            self.settings.mode,
-            (&compared.unwrap_or_default(), &literal),
-            incrementing,
-            position,
-            upper,
-        );
+        let mut conditions = clauses(upper);
+        match (&self.time, upper, &*self.keys.times) {
+            // In SQLite, a number or a string with an offset is an instant, and any other string a local time.
+            (Some((time, _)), Upper::Time(upper), _) if self.is_sqlite() => {
+                let is_local =
+                    format!("typeof({time}) = 'text' AND {time} NOT GLOB '*Z' AND {time} NOT GLOB '*[-+]??:??'");
+                let local = Instant::of_micros(time::to_local(&self.zone, upper.micros()));
+                conditions = clauses(Upper::Open);
+                conditions.filters.push(format!(
+                    "{compared} < iif({is_local}, {}, {})",
+                    local.millis(),
+                    upper.millis()
+                ));
+            }
+            // The plain column lets the server use an index.
+            (.., [time]) if time.zoned && !self.is_sqlite() => {
+                conditions.order[0] = column(backend, &time.name);
+                conditions.filters.extend(position.timestamp.and_then(|last| local_floor(&conditions.order[0], last)));
+            }
+            _ => {}
+        }
         let suffix = self.settings.suffix.trim_end().trim_end_matches(';');
         format!("SELECT {} FROM {} AS _q{conditions} {suffix}", list.join(", "), self.target.from)
     }
 
-    /// A row's value, its position and its approximate size. `None` for a row without a position, which is never read.
-    pub(super) fn decode(&self, row: &Row) -> Result<Option<(Value, Position, usize)>> {
-        let (target, mut position, mut next) = (self.target, Position::default(), self.fields.len());
+    /// A row's value and its position. `None` for a row without a position, which is never read.
+    pub(super) fn decode(&self, row: &[u8]) -> Result<Option<(Value, Position)>> {
+        let (target, mut keys) = (self.target, Cell::all(row).skip(self.width()));
+        let row_digest = self.has_digests.then(|| digest(row, self.width()));
+        let mut position = Position { in_server_zone: self.is_in_server_zone(), row_digest, ..Position::default() };
         if let Some((_, zone)) = &self.time {
-            let local = match row.cell(next) {
+            let local = match keys.next().unwrap_or(Cell::Null) {
                 Cell::Null => return Ok(None),
                 Cell::Integer(millis) => millis.checked_mul(1000),
                 Cell::Bytes(text) if text.starts_with(b"0000-00-00") => Some(ZERO_DATE.micros()),
@@ -157,24 +237,19 @@ impl<'a> Select<'a> {
             } else {
                 Instant::of_micros(time::to_utc(zone, local))
             });
-            next += 1;
         }
         if self.incrementing.is_some() {
-            if row.is_null(next) {
-                return Ok(None);
-            }
+            let Some(id) = keys.next().filter(|id| !matches!(id, Cell::Null)) else { return Ok(None) };
             let invalid = || {
                 Error::Record(format!(
                     "{}: the column must hold integers of 64 bits; choose another",
                     self.settings.incrementing.key
                 ))
             };
-            position.incrementing = Some(row.number(next).ok_or_else(invalid)?);
+            position.incrementing = Some(id.integer().ok_or_else(invalid)?);
         }
-        let (mut values, mut bytes) = (Vec::with_capacity(self.fields.len()), 0);
-        for (index, (field, column)) in self.fields.iter().zip(self.columns).enumerate() {
-            let cell = row.cell(index);
-            bytes += if let Cell::Bytes(bytes) = cell { bytes.len() + 8 } else { 8 };
+        let mut values = Vec::with_capacity(self.width());
+        for ((field, column), cell) in self.fields.iter().zip(self.columns).zip(Cell::all(row)) {
             values.push(field.value(cell, &self.zone).ok_or_else(|| {
                 Error::Record(format!(
                     "column {} of {target} holds a value that the Connect type for {} cannot represent; use a query that casts the \
@@ -183,8 +258,21 @@ impl<'a> Select<'a> {
                 ))
             })?);
         }
-        Ok(Some((Value::structure(Arc::clone(&self.schema), values), position, bytes)))
+        Ok(Some((Value::structure(Arc::clone(&self.schema), values), position)))
     }
+}
+
+/// A condition on a `TIMESTAMP` column that every row from `first` on meets. The server compares local times, so if its clock is
+/// turned back within two hours, the bound lies before the repeated hour.
+fn local_floor(column: &str, first: Instant) -> Option<String> {
+    let seconds =
+        Some(first.millis() / 1000).filter(|seconds| (86_400..i64::from(i32::MAX) - 86_400).contains(seconds))?;
+    Some(format!("{column} >= LEAST(FROM_UNIXTIME({seconds}), FROM_UNIXTIME({seconds} + 7200) - INTERVAL 2 HOUR)"))
+}
+
+/// A digest of a row, with the number of its columns in the upper half.
+pub(super) fn digest(row: &[u8], columns: usize) -> i64 {
+    (columns as i64) << 32 | i64::from(crc32c::crc32c(row))
 }
 
 fn column(backend: Backend, name: &str) -> String {

@@ -10,7 +10,7 @@ use levada_connector_kit::{
     Zone,
     jdbc::{
         TableId,
-        query::{Instant, Isolation, Settings},
+        query::{Isolation, Settings},
     },
     problems::Problems,
 };
@@ -24,6 +24,9 @@ pub(super) async fn connect(settings: &Settings, problems: Option<&Arc<Problems>
         password: settings.password.as_ref(),
     };
     let mut connection = endpoint.connect(Access::Read, problems).await?;
+    if !connection.is_sqlite() {
+        connection.run("the session's time zone cannot be set", format!("SET time_zone = {}", connection.zone)).await?;
+    }
     if settings.isolation != Isolation::Default && !connection.is_sqlite() {
         connection
             .run("the isolation level cannot be set", format!("SET SESSION TRANSACTION{}", settings.isolation.sql()))
@@ -68,13 +71,4 @@ pub(super) async fn tables(connection: &mut Connection, settings: &Settings) -> 
     let mut tables: Vec<_> = tables.filter(|table| settings.tables.chooses(settings.database(), table)).collect();
     tables.sort();
     Ok(tables)
-}
-
-/// The database's time, rounded down to the second. A row that is written later in the current second may still get the
-/// start of that second as its timestamp.
-pub(super) async fn clock(connection: &mut Connection) -> Result<Instant> {
-    let sql = if connection.is_sqlite() { "SELECT unixepoch()" } else { "SELECT UNIX_TIMESTAMP()" };
-    let seconds =
-        connection.rows("the database's clock cannot be read", sql).await?.first().and_then(|row| row.number(0));
-    Ok(Instant::of_micros(seconds.unwrap_or(0) * 1_000_000))
 }

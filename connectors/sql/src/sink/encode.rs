@@ -2,7 +2,11 @@
 //!
 //! The decisions are made once for a field and its column, so a value costs one pass and no allocation of its own.
 
-use super::target::Target;
+use super::{
+    numeric::{NumericColumn, Origin, is_numeric},
+    target::Target,
+    textual::TextRule,
+};
 use crate::{
     column_type::{ColumnType, Kind},
     literal, time,
@@ -14,11 +18,12 @@ use levada_connector_kit::{
         Backend,
         sink::{
             Dialect,
-            encode::{self, DEBEZIUM_TIME, EncodeError, Exact, INSTANTS, LISTED_TIME, Unit, number, structs, whole},
+            encode::{self, DEBEZIUM_TIME, EncodeError, INSTANTS, LISTED_TIME, Unit, number, structs, whole},
         },
     },
 };
 use levada_formats::json_value::{Decimals, JsonError, JsonStyle, Maps};
+use levada_java::calendar;
 use std::sync::Arc;
 
 /// Decimals are strings, because MySQL and most readers of JSON would round a long number.
@@ -39,6 +44,8 @@ enum Form {
     Decimal(i32),
     VariableDecimal,
     Days,
+    /// Days since 1970 for a `YEAR` column: the query source's form of a year.
+    Year,
     Clock(Unit),
     /// A count since 1970, or a string with such a count or with ISO 8601.
     Moment(Unit),
@@ -65,9 +72,10 @@ pub(super) struct Encoder {
     padded_bytes: usize,
     /// The time zone to which instants are converted, or `None` if they are not converted.
     zone: Option<Zone>,
-    /// `None` if the column holds every value of the field, or rounding is allowed.
-    exact: Option<Exact>,
-    exact_nanos: bool,
+    numeric: NumericColumn,
+    rule: TextRule,
+    is_number_field: bool,
+    rounding: bool,
 }
 
 impl Encoder {
@@ -78,7 +86,7 @@ impl Encoder {
         column: &ColumnType,
     ) -> Result<Self, EncodeError> {
         let settings = &target.settings;
-        let (mut form, is_instant) = form(schema, column, settings.dialect);
+        let (mut form, is_instant) = form(backend, schema, column, settings.dialect);
         if let (SchemaType::Array, Some(items)) = (schema.kind, &schema.value_schema) {
             let element = Self::new(backend, target, items, &ColumnType::parse(backend, "text"))?;
             if matches!(element.form, Form::VariableDecimal | Form::Days | Form::Clock(_) | Form::Moment(_)) {
@@ -88,15 +96,27 @@ impl Encoder {
         let is_bytes = matches!(form, Form::Plain) && schema.kind == SchemaType::Bytes;
         let is_number =
             matches!(form, Form::Plain | Form::Decimal(_) | Form::VariableDecimal) && schema.kind != SchemaType::String;
-        // MySQL would read bytes as a number, and a number as the digits of a date.
-        if backend != Backend::Sqlite && (is_bytes && column.is_number() || is_number && column.is_temporal()) {
+        // MySQL would read bytes as a number, and a number or a time of day as the digits of a date.
+        let is_misread = match column.kind {
+            Kind::Bit => false,
+            Kind::Year => is_bytes || !matches!(form, Form::Year) && is_time(schema),
+            Kind::Time => is_bytes || is_number,
+            _ if column.is_temporal() => is_bytes || is_number || matches!(form, Form::Clock(_)),
+            _ => is_bytes && column.is_number(),
+        };
+        if backend != Backend::Sqlite && is_misread {
             return Err(EncodeError::new(format!(
-                "a value of type {:?} does not fit a column of type {}; convert it with the Cast or TimestampConverter transform",
-                schema.kind, column.declared
+                "a value of type {} does not fit a column of type {}; convert it with the Cast or TimestampConverter transform",
+                schema.name.clone().unwrap_or_else(|| format!("{:?}", schema.kind)),
+                column.declared
             )));
         }
-        let exact =
-            if backend == Backend::Sqlite { sqlite_check(schema, column) } else { mysql_check(&form, schema, column) };
+        let (is_sqlite, rounding) = (backend == Backend::Sqlite, settings.rounding);
+        let origin = match schema.kind {
+            SchemaType::Float32 => Origin::Float32,
+            SchemaType::Float64 => Origin::Float64,
+            _ => Origin::Digits,
+        };
         let is_padded = backend != Backend::Sqlite && column.declared.starts_with("binary(");
         Ok(Self {
             backend,
@@ -105,8 +125,10 @@ impl Encoder {
             is_number: column.is_number(),
             padded_bytes: column.length.filter(|_| is_padded).and_then(|length| length.try_into().ok()).unwrap_or(0),
             zone: target.zone.clone().filter(|_| is_instant && column.kind != Kind::Timestamp),
-            exact: exact.filter(|_| !settings.rounding),
-            exact_nanos: !settings.rounding && settings.native,
+            numeric: NumericColumn { column: column.clone(), is_sqlite, origin, rounding },
+            rule: if is_sqlite { TextRule::of_sqlite(column) } else { TextRule::of_mysql(column) },
+            is_number_field: is_number,
+            rounding,
         })
     }
 
@@ -115,25 +137,24 @@ impl Encoder {
         text.clear();
         match (&self.form, value) {
             (Form::Plain, Value::String(string)) => self.string(string.as_bytes(), out),
-            // Pad the value as the column does. An unpadded key would not match its stored row.
-            (Form::Plain, Value::Bytes(bytes)) if bytes.len() < self.padded_bytes => {
-                text.extend_from_slice(bytes);
-                text.resize(self.padded_bytes, 0);
-                literal::write_bytes(text, out);
-                Ok(())
+            // The query source's forms of `BIT`: bytes with the highest bit first, and up to eight bits in a signed byte.
+            (Form::Plain, Value::Bytes(bytes)) if self.column == Kind::Bit => self.bits(bytes.iter(), out),
+            (Form::Plain, Value::Int8(bits)) if self.column == Kind::Bit && self.numeric.column.length <= Some(8) => {
+                self.bits([bits.cast_unsigned()].iter(), out)
             }
             (Form::Plain, Value::Bytes(bytes)) => {
-                literal::write_bytes(bytes, out);
+                if self.backend != Backend::Sqlite {
+                    self.rule.check(bytes, false, self.rounding)?;
+                }
+                if self.column == Kind::Char && bytes.ends_with(b" ") && !self.rounding {
+                    return Err(EncodeError::new("type CHAR would drop its last byte, a space; use a binary column"));
+                }
+                self.bytes(bytes, out);
                 Ok(())
             }
             (Form::Plain, value) => {
                 match value {
                     Value::Boolean(value) => text.push(b'0' + u8::from(*value)),
-                    // Write all digits of the DOUBLE value, because the server compares a FLOAT column with a literal
-                    // as a DOUBLE.
-                    Value::Float32(value) if self.column == Kind::Float => {
-                        number::float(f64::from(*value), f64::from(*value), text);
-                    }
                     Value::Float32(value) => number::float(f64::from(*value), *value, text),
                     Value::Float64(value) => number::float(*value, *value, text),
                     value => encode::integer(whole(value)?, text),
@@ -142,19 +163,35 @@ impl Encoder {
             }
             (Form::Decimal(scale), Value::Bytes(unscaled)) => {
                 number::decimal(unscaled, *scale, text)?;
-                self.decimal(text, out)
+                self.number(text, out)
             }
             (Form::VariableDecimal, Value::Struct(value)) => {
                 structs::variable_decimal(value, text)?;
-                self.decimal(text, out)
+                self.number(text, out)
             }
             (Form::Days, value) => {
                 encode::time::days(whole(value)?, text);
                 self.date(text, out)
             }
+            (Form::Year, value) => {
+                let days = whole(value)?;
+                let (year, ..) = calendar::civil(days);
+                if calendar::days(year, 1, 1) != Some(days) && !self.rounding {
+                    return Err(EncodeError::new(
+                        "type YEAR would drop its month and day; use a DATE column, or set rounding.allowed=true",
+                    ));
+                }
+                // 0 and the years below 100 have another meaning.
+                encode::integer(year.max(100), text);
+                self.number(text, out)
+            }
             (Form::Clock(unit), value) => {
                 // Encode it as a duration, because MySQL's TIME may be negative or longer than a day.
-                encode::time::duration(self.micros(whole(value)?, *unit)?, text);
+                let count = whole(value)?;
+                let (micros, nanos) = micros_and_nanos(count.saturating_abs(), *unit);
+                text.extend((count < 0).then_some(b'-'));
+                encode::time::duration(micros, text);
+                self.append_finer_digits(&nanos, text);
                 self.string(text, out)
             }
             (Form::Moment(unit), Value::String(string)) => match string.trim().parse() {
@@ -170,14 +207,7 @@ impl Encoder {
                 text.clear();
                 self.iso(&string, text, out)
             }
-            (Form::Bits, Value::Bytes(bytes)) => {
-                let (low, high) = bytes.split_at(bytes.len().min(8));
-                if high.iter().any(|byte| *byte != 0) {
-                    return Err(EncodeError::new("it has more than 64 bits"));
-                }
-                let bits = low.iter().rev().fold(0u64, |bits, byte| bits << 8 | u64::from(*byte));
-                self.number(bits.to_string().as_bytes(), out)
-            }
+            (Form::Bits, Value::Bytes(bytes)) => self.bits(bytes.iter().rev(), out),
             (Form::Geometry, Value::Struct(value)) => {
                 let Value::Bytes(wkb) = structs::field(value, "wkb") else {
                     return Err(EncodeError::new("the struct has no wkb"));
@@ -216,24 +246,52 @@ impl Encoder {
         }
     }
 
-    fn check(&self, text: &[u8]) -> Result<(), EncodeError> {
-        let Some(exact) = self.exact else { return Ok(()) };
-        // A double preserves any 15 digits, and SQLite stores a 64-bit integer exactly.
-        let is_integer =
-            || self.column != Kind::Double && std::str::from_utf8(text).is_ok_and(|text| text.parse::<i64>().is_ok());
-        if exact == Exact::Double && (text.len() <= 15 && !text.contains(&b'e') || is_integer()) {
-            return Ok(());
+    /// Rejects a string for a numeric key column unless it is the usual spelling of its number, because `007` and `7` would be
+    /// one key.
+    pub(super) fn check_key(&self, value: &Value) -> Result<(), EncodeError> {
+        match value {
+            Value::String(key) if self.is_number && is_numeric(key.trim()) && !self.numeric.is_canonical(key) => {
+                Err(EncodeError::new(
+                    "the numeric column would merge it with other spellings of its number; use a text column for the key",
+                ))
+            }
+            _ => Ok(()),
         }
-        let fix = if self.backend == Backend::Sqlite { "use a TEXT column" } else { "widen the column" };
-        exact
-            .loss(text)
-            .map_or(Ok(()), |loss| Err(EncodeError::new(format!("{loss}; {fix}, or set rounding.allowed=true"))))
+    }
+
+    /// Rejects a value that [`Self::write`] has padded. `text` is the scratch space of that call.
+    pub(super) fn check_padding(&self, value: &Value, text: &[u8]) -> Result<(), EncodeError> {
+        let length = match (&self.form, value) {
+            (Form::Plain, Value::Bytes(bytes)) => bytes.len(),
+            (_, Value::String(string)) if text.is_empty() => string.len(),
+            _ => text.len(),
+        };
+        if length < self.padded_bytes && !self.rounding {
+            return Err(EncodeError::new(
+                "type BINARY would pad it with zeros; use VARBINARY, or set rounding.allowed=true",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Pads the bytes as the column does. An unpadded key would not match its stored row.
+    fn bytes(&self, bytes: &[u8], out: &mut Vec<u8>) {
+        match self.padded_bytes.saturating_sub(bytes.len()) {
+            0 => literal::write_bytes(bytes, out),
+            missing => literal::write_bytes(&[bytes, &vec![0; missing]].concat(), out),
+        }
+    }
+
+    /// Writes bytes, the most significant first, as a number.
+    fn bits<'a>(&self, mut bytes: impl Iterator<Item = &'a u8>, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        let bits = bytes.try_fold(0u64, |bits, byte| Some(bits.checked_mul(256)? | u64::from(*byte)));
+        self.number(bits.ok_or_else(|| EncodeError::new("it has more than 64 bits"))?.to_string().as_bytes(), out)
     }
 
     fn string(&self, mut text: &[u8], out: &mut Vec<u8>) -> Result<(), EncodeError> {
         if self.is_number {
             // Accept only numeric strings. MySQL would convert any other string to 0 in a comparison.
-            if is_numeric(text.trim_ascii()) {
+            if std::str::from_utf8(text.trim_ascii()).is_ok_and(is_numeric) {
                 return self.number(text.trim_ascii(), out);
             } else if self.backend != Backend::Sqlite {
                 return Err(EncodeError::new("it is not a number"));
@@ -242,16 +300,22 @@ impl Encoder {
         while let (Kind::Char, [rest @ .., b' ']) = (self.column, text) {
             text = rest;
         }
-        self.check(text)?;
-        literal::write_string(self.backend, text, out);
+        self.rule.check(text, self.is_number_field, self.rounding)?;
+        if text.len() < self.padded_bytes {
+            self.bytes(text, out);
+        } else {
+            literal::write_string(self.backend, text, out);
+        }
         Ok(())
     }
 
     fn number(&self, text: &[u8], out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        if !self.is_number && self.column != Kind::Any {
+        // A column without a type keeps an integer or a float as it is.
+        let is_native = self.column == Kind::Any && matches!(self.form, Form::Plain);
+        if !self.is_number && !is_native {
             return self.string(text, out);
         }
-        let text: &[u8] = match text {
+        out.extend_from_slice(match text {
             b"NaN" | b"Infinity" | b"-Infinity" if self.backend != Backend::Sqlite => {
                 return Err(EncodeError::new("MySQL and MariaDB cannot store NaN or infinity in a numeric column"));
             }
@@ -259,73 +323,81 @@ impl Encoder {
             b"NaN" => b"'NaN'",
             b"Infinity" => b"9e999",
             b"-Infinity" => b"-9e999",
-            text => self.check(text).map(|()| text)?,
-        };
-        out.extend_from_slice(text);
+            text => return self.numeric.write(&String::from_utf8_lossy(text), out),
+        });
         Ok(())
-    }
-
-    fn decimal(&self, mut text: &[u8], out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        if !self.is_number {
-            return self.string(text, out);
-        }
-        // Remove trailing zeros, because a numeric literal has a limited number of digits and a scale of 127 is common.
-        if text.contains(&b'.') {
-            while let [rest @ .., b'0'] = text {
-                text = rest;
-            }
-            text = text.strip_suffix(b".").unwrap_or(text);
-        }
-        self.number(text, out)
     }
 
     /// A date, or a date with a time.
     fn date(&self, text: &[u8], out: &mut Vec<u8>) -> Result<(), EncodeError> {
         let is_temporal = matches!(self.column, Kind::Date | Kind::DateTime | Kind::Timestamp);
-        if is_temporal && self.backend != Backend::Sqlite && (text.get(4) != Some(&b'-') || text.ends_with(b"BC")) {
+        if is_temporal
+            && self.backend != Backend::Sqlite
+            && (text.get(4).is_some_and(u8::is_ascii_digit) && text.contains(&b'-')
+                || text.ends_with(b"BC")
+                || text.ends_with(b"infinity"))
+        {
             return Err(EncodeError::new("it is not a date of the years 1 to 9999; use a text column"));
         }
         self.string(text, out)
     }
 
-    fn micros(&self, count: i64, unit: Unit) -> Result<i64, EncodeError> {
-        match unit {
-            Unit::Millis => Ok(count.saturating_mul(1000)),
-            Unit::Micros => Ok(count),
-            Unit::Nanos if self.exact_nanos && count % 1000 != 0 => Err(EncodeError::new(
-                "the column keeps microseconds and would drop its nanoseconds; use a BIGINT column, or set rounding.allowed=true",
-            )),
-            Unit::Nanos => Ok(count.div_euclid(1000)),
+    /// Appends the digits of a second that follow the microseconds. A column that cannot hold them then rejects the value.
+    fn append_finer_digits(&self, digits: &str, text: &mut Vec<u8>) {
+        let is_dropped = self.rounding && matches!(self.rule, TextRule::Date(_) | TextRule::Time(_));
+        if !is_dropped && digits.bytes().any(|digit| digit != b'0') && !text.ends_with(b"BC") {
+            text.extend_from_slice(if text.contains(&b'.') { b"" } else { b".000000" });
+            text.extend_from_slice(digits.as_bytes());
         }
     }
 
     fn moment(&self, count: i64, unit: Unit, text: &mut Vec<u8>, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         encode::time::moment(count, unit, false, text);
         if !text.ends_with(b"infinity") {
-            let micros = self.micros(count, unit)?;
+            let (micros, nanos) = micros_and_nanos(count, unit);
             if let Some(zone) = &self.zone {
                 text.clear();
                 encode::time::moment(time::to_local(zone, micros), Unit::Micros, false, text);
             }
+            self.append_finer_digits(&nanos, text);
         }
         self.date(text, out)
     }
 
     fn iso(&self, string: &str, text: &mut Vec<u8>, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        match time::timestamp(string) {
-            Some(instant) if instant.has_offset => self.moment(instant.micros, Unit::Micros, text, out),
-            _ => self.date(string.as_bytes(), out),
-        }
+        let Some(instant) = time::timestamp(string).filter(|instant| instant.has_offset) else {
+            return self.date(string.as_bytes(), out);
+        };
+        let local = self.zone.as_ref().map_or(instant.micros, |zone| time::to_local(zone, instant.micros));
+        encode::time::moment(local, Unit::Micros, false, text);
+        let fraction = string.split_once('.').and_then(|(_, rest)| rest.split(|c: char| !c.is_ascii_digit()).next());
+        self.append_finer_digits(fraction.and_then(|digits| digits.get(6..)).unwrap_or_default(), text);
+        self.date(text, out)
     }
 }
 
+/// A count as microseconds, and the digits of its remaining nanoseconds if it has any.
+fn micros_and_nanos(count: i64, unit: Unit) -> (i64, String) {
+    match unit {
+        Unit::Millis => (count.saturating_mul(1000), String::new()),
+        Unit::Micros => (count, String::new()),
+        Unit::Nanos => (count.div_euclid(1000), format!("{:03}", count.rem_euclid(1000))),
+    }
+}
+
+/// Whether a field is a time of day or a timestamp.
+fn is_time(schema: &Schema) -> bool {
+    schema.name.as_deref().is_some_and(|name| name.contains("Time") || name.contains("Instant"))
+}
+
 /// The form of a field, and whether its values are instants.
-fn form(schema: &Arc<Schema>, column: &ColumnType, dialect: Dialect) -> (Form, bool) {
+fn form(backend: Backend, schema: &Arc<Schema>, column: &ColumnType, dialect: Dialect) -> (Form, bool) {
     let name = schema.name.as_deref().unwrap_or_default();
     let unit = |names: &[(&str, Unit)]| names.iter().find(|(known, _)| *known == name).map(|(_, unit)| *unit);
     // Debezium's sink writes Connect's timestamps in UTC.
     let shifts_connect = dialect != Dialect::Debezium;
-    let has_date = matches!(column.kind, Kind::DateTime | Kind::Timestamp);
+    let has_date = matches!(column.kind, Kind::DateTime | Kind::Timestamp)
+        || column.kind == Kind::Date && backend != Backend::Sqlite;
     let form = match (name, name.strip_prefix(DEBEZIUM_TIME).unwrap_or_default()) {
         (logical::DECIMAL, _) => Form::Decimal(schema.scale().unwrap_or(0)),
         ("io.debezium.data.VariableScaleDecimal", _) => Form::VariableDecimal,
@@ -337,6 +409,7 @@ fn form(schema: &Arc<Schema>, column: &ColumnType, dialect: Dialect) -> (Form, b
         _ if matches!(schema.kind, SchemaType::Array | SchemaType::Map | SchemaType::Struct) => {
             Form::Json(Arc::clone(schema))
         }
+        (logical::DATE, _) | (_, "Date") if column.kind == Kind::Year => Form::Year,
         // A date or time is written to a numeric column as its underlying number.
         _ if column.is_number() => Form::Plain,
         (logical::DATE, _) | (_, "Date") => Form::Days,
@@ -359,45 +432,4 @@ fn form(schema: &Arc<Schema>, column: &ColumnType, dialect: Dialect) -> (Form, b
         },
     };
     (form, false)
-}
-
-/// The check for values that the server rounds or truncates even with a strict `sql_mode`.
-fn mysql_check(form: &Form, schema: &Schema, column: &ColumnType) -> Option<Exact> {
-    use SchemaType::{Boolean, Float32, Float64, Int8, Int16, Int32, Int64};
-    let scale = match (form, schema.kind) {
-        (Form::Decimal(scale), _) => Some(*scale),
-        (Form::Bits, _) | (Form::Plain, Boolean | Int8 | Int16 | Int32 | Int64) => Some(0),
-        _ => None,
-    };
-    let within = |max: i32| scale.is_none_or(|scale| scale > max).then_some(Exact::Scale(max));
-    let digits = column.length.unwrap_or(0);
-    match (column.kind, form) {
-        (Kind::Float | Kind::Double, _) if column.scale.is_some() && schema.kind != Float32 => {
-            within(column.scale.unwrap_or(0))
-        }
-        (Kind::Float, _) => (!matches!(schema.kind, Boolean | Int8 | Int16 | Float32)).then_some(Exact::Real),
-        (Kind::Double, _) => (!matches!(schema.kind, Float32 | Float64)).then_some(Exact::Double),
-        _ if column.is_number() => within(column.scale.unwrap_or(0)),
-        (Kind::Date, Form::Days) => None,
-        (Kind::Date, _) => Some(Exact::Midnight),
-        (Kind::Time, Form::Days | Form::Moment(_) | Form::Iso) => Some(Exact::Dateless),
-        (_, Form::Clock(Unit::Millis) | Form::Moment(Unit::Millis)) if column.is_temporal() && digits >= 3 => None,
-        _ if column.is_temporal() => (digits < 6).then_some(Exact::Fraction(digits)),
-        (Kind::Text, _) => column.length.and_then(|length| length.try_into().ok()).map(Exact::Characters),
-        _ => None,
-    }
-}
-
-/// SQLite's numeric columns turn what is not a 64-bit integer into a float.
-fn sqlite_check(schema: &Schema, column: &ColumnType) -> Option<Exact> {
-    let is_float = matches!(schema.kind, SchemaType::Float32 | SchemaType::Float64);
-    let is_integer =
-        matches!(schema.kind, SchemaType::Int8 | SchemaType::Int16 | SchemaType::Int32 | SchemaType::Int64);
-    (column.is_number() && !is_float && (!is_integer || column.kind == Kind::Double)).then_some(Exact::Double)
-}
-
-/// Whether it is a numeric literal, and so safe to write without quotes.
-fn is_numeric(text: &[u8]) -> bool {
-    text.iter().all(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E'))
-        && std::str::from_utf8(text).is_ok_and(|text| text.parse::<f64>().is_ok_and(f64::is_finite))
 }

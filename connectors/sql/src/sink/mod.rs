@@ -2,18 +2,23 @@
 //!
 //! [`schema`] reads and alters tables with the statements of [`ddl`]; [`encode`] writes values as literals; [`script`] joins rows
 //! into multi-row statements in the order of their records; and [`writer`] runs them in one transaction.
+//! [`numeric`] and [`textual`] reject what a column would change, and [`replay`] resolves the collisions of replayed records.
 //!
 //! Invariant: a write changes only the row with the record's exact key.
 
 mod check;
 mod ddl;
 mod encode;
+mod numeric;
 mod offsets;
 mod preview;
+mod replay;
 mod schema;
 mod script;
 mod statement;
 mod target;
+mod textual;
+mod transaction;
 mod writer;
 
 pub(crate) use target::entry_points;

@@ -4,12 +4,17 @@ use super::{
     schema::{ColumnWriter, Plan, PlanColumn, may_collide},
     target::Target,
 };
-use crate::error::{Error, Result};
+use crate::{
+    column_type::Kind,
+    error::{Error, Result},
+    session_zone,
+};
 use levada_connector_api::{SinkRecord, Value};
 use levada_connector_kit::jdbc::{
     Backend,
     sink::event::{Change, unsent},
 };
+use std::collections::HashSet;
 
 /// The values of one record. Its buffers are reused for the next.
 #[derive(Default)]
@@ -53,9 +58,26 @@ impl Values {
                 Value::Null if column.key => return Err(Error::Record(format!("key {} has no value", place()))),
                 Value::Null => self.literals.extend_from_slice(b"NULL"),
                 value => {
-                    column.encoder.values.write(value, &mut self.scratch, &mut self.literals).map_err(|reason| {
-                        Error::Record(format!("the value for {} cannot be written: {reason}", place()))
-                    })?;
+                    let (encoder, start) = (&column.encoder.values, self.literals.len());
+                    encoder
+                        .write(value, &mut self.scratch, &mut self.literals)
+                        .and_then(|()| if column.key { encoder.check_key(value) } else { Ok(()) })
+                        .and_then(|()| {
+                            if matches!(change, Change::Delete) {
+                                Ok(())
+                            } else {
+                                encoder.check_padding(value, &self.scratch)
+                            }
+                        })
+                        .map_err(|reason| {
+                            Error::Record(format!("the value for {} cannot be written: {reason}", place()))
+                        })?;
+                    // The literal is in UTC, and the transaction in the server's zone. A zero date has no zone.
+                    if plan.table.columns[column.target].kind.kind == Kind::Timestamp
+                        && !self.literals[start..].starts_with(b"'0000-")
+                    {
+                        append(&mut self.literals, &[b" + INTERVAL ", session_zone::OFFSET.as_bytes(), b" SECOND"]);
+                    }
                 }
             }
             self.ends.push(self.literals.len());
@@ -66,6 +88,19 @@ impl Values {
             return Err(Error::Record(format!("the record has no value for a column of table {}", plan.table.name)));
         }
         Ok(())
+    }
+
+    /// The values without those for the table's columns in `omitted`, except for the key. `None` if only the key remains.
+    pub(super) fn without(&self, plan: &Plan, omitted: &HashSet<usize>) -> Option<Self> {
+        let mut rest = Self::default();
+        for (index, (column, literal)) in self.columns.iter().zip(self.cells(plan)) {
+            if column.key || !omitted.contains(&column.target) {
+                rest.columns.push(*index);
+                append(&mut rest.literals, &[literal, b","]);
+                rest.ends.push(rest.literals.len() - 1);
+            }
+        }
+        (rest.columns.len() > plan.keys.len()).then_some(rest)
     }
 
     /// Replaces each literal by `?`.

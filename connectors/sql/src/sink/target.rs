@@ -74,8 +74,10 @@ impl Database for Target {
     }
 
     fn log_retry(event: RetryEvent, error: &dyn Display) {
-        if event == RetryEvent::Claim {
-            tracing::warn!(%error, "partitions cannot be claimed yet");
+        match event {
+            RetryEvent::Claim => tracing::warn!(%error, "partitions cannot be claimed yet"),
+            RetryEvent::Immediate => tracing::info!(%error, "the batch is retried"),
+            RetryEvent::Replan => {}
         }
     }
 
@@ -97,7 +99,7 @@ impl SinkError for Error {
         match (self, self.class()) {
             (Self::Record(_), _) => ErrorClass::Mismatch,
             (Self::Altered(_), _) => ErrorClass::Altered,
-            (Self::Connection { .. }, _) => ErrorClass::Disconnected,
+            (Self::Connection { .. } | Self::Replaced(_), _) => ErrorClass::Disconnected,
             (Self::Database { code: DEADLOCK, .. }, Class::Transient) => ErrorClass::Conflict,
             (_, Class::Transient) => ErrorClass::Transient,
             (_, Class::Row) => ErrorClass::Row,

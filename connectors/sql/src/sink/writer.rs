@@ -1,26 +1,26 @@
 //! Writes records in one transaction.
 
 use super::{
+    replay,
     script::{Script, Step},
     statement::Values,
     target::Target,
+    transaction::{Batch, begin, finish, roll_back, run_steps, verify},
 };
 use crate::{
     catalog::Table,
     connection::Connection,
-    error::{Class, Error, Result},
+    error::{Class, Result},
 };
 use levada_connector_api::TopicPartition;
 use levada_connector_kit::jdbc::sink::{
-    batch::{self, Job, Outcome, WritePath},
+    batch::{Job, Outcome, WritePath},
     event::Change,
 };
 use std::{ops::Range, sync::Arc};
 
 /// A transaction takes no further record once its SQL has this size (invariant 9).
 const MAX_BYTES: usize = 8 << 20;
-
-type Batch<'w, 'r> = batch::Batch<'w, 'r, Target>;
 
 /// A transaction that is ready to run.
 struct Prepared {
@@ -38,21 +38,28 @@ impl WritePath for Target {
         batch: &mut Batch<'_, '_>,
         range: Range<usize>,
     ) -> Result<Outcome> {
+        connection.check_file()?;
         let Prepared { steps, tables, end } = prepare(self, connection, batch, range.clone()).await?;
-        let offsets = batch.offsets(range.start..end);
-        match commit(connection, batch, steps, &tables, &offsets).await {
-            Ok(()) => Ok(Outcome::Committed { end, offsets }),
-            Err(error) if error.class() == Class::Row => {
-                match connection.run("the transaction cannot be rolled back", "ROLLBACK").await {
-                    // A trigger has already made SQLite roll back.
-                    Err(error) if connection.is_sqlite() && error.code() == Some(1) => {}
-                    rolled_back => drop(rolled_back?),
-                }
-                verify(connection, &tables).await?;
-                Ok(Outcome::Rejected { end, reason: error.to_string() })
-            }
-            Err(error) => Err(error),
+        let (offsets, can_collide) =
+            (batch.offsets(range.start..end), tables.iter().any(|table| replay::can_collide(self, table)));
+        if can_collide {
+            batch.limit_replay();
         }
+        match commit(connection, batch, steps, &tables, &offsets).await {
+            Ok(()) => {}
+            Err(error) if error.class() == Class::Row => {
+                roll_back(connection).await?;
+                verify(connection, &tables).await?;
+                let may_be_replay = can_collide && error.is_duplicate();
+                if !may_be_replay
+                    || !Box::pin(replay::write(self, connection, batch, range.start..end, (&tables, &offsets))).await?
+                {
+                    return Ok(Outcome::Rejected { end, reason: error.to_string() });
+                }
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(Outcome::Committed { end, offsets })
     }
 }
 
@@ -109,31 +116,7 @@ async fn commit(
     if steps.is_empty() && offsets.is_empty() {
         return Ok(());
     }
-    batch.flush_reports()?;
-    connection.begin().await?;
-    batch.advance(connection, offsets).await?;
-    for step in steps {
-        match step {
-            Step::Run(table, sql) => drop(run(connection, &table, sql).await?),
-            Step::UpdateOrInsert(table, update, insert) => {
-                if run(connection, &table, update).await? == 0 {
-                    run(connection, &table, insert).await?;
-                }
-            }
-        }
-    }
-    verify(connection, tables).await?;
-    connection.commit().await
-}
-
-async fn run(connection: &mut Connection, table: &Table, sql: Vec<u8>) -> Result<u64> {
-    let sql = String::from_utf8(sql).map_err(|_| Error::Record("a value is not valid UTF-8".to_owned()))?;
-    connection.run(&format!("table {} cannot be written", table.name), sql).await
-}
-
-async fn verify(connection: &mut Connection, tables: &[Arc<Table>]) -> Result<()> {
-    for table in tables {
-        table.verify(connection).await?;
-    }
-    Ok(())
+    begin(connection, batch, tables, offsets).await?;
+    run_steps(connection, steps).await?;
+    finish(connection, tables).await
 }

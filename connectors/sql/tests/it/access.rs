@@ -1,9 +1,9 @@
 //! Credentials, privileges and TLS, as validation and `levada doctor` report them.
 
 use crate::{database::Database, records::*};
-use levada_connector_api::config::KeyError;
+use levada_connector_api::{ErrorKind, config::KeyError};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
-use std::fs;
+use std::{env, fs, process::Command};
 
 scenarios!(servers: names_the_key_and_the_fix);
 
@@ -63,9 +63,47 @@ fn names_the_key_and_the_fix(database: &Database) {
 }
 
 #[test]
-fn verifies_certificates_as_the_url_says() {
-    let files = tempfile::tempdir().unwrap();
-    let at = |name: &str| files.path().join(name).display().to_string();
+fn a_sink_skips_read_only_hosts() {
+    let (replica, primary) = (Database::mariadb(&["--read-only".to_owned()]), Database::mariadb(&[]));
+    let url =
+        format!("jdbc:mariadb:sequential://127.0.0.1:{},127.0.0.1:{}/d?user=root", replica.port(), primary.port());
+    let keys = [CREATE[0], ("connection.url", &url)];
+    primary.sink(&keys).put(&[row(0, 1, "a")]).unwrap();
+    assert_eq!(primary.sql("SELECT * FROM t"), ["a"]);
+    // The user could write to the replica, but must not.
+    primary.sql("SET GLOBAL read_only = ON");
+    let error = primary.sink(&keys).put(&[row(1, 1, "b")]).unwrap_err();
+    assert!(error.kind == ErrorKind::Retriable && error.message.contains("is read-only"), "{error}");
+    assert_eq!(replica.sql("SHOW TABLES"), [""; 0]);
+}
+
+#[test]
+fn mariadb_verifies_certificates_as_the_url_says() {
+    verifies_certificates("access::mariadb_verifies_certificates_as_the_url_says", |options| {
+        Some(Database::mariadb(options))
+    });
+}
+
+#[test]
+#[ignore = "MySQL takes long to initialize"]
+fn mysql_verifies_certificates_as_the_url_says() {
+    verifies_certificates("access::mysql_verifies_certificates_as_the_url_says", Database::mysql);
+}
+
+/// Runs the test `name` again in a process in which the server's CA is also the system's.
+fn verifies_certificates(name: &str, start: impl FnOnce(&[String]) -> Option<Database>) {
+    const FILES: &str = "LEVADA_TEST_CERTIFICATES";
+    let Ok(files) = env::var(FILES) else {
+        let files = tempfile::tempdir().unwrap();
+        let mut child = Command::new(env::current_exe().unwrap());
+        child.args(["--exact", name, "--include-ignored", "--nocapture"]);
+        assert!(
+            child.env(FILES, files.path()).env("SSL_CERT_FILE", files.path().join("ca")).status().unwrap().success()
+        );
+        assert!(files.path().join("ca").exists(), "the test {name} did not run");
+        return;
+    };
+    let at = |name: &str| format!("{files}/{name}");
     let parameters = |name: &str| {
         let mut parameters = CertificateParams::new([name.to_owned()]).unwrap();
         parameters.distinguished_name.push(DnType::CommonName, name);
@@ -87,7 +125,8 @@ fn verifies_certificates_as_the_url_says() {
         fs::write(at(&format!("{name}.key")), key.serialize_pem()).unwrap();
     }
     let options = [("ca", "ca"), ("cert", "localhost.crt"), ("key", "localhost.key")];
-    let database = Database::mariadb(&options.map(|(option, file)| format!("--ssl-{option}={}", at(file))));
+    let Some(database) = start(&options.map(|(option, file)| format!("--ssl-{option}={}", at(file)))) else { return };
+    database.sql("CREATE USER p@localhost IDENTIFIED BY 's3cret'; GRANT ALL ON d.* TO p@localhost");
     database.sql("CREATE USER s@localhost REQUIRE SSL; CREATE USER x@localhost REQUIRE X509; GRANT ALL ON d.* TO s@localhost, x@localhost");
     let definition = confluent().info().config_def;
     for (host, query, error) in [
@@ -98,7 +137,14 @@ fn verifies_certificates_as_the_url_says() {
         ("127.0.0.1", "user=s&sslMode=VERIFY_IDENTITY&sslrootcert=@ca", Some("TLS with")),
         ("localhost", "user=s&sslMode=verify-full&serverSslCert=@ca", None),
         ("localhost", "user=s&sslMode=VERIFY_IDENTITY&sslrootcert=@missing", Some("cannot be read")),
+        ("localhost", "user=s&sslMode=VERIFY_IDENTITY", None),
+        ("localhost", "user=s&sslMode=VERIFY_IDENTITY&sslrootcert=@other", Some("TLS with")),
         ("localhost", "user=s&sslMode=sure", Some("sslMode must be")),
+        // MySQL authenticates the first of these in full, and the second from its cache.
+        ("localhost", "user=p&password=s3cret&sslMode=VERIFY_CA&sslrootcert=@ca", None),
+        ("localhost", "user=p&password=s3cret&sslMode=VERIFY_IDENTITY&sslrootcert=@ca", None),
+        ("localhost", "user=p&password=wrong&sslMode=VERIFY_CA&sslrootcert=@ca", Some("Access denied")),
+        ("localhost", "user=x&sslMode=VERIFY_CA&sslrootcert=@ca&sslcert=@client.crt&sslkey=@client.key", None),
         ("localhost", "user=x", Some("Access denied")),
         ("localhost", "user=x&sslcert=@client.crt&sslkey=@client.key", None),
         ("localhost", "user=x&clientCertificateKeyStoreUrl=file:@client.store", None),
@@ -111,4 +157,9 @@ fn verifies_certificates_as_the_url_says() {
             (found, _) => panic!("{query}: {found:?}"),
         }
     }
+    let url = format!("jdbc:mysql://localhost:{}/d?user=s&sslMode=VERIFY_CA&sslrootcert={}", database.port(), at("ca"));
+    let mut sink = database.sink(&[CREATE[0], ("connection.url", &url)]);
+    sink.put(&[row(0, 1, &"x".repeat(900_000))]).unwrap();
+    sink.stop();
+    assert_eq!(database.sql("SELECT length(name) FROM t"), ["900000"]);
 }

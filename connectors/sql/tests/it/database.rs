@@ -92,7 +92,7 @@ impl Database {
     }
 
     /// `None` if MySQL is not installed.
-    pub(crate) fn mysql() -> Option<Self> {
+    pub(crate) fn mysql(more: &[String]) -> Option<Self> {
         let installed = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/test-tools/mysql/bin/mysqld");
         let program = env::var_os("LEVADA_TEST_MYSQLD").map_or_else(installed, PathBuf::from);
         if !program.exists() {
@@ -104,7 +104,7 @@ impl Database {
             let common = ["--no-defaults", "--user=root", "--initialize-insecure", options[0]];
             succeed(Command::new(&program).args(common).arg(format!("--datadir={}", data.display())));
         });
-        Some(Self::server(program, &template, options.map(str::to_owned).into()))
+        Some(Self::server(program, &template, [&options.map(str::to_owned), more].concat()))
     }
 
     fn server(program: PathBuf, template: &Path, mut arguments: Vec<String>) -> Self {

@@ -12,7 +12,7 @@ macro_rules! scenarios {
         #[test]
         #[ignore = "MySQL takes long to initialize"]
         fn mysql() {
-            let Some(database) = crate::database::Database::mysql() else { return };
+            let Some(database) = crate::database::Database::mysql(&[]) else { return };
             $(database.reset(stringify!($scenario)); $scenario(&database);)+
         }
     };
@@ -34,5 +34,9 @@ mod mysql_traps;
 mod query;
 mod query_types;
 mod records;
+mod replay;
+mod round_trip;
 mod sink;
+mod sqlite_source;
 mod sqlite_traps;
+mod time_zones;

@@ -16,6 +16,7 @@ scenarios!(
     rejects_a_row_beyond_the_packet_limit,
     rejects_tables_without_transactions,
     retries_a_lock_timeout,
+    json_keeps_every_bit_of_a_double,
 );
 
 fn a_case_insensitive_key_overwrites_nothing(database: &Database) {
@@ -120,6 +121,20 @@ fn retries_a_lock_timeout(database: &Database) {
     database.runtime.block_on(other.execute("COMMIT")).unwrap();
     sink.put(&[row(0, 1, "a")]).unwrap();
     assert_eq!(database.sql("SELECT * FROM t"), ["1|a"]);
+}
+
+fn json_keeps_every_bit_of_a_double(database: &Database) {
+    database.sql("CREATE TABLE t (id INT, j JSON)");
+    let number =
+        |id: i32| if id % 2 == 0 { f64::from(id) / 7.0 } else { f64::from(id).sqrt() * 10f64.powi(id % 90 - 45) };
+    let mut sink = database.sink(&[]);
+    let row = |id: i32| record(id.into(), &[], &[int("id", id), text("j", &format!("{:?}", number(id)))]);
+    sink.put(&(0..600).map(row).collect::<Vec<_>>()).unwrap();
+    let rows = database.sql("SELECT id, j FROM t");
+    assert!(rows.len() > 400 && rows.len() + sink.context.reported().len() == 600, "{}", rows.len());
+    for (id, stored) in rows.iter().filter_map(|row| row.split_once('|')) {
+        assert_eq!(stored.parse(), Ok(number(id.parse().unwrap())));
+    }
 }
 
 #[test]

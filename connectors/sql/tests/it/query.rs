@@ -12,9 +12,11 @@ scenarios!(
     skips_a_dropped_table,
     reports_unusable_columns,
     previews_the_first_rows,
+    a_task_that_is_not_polled_holds_no_lock,
+    a_bulk_query_keeps_its_order,
 );
 
-fn ids(records: &[SourceRecord]) -> Vec<i64> {
+pub(crate) fn ids(records: &[SourceRecord]) -> Vec<i64> {
     let id = |record: &SourceRecord| match &record.value {
         Value::Struct(row) => match row.values[0] {
             Value::Int32(id) => id.into(),
@@ -114,6 +116,7 @@ fn reports_unusable_columns(database: &Database) {
             if database.is_sqlite() { "ISO 8601" } else { "DATETIME or TIMESTAMP" },
         ),
         ("bulk", "query", "SELECT nosuch FROM t", "nosuch"),
+        ("bulk", "query", "/* rows */ {call p()}", "CALL is not supported"),
     ] {
         let errors =
             source().info().config_def.check(&database.source_config(&[("mode", mode), (key, value)])).unwrap_err().0;
@@ -131,4 +134,42 @@ fn previews_the_first_rows(database: &Database) {
         (files(), database.source_config(&[("mode", "incrementing"), ("incrementing.column.name", "id")]));
     let records = source().preview(&config, &PreviewLimits::new(3, 1 << 20, Duration::from_secs(60))).unwrap().unwrap();
     assert_eq!((ids(&records), &*records[2].topic, files()), (vec![1, 2, 3], "p-b", before));
+}
+
+/// The 20 MB exceed the buffers of a socket, and what SQLite reads in one query.
+fn a_task_that_is_not_polled_holds_no_lock(database: &Database) {
+    let (note, wait) = if database.is_sqlite() {
+        ("printf('%20000d', i)", "PRAGMA busy_timeout = 60000")
+    } else {
+        ("REPEAT('x', 20000)", "SET lock_wait_timeout = 60")
+    };
+    database.sql(&format!(
+        "CREATE TABLE t (id INT PRIMARY KEY NOT NULL, note TEXT);
+         INSERT INTO t WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 999) SELECT i, {note} FROM n"
+    ));
+    for (mode, column) in [("incrementing", "a"), ("bulk", "b")] {
+        let keys = [
+            ("mode", mode),
+            ("incrementing.column.name", "id"),
+            ("batch.max.rows", "9"),
+            ("poll.interval.ms", "600000"),
+        ];
+        let mut run = database.source(&keys, &Offsets::default());
+        let mut records = run.take(9).unwrap();
+        database.sql(&format!("{wait}; ALTER TABLE t ADD COLUMN {column} INT"));
+        records.extend(run.take(999 - records.len()).unwrap());
+        assert_eq!(ids(&records), (1..=999).collect::<Vec<_>>());
+    }
+}
+
+fn a_bulk_query_keeps_its_order(database: &Database) {
+    database.sql("CREATE TABLE t (id INT PRIMARY KEY, turn INT); INSERT INTO t VALUES (1, 30), (2, 10), (3, 20)");
+    for (query, expected) in [
+        ("SELECT id FROM t ORDER BY turn -- first", &[2, 3, 1][..]),
+        ("SELECT id FROM t ORDER BY turn LIMIT 2", &[2, 3]),
+    ] {
+        let mut run =
+            database.source(&[("mode", "bulk"), ("query", query), ("poll.interval.ms", "600000")], &Offsets::default());
+        assert_eq!(ids(&run.take(expected.len()).unwrap()), expected);
+    }
 }

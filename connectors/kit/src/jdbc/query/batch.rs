@@ -18,7 +18,7 @@ pub struct Batch {
 }
 
 /// Collects rows into batches.
-pub struct Gathering<'a> {
+pub(super) struct Gathering<'a> {
     target: &'a Target,
     mode: Mode,
     index: usize,
@@ -32,13 +32,13 @@ pub struct Gathering<'a> {
 
 impl<'a> Gathering<'a> {
     /// Starts an empty batch for the target with this index.
-    pub fn new(target: &'a Target, settings: &Settings, index: usize) -> Self {
+    pub(super) fn new(target: &'a Target, settings: &Settings, index: usize) -> Self {
         let batch = Batch { target: index, ..Batch::default() };
         Self { target, mode: settings.mode, index, max: settings.batch_rows, batch, bytes: 0, last: None }
     }
 
     /// Adds a row of about `bytes` bytes. Returns the previous batch if it was full.
-    pub fn push(&mut self, value: Value, position: Position, bytes: usize) -> Option<Batch> {
+    pub(super) fn push(&mut self, value: Value, position: Position, bytes: usize) -> Option<Batch> {
         // A checkpoint must follow all rows that share its position. Otherwise a restart would skip the remaining ones.
         if let Some(last) = self.last.filter(|last| *last != position) {
             self.stand(last);
@@ -64,7 +64,7 @@ impl<'a> Gathering<'a> {
     }
 
     /// Returns the final batch when there are no more rows.
-    pub fn end(mut self) -> Option<Batch> {
+    pub(super) fn end(&mut self) -> Option<Batch> {
         if let Some(last) = self.last {
             self.stand(last);
         }

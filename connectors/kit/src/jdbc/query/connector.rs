@@ -4,7 +4,7 @@ use super::{
     Dialect, Job, Position, QueryDriver, Sample, Settings, Target, check,
     driver::run_blocking,
     monitor::{Known, Monitor},
-    offset, tables,
+    offset, query_text, tables,
     task::{QuerySourceTask, TABLES},
 };
 use crate::jdbc::{
@@ -59,7 +59,11 @@ impl SourceConnector for QuerySource {
             };
             // Errors in the configuration alone are reported by its own rules.
             let Ok(settings) = Settings::read(dialect, config) else { return Vec::new() };
-            check::reported(&settings, driver.check_source(&settings, config))
+            let unsupported = query_text::check(&settings, check::target_key(&settings, config));
+            check::reported(
+                &settings,
+                unsupported.map_or_else(|| driver.check_source(&settings, config), |one| vec![one]),
+            )
         }));
         ConnectorInfo {
             class: class.to_owned(),

@@ -5,33 +5,39 @@
 //!
 //! Invariants: an offset covers only rows that were delivered before it, including all rows with its timestamp;
 //! partitions and offsets match those of the Java connectors byte for byte; memory use does not grow with a table's
-//! size.
+//! size; no query stays open while the task does not accept records.
 
 mod batch;
 mod check;
+mod clock;
 mod columns;
 mod config;
 mod connector;
+mod delivery;
 mod driver;
 mod instant;
 mod job;
 mod monitor;
 mod offset;
+mod query_text;
+mod spool;
 mod statement;
 mod tables;
 mod task;
 
-pub use batch::{Batch, Gathering};
+pub use batch::Batch;
 pub use check::{check_tables, target_key};
+pub use clock::LocalClock;
 pub use columns::{Candidate, Finding, Role, keys};
 pub use config::{
     ColumnNames, Dialect, Granularity, Initial, Isolation, Mode, NumericForm, NumericMapping, Other, Settings,
     TableChoice, UnboundNumeric, is_match,
 };
 pub(super) use connector::QuerySource;
+pub use delivery::{Delivery, DeliveryError};
 pub use driver::{Pending, QueryDriver, ReaderInput, Sample};
 pub use instant::Instant;
 pub use job::Job;
 pub use offset::Position;
-pub use statement::{Keys, TimeColumn, Upper, conditions};
+pub use statement::{Clauses, Keys, TimeColumn, Upper, conditions};
 pub use tables::Target;

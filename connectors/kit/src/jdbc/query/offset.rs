@@ -12,7 +12,15 @@ pub struct Position {
     pub timestamp: Option<Instant>,
     /// Incrementing column of the last row.
     pub incrementing: Option<i64>,
+    /// Whether a query computed the time in a session with the server's time zone. Earlier releases used UTC.
+    pub in_server_zone: bool,
+    /// A digest of the last row, if the database can give its id to another row.
+    pub row_digest: Option<i64>,
 }
+
+/// Keys that the Java connectors ignore. Only the offsets that need them have them.
+const IN_SERVER_ZONE: &str = "in_server_zone";
+const ROW_DIGEST: &str = "row_digest";
 
 impl Position {
     /// Parses a stored offset. An older format has only milliseconds.
@@ -23,7 +31,8 @@ impl Position {
         };
         let nanos = number("timestamp_nanos")?;
         let timestamp = number("timestamp")?.map(|millis| Instant::of_parts(millis, nanos));
-        Ok(Self { timestamp, incrementing: number("incrementing")? })
+        let in_server_zone = offset.get(IN_SERVER_ZONE) == Some(&Value::Bool(true));
+        Ok(Self { timestamp, incrementing: number("incrementing")?, in_server_zone, row_digest: number(ROW_DIGEST)? })
     }
 
     /// The offset to store. Its keys are in the order in which Java's map writes them.
@@ -38,6 +47,8 @@ impl Position {
         if let Some(timestamp) = self.timestamp {
             offset.insert("timestamp".to_owned(), json!(timestamp.millis()));
         }
+        offset.extend(self.in_server_zone.then(|| (IN_SERVER_ZONE.to_owned(), json!(true))));
+        offset.extend(self.row_digest.map(|digest| (ROW_DIGEST.to_owned(), json!(digest))));
         offset
     }
 }
@@ -83,6 +94,7 @@ mod tests {
         let position = Position {
             timestamp: Some(Instant::of_parts(1_709_202_896_123, Some(123_456_000))),
             incrementing: Some(42),
+            ..Position::default()
         };
         let stored = Value::Object(position.to_offset()).to_string();
         assert_eq!(stored, r#"{"timestamp_nanos":123456000,"incrementing":42,"timestamp":1709202896123}"#);

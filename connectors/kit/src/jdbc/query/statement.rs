@@ -33,7 +33,32 @@ pub struct Keys {
     pub incrementing: Option<String>,
 }
 
-/// The `WHERE` and `ORDER BY` clauses for the rows after `position` and up to `upper`.
+impl Keys {
+    /// Whether a timestamp column has no time zone.
+    pub fn has_local_time(&self) -> bool {
+        self.times.iter().any(|time| !time.zoned)
+    }
+}
+
+/// The `WHERE` and `ORDER BY` clauses of a poll.
+#[derive(Clone, Debug, Default)]
+pub struct Clauses {
+    /// The conditions, all of which a row must meet.
+    pub filters: Vec<String>,
+    /// The expressions to sort by. The first is the time, if the mode has one.
+    pub order: Vec<String>,
+}
+
+impl std::fmt::Display for Clauses {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if !self.filters.is_empty() {
+            write!(f, " WHERE {}", self.filters.join(" AND "))?;
+        }
+        if self.order.is_empty() { Ok(()) } else { write!(f, " ORDER BY {}", self.order.join(", ")) }
+    }
+}
+
+/// The clauses for the rows after `position` and up to `upper`.
 ///
 /// `time` is the expression for a row's time, `literal` writes an instant to compare it with, and `incrementing` is the column.
 pub fn conditions(
@@ -42,7 +67,7 @@ pub fn conditions(
     incrementing: &str,
     position: Position,
     upper: Upper,
-) -> String {
+) -> Clauses {
     let mut all = Vec::new();
     match upper {
         Upper::Time(upper) if mode.uses_timestamp() => {
@@ -52,14 +77,14 @@ pub fn conditions(
         _ => {}
     }
     let order = match mode {
-        Mode::Bulk => return String::new(),
+        Mode::Bulk => return Clauses::default(),
         Mode::Incrementing => {
             all.extend(position.incrementing.map(|last| format!("{incrementing} > {last}")));
-            incrementing.to_owned()
+            vec![incrementing.to_owned()]
         }
         Mode::Timestamp => {
             all.extend(position.timestamp.map(|last| format!("{time} > {}", literal(last))));
-            time.to_owned()
+            vec![time.to_owned()]
         }
         Mode::TimestampIncrementing => {
             if let Some(last) = position.timestamp.map(literal) {
@@ -67,9 +92,8 @@ pub fn conditions(
                 all.push(format!("{time} >= {last}"));
                 all.extend(position.incrementing.map(|id| format!("({time} > {last} OR {incrementing} > {id})")));
             }
-            format!("{time}, {incrementing}")
+            vec![time.to_owned(), incrementing.to_owned()]
         }
     };
-    let filter = if all.is_empty() { String::new() } else { format!(" WHERE {}", all.join(" AND ")) };
-    format!("{filter} ORDER BY {order}")
+    Clauses { filters: all, order }
 }

@@ -1,7 +1,7 @@
 //! The tables or the query to read, and their assignment to tasks.
 
-use super::{Settings, offset};
-use crate::jdbc::TableId;
+use super::{Mode, Settings, offset, query_text};
+use crate::jdbc::{Backend, TableId};
 use levada_connector_api::{Config, ConnectorError, Result, SourcePartition, SourceRecord, Value};
 use std::{fmt, sync::Arc};
 
@@ -40,6 +40,9 @@ impl Target {
 
     /// The target for the query.
     pub fn query(settings: &Settings, query: &str) -> Self {
+        let may_lose_order =
+            settings.mode == Mode::Bulk && matches!(settings.url.backend, Backend::MySql | Backend::MariaDb);
+        let query = if may_lose_order { query_text::keeping_order(query) } else { query.to_owned() };
         Self {
             // The query gets its own lines, because it may end with a comment.
             from: format!("(\n{query}\n)"),

@@ -1,6 +1,9 @@
 //! The query source's task. It delivers the reader's batches, and starts a new reader when one ends.
 
-use super::{Batch, Dialect, Job, Position, QueryDriver, ReaderInput, Settings, Target, config::without_effect};
+use super::{
+    Batch, Dialect, Job, Position, QueryDriver, ReaderInput, Settings, Target, config::without_effect, query_text,
+    target_key,
+};
 use crate::{
     jdbc::{
         TableId,
@@ -105,6 +108,9 @@ impl SourceTask for QuerySourceTask {
     fn start(&mut self, context: Arc<dyn SourceTaskContext>, config: Config) -> Result<()> {
         let settings = Settings::read(self.dialect, &config)?;
         let driver = (self.select)(&config)?;
+        if let Some((key, reason)) = query_text::check(&settings, target_key(&settings, &config)) {
+            return Err(ConnectorError::config(format!("{key}: {reason}")));
+        }
         for (key, reason) in without_effect(&config) {
             context.warn(&format!("{key}: {reason}"));
         }

@@ -216,6 +216,13 @@ impl<'r, D: WritePath> Batch<'_, 'r, D> {
         ledger.advance::<D>(connection, offsets).await
     }
 
+    /// Asks for the consumer group's offsets to be committed after this batch, so that a crash replays no earlier one.
+    pub fn limit_replay(&self) {
+        if self.writer.ledger.is_none() {
+            self.writer.context.request_commit();
+        }
+    }
+
     /// Whether the task must stop.
     pub fn is_cancelled(&self) -> bool {
         self.writer.context.cancelled()

@@ -105,3 +105,15 @@ fn a_source_whose_last_table_was_dropped_keeps_a_task_that_reports_it() {
     server.sql("CREATE TABLE t (id serial PRIMARY KEY)");
     assert_eq!(connector.task_configs(3).unwrap()[0]["tables"], r#"[["public","t"]]"#);
 }
+
+#[test]
+fn a_task_that_is_not_polled_holds_no_lock() {
+    let server = Server::start();
+    server.sql("CREATE TABLE t (id int NOT NULL, note text); INSERT INTO t SELECT i, repeat('x', 4000) FROM generate_series(1, 5000) i");
+    let mut run = server
+        .query(&[KEYS[0], KEYS[1], ("incrementing.column.name", "id"), ("batch.max.rows", "10")], &Offsets::default());
+    let mut records = run.take(10).unwrap();
+    server.sql("SET lock_timeout = '60s'; ALTER TABLE t ADD COLUMN more int");
+    records.extend(run.take(5000 - records.len()).unwrap());
+    assert_eq!(ids(&records), (1..=5000).collect::<Vec<_>>());
+}

@@ -10,3 +10,4 @@ mod preview;
 mod queries;
 mod type_table;
 mod world;
+mod zones;

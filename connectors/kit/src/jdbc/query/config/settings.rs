@@ -83,6 +83,8 @@ pub struct Settings {
     pub zone: String,
     /// Whether that is UTC.
     pub utc: bool,
+    /// Whether the configuration names the zone.
+    pub is_zone_set: bool,
     /// How `numeric` is represented.
     pub numeric: NumericMapping,
     /// How `numeric` without a precision is represented.
@@ -104,10 +106,11 @@ pub struct Settings {
 impl Settings {
     /// Parses a configuration in `dialect`.
     pub fn read(dialect: Dialect, config: &Config) -> Result<Self> {
-        match dialect {
+        let settings = match dialect {
             Dialect::Confluent => Self::confluent(ConfluentQueryConfig::parse(config)?),
             Dialect::Aiven => Self::aiven(AivenQueryConfig::parse(config)?),
-        }
+        };
+        Ok(Self { is_zone_set: config.contains_key("db.timezone"), ..settings? })
     }
 
     fn confluent(config: ConfluentQueryConfig) -> Result<Self> {
@@ -176,6 +179,7 @@ impl Settings {
             isolation: Isolation::Default,
             utc: ["UTC", "Etc/UTC", "Z", "GMT", "UCT"].iter().any(|utc| utc.eq_ignore_ascii_case(&keys.zone)),
             zone: keys.zone.clone(),
+            is_zone_set: false,
             numeric: keys.numeric.unwrap_or(older),
             unbound: keys.unbound.unwrap_or(UnboundNumeric::Whole),
             other: keys.other,
@@ -185,6 +189,11 @@ impl Settings {
             poll_interval: keys.poll_interval,
             table_poll_interval: keys.table_poll_interval.max(Duration::from_millis(100)),
         })
+    }
+
+    /// Whether a timestamp column may be an expression, whose value can depend on the session's time zone.
+    pub fn may_compute_times(&self) -> bool {
+        self.query.is_some() || self.table_types.iter().any(|kind| kind == "VIEW")
     }
 
     /// The name of the connected database.

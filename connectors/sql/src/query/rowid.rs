@@ -1,0 +1,119 @@
+//! Finds rows to which SQLite has given an id that was already read.
+//!
+//! Without `AUTOINCREMENT`, a new row gets the greatest id plus one, so deleting the newest rows frees their ids. The reader keeps
+//! digests of those rows, and continues after the newest one that is unchanged. An update of such a row looks the same, so that
+//! row is delivered again.
+
+use super::select::{Select, digest};
+use crate::{catalog, connection::Connection, error::Result, literal};
+use levada_connector_kit::jdbc::{
+    Backend,
+    query::{Position, Upper},
+    sink::naming::TableName,
+};
+use std::collections::BTreeMap;
+
+/// How many digests are kept for a table.
+const MAX_ROWS: usize = 1000;
+
+/// The newest rows that were read from a table.
+#[derive(Default)]
+pub(super) struct NewestRows {
+    digests: BTreeMap<i64, i64>,
+    /// Why rows may have been missed.
+    pub problem: Option<String>,
+}
+
+impl NewestRows {
+    pub(super) fn insert(&mut self, position: Position) {
+        self.digests.extend(position.incrementing.zip(position.row_digest));
+        if self.digests.len() > MAX_ROWS {
+            self.digests.pop_first();
+        }
+    }
+
+    /// Prepares a read in the open transaction: enables digests if the table reuses ids, and moves `position` before such rows.
+    pub(super) async fn prepare(
+        &mut self,
+        connection: &mut Connection,
+        select: &mut Select<'_>,
+        position: &mut Position,
+    ) -> Result<()> {
+        let target = select.target;
+        let Some(table) = target.table.as_ref().filter(|_| select.is_by_rowid()) else { return Ok(()) };
+        let ddl = catalog::version(connection, &TableName { schema: None, name: table.name.clone() }).await?;
+        select.has_digests = !ddl.unwrap_or_default().to_ascii_uppercase().contains("AUTOINCREMENT");
+        let Some(last) = position.incrementing else { return Ok(()) };
+        if select.has_digests {
+            return self.rewind(connection, select, position, last).await;
+        }
+        let sql =
+            format!("SELECT seq FROM sqlite_sequence WHERE name = {}", literal::string(Backend::Sqlite, &table.name));
+        let counter = connection.rows(&target.action(), sql).await?.first().and_then(|row| row.number(0));
+        self.problem = counter.filter(|counter| *counter < last).map(|counter| {
+            format!(
+                "{target} has numbered its rows up to {counter}, but those up to {last} count as read: it was recreated or restored, \
+                 and its new rows are not read. Reset the connector's offsets"
+            )
+        });
+        Ok(())
+    }
+
+    async fn rewind(
+        &mut self,
+        connection: &mut Connection,
+        select: &Select<'_>,
+        position: &mut Position,
+        last: i64,
+    ) -> Result<()> {
+        let top = digests(connection, select, last, last).await?.remove(&last);
+        // No digest can be compared after a column was added or dropped, or in an offset that has none.
+        let is_unchanged =
+            position.row_digest.is_none_or(|known| top.is_some_and(|top| top == known || top >> 32 != known >> 32));
+        if is_unchanged {
+            if top != position.row_digest || self.digests.len() <= 1 {
+                self.digests = digests(connection, select, last.saturating_sub(MAX_ROWS as i64 - 1), last).await?;
+            }
+            position.row_digest = top;
+            return Ok(());
+        }
+        self.digests.retain(|id, _| *id < last);
+        let oldest = self.digests.keys().next().copied().unwrap_or(last);
+        let current = digests(connection, select, oldest, last).await?;
+        let unchanged = self.digests.iter().rev().find(|(id, digest)| current.get(id) == Some(digest));
+        (position.incrementing, position.row_digest) = match unchanged {
+            Some((id, digest)) => (Some(*id), Some(*digest)),
+            None => {
+                let sql = select.greatest_id_below(oldest);
+                let below = connection.rows(&select.target.action(), sql).await?.first().and_then(|row| row.number(0));
+                if let Some(id) = below {
+                    self.problem = Some(format!(
+                        "the newest rows of {} were deleted or changed, and SQLite reuses their ids, so rows up to id {id} may \
+                         have been missed. Declare the key with AUTOINCREMENT, and reset the offsets or restart the task",
+                        select.target
+                    ));
+                }
+                (Some(below.unwrap_or(oldest.saturating_sub(1).min(0))), None)
+            }
+        };
+        self.digests.retain(|id, _| Some(*id) <= position.incrementing);
+        Ok(())
+    }
+}
+
+/// The digests of the last rows from id `first` to `last`.
+async fn digests(
+    connection: &mut Connection,
+    select: &Select<'_>,
+    first: i64,
+    last: i64,
+) -> Result<BTreeMap<i64, i64>> {
+    let (action, after) =
+        (select.target.action(), Position { incrementing: first.checked_sub(1), ..Position::default() });
+    let (mut rows, mut newest) = (connection.query(&action, select.sql(after, Upper::Id(last))), NewestRows::default());
+    while let Some(row) = rows.next().await? {
+        let (incrementing, row_digest) = (row.number(select.width()), Some(digest(&row.to_bytes(), select.width())));
+        newest.insert(Position { incrementing, row_digest, ..Position::default() });
+    }
+    Ok(newest.digests)
+}

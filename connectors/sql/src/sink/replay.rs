@@ -1,0 +1,148 @@
+//! Writes records that are replayed into a table with a second unique index.
+//!
+//! After a crash, the table already holds the result of some records. An old version of one row can then collide with the
+//! current version of another. Such a version is superseded by a later record, so the transaction is repeated without the
+//! superseded values up to the collision. The records that remain there change nothing, and those after it keep their order.
+//!
+//! A value is omitted only if the record that supersedes it commits in the same transaction, so no change is lost.
+
+use super::{
+    schema::Plan,
+    script::{Script, Step},
+    statement::Values,
+    target::Target,
+    transaction::{self, Batch},
+};
+use crate::{
+    catalog::Table,
+    connection::Connection,
+    error::{Class, Error, Result},
+};
+use levada_connector_api::TopicPartition;
+use levada_connector_kit::jdbc::sink::{InsertMode, batch::Job, event::Change};
+use std::{
+    collections::{HashMap, HashSet},
+    ops::Range,
+    sync::Arc,
+};
+
+enum Write {
+    Truncate(Arc<Table>),
+    Delete(Arc<Plan>, Values),
+    Row(Arc<Plan>, Values, Remainder),
+}
+
+/// What later records leave of a row.
+enum Remainder {
+    All,
+    Some(Values),
+    Nothing,
+}
+
+/// Whether a replay could violate a unique index of this table.
+pub(super) fn can_collide(target: &Target, table: &Table) -> bool {
+    let is_other = |columns: &Vec<String>| table.unique_keys.iter().any(|index| index.columns != *columns);
+    target.settings.insert_mode != InsertMode::Insert
+        && table.unique_keys.first().is_some_and(|index| is_other(&index.columns))
+}
+
+/// Writes `range` in one transaction after it has violated a unique index. Returns false, with nothing written, if superseded
+/// values are not the cause.
+pub(super) async fn write(
+    target: &Target,
+    connection: &mut Connection,
+    batch: &mut Batch<'_, '_>,
+    range: Range<usize>,
+    (tables, offsets): (&[Arc<Table>], &[(TopicPartition, i64)]),
+) -> Result<bool> {
+    let mut writes = Vec::new();
+    for index in range {
+        match batch.job(connection, index).await? {
+            None => {}
+            Some(Job::Truncate(table)) => writes.push(Write::Truncate(table)),
+            Some(Job::Row(change, plan)) => {
+                let mut values = Values::default();
+                values.encode(target, &plan, batch.record(index), &change)?;
+                let is_delete = matches!(change, Change::Delete);
+                writes.push(if is_delete {
+                    Write::Delete(plan, values)
+                } else {
+                    Write::Row(plan, values, Remainder::All)
+                });
+            }
+        }
+    }
+    find_remainders(connection, &mut writes);
+    let is_superseded = |write: &Write| matches!(write, Write::Row(.., Remainder::Some(_) | Remainder::Nothing));
+    // The writes before this index omit their superseded values.
+    let mut reduced = 0;
+    while writes[reduced..].iter().any(is_superseded) || reduced > 0 {
+        // The index after the write that is running.
+        let mut reached = reduced;
+        let attempt = async {
+            transaction::begin(connection, batch, tables, offsets).await?;
+            transaction::run_steps(connection, steps(target, connection, &writes[..reduced], true)?).await?;
+            for write in writes[reduced..].chunks(1) {
+                reached += 1;
+                transaction::run_steps(connection, steps(target, connection, write, false)?).await?;
+            }
+            transaction::finish(connection, tables).await
+        };
+        let attempted: Result<(), Error> = Box::pin(attempt).await;
+        match attempted {
+            Ok(()) => return Ok(true),
+            Err(error) if error.class() == Class::Row => {
+                transaction::roll_back(connection).await?;
+                if !error.is_duplicate() || !writes[reduced..reached].iter().any(is_superseded) {
+                    break;
+                }
+                reduced = reached;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(false)
+}
+
+fn find_remainders(connection: &Connection, writes: &mut [Write]) {
+    // For each row, the columns that later records set, or `None` if one deletes it.
+    let mut later: HashMap<Vec<u8>, Option<HashSet<usize>>> = HashMap::new();
+    let mut truncated = HashSet::new();
+    let row = |plan: &Plan, values: &Values| {
+        let mut row = plan.table.sql.clone().into_bytes();
+        values.condition(connection.backend, plan, &mut row);
+        row
+    };
+    for write in writes.iter_mut().rev() {
+        match write {
+            Write::Truncate(table) => drop(truncated.insert(table.sql.clone())),
+            Write::Delete(plan, values) => drop(later.insert(row(plan, values), None)),
+            Write::Row(plan, _, remainder) if truncated.contains(&plan.table.sql) => *remainder = Remainder::Nothing,
+            Write::Row(plan, values, remainder) => {
+                let Some(set) = later.entry(row(plan, values)).or_insert_with(|| Some(HashSet::new())) else {
+                    *remainder = Remainder::Nothing;
+                    continue;
+                };
+                if !set.is_empty() {
+                    *remainder = values.without(plan, set).map_or(Remainder::Nothing, Remainder::Some);
+                }
+                set.extend(values.columns.iter().map(|index| plan.columns[*index].target));
+            }
+        }
+    }
+}
+
+fn steps(target: &Target, connection: &Connection, writes: &[Write], is_reduced: bool) -> Result<Vec<Step>> {
+    let (mut script, mode) =
+        (Script::new(connection.backend, connection.max_packet_bytes), target.settings.insert_mode);
+    for write in writes {
+        match write {
+            Write::Truncate(table) => script.truncate(Arc::clone(table)),
+            Write::Delete(plan, values) => script.delete(plan, values)?,
+            Write::Row(.., Remainder::Nothing) if is_reduced => {}
+            Write::Row(plan, _, Remainder::Some(values)) if is_reduced => script.write(plan, values, mode, false)?,
+            Write::Row(plan, values, _) => script.write(plan, values, mode, false)?,
+        }
+    }
+    Ok(script.finish())
+}
