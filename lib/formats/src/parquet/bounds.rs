@@ -1,21 +1,20 @@
 //! Checks a Parquet file before the library reads it (invariant 9). The library recurses into the schema, reserves what
 //! headers declare and builds whole rows, and a stack overflow or a failed allocation would end the process.
 
-use super::{
-    reader::damaged,
-    thrift::{self, BINARY, I32, LIST, STRUCT, invalid},
-};
+use super::thrift::{self, BINARY, I32, LIST, STRUCT, invalid};
 use crate::{FormatError, MAX_COLUMNS, ReadLimits, Result};
 use parquet::{
     basic::{Encoding, Type as Physical},
     column::page::{Page, PageReader},
-    file::{metadata::ColumnChunkMetaData, reader::RowGroupReader},
+    file::metadata::ColumnChunkMetaData,
     schema::types::ColumnDescriptor,
 };
 use std::io::{self, Read};
 
 /// Reads a file from a position on.
 pub(super) type ReadAt = dyn Fn(u64) -> parquet::errors::Result<Box<dyn Read>> + Send;
+/// Opens the pages of a column chunk.
+pub(super) type OpenPages = dyn Fn(&ColumnChunkMetaData) -> Result<Box<dyn PageReader>> + Send;
 
 /// A list or a map takes two levels of a Parquet schema for one of Connect's.
 const MAX_SCHEMA_DEPTH: usize = 130;
@@ -24,6 +23,12 @@ const MAX_PATH_BYTES: u64 = 64 * 1024 * 1024;
 /// Maximum rows that are decoded at once, and their target memory.
 const BATCH_ROWS: u64 = 1024;
 const BATCH_BYTES: u64 = 32 * 1024 * 1024;
+
+pub(super) fn damaged(cause: impl std::fmt::Display) -> FormatError {
+    // The library quotes whole values.
+    let cause: String = cause.to_string().chars().take(300).collect();
+    FormatError::file(format!("the file is not a valid Parquet file: {cause}"))
+}
 
 /// Checks the size of the footer, and the depth and width of its schema.
 pub(super) fn check_footer(read_at: &ReadAt, file_length: u64, limits: ReadLimits) -> Result<()> {
@@ -98,9 +103,14 @@ fn schema_element(footer: &mut impl Read) -> io::Result<(u64, u64)> {
 }
 
 /// Checks the pages and the largest row of a row group. Returns how many rows may be decoded at a time.
-pub(super) fn check_row_group(read_at: &ReadAt, group: &dyn RowGroupReader, limits: ReadLimits) -> Result<usize> {
+pub(super) fn check_row_group(
+    read_at: &ReadAt,
+    open_pages: &OpenPages,
+    chunks: &[ColumnChunkMetaData],
+    limits: ReadLimits,
+) -> Result<usize> {
     let (mut page_bytes, mut row_values, mut list_bytes, mut row_bytes) = (0, 0, 0_u64, 0);
-    for (index, chunk) in group.metadata().columns().iter().enumerate() {
+    for chunk in chunks {
         let column = chunk.column_descr();
         let pages = check_pages(read_at, chunk, limits)?;
         // One page of each column is in memory at any time.
@@ -110,7 +120,7 @@ pub(super) fn check_row_group(read_at: &ReadAt, group: &dyn RowGroupReader, limi
         }
         let mut values = 1;
         if column.max_rep_level() > 0 {
-            let lists = Lists::of(&mut *group.get_column_page_reader(index).map_err(damaged)?, column)?;
+            let lists = Lists::of(&mut *open_pages(chunk)?, column)?;
             values = lists.longest;
             list_bytes = list_bytes.saturating_add(values.saturating_mul(lists.item_bytes));
         }
@@ -125,6 +135,15 @@ pub(super) fn check_row_group(read_at: &ReadAt, group: &dyn RowGroupReader, limi
         row_bytes += values * (pages.per_value + 64);
     }
     Ok((BATCH_BYTES / row_bytes.max(1)).clamp(1, BATCH_ROWS) as usize)
+}
+
+/// Corrects two known mistakes of writers: a dictionary offset of 0 that means "none", and a size that omits the header
+/// of the dictionary page (PARQUET-816).
+pub(super) fn with_true_range(read_at: &ReadAt, chunk: &ColumnChunkMetaData) -> Result<ColumnChunkMetaData> {
+    let dictionary = chunk.dictionary_page_offset().filter(|offset| *offset != 0);
+    let chunk = chunk.clone().into_builder().set_dictionary_page_offset(dictionary).build().map_err(damaged)?;
+    let size = chunk.compressed_size() + PageSizes::of(read_at, &chunk)?.unreported as i64;
+    chunk.into_builder().set_total_compressed_size(size).build().map_err(damaged)
 }
 
 /// Checks that no page of a column chunk declares an excessive size.
@@ -144,14 +163,17 @@ pub(super) struct PageSizes {
     largest: u64,
     /// The largest average of any data page.
     per_value: u64,
+    /// The size of the dictionary page's header, if the pages exceed the chunk by exactly that much.
+    unreported: u64,
 }
 
 impl PageSizes {
     fn of(read_at: &ReadAt, chunk: &ColumnChunkMetaData) -> Result<Self> {
         let (mut at, length) = chunk.byte_range();
-        let (end, mut sizes) = (at + length, Self::default());
+        let (end, mut sizes, mut dictionary_header) = (at + length, Self::default(), 0);
         while at < end {
-            let mut input = read_at(at).map_err(damaged)?.take(end - at);
+            let available = end + dictionary_header - at;
+            let mut input = read_at(at).map_err(damaged)?.take(available);
             let (mut id, mut plain, mut compressed, mut values, mut is_dictionary) = (0, 0, 0, 0, false);
             while let Some(field) = thrift::field(&mut input, &mut id).map_err(damaged)? {
                 match field {
@@ -163,15 +185,20 @@ impl PageSizes {
                     (_, kind) => thrift::skip(&mut input, kind, 0).map_err(damaged)?,
                 }
             }
-            at = end - input.limit() + compressed;
+            let header = available - input.limit();
+            at += header + compressed;
             let bytes = plain.max(compressed);
             if is_dictionary {
+                dictionary_header = header;
                 // The library reserves a slot for each declared entry.
                 sizes.dictionary = sizes.dictionary.max(bytes).max(values * 8);
             } else {
                 sizes.largest = sizes.largest.max(bytes);
                 sizes.per_value = sizes.per_value.max(bytes / values.max(1));
             }
+        }
+        if at == end + dictionary_header {
+            sizes.unreported = dictionary_header;
         }
         Ok(sizes)
     }

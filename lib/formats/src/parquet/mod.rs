@@ -1,9 +1,12 @@
 //! Apache Parquet. The columns are filled straight from Connect's values, so that Arrow is not needed.
 
+mod assembly;
 mod bounds;
 mod byte_values;
 mod columns;
 mod early;
+mod footer;
+mod leaf;
 mod reader;
 mod schema;
 mod thrift;

@@ -1,24 +1,25 @@
 //! Reads Parquet files.
 
-use super::bounds::{self, ReadAt};
+use super::{
+    assembly::Node,
+    bounds::{self, OpenPages, ReadAt, damaged},
+    footer,
+    leaf::{self, Cursor},
+};
 use crate::{
-    Datum, FormatError, ReadLimits, Result, ValueSize,
+    Datum, ReadLimits, Result, ValueSize,
     codec::{RecordReader, failed},
 };
-use levada_connector_api::{Bytes, Schema, SchemaType, Value, logical};
+use levada_connector_api::{Bytes, Value};
 use parquet::{
-    basic::{ConvertedType, LogicalType, Repetition, TimeUnit, Type as Physical},
-    data_type::Decimal,
+    basic::{ConvertedType, Type as Physical},
+    column::page::PageReader,
     file::{
-        metadata::{ColumnChunkMetaData, ParquetMetaData, ParquetMetaDataReader},
-        reader::{ChunkReader, FileReader, Length, SerializedFileReader},
+        metadata::{ColumnChunkMetaData, ParquetMetaData, RowGroupMetaData},
+        reader::{ChunkReader, Length},
+        serialized_reader::SerializedPageReader,
         statistics::Statistics,
     },
-    record::{
-        Field, Row,
-        reader::{ReaderIter, TreeBuilder},
-    },
-    schema::types::Type,
 };
 use std::{
     io::Read,
@@ -37,39 +38,69 @@ pub enum Unsigned64 {
 
 /// Reads the rows of a file.
 pub struct ParquetReader {
-    schema: Arc<Schema>,
-    file: Box<dyn FileReader>,
-    read_at: Box<ReadAt>,
-    limits: ReadLimits,
+    root: Node,
+    file: OpenFile,
     next_group: usize,
-    rows: Option<ReaderIter>,
+    group: GroupCursor,
 }
 
 /// A file that both the library and the checks read.
-struct SharedFile<R>(Arc<R>);
-
-impl<R: ChunkReader> Length for SharedFile<R> {
-    fn len(&self) -> u64 {
-        self.0.len()
-    }
+struct OpenFile {
+    metadata: ParquetMetaData,
+    read_at: Box<ReadAt>,
+    open_pages: Box<OpenPages>,
+    limits: ReadLimits,
 }
 
-impl<R: ChunkReader> ChunkReader for SharedFile<R> {
-    type T = R::T;
-
-    fn get_read(&self, start: u64) -> parquet::errors::Result<Self::T> {
-        self.0.get_read(start)
-    }
-
-    fn get_bytes(&self, start: u64, length: usize) -> parquet::errors::Result<Bytes> {
-        self.0.get_bytes(start, length)
-    }
+/// A position in a row group.
+#[derive(Default)]
+struct GroupCursor {
+    columns: Vec<Cursor>,
+    batch_rows: usize,
+    /// Rows that are decoded and not yet returned.
+    decoded_rows: usize,
+    /// Rows that are not yet decoded.
+    remaining_rows: usize,
 }
 
-pub(super) fn damaged(cause: impl std::fmt::Display) -> FormatError {
-    // The library quotes whole values.
-    let cause: String = cause.to_string().chars().take(300).collect();
-    FormatError::file(format!("the file is not a valid Parquet file: {cause}"))
+impl OpenFile {
+    /// The checked chunks of a row group, and how many rows may be decoded at a time.
+    fn chunks(&self, group: &RowGroupMetaData) -> Result<(Vec<ColumnChunkMetaData>, usize)> {
+        let chunks = group.columns().iter().map(|chunk| bounds::with_true_range(&*self.read_at, chunk));
+        let chunks = chunks.collect::<Result<Vec<_>>>()?;
+        let batch_rows = bounds::check_row_group(&*self.read_at, &*self.open_pages, &chunks, self.limits)?;
+        Ok((chunks, batch_rows))
+    }
+
+    fn cursor(&self, group: &RowGroupMetaData) -> Result<GroupCursor> {
+        let remaining_rows = usize::try_from(group.num_rows()).map_err(damaged)?;
+        if remaining_rows == 0 {
+            return Ok(GroupCursor::default());
+        }
+        let (chunks, batch_rows) = self.chunks(group)?;
+        let cursor = |chunk: &ColumnChunkMetaData| Ok(Cursor::new(chunk.column_descr_ptr(), (self.open_pages)(chunk)?));
+        let columns = chunks.iter().map(cursor).collect::<Result<_>>()?;
+        Ok(GroupCursor { columns, batch_rows, decoded_rows: 0, remaining_rows })
+    }
+
+    /// The INT96 columns that have digits below a microsecond. The others are read as microseconds, which also cover
+    /// the years that nanoseconds cannot, such as 9999.
+    fn nano_columns(&self) -> Result<Vec<usize>> {
+        let is_int96 = |chunk: &ColumnChunkMetaData| chunk.column_type() == Physical::INT96;
+        let groups = self.metadata.row_groups().iter();
+        let mut found = Vec::new();
+        for group in groups.filter(|group| group.num_rows() != 0 && group.columns().iter().any(is_int96)) {
+            let (chunks, batch_rows) = self.chunks(group)?;
+            for (index, chunk) in chunks.iter().enumerate().filter(|(_, chunk)| is_int96(chunk)) {
+                if !found.contains(&index)
+                    && leaf::has_nanos(chunk.column_descr_ptr(), (self.open_pages)(chunk)?, batch_rows)?
+                {
+                    found.push(index);
+                }
+            }
+        }
+        Ok(found)
+    }
 }
 
 /// Checks and decodes the footer in `tail`, which is the end of a Parquet file.
@@ -77,7 +108,7 @@ pub fn parquet_footer(tail: &Bytes, limits: ReadLimits) -> Result<ParquetMetaDat
     let shared = tail.clone();
     let read_at: Box<ReadAt> = Box::new(move |start| Ok(Box::new(shared.get_read(start)?) as Box<dyn Read>));
     bounds::check_footer(&*read_at, Length::len(tail), limits)?;
-    without_panic(|| ParquetMetaDataReader::new().parse_and_finish(tail).map_err(damaged))
+    without_panic(|| footer::decode(tail))
 }
 
 /// Checks the sizes that the pages of `chunk` declare, which the library would allocate. `content` is the chunk's byte range.
@@ -125,45 +156,48 @@ impl ParquetReader {
         let read_at: Box<ReadAt> = Box::new(move |start| Ok(Box::new(shared.get_read(start)?) as Box<dyn Read>));
         bounds::check_footer(&*read_at, file.len(), limits)?;
         without_panic(|| {
-            let file = SerializedFileReader::new(SharedFile(file)).map_err(damaged)?;
-            let narrow = unsigned == Unsigned64::Narrowest && fits_signed(file.metadata());
-            let columns = file.metadata().file_metadata().schema_descr();
-            if columns.num_columns() == 0 && file.metadata().row_groups().iter().any(|group| group.num_rows() != 0) {
+            let metadata = footer::decode(&*file)?;
+            let narrow = unsigned == Unsigned64::Narrowest && fits_signed(&metadata);
+            let columns = metadata.file_metadata().schema_descr_ptr();
+            if columns.num_columns() == 0 && metadata.row_groups().iter().any(|group| group.num_rows() != 0) {
                 return Err(damaged("it has rows but no columns"));
             }
-            let schema = Arc::new(structure(columns.root_schema(), 0, narrow)?);
-            Ok(Self { schema, file: Box::new(file), read_at, limits, next_group: 0, rows: None })
+            let open_pages: Box<OpenPages> = Box::new(move |chunk| {
+                // The number of rows matters only with a page index.
+                let pages = SerializedPageReader::new(Arc::clone(&file), chunk, 0, None).map_err(damaged)?;
+                Ok(Box::new(pages) as Box<dyn PageReader>)
+            });
+            let file = OpenFile { metadata, read_at, open_pages, limits };
+            let root = Node::root(columns.root_schema(), narrow, &file.nano_columns()?)?;
+            Ok(Self { root, file, next_group: 0, group: GroupCursor::default() })
         })
     }
 
-    fn next_row(&mut self) -> Result<Option<Row>> {
-        loop {
-            if let Some(row) = self.rows.as_mut().and_then(Iterator::next) {
-                return row.map(Some).map_err(damaged);
+    fn next_row(&mut self) -> Result<Option<Value>> {
+        while self.group.decoded_rows == 0 {
+            if self.group.remaining_rows == 0 {
+                self.group = GroupCursor::default();
+                let Some(group) = self.file.metadata.row_groups().get(self.next_group) else { return Ok(None) };
+                self.next_group += 1;
+                self.group = self.file.cursor(group)?;
             }
-            self.rows = None;
-            if self.next_group == self.file.num_row_groups() {
-                return Ok(None);
-            }
-            let group = self.file.get_row_group(self.next_group).map_err(damaged)?;
-            self.next_group += 1;
-            if group.metadata().num_rows() != 0 {
-                let batch_rows = bounds::check_row_group(&*self.read_at, &*group, self.limits)?;
-                let builder = TreeBuilder::new().with_batch_size(batch_rows);
-                self.rows = Some(builder.as_iter(group.metadata().schema_descr_ptr(), &*group).map_err(damaged)?);
-            }
+            let rows = self.group.remaining_rows.min(self.group.batch_rows);
+            self.group.columns.iter_mut().try_for_each(|column| column.fill(rows))?;
+            self.group.remaining_rows -= rows;
+            self.group.decoded_rows = rows;
         }
+        self.group.decoded_rows -= 1;
+        self.root.read(&mut self.group.columns).map(Some)
     }
 }
 
 impl RecordReader for ParquetReader {
     fn next(&mut self) -> Result<Option<Datum>> {
-        let Some(row) = without_panic(|| self.next_row())? else { return Ok(None) };
-        let value = row_value(&self.schema, row)?;
-        if ValueSize::of(&value).bytes > self.limits.record_bytes() {
-            return Err(self.limits.too_large("a Parquet row"));
+        let Some(value) = without_panic(|| self.next_row())? else { return Ok(None) };
+        if ValueSize::of(&value).bytes > self.file.limits.record_bytes() {
+            return Err(self.file.limits.too_large("a Parquet row"));
         }
-        Ok(Some((Some(Arc::clone(&self.schema)), value)))
+        Ok(Some((Some(Arc::clone(&self.root.schema)), value)))
     }
 }
 
@@ -177,172 +211,15 @@ fn fits_signed(metadata: &ParquetMetaData) -> bool {
     chunks.filter(|chunk| chunk.column_descr().converted_type() == ConvertedType::UINT_64).all(fits)
 }
 
-/// Deeper schemas are rejected (invariant 9).
-const MAX_DEPTH: u32 = 64;
-
-fn structure(kind: &Type, depth: u32, narrow: bool) -> Result<Schema> {
-    if depth > MAX_DEPTH {
-        return Err(FormatError::file(format!("the file's schema is nested deeper than {MAX_DEPTH} levels")));
-    }
-    let fields = kind
-        .get_fields()
-        .iter()
-        .map(|field| Ok((field.name().to_owned(), Arc::new(schema(field, depth + 1, narrow)?))));
-    Ok(Schema::structure(fields.collect::<Result<Vec<_>>>()?))
-}
-
-/// `narrow` says that unsigned 64-bit integers become INT64.
-fn schema(kind: &Type, depth: u32, narrow: bool) -> Result<Schema> {
-    let info = kind.get_basic_info();
-    let repetition = if info.has_repetition() { info.repetition() } else { Repetition::REQUIRED };
-    let mut found = if kind.is_primitive() { primitive(kind, narrow) } else { group(kind, depth, narrow)? };
-    if repetition == Repetition::REPEATED {
-        return Ok(Schema::array(Arc::new(found)));
-    }
-    found.optional = repetition == Repetition::OPTIONAL;
-    Ok(found)
-}
-
-fn group(kind: &Type, depth: u32, narrow: bool) -> Result<Schema> {
-    let info = kind.get_basic_info();
-    let is = |logical: &LogicalType, converted| {
-        info.logical_type_ref() == Some(logical) || info.converted_type() == converted
-    };
-    let inner = kind.get_fields().first().filter(|_| kind.get_fields().len() == 1);
-    let optional = |kind: &Type| schema(kind, depth + 1, narrow).map(Arc::new);
-    match inner {
-        Some(entries) if is(&LogicalType::Map, ConvertedType::MAP) && entries.is_group() => {
-            match entries.get_fields() {
-                [key, value] => Ok(Schema::map(optional(key)?, optional(value)?)),
-                _ => structure(kind, depth, narrow),
-            }
-        }
-        Some(list) if is(&LogicalType::List, ConvertedType::LIST) => {
-            // Older writers have no group between list and item.
-            let item = match list.is_group().then(|| list.get_fields()) {
-                Some([item]) if list.name() != "array" && !list.name().ends_with("_tuple") => {
-                    schema(item, depth + 1, narrow)?
-                }
-                Some(_) => structure(list, depth + 1, narrow)?,
-                None => primitive(list, narrow),
-            };
-            Ok(Schema::array(Arc::new(item)))
-        }
-        _ => structure(kind, depth, narrow),
-    }
-}
-
-fn primitive(kind: &Type, narrow: bool) -> Schema {
-    let info = kind.get_basic_info();
-    let named = |kind, name: &str| Schema { version: Some(1), ..Schema::new(kind).named(name) };
-    match (info.logical_type_ref(), info.converted_type()) {
-        (Some(LogicalType::Decimal(_)), _) | (_, ConvertedType::DECIMAL) => {
-            let mut schema = named(SchemaType::Bytes, logical::DECIMAL);
-            schema.parameters.insert("scale".to_owned(), kind.get_scale().to_string());
-            schema
-        }
-        (_, ConvertedType::UINT_64) if !narrow => {
-            let mut schema = named(SchemaType::Bytes, logical::DECIMAL);
-            schema.parameters.insert("scale".to_owned(), "0".to_owned());
-            schema.parameters.insert("connect.decimal.precision".to_owned(), "20".to_owned());
-            schema
-        }
-        (Some(LogicalType::Uuid), _) => named(SchemaType::String, "io.debezium.data.Uuid"),
-        (Some(LogicalType::Float16), _) => Schema::new(SchemaType::Float32),
-        (_, ConvertedType::DATE) => named(SchemaType::Int32, logical::DATE),
-        (_, ConvertedType::TIME_MILLIS) => named(SchemaType::Int32, logical::TIME),
-        // Connect has no logical types for microseconds, so use the schema names that consumers of change events
-        // already know.
-        (_, ConvertedType::TIME_MICROS) => named(SchemaType::Int64, "io.debezium.time.MicroTime"),
-        (_, ConvertedType::TIMESTAMP_MILLIS) => named(SchemaType::Int64, logical::TIMESTAMP),
-        (_, ConvertedType::TIMESTAMP_MICROS) => named(SchemaType::Int64, "io.debezium.time.MicroTimestamp"),
-        (Some(LogicalType::Timestamp(time)), _) if time.unit == TimeUnit::NANOS => {
-            named(SchemaType::Int64, "io.debezium.time.NanoTimestamp")
-        }
-        (_, ConvertedType::UTF8 | ConvertedType::ENUM | ConvertedType::JSON) => Schema::new(SchemaType::String),
-        (_, ConvertedType::INT_8) => Schema::new(SchemaType::Int8),
-        (_, ConvertedType::INT_16 | ConvertedType::UINT_8) => Schema::new(SchemaType::Int16),
-        (_, ConvertedType::UINT_16) => Schema::new(SchemaType::Int32),
-        (_, ConvertedType::UINT_32) => Schema::new(SchemaType::Int64),
-        _ => match kind.get_physical_type() {
-            Physical::BOOLEAN => Schema::new(SchemaType::Boolean),
-            Physical::INT32 => Schema::new(SchemaType::Int32),
-            Physical::INT64 => Schema::new(SchemaType::Int64),
-            Physical::INT96 => named(SchemaType::Int64, logical::TIMESTAMP),
-            Physical::FLOAT => Schema::new(SchemaType::Float32),
-            Physical::DOUBLE => Schema::new(SchemaType::Float64),
-            Physical::BYTE_ARRAY | Physical::FIXED_LEN_BYTE_ARRAY => Schema::new(SchemaType::Bytes),
-        },
-    }
-}
-
-fn row_value(schema: &Arc<Schema>, row: Row) -> Result<Value> {
-    let columns = row.into_columns();
-    if columns.len() != schema.fields.len() {
-        return Err(FormatError::file("a row of the Parquet file does not have the fields of its schema"));
-    }
-    let values = schema.fields.iter().zip(columns).map(|(field, (_, value))| field_value(&field.schema, value));
-    Ok(Value::structure(Arc::clone(schema), values.collect::<Result<_>>()?))
-}
-
-fn field_value(schema: &Arc<Schema>, field: Field) -> Result<Value> {
-    let part = |schema: &Option<Arc<Schema>>| {
-        schema.clone().ok_or_else(|| FormatError::file("a value of the Parquet file is not of its schema's type"))
-    };
-    Ok(match field {
-        Field::Null => Value::Null,
-        Field::Bool(yes) => Value::Boolean(yes),
-        Field::Byte(number) => Value::Int8(number),
-        Field::Short(number) => Value::Int16(number),
-        Field::Int(number) | Field::Date(number) | Field::TimeMillis(number) => Value::Int32(number),
-        Field::Long(number)
-        | Field::TimeMicros(number)
-        | Field::TimestampMillis(number)
-        | Field::TimestampMicros(number) => Value::Int64(number),
-        Field::UByte(number) => Value::Int16(i16::from(number)),
-        Field::UShort(number) => Value::Int32(i32::from(number)),
-        Field::UInt(number) => Value::Int64(i64::from(number)),
-        Field::ULong(number) if schema.kind == SchemaType::Bytes => {
-            // The shortest two's complement needs an extra sign bit.
-            let length = (u64::BITS - number.leading_zeros()) as usize / 8 + 1;
-            Value::Bytes(Bytes::copy_from_slice(&u128::from(number).to_be_bytes()[16 - length..]))
-        }
-        Field::ULong(number) => {
-            let fits =
-                i64::try_from(number).map_err(|_| FormatError::record(format!("{number} is too large for a long")));
-            Value::Int64(fits?)
-        }
-        Field::Float16(number) => Value::Float32(number.to_f32()),
-        Field::Float(number) => Value::Float32(number),
-        Field::Double(number) => Value::Float64(number),
-        Field::Decimal(Decimal::Int32 { value, .. }) => Value::Bytes(Bytes::copy_from_slice(&value)),
-        Field::Decimal(Decimal::Int64 { value, .. }) => Value::Bytes(Bytes::copy_from_slice(&value)),
-        Field::Decimal(Decimal::Bytes { value, .. }) => Value::Bytes(Bytes::copy_from_slice(value.data())),
-        Field::Str(text) => Value::string(text),
-        Field::Bytes(uuid) if schema.kind == SchemaType::String => {
-            let hex = format!("{:032x}", u128::from_be_bytes(uuid.data().try_into().map_err(damaged)?));
-            Value::string([&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-"))
-        }
-        Field::Bytes(bytes) => Value::Bytes(Bytes::copy_from_slice(bytes.data())),
-        Field::Group(row) => row_value(schema, row)?,
-        Field::ListInternal(list) => {
-            let element = part(&schema.value_schema)?;
-            Value::Array(list.elements().iter().map(|item| field_value(&element, item.clone())).collect::<Result<_>>()?)
-        }
-        Field::MapInternal(map) => {
-            let (keys, values) = (part(&schema.key_schema)?, part(&schema.value_schema)?);
-            let entry = |(key, value): &(Field, Field)| {
-                Ok((field_value(&keys, key.clone())?, field_value(&values, value.clone())?))
-            };
-            Value::Map(map.entries().iter().map(entry).collect::<Result<_>>()?)
-        }
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{FormatWriter, ParquetOptions, parquet::ParquetWriter};
+    use crate::{FormatError, FormatWriter, ParquetOptions, parquet::ParquetWriter};
+    use levada_connector_api::{Schema, SchemaType};
+    use parquet::{
+        data_type::{DataType, Int64Type, Int96, Int96Type},
+        file::{metadata::ParquetMetaDataWriter, properties::WriterProperties, writer::SerializedFileWriter},
+    };
 
     #[test]
     fn what_was_written_is_read_with_its_schema() {
@@ -396,22 +273,34 @@ mod tests {
         assert!(reader.next().unwrap().is_none());
     }
 
-    /// A file with one INT64 column.
-    fn file(column: &str, codec: parquet::basic::Compression, values: &[i64], repetition: Option<&[i16]>) -> Bytes {
-        use parquet::{
-            data_type::Int64Type,
-            file::{properties::WriterProperties, writer::SerializedFileWriter},
-        };
-        let schema = parquet::schema::parser::parse_message_type(&format!("message m {{ {column}; }}")).unwrap();
+    /// A file with one column, from its values and its definition and repetition levels.
+    fn typed_file<T: DataType>(
+        field: &str,
+        codec: parquet::basic::Compression,
+        values: &[T::T],
+        levels: Option<(&[i16], &[i16])>,
+    ) -> Bytes {
+        let schema = parquet::schema::parser::parse_message_type(&format!("message m {{ {field} }}")).unwrap();
         let properties = WriterProperties::builder().set_compression(codec).build();
         let mut writer = SerializedFileWriter::new(Vec::new(), Arc::new(schema), Arc::new(properties)).unwrap();
         let mut group = writer.next_row_group().unwrap();
         let mut column = group.next_column().unwrap().unwrap();
-        let definition = repetition.map(|levels| vec![1; levels.len()]);
-        column.typed::<Int64Type>().write_batch(values, definition.as_deref(), repetition).unwrap();
+        let (definition, repetition) = levels.unzip();
+        column.typed::<T>().write_batch(values, definition, repetition).unwrap();
         column.close().unwrap();
         group.close().unwrap();
         writer.into_inner().unwrap().into()
+    }
+
+    /// A file with one INT64 column.
+    fn file(column: &str, codec: parquet::basic::Compression, values: &[i64], repetition: Option<&[i16]>) -> Bytes {
+        let definition = vec![1; values.len()];
+        typed_file::<Int64Type>(
+            &format!("{column};"),
+            codec,
+            values,
+            repetition.map(|levels| (&definition[..], levels)),
+        )
     }
 
     fn first_column(file: Bytes, unsigned: Unsigned64) -> Result<Vec<Value>> {
@@ -449,15 +338,6 @@ mod tests {
     }
 
     #[test]
-    fn a_uuid_is_a_string() {
-        let column =
-            parquet::schema::parser::parse_message_type("message m { required fixed_len_byte_array(16) id (UUID); }");
-        let schema = Arc::new(primitive(&column.unwrap().get_fields()[0], false));
-        let value = field_value(&schema, Field::Bytes((0..16).collect::<Vec<u8>>().into())).unwrap();
-        assert_eq!(value, Value::string("00010203-0405-0607-0809-0a0b0c0d0e0f"));
-    }
-
-    #[test]
     fn a_deep_schema_is_rejected_before_the_library_recurses() {
         // Version 1, and a list of 100,001 elements: groups named "a" with one child each, then a leaf.
         let mut footer = b"\x15\x02\x19\xfc\xa1\x8d\x06".to_vec();
@@ -488,5 +368,70 @@ mod tests {
             first_column(damaged.into(), Unsigned64::Decimal).is_err()
         });
         assert!(rejected.count() > whole.len() / 2);
+    }
+
+    #[test]
+    fn int96_timestamps_keep_all_their_digits() {
+        let read = |times: &[(u32, u64)]| {
+            let int96 =
+                |(days, nanos): &(u32, u64)| Int96::from(vec![*nanos as u32, (nanos >> 32) as u32, 2_440_588 + days]);
+            let times: Vec<Int96> = times.iter().map(int96).collect();
+            let file = typed_file::<Int96Type>("required int96 at;", parquet::basic::Compression::SNAPPY, &times, None);
+            let name = ParquetReader::open(file.clone())?.root.schema.fields[0].schema.name.clone().unwrap();
+            first_column(file, Unsigned64::Decimal).map(|values| (name, values))
+        };
+        let (micros, year_9999, nanos) = ((19_723, 74_096_123_456_000), (2_932_896, 0), (0, 1));
+        let (name, values) = read(&[micros, year_9999]).unwrap();
+        assert_eq!(name, "io.debezium.time.MicroTimestamp");
+        assert_eq!(values, [1_704_141_296_123_456, 253_402_214_400_000_000].map(Value::Int64));
+        let (name, values) = read(&[micros, nanos]).unwrap();
+        assert_eq!(name, "io.debezium.time.NanoTimestamp");
+        assert_eq!(values, [1_704_141_296_123_456_000, 1].map(Value::Int64));
+        assert!(read(&[year_9999, nanos]).unwrap_err().to_string().contains("write the file with microseconds"));
+    }
+
+    #[test]
+    fn reads_the_lists_and_maps_of_older_writers() {
+        let list = |numbers: &[i64]| Value::Array(numbers.iter().copied().map(Value::Int64).collect());
+        for (field, definition, repetition, expected) in [
+            ("required group a (LIST) { repeated int64 array; }", [1; 3], [0, 1, 1], list(&[1, 2, 3])),
+            (
+                "required group a (LIST) { repeated group array (LIST) { repeated int64 array; } }",
+                [2; 3],
+                [0, 2, 1],
+                Value::Array(vec![list(&[1, 2]), list(&[3])]),
+            ),
+            (
+                "required group a (MAP) { repeated group key_value { required int64 key; } }",
+                [1; 3],
+                [0, 1, 1],
+                list(&[1, 2, 3]),
+            ),
+        ] {
+            let levels = Some((&definition[..], &repetition[..]));
+            let file = typed_file::<Int64Type>(field, parquet::basic::Compression::SNAPPY, &[1, 2, 3], levels);
+            assert_eq!(first_column(file, Unsigned64::Decimal).unwrap(), [expected], "{field}");
+        }
+    }
+
+    #[test]
+    fn reads_chunks_whose_range_an_older_writer_misreported() {
+        let whole = file("required int64 n", parquet::basic::Compression::UNCOMPRESSED, &[7, 7, 8], None);
+        let metadata = parquet_footer(&whole, ReadLimits::default()).unwrap();
+        let chunk = metadata.row_group(0).column(0);
+        let (start, length) = chunk.byte_range();
+        // The dictionary has two values of eight bytes.
+        let dictionary_header = chunk.data_page_offset() - start as i64 - 16;
+        for misreported in [
+            chunk.clone().into_builder().set_dictionary_page_offset(Some(0)).set_data_page_offset(start as i64),
+            chunk.clone().into_builder().set_total_compressed_size(length as i64 - dictionary_header),
+        ] {
+            let group = metadata.row_group(0).clone().into_builder();
+            let group = group.set_column_metadata(vec![misreported.build().unwrap()]).build().unwrap();
+            let footer = ParquetMetaData::new(metadata.file_metadata().clone(), vec![group]);
+            let mut file = whole[..(start + length) as usize].to_vec();
+            ParquetMetaDataWriter::new(&mut file, &footer).finish().unwrap();
+            assert_eq!(first_column(file.into(), Unsigned64::Decimal).unwrap(), [7, 7, 8].map(Value::Int64));
+        }
     }
 }
