@@ -56,6 +56,10 @@ impl Compatibility {
 /// Whether the parts that both schemas share have the same meaning. At another scale the same bytes are a different
 /// decimal, and in another unit the same number is a different time.
 fn means_the_same(file: &Schema, given: &Schema, rule: Compatibility) -> bool {
+    // In a union, an Avro file may hold an enum as an enum, which accepts no new symbol.
+    let is_union =
+        matches!(file.name.as_deref(), Some("io.confluent.connect.avro.Union" | levada_formats::typing::ONE_OF));
+    let rule = if is_union { Compatibility::Backward } else { rule };
     let inner = |file: &Option<Arc<Schema>>, given: &Option<Arc<Schema>>| match (file, given) {
         (Some(file), Some(given)) => means_the_same(file, given, rule),
         _ => true,
@@ -233,6 +237,9 @@ mod tests {
                 assert_eq!((fits(&new, &old), fits(&old, &new)), (true, rule == Compatibility::Forward), "{rule:?}");
             }
         }
+        let union =
+            |symbols| Schema::structure([("State", Arc::new(avro(symbols)))]).named("io.confluent.connect.avro.Union");
+        assert!(!means_the_same(&union("A"), &union("A,B"), Compatibility::Forward));
     }
 
     #[test]

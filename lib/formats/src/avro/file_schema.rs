@@ -1,6 +1,9 @@
 //! The two ways in which a file's Avro schema differs from a converter's: unions and native types.
 
-use super::{FIXED_SIZE, MAX_DEPTH, UNION};
+use super::{
+    AS_ENUM, ENUM, FIXED_SIZE, LOGICAL_TYPE, MAX_DEPTH, UNION,
+    schema::{is_avro_name, is_marked_enum},
+};
 use crate::{NativeType, native_type::NATIVE_TYPE};
 use levada_connector_api::{Schema, SchemaType};
 use serde_json::Value as Json;
@@ -31,6 +34,15 @@ fn fix_unions(schema: &mut Schema, depth: u32) {
     if schema.kind != SchemaType::Struct || !matches!(schema.name.as_deref(), Some(UNION | ONE_OF)) {
         return;
     }
+    if !has_distinct_branches(schema) {
+        let mut with_enums = schema.clone();
+        for (index, field) in with_enums.fields.iter_mut().enumerate() {
+            mark_enum(Arc::make_mut(&mut field.schema), index);
+        }
+        if has_distinct_branches(&with_enums) {
+            *schema = with_enums;
+        }
+    }
     if has_distinct_branches(schema) {
         schema.name = Some(UNION.to_owned());
         return;
@@ -41,14 +53,31 @@ fn fix_unions(schema: &mut Schema, depth: u32) {
     }
 }
 
+/// Makes the branch at `index` an Avro enum if it came from an enum. Elsewhere, files have strings for enums, but a union
+/// can have only one string.
+fn mark_enum(branch: &mut Schema, index: usize) {
+    let prefixes = [ENUM, crate::typing::ENUM].map(|name| format!("{name}."));
+    let keys = branch.parameters.keys();
+    let symbols = keys.filter_map(|key| prefixes.iter().find_map(|prefix| key.strip_prefix(prefix.as_str())));
+    let symbols: Vec<String> = symbols.map(str::to_owned).collect();
+    if branch.kind != SchemaType::String || symbols.is_empty() || !symbols.iter().all(|symbol| is_avro_name(symbol)) {
+        return;
+    }
+    // An enum of JSON Schema has no name.
+    branch.parameters.entry(ENUM.to_owned()).or_insert_with(|| format!("Enum{index}"));
+    branch.parameters.extend(symbols.into_iter().map(|symbol| (format!("{ENUM}.{symbol}"), symbol)));
+    branch.parameters.insert(LOGICAL_TYPE.to_owned(), AS_ENUM.to_owned());
+}
+
 fn has_distinct_branches(union: &Schema) -> bool {
     let mut seen = HashSet::new();
     union.fields.len() > 1
         && union.fields.iter().all(|field| {
             let branch = &*field.schema;
-            // Enums are written as strings in files, and named types are identified by the last part of their names.
+            // Named types are identified by the last part of their names.
             let named = branch.kind == SchemaType::Struct || branch.parameters.contains_key(FIXED_SIZE);
-            let name = branch.name.as_deref().filter(|_| named).and_then(|name| name.rsplit('.').next());
+            let enum_name = branch.parameters.get(ENUM).filter(|_| is_marked_enum(branch));
+            let name = enum_name.or(branch.name.as_ref().filter(|_| named)).and_then(|name| name.rsplit('.').next());
             let kind = match branch.kind {
                 SchemaType::Int8 | SchemaType::Int16 => SchemaType::Int32,
                 kind => kind,
@@ -128,5 +157,22 @@ mod tests {
         let (header, _) = written(row, vec![Value::Array(vec![Value::Int64(1)])]);
         let expected = serde_json::json!(["null", {"type": "long", "logicalType": "local-timestamp-micros"}]);
         assert_eq!(header["fields"][0]["type"]["items"], expected);
+    }
+
+    #[test]
+    fn a_union_of_a_string_and_an_enum_stays_a_union() {
+        let color = serde_json::json!({"type": "enum", "name": "Color", "symbols": ["BLUE", "RED"]});
+        let text = serde_json::json!(["null", "string", color]).to_string();
+        let avro = crate::avro::AvroSchema::parse(&text, &[], crate::avro::AvroMapping::default()).unwrap();
+        let union = avro.connect().unwrap();
+        for branches in [vec![Value::string("teal"), Value::Null], vec![Value::Null, Value::string("BLUE")]] {
+            let value = Value::structure(Arc::clone(&union), branches.clone());
+            let (header, read) = written(Schema::structure([("color", Arc::clone(&union))]), vec![value]);
+            let declared = &header["fields"][0]["type"];
+            assert_eq!((&declared[1], &declared[2]["symbols"]), (&"string".into(), &color["symbols"]), "{declared}");
+            let Value::Struct(row) = read else { panic!("{read:?}") };
+            let Value::Struct(found) = &row.values[0] else { panic!("{row:?}") };
+            assert_eq!((found.schema.fields[1].name.as_str(), &found.values), ("Color", &branches));
+        }
     }
 }

@@ -38,6 +38,8 @@ const NAMESPACE: &str = "io.confluent.connect.avro";
 const UNION: &str = "io.confluent.connect.avro.Union";
 /// The parameter of a string that was an enum, holding its name. With the suffix `.SYMBOL`, it holds a symbol.
 const ENUM: &str = "io.confluent.connect.avro.Enum";
+/// The value of [`LOGICAL_TYPE`] for a string that is written as an enum with any mapping.
+const AS_ENUM: &str = "enum";
 /// Parameter of a struct: the record's own documentation.
 const RECORD_DOC: &str = "io.confluent.connect.avro.record.doc";
 /// The prefix of a struct's parameter that holds a field's documentation. The field's name follows.

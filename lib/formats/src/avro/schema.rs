@@ -2,8 +2,8 @@
 //! registered.
 
 use super::{
-    AvroMapping, ENUM, FIELD_DEFAULT, FIELD_DOC, FIXED_SIZE, MAX_DEPTH, NAMESPACE, PRECISION, RECORD_DOC, UNION,
-    USUAL_PRECISION, default, parse::avro_type, schemaless::ANYTHING_SCHEMA,
+    AS_ENUM, AvroMapping, ENUM, FIELD_DEFAULT, FIELD_DOC, FIXED_SIZE, MAX_DEPTH, NAMESPACE, PRECISION, RECORD_DOC,
+    UNION, USUAL_PRECISION, default, parse::avro_type, schemaless::ANYTHING_SCHEMA,
 };
 use crate::{FormatError, Result};
 use levada_connector_api::{Schema, SchemaType, Value, logical};
@@ -64,7 +64,9 @@ impl<'a> Writer<'a> {
                     json.insert("items".into(), self.entry(schema, value, depth)?);
                 }
             }
-            SchemaType::String if self.mapping.enhanced && schema.parameters.contains_key(ENUM) => {
+            SchemaType::String
+                if (self.mapping.enhanced && schema.parameters.contains_key(ENUM)) || is_marked_enum(schema) =>
+            {
                 if let Some(known) = self.enumeration(schema, &mut json)? {
                     return Ok(known);
                 }
@@ -259,6 +261,11 @@ impl<'a> Writer<'a> {
         };
         json.insert("logicalType".into(), json!(logical));
     }
+}
+
+/// Whether a string is written as an enum with any mapping.
+pub(super) fn is_marked_enum(schema: &Schema) -> bool {
+    schema.parameters.get(super::LOGICAL_TYPE).is_some_and(|name| name == AS_ENUM)
 }
 
 /// Whether null is the first branch of an optional schema's union: the branch of the default must be the first.
