@@ -128,7 +128,8 @@ fn fields(json: &Json) -> Result<Vec<Field>, ConvertError> {
         let name = json.get("field").and_then(Json::as_text);
         let name =
             name.ok_or_else(|| ConvertError::new("a field of a struct schema must have its name in \"field\""))?;
-        let schema = read(json)?.ok_or_else(|| ConvertError::new("a field of a struct schema must have a schema"))?;
+        let schema = read(json).map_err(|error| error.within(name))?;
+        let schema = schema.ok_or_else(|| ConvertError::new("a field of a struct schema must have a schema"))?;
         Ok(Field { name: name.to_string(), schema })
     };
     fields.iter().map(field).collect()
@@ -149,7 +150,25 @@ fn kind(name: &str) -> Result<SchemaType, ConvertError> {
         SchemaType::Map,
         SchemaType::Struct,
     ];
-    all.into_iter()
-        .find(|kind| type_name(*kind) == name)
-        .ok_or_else(|| ConvertError::new("unknown schema type in \"type\""))
+    all.into_iter().find(|kind| type_name(*kind) == name).ok_or_else(|| {
+        let (shown, known) = (&name[..name.floor_char_boundary(40)], all.map(type_name).join(", "));
+        ConvertError::new(format!("unknown schema type {shown:?}; \"type\" must be one of {known}"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Converter, JsonConverter};
+
+    #[test]
+    fn an_unknown_type_is_named_with_its_field() {
+        let order = r#"{"field": "order", "type": "struct", "fields": [{"field": "price", "type": "float64"}]}"#;
+        let message = format!(r#"{{"schema": {{"type": "struct", "fields": [{order}]}}, "payload": {{}}}}"#);
+        let converter = JsonConverter::from_config(&std::iter::empty().collect()).unwrap();
+        let error = converter.to_connect("t", Some(message.into())).unwrap_err().to_string();
+        assert!(
+            error.contains("field order.price: unknown schema type \"float64\"") && error.contains("double"),
+            "{error}"
+        );
+    }
 }
