@@ -2,7 +2,7 @@
 //!
 //! Invariant: the file never keeps part of a record. A partial write is undone, and the same bytes are written again
 //! later. A failed sync is never retried, because the kernel may have dropped the dirty pages: the task fails and
-//! restarts from the committed offsets.
+//! restarts from the committed offsets. A crash can still leave part of a line, so the first write starts on a new line.
 
 use super::recovery::{Mark, Present, TAIL, path_hash};
 use crate::{
@@ -12,11 +12,24 @@ use crate::{
 use levada_connector_api::{ConnectorError, Result};
 use levada_connector_kit::local_files;
 use std::{
+    collections::HashMap,
     fs::{self, File, OpenOptions, TryLockError},
     io::{self, Write},
     os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
+    sync::{Arc, LazyLock, Mutex, PoisonError, Weak},
 };
+
+/// The lock that the tasks of this process hold while they write to a file. Without it, a task could take another
+/// task's write in progress for a torn line, or two tasks could both end the same torn line.
+fn write_lock(id: FileId) -> Arc<Mutex<()>> {
+    static LOCKS: LazyLock<Mutex<HashMap<FileId, Weak<Mutex<()>>>>> = LazyLock::new(Mutex::default);
+    let mut locks = LOCKS.lock().unwrap_or_else(PoisonError::into_inner);
+    locks.retain(|_, lock| lock.strong_count() > 0);
+    let lock = locks.get(&id).and_then(Weak::upgrade).unwrap_or_default();
+    locks.insert(id, Arc::downgrade(&lock));
+    lock
+}
 
 /// Where lines go.
 pub(super) enum Target {
@@ -34,6 +47,9 @@ pub(super) struct Destination {
     id: FileId,
     /// The length that this task expects; `None` if others may append too.
     len: Option<u64>,
+    write_lock: Arc<Mutex<()>>,
+    /// Whether this task has yet to write to the file, whose last line may be torn.
+    is_unwritten: bool,
     unsynced: bool,
     /// Whether the directory entry may not be durable yet, because the file's creator may not have synced it.
     entry_unsynced: bool,
@@ -164,6 +180,8 @@ impl Destination {
             id: id_of(&metadata),
             file,
             len: alone.then_some(len),
+            write_lock: write_lock(id_of(&metadata)),
+            is_unwritten: true,
             unsynced: cut.is_some(),
             regular: metadata.is_file(),
             entry_unsynced: true,
@@ -212,6 +230,8 @@ impl Destination {
     /// Appends whole records. After an error the file is as it was before.
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<()> {
         self.check()?;
+        let lock = Arc::clone(&self.write_lock);
+        let _writing = lock.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.file.metadata().map_err(|error| self.error(&error))?.len();
         if self.len.is_some_and(|len| len != before) {
             let expected = self.len.unwrap_or(0);
@@ -224,6 +244,8 @@ impl Destination {
             self.broken = Some(text.clone());
             return Err(ConnectorError::fatal(text));
         }
+        let on_new_line = (self.is_unwritten && self.ends_within_line(before)).then(|| [b"\n", bytes].concat());
+        let bytes = on_new_line.as_deref().unwrap_or(bytes);
         self.unsynced = true;
         let mut written = 0;
         while let Some(rest) = bytes.get(written..).filter(|rest| !rest.is_empty()) {
@@ -241,7 +263,18 @@ impl Destination {
             }
         }
         self.len = self.len.map(|len| len + written as u64);
+        self.is_unwritten = false;
         Ok(())
+    }
+
+    /// Whether the file, of `len` bytes, ends without a line feed. It is opened again, because an appender needs no
+    /// permission to read; without that permission, the last line counts as complete.
+    fn ends_within_line(&self, len: u64) -> bool {
+        let last_byte = || {
+            let (file, mut last) = (local_files::open(&self.path, File::options().read(true)).ok()?, [0]);
+            (id_of(&file.metadata().ok()?) == self.id && file.read_exact_at(&mut last, len - 1).is_ok()).then_some(last)
+        };
+        self.regular && len > 0 && last_byte().is_some_and(|last| last != *b"\n")
     }
 
     /// Undoes a partial write, unless another writer has appended after it.

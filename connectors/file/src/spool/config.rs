@@ -256,9 +256,10 @@ pub(super) struct ExcelConfig {
     /// Whether the first row that is not empty has the names of the columns.
     #[config(key = "excel.first.row.as.header", default = "true", group = "Excel")]
     pub header: bool,
-    /// Rows to skip at the top of the sheet, such as a title.
-    #[config(key = "excel.skip.rows", default = "0", min = 0, importance = "low", group = "Excel")]
-    pub skip_rows: i32,
+    /// Rows to skip at the top of the sheet. If unset, a title above the header row is skipped automatically, and a file
+    /// is rejected if it is unclear whether it has a title.
+    #[config(key = "excel.skip.rows", min = 0, importance = "low", group = "Excel")]
+    pub skip_rows: Option<i32>,
 }
 
 /// Keys of `SpoolDirJsonSource`.
@@ -467,7 +468,7 @@ impl TaskSettings {
         let file_time = typed.typed.timestamp_mode == TimestampMode::FileTime;
         let sheet = SheetSettings {
             name: typed.sheet.filter(|name| !name.is_empty()),
-            skip_rows: typed.skip_rows.unsigned_abs(),
+            skip_rows: typed.skip_rows.map(i32::unsigned_abs),
             has_header: typed.header,
         };
         let kind = Kind::Excel(sheet, table(&typed.typed, false)?);

@@ -84,6 +84,27 @@ fn apaches_sink_appends_the_text_of_values() {
 }
 
 #[test]
+fn the_first_record_after_a_torn_line_starts_a_new_line() {
+    let world = World::new();
+    world.write("out", "0:0\n0:");
+    let (out, mut group) = (world.text("out"), GroupOffsets::new());
+    let start = || start_with(&mut FileStreamSink::default(), "file", &out, &GroupOffsets::new(), &[]).unwrap();
+    for (partition, mut run) in [(0, start()), (1, start())] {
+        run.put(&records(partition, 1..2)).unwrap();
+        run.commit(&mut group).unwrap();
+        run.stop();
+    }
+    assert_eq!(read(&world), "0:0\n0:\n0:1\n1:1\n");
+
+    // Before its first commit, an exactly-once sink has no mark to truncate to.
+    world.write("out", "0:");
+    let mut run = exact(&world, &GroupOffsets::new(), &[]).unwrap();
+    run.put(&records(0, 0..1)).unwrap();
+    run.commit(&mut group).unwrap();
+    assert_eq!(read(&world), "0:\n0:0\n");
+}
+
+#[test]
 fn apaches_sink_makes_its_file_at_once() {
     let world = World::new();
     start_with(&mut FileStreamSink::default(), "file", &world.text("out"), &GroupOffsets::new(), &[]).unwrap();

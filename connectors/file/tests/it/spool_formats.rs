@@ -145,11 +145,40 @@ fn a_sheet_is_chosen_by_name_and_converted_to_the_configured_schema() {
     assert_eq!(fields(&values[0]), [Value::Int64(7), Value::string("0.3")]);
     assert_eq!(fields(&read(SpoolDir::excel(), &workbook, &[("excel.sheet.name", "old")], 1)[0]), [Value::Int64(1)]);
     let rejected = |content: &[u8], keys: &[(&str, &str)]| rejection(SpoolDir::excel(), "a.xlsx", content, keys);
-    assert_has(&rejected(&workbook, &[]), "`excel.skip.rows`");
+    assert_has(&rejected(&workbook, &[("excel.skip.rows", "0")]), "`excel.skip.rows`");
     assert_has(&rejected(&workbook, &[("excel.sheet.name", "New")]), r#"["Old", "Data", "Empty"]"#);
     assert_has(&rejected(&xlsx(&["id", "1", "d:45351"], ""), &[OPTIONAL]), "cell A3");
     assert_has(&rejected(&xlsx(&["id"], &"<xf/>".repeat(600_000)), &[]), "xl/styles.xml, decompressed, has more than");
     assert_has(&rejected(b"id,name\n", &[]), "not a valid xlsx workbook");
+}
+
+#[test]
+fn a_title_above_a_sheets_header_is_skipped_on_evidence() {
+    let row = [Value::Int64(7), Value::string("tea")];
+    for (rows, keys) in [
+        (&["Sales 2025", "id|name", "7|tea"][..], &[][..]),
+        (&["||Sales", "|By region", "", "|id|name", "|7|tea"], &[]),
+        (&["Sales", "name|id", "tea|7"], &[OPTIONAL]),
+    ] {
+        assert_eq!(fields(&read(SpoolDir::excel(), &xlsx(rows, ""), keys, 1)[0]), row, "{rows:?}");
+    }
+    let unclear = rejection(SpoolDir::excel(), "a.xlsx", &xlsx(&["name", "Ida|Rome", "Tom|Oslo"], ""), &[]);
+    assert_has(&unclear, "row 1, or row 2 below a title: set `excel.skip.rows` to 1");
+}
+
+#[test]
+fn a_workbook_is_read_by_its_central_directory() {
+    let whole = xlsx(&["id", "7"], "");
+    let mut archive = zip::ZipArchive::new(Cursor::new(&whole)).unwrap();
+    let headers: Vec<u64> = (0..archive.len()).map(|index| archive.by_index(index).unwrap().header_start()).collect();
+    // The flag for a data descriptor, the time, the date, the checksum and a size.
+    for field_at in [6, 10, 12, 14, 22] {
+        let mut content = whole.clone();
+        for header in &headers {
+            content[*header as usize + field_at] ^= 8;
+        }
+        assert_eq!(fields(&read(SpoolDir::excel(), &content, &[], 1)[0]), [Value::Int64(7)], "{field_at}");
+    }
 }
 
 #[test]

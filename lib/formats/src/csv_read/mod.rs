@@ -14,6 +14,7 @@ mod title;
 pub use parser::Dialect;
 pub(crate) use records::CsvRecords;
 pub use row::{Cell, Row};
+pub use title::{HeaderLine, header_row};
 
 use crate::{
     FormatError, ReadLimits, Result,
@@ -25,7 +26,6 @@ use std::{
     collections::HashMap,
     io::{BufRead, BufReader, Chain, Cursor, Read},
 };
-use title::HeaderLine;
 
 /// Bytes that are sampled to detect what the options do not specify.
 const SAMPLE: usize = 64 * 1024;

@@ -10,7 +10,8 @@ pub(super) const MAX_TITLE_ROWS: usize = 10;
 
 /// Where the header is.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum HeaderLine {
+pub enum HeaderLine {
+    /// The line of the header.
     Certain(u64),
     /// Ambiguous: the header is either the first row, or a later row below a title.
     Either(u64, u64),
@@ -60,6 +61,12 @@ pub(super) fn header_line(rows: &[(u64, Vec<CsvField>)], expected: &[String]) ->
     } else {
         HeaderLine::Either(*first_line, *line)
     }
+}
+
+/// Applies the rules for CSV files to the rows of another kind of table, such as a worksheet.
+pub fn header_row(rows: Vec<(u64, Vec<String>)>, expected: &[String]) -> HeaderLine {
+    let fields = |row: Vec<String>| row.into_iter().map(|text| CsvField { text }).collect();
+    header_line(&rows.into_iter().map(|(line, row)| (line, fields(row))).collect::<Vec<_>>(), expected)
 }
 
 #[cfg(test)]

@@ -38,8 +38,8 @@ impl Part {
     }
 }
 
-/// Checks an open file.
-pub(super) fn check(file: &mut (impl Read + Seek), limits: ReadLimits) -> Result<()> {
+/// Checks an open file. Returns the positions of the local and the central header of each part.
+pub(super) fn check(file: &mut (impl Read + Seek), limits: ReadLimits) -> Result<Vec<(u64, u64)>> {
     let mut start = Vec::new();
     file.by_ref().take(8).read_to_end(&mut start).map_err(invalid)?;
     if Binary::of_signature(&start) == Some(Binary::Office) {
@@ -51,9 +51,10 @@ pub(super) fn check(file: &mut (impl Read + Seek), limits: ReadLimits) -> Result
     if archive.len() > MAX_PARTS {
         return Err(invalid(format_args!("it has more than {MAX_PARTS} parts")));
     }
-    let (mut total, mut buffer) = (0, vec![0; 64 * 1024]);
+    let (mut total, mut buffer, mut headers) = (0, vec![0; 64 * 1024], Vec::new());
     for index in 0..archive.len() {
         let mut entry = archive.by_index(index).map_err(invalid)?;
+        headers.push((entry.header_start(), entry.central_header_start()));
         let name = entry.name().map_err(invalid)?.into_owned();
         let Some(part) = Part::named(&name) else { continue };
         let (mut bytes, mut tags, mut since_row) = (0, 0, 0);
@@ -87,5 +88,5 @@ pub(super) fn check(file: &mut (impl Read + Seek), limits: ReadLimits) -> Result
             }
         }
     }
-    Ok(())
+    Ok(headers)
 }

@@ -5,6 +5,7 @@ use super::{
     cell::Cell,
     columns::{Column, ColumnSurvey, letters},
     sheet::{Sheet, SheetRow, SheetSettings},
+    title::TitleSample,
 };
 use crate::spool::{
     item::{FileReader, Item},
@@ -44,8 +45,10 @@ impl ExcelReader {
         limits: ReadLimits,
     ) -> Result<Self> {
         let ((sender, messages), own) = (sync_channel(1), settings.clone());
+        let fields = table.value.iter().flat_map(|schema| &schema.fields);
+        let expected: Vec<String> = fields.map(|field| field.name.clone()).collect();
         let thread = std::thread::Builder::new().name("xlsx-reader".to_owned()).spawn(move || {
-            let ended = Sheet::open(file, &own, limits).and_then(|sheet| send_sheet(sheet, own.has_header, &sender));
+            let ended = Sheet::open(file, &own, limits).and_then(|sheet| send_sheet(sheet, &own, &expected, &sender));
             let _ = sender.send(ended.map(|()| Message::End));
         });
         thread.map_err(|cause| FormatError::file(format!("no thread could be started to read it: {cause}")))?;
@@ -108,10 +111,21 @@ fn receive(messages: &Receiver<Result<Message>>) -> Result<Message> {
     messages.recv().unwrap_or_else(|_| Err(invalid("its structure is not supported")))
 }
 
-fn send_sheet(mut sheet: Sheet, has_header: bool, sender: &SyncSender<Result<Message>>) -> Result<()> {
+/// `expected` are the names of configured fields.
+fn send_sheet(
+    mut sheet: Sheet,
+    settings: &SheetSettings,
+    expected: &[String],
+    sender: &SyncSender<Result<Message>>,
+) -> Result<()> {
     let send =
         |message| if sender.send(Ok(message)).is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) };
-    let mut survey = ColumnSurvey::new(has_header);
+    if settings.has_header && settings.skip_rows.is_none() {
+        let mut sample = TitleSample::default();
+        sheet.for_each_row(|row| sample.add(&row))?;
+        sheet.skip_rows = sample.rows_above_header(expected)?;
+    }
+    let mut survey = ColumnSurvey::new(settings.has_header);
     sheet.for_each_row(|row| {
         survey.add(row);
         ControlFlow::Continue(())

@@ -3,21 +3,19 @@
 use super::{
     archive::{self, invalid},
     cell::Cell,
+    headers::ConsistentHeaders,
 };
 use calamine::{Reader, SheetType, SheetVisible, Xlsx};
 use levada_formats::{FormatError, MAX_COLUMNS, ReadLimits, Result};
-use std::{
-    fs::File,
-    io::{BufReader, Seek},
-    ops::ControlFlow,
-};
+use std::{fs::File, io::BufReader, ops::ControlFlow};
 
 /// Which rows of a workbook are read.
 #[derive(Clone, Debug)]
 pub(in crate::spool) struct SheetSettings {
     /// `None` for the first visible worksheet.
     pub name: Option<String>,
-    pub skip_rows: u32,
+    /// With `None`, a title above the header is detected and skipped.
+    pub skip_rows: Option<u32>,
     pub has_header: bool,
 }
 
@@ -34,18 +32,17 @@ pub(super) struct SheetRow {
 
 /// A worksheet of an open workbook.
 pub(super) struct Sheet {
-    workbook: Xlsx<BufReader<File>>,
+    workbook: Xlsx<ConsistentHeaders<BufReader<File>>>,
     name: String,
-    skip_rows: u32,
+    pub skip_rows: u32,
     limits: ReadLimits,
 }
 
 impl Sheet {
     pub(super) fn open(file: File, settings: &SheetSettings, limits: ReadLimits) -> Result<Self> {
         let mut file = BufReader::new(file);
-        archive::check(&mut file, limits)?;
-        file.rewind().map_err(invalid)?;
-        let workbook = Xlsx::new(file).map_err(invalid)?;
+        let headers = archive::check(&mut file, limits)?;
+        let workbook = Xlsx::new(ConsistentHeaders::new(file, &headers).map_err(invalid)?).map_err(invalid)?;
         let sheets = workbook.sheets_metadata().iter().filter(|sheet| sheet.typ == SheetType::WorkSheet);
         let found = sheets.clone().find(|sheet| match &settings.name {
             // Sheet names are unique regardless of case.
@@ -60,7 +57,7 @@ impl Sheet {
                 "the workbook has no {wanted}: set `excel.sheet.name` to one of {names:?}"
             )));
         };
-        Ok(Self { workbook, name, skip_rows: settings.skip_rows, limits })
+        Ok(Self { workbook, name, skip_rows: settings.skip_rows.unwrap_or(0), limits })
     }
 
     /// Visits the rows below the skipped ones.
