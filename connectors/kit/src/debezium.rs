@@ -1,12 +1,7 @@
 //! Recognizes Debezium's change events, and the values that they omit.
 
-use base64::{Engine as _, prelude::BASE64_STANDARD};
-use levada_connector_api::{Bytes, Schema, SchemaType, SinkRecord, Str, Value};
-use levada_java::decimal::unscaled_from_i128;
-use md5::{Digest as _, Md5};
-
-/// The header that names the fields whose values the CDC source did not receive.
-pub const UNSENT: &str = "__levada.unavailable";
+use levada_connector_api::{Schema, SchemaType, SinkRecord};
+pub use levada_formats::unavailable::{HEADER as UNSENT, Placeholder};
 
 /// Whether values of a schema are Debezium's change events.
 pub fn is_envelope(schema: &Schema) -> bool {
@@ -23,120 +18,7 @@ pub fn is_about_capture(schema: &Schema) -> bool {
     known.iter().any(|known| name.ends_with(known)) && name.contains("io.debezium")
 }
 
-/// The forms of the placeholder for a value that the source did not receive.
-#[derive(Clone, Debug)]
-pub struct Placeholder {
-    /// As a string.
-    pub text: Str,
-    /// As bytes. In a numeric array they are Java's signed bytes, from -128 to 127.
-    pub bytes: Bytes,
-    /// As a JSON object with one entry, whose key and value are the string.
-    pub object: Str,
-    /// As the only element of a `uuid[]`: Java's `UUID.nameUUIDFromBytes` of the bytes.
-    uuid: Str,
-    /// As the only element of a `bytea[]` in JSON without a schema.
-    base64: Str,
-}
-
-/// The names of the fields that the CDC source did not receive and that hold no placeholder. They are read from the
-/// header that Levada's source adds, in any form that a header converter may produce.
+/// The names of the fields that the CDC source did not receive and that hold no placeholder.
 pub fn unsent(record: &SinkRecord) -> Vec<&str> {
-    let Some(header) = record.headers.iter().find(|header| header.key == *UNSENT) else { return Vec::new() };
-    match &header.value {
-        Value::Array(names) => names.iter().filter_map(as_text).collect(),
-        Value::String(text) => {
-            let names = text.trim_start_matches('[').trim_end_matches(']').split(',');
-            names.map(|name| name.trim().trim_matches('"')).collect()
-        }
-        _ => Vec::new(),
-    }
-}
-
-impl Placeholder {
-    /// Parses `unavailable.value.placeholder`.
-    pub fn new(configured: &str) -> Self {
-        let bytes = configured.strip_prefix("hex:").and_then(|digits| hex::decode(digits).ok());
-        let bytes = Bytes::from(bytes.unwrap_or_else(|| configured.as_bytes().to_vec()));
-        let text = Str::from(String::from_utf8_lossy(&bytes).into_owned());
-        let quoted = serde_json::Value::from(text.as_str());
-        let uuid = uuid::Builder::from_md5_bytes(Md5::digest(&bytes).into()).into_uuid().to_string().into();
-        let base64 = BASE64_STANDARD.encode(&bytes).into();
-        Self { object: format!("{{{quoted}:{quoted}}}").into(), text, bytes, uuid, base64 }
-    }
-
-    /// Whether a value is the placeholder: as a string, as bytes, or in the array or map that its schema requires.
-    #[inline]
-    pub fn is(&self, value: &Value) -> bool {
-        match value {
-            Value::String(text) => *text == self.text || *text == self.object,
-            Value::Bytes(bytes) => *bytes == self.bytes,
-            Value::Array(items) => self.is_list(items),
-            Value::Map(entries) => matches!(entries.as_slice(), [(key, value)] if self.is(key) && self.is(value)),
-            _ => false,
-        }
-    }
-
-    fn is_list(&self, items: &[Value]) -> bool {
-        if let [item @ (Value::String(_) | Value::Bytes(_))] = items {
-            return self.is(item)
-                || as_text(item).is_some_and(|text| text == self.uuid.as_str() || text == self.base64.as_str());
-        }
-        let bytes = &self.bytes;
-        items.len() == bytes.len()
-            && !bytes.is_empty()
-            && items.iter().zip(bytes.iter()).all(|(item, byte)| is_code(item, *byte as i8))
-    }
-}
-
-/// Whether an element of a numeric array is one byte of the placeholder.
-fn is_code(item: &Value, code: i8) -> bool {
-    match item {
-        Value::Int16(number) => *number == i16::from(code),
-        Value::Int32(number) => *number == i32::from(code),
-        Value::Int64(number) => *number == i64::from(code),
-        Value::Float32(number) => number.to_bits() == f32::from(code).to_bits(),
-        Value::Float64(number) => number.to_bits() == f64::from(code).to_bits(),
-        // A decimal, whose scale only the schema has.
-        Value::Bytes(unscaled) => {
-            (0..=36).any(|scale| unscaled[..] == unscaled_from_i128(i128::from(code) * 10_i128.pow(scale))[..])
-        }
-        // A `VariableScaleDecimal`.
-        Value::Struct(decimal) => {
-            matches!(&decimal.values[..], [Value::Int32(0), unscaled @ Value::Bytes(_)] if is_code(unscaled, code))
-        }
-        _ => false,
-    }
-}
-
-fn as_text(value: &Value) -> Option<&str> {
-    match value {
-        Value::String(text) => Some(text.as_str()),
-        _ => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn recognizes_every_form_of_the_placeholder() {
-        let placeholder = Placeholder::new("ab");
-        let list = |items: Vec<Value>| placeholder.is(&Value::Array(items));
-        assert!(placeholder.is(&Value::string("ab")) && !placeholder.is(&Value::string("abc")));
-        assert!(placeholder.is(&Value::Bytes("ab".into())));
-        assert!(list(vec![Value::string("ab")]) && !list(vec![Value::string("ab"), Value::string("ab")]));
-        assert!(list(vec![Value::Int32(97), Value::Int32(98)]) && !list(vec![Value::Int32(97)]));
-        assert!(list(vec![Value::Float32(97.0), Value::Float32(98.0)]));
-        assert!(list(vec![Value::Float64(97.0), Value::Float64(98.0)]));
-        assert!(!list(vec![Value::Float64(97.0), Value::Float64(98.5)]));
-        let decimal = |unscaled| Value::Bytes(unscaled_from_i128(unscaled).into());
-        assert!(list(vec![decimal(9700), decimal(9800)]) && !list(vec![decimal(9700), decimal(9801)]));
-        assert!(list(vec![Value::string("YWI=")]));
-        let uuids = Value::Array(vec![Value::string("b68a35a7-17ad-35b3-af2a-ae46edb4545a")]);
-        assert!(Placeholder::new("__debezium_unavailable_value").is(&uuids) && !placeholder.is(&uuids));
-        let in_hex = Placeholder::new("hex:6162");
-        assert!(in_hex.is(&Value::string("ab")) && !in_hex.is(&Value::string("hex:6162")));
-        assert!(!list(Vec::new()) && !Placeholder::new("").is(&Value::Array(Vec::new())));
-    }
+    levada_formats::unavailable::listed_fields(&record.headers)
 }

@@ -4,6 +4,7 @@ use super::{Chained, ConnectRecord, Outcome, Transform, below, find};
 use crate::{
     batch::{BatchLink, BatchStep, BuiltInSelector, BuiltInTransform, PluginSelector, PluginTransform},
     predicate::{self, Predicate},
+    unavailable::inherit,
 };
 use levada_connector_api::{
     Config, ConnectorError, Result,
@@ -77,7 +78,7 @@ fn link<R: Chained>(config: &Config, link: &LinkConfig, plugins: FindPlugin<'_>)
         |error: ConnectorError| ConnectorError::new(error.kind, format!("transforms.{alias}: {}", error.message));
     let name = link.class.as_deref().unwrap_or_default();
     let transform = match find(name) {
-        Some(class) => Instance::BuiltIn(R::instance(&class, &link.config).map_err(within)?),
+        Some(class) => Instance::BuiltIn(R::instance(&class, &inherit(link.config.clone(), config)).map_err(within)?),
         None => {
             let class = plugins(StageKind::Transformation, name).ok_or_else(|| {
                 ConnectorError::config(format!("transforms.{alias}.type: class {name} could not be found"))
@@ -114,7 +115,7 @@ fn guard(config: &Config, alias: &str, plugins: FindPlugin<'_>) -> Result<Instan
         let own = own_keys(config, StageKind::Predicate, &prefix);
         return Ok(Instance::Plugin(Box::new(Stage::new(&class, config, own, false))));
     }
-    predicate::create(&below(config, &prefix)).map(Instance::BuiltIn)
+    predicate::create(&inherit(below(config, &prefix), config)).map(Instance::BuiltIn)
 }
 
 /// A transform that is applied only to the records that its predicate selects. Others pass through unchanged.

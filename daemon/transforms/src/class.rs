@@ -1,9 +1,13 @@
 //! A transform class, which creates instances from a configuration.
 
-use super::{ConnectRecord, Part, Plugin, Transform};
+use super::{
+    ConnectRecord, Part, Plugin, Transform,
+    unavailable::{self, Placeholder},
+};
 use levada_connector_api::{
     Config, ConfigDef, ConnectorConfig, ConnectorError, Result, SinkRecord, SourceRecord, config::KeyError,
 };
+use std::sync::Arc;
 
 /// Creates an instance for one record type.
 type Make<R> = fn(&'static str, Part, &Config) -> Result<Box<dyn Transform<R>>>;
@@ -69,10 +73,13 @@ impl std::fmt::Debug for Class {
 struct Instance<T> {
     class: &'static str,
     inner: T,
+    required_fields: Vec<Vec<String>>,
+    placeholder: Arc<Placeholder>,
 }
 
 impl<T: Plugin, R: ConnectRecord> Transform<R> for Instance<T> {
     fn apply(&mut self, record: R) -> Result<Option<R>> {
+        self.required_fields.iter().try_for_each(|path| unavailable::require(&record, path, &self.placeholder))?;
         self.inner.apply(record)
     }
 
@@ -98,7 +105,9 @@ fn make<T: Plugin, R: ConnectRecord>(
     part: Part,
     config: &Config,
 ) -> Result<Box<dyn Transform<R>>> {
-    Ok(Box::new(Instance { class, inner: instance::<T>(part, config)? }))
+    let (mut inner, placeholder) = (instance::<T>(part, config)?, unavailable::placeholder(config));
+    inner.set_placeholder(&placeholder);
+    Ok(Box::new(Instance { class, required_fields: inner.required_fields(), inner, placeholder }))
 }
 
 /// The keys below a prefix, without it.

@@ -46,6 +46,11 @@ impl FieldPath {
         }
     }
 
+    /// The field's own name, without its parents.
+    pub(super) fn name(&self) -> &str {
+        self.steps.last().map_or("", String::as_str)
+    }
+
     /// The field's definition in a struct schema.
     pub(super) fn field<'a>(&self, schema: &'a Schema) -> Option<&'a Field> {
         let (last, parents) = self.steps.split_last()?;

@@ -27,6 +27,7 @@ mod testing;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod unavailable;
 mod values;
 
 pub use batch::{BatchLink, BatchStep};
@@ -38,6 +39,8 @@ pub use expression::{Condition, ExpressionError, RecordView};
 pub(crate) use record::{ConnectRecord, Part};
 
 use levada_connector_api::{ConnectorConfig, Result, config::KeyError};
+use std::sync::Arc;
+use unavailable::Placeholder;
 
 /// One transform of a chain, over [`levada_connector_api::SourceRecord`] or
 /// [`levada_connector_api::SinkRecord`]. Lives on its task's thread.
@@ -78,6 +81,15 @@ trait Plugin: Sized + Send + 'static {
     /// Creates an instance. Only classes with a `$Key` or `$Value` suffix use `part`. The error names a key whose
     /// problem validation did not detect.
     fn new(part: Part, config: Self::Config) -> Result<Self, KeyError>;
+
+    /// The paths of the value's fields on which the transform bases a decision. A record in which one of them is
+    /// [unavailable] fails before [`Plugin::apply`].
+    fn required_fields(&self) -> Vec<Vec<String>> {
+        Vec::new()
+    }
+
+    /// Gives the connector's placeholder for [unavailable] values to a transform that handles them itself.
+    fn set_placeholder(&mut self, _: &Arc<Placeholder>) {}
 
     /// See [`Transform::apply`].
     fn apply<R: ConnectRecord>(&mut self, record: R) -> Result<Option<R>>;

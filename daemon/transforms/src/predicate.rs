@@ -5,6 +5,7 @@
 use crate::{
     ConnectRecord, cel,
     expression::{Dialect, Expression, Kind},
+    unavailable,
 };
 use levada_connector_api::{Config, ConfigDef, ConfigEnum, ConnectorConfig, ConnectorError, Result};
 use levada_java::regex::JavaRegex;
@@ -109,8 +110,9 @@ pub(crate) fn create(config: &Config) -> Result<Predicate> {
     match class.name {
         CEL => {
             let CelConfig { condition, tombstones } = CelConfig::parse(config)?;
-            let condition = cel::compile("condition", &condition, Dialect::Cel, Some(Kind::Bool))
+            let mut condition = cel::compile("condition", &condition, Dialect::Cel, Some(Kind::Bool))
                 .map_err(|error| ConnectorError::config(error.message))?;
+            condition.set_placeholder(&unavailable::placeholder(config));
             Ok(Predicate::Cel(Box::new(condition), tombstones))
         }
         HAS_HEADER_KEY => Ok(Predicate::HasHeaderKey(HasHeaderKeyConfig::parse(config)?.name)),

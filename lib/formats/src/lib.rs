@@ -27,6 +27,7 @@ mod read_limits;
 pub mod slot;
 pub mod text;
 pub mod typing;
+pub mod unavailable;
 
 pub(crate) use codec::FormatWriter;
 pub use codec::{Datum, RecordReader, implied_schema};

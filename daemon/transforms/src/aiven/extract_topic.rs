@@ -35,6 +35,11 @@ impl Plugin for ExtractTopic {
         })
     }
 
+    fn required_fields(&self) -> Vec<Vec<String>> {
+        let path = Vec::from_iter((!self.field.is_empty()).then(|| self.field.clone()));
+        Vec::from_iter((self.part == Part::Value).then_some(path))
+    }
+
     fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {
         let (schema, value) = match record.part(self.part) {
             (schema, whole) if self.field.is_empty() => (schema.as_ref(), whole),

@@ -2,10 +2,12 @@
 
 use crate::{
     ConnectRecord, Part, Plugin,
+    unavailable::Placeholder,
     values::{member, only},
 };
 use levada_connector_api::{ConnectorConfig, ConnectorError, Result, Schema, Value, config::KeyError};
 use levada_java::regex::JavaRegex;
+use std::sync::Arc;
 
 #[derive(Debug, ConnectorConfig)]
 pub(super) struct Config {
@@ -48,6 +50,7 @@ pub(super) struct FilterByFieldValue {
     part: Part,
     field: String,
     test: Test,
+    finds_placeholder: bool,
     keeps_matches: bool,
 }
 
@@ -65,7 +68,17 @@ impl Plugin for FilterByFieldValue {
                 .map_err(|error| invalid(&error.to_string()))?,
             _ => return Err(invalid("set exactly one of field.value and field.value.pattern")),
         };
-        Ok(Self { part, field: config.field, test, keeps_matches: config.keeps_matches })
+        Ok(Self { part, field: config.field, test, finds_placeholder: false, keeps_matches: config.keeps_matches })
+    }
+
+    fn set_placeholder(&mut self, placeholder: &Arc<Placeholder>) {
+        // A filter may look for the placeholder itself.
+        self.finds_placeholder = matches!(&self.test, Test::Equals(expected) if placeholder.text == *expected.as_str());
+    }
+
+    fn required_fields(&self) -> Vec<Vec<String>> {
+        let path = Vec::from_iter((!self.field.is_empty()).then(|| self.field.clone()));
+        Vec::from_iter((self.part == Part::Value && !self.finds_placeholder).then_some(path))
     }
 
     fn apply<R: ConnectRecord>(&mut self, record: R) -> Result<Option<R>> {

@@ -2,6 +2,7 @@
 
 use crate::{
     ConnectRecord, Part, Plugin,
+    unavailable::Placeholder,
     values::{is_name, only},
 };
 use levada_connector_api::{ConfigEnum, ConnectorConfig, ConnectorError, Result, Value, config::KeyError};
@@ -33,17 +34,21 @@ pub(super) struct Config {
     skip_missing_or_null: bool,
 }
 
-pub(super) struct Hash(Part, Config);
+pub(super) struct Hash(Part, Config, Arc<Placeholder>);
 
 impl Plugin for Hash {
     type Config = Config;
 
     fn new(part: Part, config: Config) -> Result<Self, KeyError> {
-        Ok(Self(part, config))
+        Ok(Self(part, config, Arc::default()))
+    }
+
+    fn set_placeholder(&mut self, placeholder: &Arc<Placeholder>) {
+        self.2 = Arc::clone(placeholder);
     }
 
     fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {
-        let Self(part, Config { field_name, function, skip_missing_or_null }) = self;
+        let Self(part, Config { field_name, function, skip_missing_or_null }, placeholder) = self;
         let target = match record.part_mut(*part).1 {
             whole if field_name.is_empty() => Some(whole),
             Value::Struct(fields) => {
@@ -61,6 +66,7 @@ impl Plugin for Hash {
             other => return Err(only("Struct and Map objects", "hashing a field", other)),
         };
         match target {
+            Some(value) if placeholder.is(value) => {}
             Some(Value::String(text)) => {
                 let bytes: &[u8] = text.as_bytes();
                 *text = match function {

@@ -5,6 +5,7 @@ mod to;
 use crate::{
     ConnectRecord, Part, Plugin,
     schemas::{SchemaCache, basics},
+    unavailable::{self, Placeholder},
     values::{Taken, entry, field_value, into_field_value, put, put_struct, take},
 };
 use levada_connector_api::{ConnectorConfig, Field, Result, Schema, SchemaType, Value, config::KeyError, logical};
@@ -71,6 +72,7 @@ pub(super) struct Cast {
     spec: Spec,
     replace_null: bool,
     schemas: SchemaCache,
+    placeholder: Arc<Placeholder>,
 }
 
 impl Plugin for Cast {
@@ -79,23 +81,53 @@ impl Plugin for Cast {
     fn new(part: Part, config: Config) -> Result<Self, KeyError> {
         let spec = spec(&config.spec)
             .map_err(|reason| KeyError::invalid("spec", &format!("[{}]", config.spec.join(", ")), &reason))?;
-        Ok(Self { part, spec, replace_null: config.replace_null, schemas: SchemaCache::default() })
+        Ok(Self {
+            part,
+            spec,
+            replace_null: config.replace_null,
+            schemas: SchemaCache::default(),
+            placeholder: Arc::default(),
+        })
+    }
+
+    fn set_placeholder(&mut self, placeholder: &Arc<Placeholder>) {
+        self.placeholder = Arc::clone(placeholder);
     }
 
     fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {
         let fields = match &self.spec {
             Spec::Fields(fields) => fields,
             Spec::Whole(kind) => {
+                let value = record.part_mut(self.part).1;
+                if self.placeholder.is(value) {
+                    if *kind != SchemaType::String {
+                        return Err(unavailable::needed(""));
+                    }
+                    *value = unavailable::stand_in(Some(*kind), &self.placeholder);
+                }
                 whole(&mut record, self.part, *kind, &mut self.schemas)?;
                 return Ok(Some(record));
             }
+        };
+        let mut unlisted = Vec::new();
+        let mut cast = |name: &str, schema: Option<&Schema>, value: &Value, kind: SchemaType| {
+            if !self.placeholder.is(value) {
+                return to::cast(schema, value, kind);
+            }
+            if kind != SchemaType::String {
+                if self.part == Part::Key || schema.is_some_and(|schema| !schema.optional) {
+                    return Err(unavailable::needed(name));
+                }
+                unlisted.push(name.to_owned());
+            }
+            Ok(unavailable::stand_in(Some(kind), &self.placeholder))
         };
         match take(&mut record, self.part, "cast types")? {
             Taken::Null => {}
             Taken::Map(mut map) => {
                 for (name, kind) in fields {
-                    let cast = to::cast(None, entry(&map, name).unwrap_or(&Value::Null), *kind)?;
-                    put(&mut map, name, cast);
+                    let value = cast(name, None, entry(&map, name).unwrap_or(&Value::Null), *kind)?;
+                    put(&mut map, name, value);
                 }
                 record.set_part(self.part, None, Value::Map(map));
             }
@@ -104,14 +136,21 @@ impl Plugin for Cast {
                 let mut values = Vec::with_capacity(value.values.len());
                 for (field, value) in value.schema.fields.iter().zip(value.values) {
                     values.push(match fields.iter().find(|(name, _)| *name == field.name) {
-                        Some((_, kind)) => {
-                            to::cast(Some(&field.schema), &field_value(field, &value, self.replace_null), *kind)?
-                        }
+                        Some((_, kind)) => cast(
+                            &field.name,
+                            Some(&field.schema),
+                            &field_value(field, &value, self.replace_null),
+                            *kind,
+                        )?,
                         None => into_field_value(field, value, self.replace_null),
                     });
                 }
                 put_struct(&mut record, self.part, updated, values);
             }
+        }
+        if !unlisted.is_empty() {
+            let names = unavailable::listed(&record).into_iter().map(str::to_owned).chain(unlisted).collect();
+            unavailable::set_listed(&mut record, names);
         }
         Ok(Some(record))
     }

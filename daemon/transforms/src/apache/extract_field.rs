@@ -3,6 +3,7 @@
 use crate::{
     ConnectRecord, Part, Plugin,
     field_path::{FieldPath, Syntax},
+    unavailable,
     values::{Taken, field_value, take},
 };
 use levada_connector_api::{ConnectorConfig, ConnectorError, Result, Value, config::KeyError};
@@ -50,6 +51,11 @@ impl Plugin for ExtractField {
                 None => return Err(unknown()),
             },
         };
+        // A null would become a tombstone.
+        let name = self.path.name();
+        if self.part == Part::Value && unavailable::is_blank(&value) && unavailable::listed(&record).contains(&name) {
+            return Err(unavailable::needed(name));
+        }
         record.set_part(self.part, schema, value);
         Ok(Some(record))
     }

@@ -3,7 +3,8 @@
 use crate::{
     ConnectRecord, Part, Plugin,
     schemas::{SchemaCache, add_field, basics},
-    values::{Taken, field_value, put_struct, take},
+    unavailable,
+    values::{Taken, field_value, member, put_struct, take},
 };
 use levada_connector_api::{
     ConnectorConfig, ConnectorError, Result, Schema, SchemaType, Struct, Value, config::KeyError,
@@ -35,6 +36,10 @@ impl Plugin for Flatten {
 
     fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {
         let delimiter = &self.delimiter;
+        if self.part == Part::Value && !unavailable::listed(&record).is_empty() {
+            let names = unavailable_leaves(&record, delimiter)?;
+            unavailable::set_listed(&mut record, names);
+        }
         match take(&mut record, self.part, "flattening")? {
             Taken::Null => {}
             Taken::Map(map) => {
@@ -59,6 +64,23 @@ impl Plugin for Flatten {
         }
         Ok(Some(record))
     }
+}
+
+/// The flat names of the columns that the header lists as unavailable. A change event has its columns in `after`.
+fn unavailable_leaves<R: ConnectRecord>(record: &R, delimiter: &str) -> Result<Vec<String>> {
+    let (value, mut names) = (record.part(Part::Value).1, Vec::new());
+    for name in unavailable::listed(record) {
+        let in_event = || Some((path("after", delimiter, name), member(member(value, "after")?.1, name)?));
+        match member(value, name).map(|found| (name.to_owned(), found)).or_else(in_event) {
+            Some((name, (Some(schema), _))) if schema.kind == SchemaType::Struct => {
+                let mut flat = Schema::new(SchemaType::Struct);
+                flat_schema(schema, &name, delimiter, true, None, 0, &mut flat)?;
+                names.extend(flat.fields.into_iter().map(|field| field.name));
+            }
+            found => names.extend(found.map(|(name, _)| name)),
+        }
+    }
+    Ok(names)
 }
 
 fn path(prefix: &str, delimiter: &str, name: &str) -> String {

@@ -3,6 +3,7 @@
 use crate::{
     ConnectRecord, Part, Plugin,
     schemas::{SchemaCache, add_field, basics},
+    unavailable,
     values::{Taken, into_field_value, put, put_struct, take},
 };
 use levada_connector_api::{ConnectorConfig, Result, Schema, Str, Value, config::KeyError};
@@ -89,6 +90,9 @@ impl Plugin for ReplaceField {
     }
 
     fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {
+        if self.part == Part::Value {
+            unavailable::rename_listed(&mut record, |name| vec![self.renamed(name).to_owned()]);
+        }
         match take(&mut record, self.part, "field replacement")? {
             Taken::Null => {}
             Taken::Map(map) => {

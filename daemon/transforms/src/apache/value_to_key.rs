@@ -42,6 +42,10 @@ impl Plugin for ValueToKey {
         Ok(Self { config, schemas: SchemaCache::default() })
     }
 
+    fn required_fields(&self) -> Vec<Vec<String>> {
+        self.config.fields.iter().map(|name| vec![name.clone()]).collect()
+    }
+
     fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {
         let Config { fields, replace_null } = &self.config;
         match record.part(Part::Value) {

@@ -4,8 +4,10 @@ use super::{NullHandling, compile, record_error};
 use crate::{
     ConnectRecord, Part, Plugin,
     expression::{Dialect, Expression, Kind},
+    unavailable::Placeholder,
 };
 use levada_connector_api::{ConnectorConfig, Result, config::KeyError};
+use std::sync::Arc;
 
 #[derive(Debug, ConnectorConfig)]
 pub(crate) struct Config {
@@ -33,6 +35,10 @@ impl Plugin for CelFilter {
 
     fn new(_: Part, config: Config) -> Result<Self, KeyError> {
         Self::compile(&config.condition, Dialect::Cel, config.tombstones)
+    }
+
+    fn set_placeholder(&mut self, placeholder: &Arc<Placeholder>) {
+        self.condition.set_placeholder(placeholder);
     }
 
     fn apply<R: ConnectRecord>(&mut self, record: R) -> Result<Option<R>> {

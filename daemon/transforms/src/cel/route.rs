@@ -5,8 +5,10 @@ use crate::{
     ConnectRecord, Part, Plugin,
     expression::{Dialect, Expression, Kind},
     topics::TopicNames,
+    unavailable::Placeholder,
 };
 use levada_connector_api::{ConnectorConfig, Result, config::KeyError};
+use std::sync::Arc;
 
 #[derive(Debug, ConnectorConfig)]
 pub(crate) struct Config {
@@ -47,6 +49,10 @@ impl Plugin for CelRoute {
 
     fn new(_: Part, config: Config) -> Result<Self, KeyError> {
         Self::compile("topic", &config.topic, Dialect::Cel, config.tombstones)
+    }
+
+    fn set_placeholder(&mut self, placeholder: &Arc<Placeholder>) {
+        self.topic.set_placeholder(placeholder);
     }
 
     fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {

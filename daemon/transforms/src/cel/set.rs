@@ -8,10 +8,11 @@ use crate::{
     ConnectRecord, Part, Plugin, below,
     expression::{Dialect, Expression, declared_schema},
     schemas::{SchemaCache, set_field},
+    unavailable::{self, Placeholder},
     values::{Taken, put, put_struct, take},
 };
 use levada_connector_api::{
-    ConfigDef, ConnectorConfig, ConnectorError, Result, Schema, Value,
+    ConfigDef, ConnectorConfig, ConnectorError, Result, Schema, SchemaType, Value,
     config::{ConfigErrors, Importance, Key, KeyError, Reader, Type},
 };
 use std::sync::Arc;
@@ -61,6 +62,7 @@ pub(super) struct CelSet {
     schemas: SchemaCache<Option<Arc<Schema>>>,
     /// The results for the current record, each with the index of its field.
     results: Vec<(usize, Value)>,
+    placeholder: Arc<Placeholder>,
 }
 
 impl Assignment {
@@ -116,7 +118,12 @@ impl Plugin for CelSet {
         config.fields.sort_keys();
         let assignment = |(name, source): (&String, &String)| Assignment::new(name, source, config.types.get(name));
         let assignments = config.fields.iter().map(assignment).collect::<Result<_, _>>()?;
-        Ok(Self { assignments, schemas: SchemaCache::default(), results: Vec::new() })
+        Ok(Self { assignments, schemas: SchemaCache::default(), results: Vec::new(), placeholder: Arc::default() })
+    }
+
+    fn set_placeholder(&mut self, placeholder: &Arc<Placeholder>) {
+        self.placeholder = Arc::clone(placeholder);
+        self.assignments.iter_mut().for_each(|assignment| assignment.expression.set_placeholder(placeholder));
     }
 
     fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {
@@ -130,6 +137,7 @@ impl Plugin for CelSet {
             _ => None,
         };
         self.results.clear();
+        let mut unlisted = Vec::new();
         for Assignment { name, key, expression, declared } in &self.assignments {
             let field = schema.as_ref().and_then(|schema| schema.field(name));
             let result = match (field, declared) {
@@ -137,8 +145,29 @@ impl Plugin for CelSet {
                 (None, Some(declared)) => expression.schemaless_value(&record, declared),
                 (None, None) => expression.value(&record, None),
             };
-            let index = field.map_or(0, |(index, _)| index);
-            self.results.push((index, result.map_err(|error| record_error(key, &error))?));
+            let result = result.or_else(|error| {
+                // The result of values that did not change did not change either, so sinks may keep the stored one.
+                if !error.is_unavailable() || !expression.reads_only_unavailable(&record) {
+                    return Err(record_error(key, &error));
+                }
+                let schema = field.map(|(_, field)| &field.schema).or(declared.as_ref());
+                let kind = schema.map(|schema| schema.kind).or(expression.is_string().then_some(SchemaType::String));
+                let stand_in = unavailable::stand_in(kind, &self.placeholder);
+                if stand_in.is_null() {
+                    if schema.is_some_and(|schema| !schema.optional) {
+                        return Err(record_error(key, &error));
+                    }
+                    unlisted.push(name.clone());
+                }
+                Ok(stand_in)
+            });
+            self.results.push((field.map_or(0, |(index, _)| index), result?));
+        }
+        let mut listed = unavailable::listed(&record);
+        if !listed.is_empty() || !unlisted.is_empty() {
+            listed.retain(|name| self.assignments.iter().all(|assignment| assignment.name != *name));
+            let names = listed.into_iter().map(str::to_owned).chain(unlisted).collect();
+            unavailable::set_listed(&mut record, names);
         }
         match (take(&mut record, Part::Value, "setting fields")?, schema) {
             (Taken::Struct(value), Some(schema)) => {

@@ -49,6 +49,30 @@ fn filter_reads_decimals_and_logical_times() {
 }
 
 #[test]
+fn a_comparison_that_the_schema_makes_impossible_is_an_error() {
+    let keeps = |condition, record| {
+        transform("CelFilter", &[("condition", condition)]).unwrap().apply(record).map(|kept| kept.is_some())
+    };
+    for (condition, types) in [
+        ("value.day == '2024-05-01'", "timestamp with string"),
+        ("value.amount != '100.25'", "decimal with string"),
+        ("value.id in ['1', '2']", "int with string"),
+        ("[value.id] == ['1']", "int with string"),
+        ("['1'].exists(id, value.id == id)", "int with string"),
+        ("value.country == 1", "string with int"),
+    ] {
+        let error = keeps(condition, order(&json!({}))).unwrap_err();
+        assert!(error.message.contains(types) && error.message.contains("never equal"), "{condition}: {error}");
+    }
+    for condition in
+        ["dyn(value.id) == '1'", "value.id == dyn('1')", "value.id in ['1', 2]", "value.id == null", "value.id == 1.5"]
+    {
+        assert!(!keeps(condition, order(&json!({}))).unwrap(), "{condition}");
+    }
+    assert!(!keeps("value.id == '1'", record(&json!({"id": 1}))).unwrap(), "the next record may have a string");
+}
+
+#[test]
 fn a_runtime_error_concerns_one_record() {
     let mut filter = transform("CelFilter", &[("condition", "value.amount > 100")]).unwrap();
     let error = filter.apply(record(&json!({"amount": "many"}))).unwrap_err();
@@ -93,6 +117,11 @@ fn set_derives_the_schema_of_each_field() {
             Some("io.debezium.data.VariableScaleDecimal"),
             r#"{"scale":1,"value":"Cg=="}"#,
         ),
+        ("value.?nope.orValue(value.?tax.orValue(0))", None, SchemaType::Bytes, Some(logical::DECIMAL), "0.15"),
+        ("value.?id.optMap(id, id + 1)", None, SchemaType::Int64, None, "2"),
+        ("math.greatest(value.id, value.tax)", None, SchemaType::Bytes, Some(logical::DECIMAL), "1.00"),
+        ("math.floor(value.amount)", None, SchemaType::Bytes, Some(logical::DECIMAL), "100"),
+        ("type(value.at)", None, SchemaType::String, None, r#""timestamp""#),
         ("value.id + 1", None, SchemaType::Int64, None, "2"),
         ("value.id * 0.5", None, SchemaType::Float64, None, "0.5"),
         ("value.id > 5 ? 'big' : null", None, SchemaType::String, None, "null"),

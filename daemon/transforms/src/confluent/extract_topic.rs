@@ -57,6 +57,10 @@ impl Plugin for FromPart {
         Ok(Self { part, names: config.names()?, extractor: TopicExtractor::new("field", config.skip) })
     }
 
+    fn required_fields(&self) -> Vec<Vec<String>> {
+        Vec::from_iter((self.part == Part::Value).then(|| self.names.clone()))
+    }
+
     fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {
         let topic = self.extractor.topic(follow(record.part(self.part).1, &self.names), None, &record)?;
         record.set_topic(topic);

@@ -1,7 +1,8 @@
 //! `Filter`: keeps or drops the records that a JSONPath matches.
 
-use crate::{ConnectRecord, Part, Plugin, expression::JsonPath};
+use crate::{ConnectRecord, Part, Plugin, expression::JsonPath, unavailable::Placeholder};
 use levada_connector_api::{ConfigEnum, ConnectorConfig, ConnectorError, Result, config::KeyError};
+use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 enum FilterType {
@@ -33,6 +34,7 @@ pub(super) struct Filter {
     part: Part,
     path: JsonPath,
     config: Config,
+    placeholder: Arc<Placeholder>,
 }
 
 impl Plugin for Filter {
@@ -41,12 +43,15 @@ impl Plugin for Filter {
     fn new(part: Part, config: Config) -> Result<Self, KeyError> {
         let path = JsonPath::compile(&config.condition)
             .map_err(|error| KeyError::invalid("filter.condition", &config.condition, &error.to_string()))?;
-        Ok(Self { part, path, config })
+        Ok(Self { part, path, config, placeholder: Arc::default() })
+    }
+
+    fn set_placeholder(&mut self, placeholder: &Arc<Placeholder>) {
+        self.placeholder = Arc::clone(placeholder);
     }
 
     fn apply<R: ConnectRecord>(&mut self, record: R) -> Result<Option<R>> {
-        let (schema, value) = record.part(self.part);
-        let matched = self.path.matches(value, schema.as_deref());
+        let matched = self.path.matches(&record, self.part, &self.placeholder);
         let keep = match matched.map_err(|error| crate::cel::record_error("filter.condition", &error))? {
             Some(matched) => matched == (self.config.kind == FilterType::Include),
             None if self.config.on_missing == OnMissing::Fail => {

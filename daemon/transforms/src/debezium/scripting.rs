@@ -4,9 +4,11 @@ use crate::{
     ConnectRecord, Part, Plugin,
     cel::{CelFilter, CelRoute, NullHandling},
     expression::Dialect,
+    unavailable::Placeholder,
 };
 use levada_connector_api::{ConfigEnum, ConnectorConfig, ConnectorError, Result, config::KeyError};
 use levada_java::regex::JavaRegex;
+use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 enum Language {
@@ -83,6 +85,10 @@ impl Plugin for Filter {
         script.scoped(CelFilter::compile(&condition, script.dialect(), script.tombstones)?).map(Self)
     }
 
+    fn set_placeholder(&mut self, placeholder: &Arc<Placeholder>) {
+        self.0.inner.set_placeholder(placeholder);
+    }
+
     fn apply<R: ConnectRecord>(&mut self, record: R) -> Result<Option<R>> {
         self.0.apply(record)
     }
@@ -105,6 +111,10 @@ impl Plugin for ContentBasedRouter {
     fn new(_: Part, RouterConfig { topic_expression, script }: RouterConfig) -> Result<Self, KeyError> {
         let route = CelRoute::compile("topic.expression", &topic_expression, script.dialect(), script.tombstones)?;
         script.scoped(route).map(Self)
+    }
+
+    fn set_placeholder(&mut self, placeholder: &Arc<Placeholder>) {
+        self.0.inner.set_placeholder(placeholder);
     }
 
     fn apply<R: ConnectRecord>(&mut self, record: R) -> Result<Option<R>> {

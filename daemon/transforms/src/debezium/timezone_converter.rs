@@ -150,7 +150,8 @@ impl TimezoneConverter {
         match (field.schema.name.as_deref(), value) {
             (Some("io.debezium.time.ZonedTimestamp"), Value::String(text)) => {
                 let time = DateTime::parse_from_rfc3339(text).ok()?;
-                let offset = self.offset_at_local(time.naive_local().and_utc().timestamp())?;
+                // Debezium looks the offset up by the local time instead, which is wrong near a change of the clocks.
+                let offset = offset_seconds(&self.zone, time.timestamp());
                 Some(Value::string(iso(time, offset, "%Y-%m-%dT%H:%M:%S")?))
             }
             (Some("io.debezium.time.ZonedTime"), Value::String(text)) => {
@@ -202,4 +203,40 @@ fn iso(time: DateTime<FixedOffset>, offset_seconds: i32, pattern: &str) -> Optio
     let fraction = format!(".{:09}", time.nanosecond());
     let offset = if offset_seconds == 0 { "Z".to_owned() } else { time.offset().to_string() };
     Some(format!("{}{}{offset}", time.format(pattern), fraction.trim_end_matches('0').trim_end_matches('.')))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::{payload, record, transform};
+    use serde_json::json;
+
+    #[test]
+    fn an_instant_gets_the_offset_that_the_zone_has_at_that_instant() {
+        let at = json!({"field": "at", "type": "string", "name": "io.debezium.time.ZonedTimestamp"});
+        let schema = json!({"type": "struct", "name": "a.Envelope", "fields": [{"field": "after", "type": "struct", "fields": [at]}]});
+        let mut converter = transform("TimezoneConverter", &[("converted.timezone", "America/New_York")]).unwrap();
+        for (instant, expected) in [
+            ("2024-03-10T04:00:00Z", "2024-03-09T23:00:00-05:00"),
+            ("2024-03-10T07:00:00Z", "2024-03-10T03:00:00-04:00"),
+            ("2024-11-03T05:30:00Z", "2024-11-03T01:30:00-04:00"),
+            ("2024-11-03T06:30:00Z", "2024-11-03T01:30:00-05:00"),
+        ] {
+            let event = record(&json!({"schema": schema, "payload": {"after": {"at": instant}}}));
+            let output = payload(&converter.apply(event).unwrap().unwrap());
+            assert_eq!(output, json!({"after": {"at": expected}}).to_string());
+        }
+    }
+
+    #[test]
+    fn a_skipped_or_repeated_local_time_has_the_offset_before_the_change() {
+        let at = json!({"field": "at", "type": "int64", "name": "io.debezium.time.Timestamp"});
+        let schema = json!({"type": "struct", "name": "a.Envelope", "fields": [{"field": "after", "type": "struct", "fields": [at]}]});
+        let mut converter = transform("TimezoneConverter", &[("converted.timezone", "Europe/Berlin")]).unwrap();
+        // 02:30 on 2024-03-31 and on 2024-10-27.
+        for (local, offset_hours) in [(1_711_852_200_001_i64, 1), (1_729_996_200_001, 2)] {
+            let event = record(&json!({"schema": schema, "payload": {"after": {"at": local}}}));
+            let output = payload(&converter.apply(event).unwrap().unwrap());
+            assert_eq!(output, json!({"after": {"at": local - offset_hours * 3_600_000}}).to_string());
+        }
+    }
 }

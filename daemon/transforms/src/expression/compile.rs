@@ -4,13 +4,13 @@ use super::{
     decimal::Decimal,
     error::{ExpressionError, Fault, Position},
     eval::{self, Dialect},
-    functions,
-    tree::{Binary, Loop, LoopKind, Node, Op, Variable},
+    functions::{self, Returns},
+    tree::{Binary, BindKind, Loop, LoopKind, Node, Op, Variable},
     val::Val,
 };
 use cel::{
     IdedExpr,
-    common::ast::{CallExpr, EntryExpr, Expr, LiteralValue, SourceInfo, operators},
+    common::ast::{CallExpr, EntryExpr, Expr, LiteralValue, SelectExpr, SourceInfo, operators},
 };
 use std::borrow::Cow;
 
@@ -28,6 +28,9 @@ const REGEX_BYTES: [usize; 4] = [16 << 10, 64 << 10, 256 << 10, 1 << 20];
 
 /// Regular expressions in one expression, which bounds their memory and the time to compile them.
 const MAX_REGEXES: usize = 16;
+
+/// The prefixes of function names, as in `math.abs`.
+const NAMESPACES: [&str; 5] = ["base64", "cel", "math", "optional", "strings"];
 
 type Compiled<T = Node> = Result<T, ExpressionError>;
 
@@ -50,7 +53,7 @@ fn parse(source: &str, dialect: Dialect) -> Compiled {
     // The default environment expands no macros, so `exists` and the other macros arrive as calls.
     let parser = cel::Env::default()
         .parser()
-        .enable_optional_syntax(false)
+        .enable_optional_syntax(dialect == Dialect::Cel)
         .enable_ident_escape_syntax(true)
         .max_recursion_depth(MAX_NESTING);
     match parser.parse_with_source_info(source) {
@@ -113,19 +116,64 @@ impl<'a> Compiler<'a> {
         Ok(match expr {
             Expr::Literal(value) => Op::Constant(literal(value, self.dialect).map_err(|fault| fault.at(position))?),
             Expr::Ident(name) => self.identifier(name).map_err(|fault| fault.at(position))?,
-            Expr::Select(select) => Op::Field(self.boxed(&select.operand)?, select.field.clone()),
+            Expr::Select(select) => match self.protobuf_type(select) {
+                Some(name) => Op::Constant(Val::Type(name)),
+                None => Op::Field(self.boxed(&select.operand)?, select.field.clone()),
+            },
             Expr::Call(call) => self.call(call, position)?,
-            Expr::List(list) => Op::List(list.elements.iter().map(|item| self.node(item)).collect::<Compiled<_>>()?),
+            Expr::List(list) => {
+                let items = list.elements.iter().enumerate();
+                let items = items.map(|(index, item)| self.member(item, list.optional_indices.contains(&index)));
+                Op::List(items.collect::<Compiled<_>>()?)
+            }
             Expr::Map(map) => {
                 let mut entries = Vec::new();
                 for entry in &map.entries {
                     let EntryExpr::MapEntry(entry) = &entry.expr else { return Err(unsupported()) };
-                    entries.push((self.node(&entry.key)?, self.node(&entry.value)?));
+                    entries.push((self.node(&entry.key)?, self.member(&entry.value, entry.optional)?));
                 }
                 Op::Map(entries)
             }
             Expr::Struct(_) | Expr::Comprehension(_) | Expr::Unspecified => return Err(unsupported()),
         })
+    }
+
+    /// An element of a list or a value of a map.
+    fn member(&mut self, expr: &'a IdedExpr, is_optional: bool) -> Compiled {
+        let node = self.node(expr)?;
+        Ok(if is_optional { Node { position: node.position, op: Op::IfPresent(Box::new(node)) } } else { node })
+    }
+
+    /// The name of an identifier that is not the variable of a macro.
+    fn global(&self, expr: &'a IdedExpr) -> Option<&'a str> {
+        if let Expr::Ident(name) = &expr.expr {
+            Some(name.as_str()).filter(|name| !self.locals.contains(name))
+        } else {
+            None
+        }
+    }
+
+    /// The type that `google.protobuf.Timestamp` or `google.protobuf.Duration` names.
+    fn protobuf_type(&self, select: &'a SelectExpr) -> Option<&'static str> {
+        let Expr::Select(package) = &select.operand.expr else { return None };
+        match (self.global(&package.operand)?, package.field.as_str(), select.field.as_str()) {
+            ("google", "protobuf", "Timestamp") => Some("timestamp"),
+            ("google", "protobuf", "Duration") => Some("duration"),
+            _ => None,
+        }
+    }
+
+    /// An operand of a comparison with `other`. Beside `type(x)`, `timestamp` is the type and not the variable.
+    fn operand(&mut self, expr: &'a IdedExpr, other: &IdedExpr) -> Compiled {
+        let mut node = self.node(expr)?;
+        if matches!(&other.expr, Expr::Call(call) if call.func_name == "type") {
+            let nodes =
+                if let Op::List(items) = &mut node.op { &mut items[..] } else { std::slice::from_mut(&mut node) };
+            for node in nodes.iter_mut().filter(|node| matches!(node.op, Op::Variable(Variable::Timestamp))) {
+                node.op = Op::Constant(Val::Type("timestamp"));
+            }
+        }
+        Ok(node)
     }
 
     fn identifier(&self, name: &str) -> Result<Op, Fault> {
@@ -139,20 +187,28 @@ impl<'a> Compiler<'a> {
             "topic" => Variable::Topic,
             "partition" => Variable::Partition,
             "timestamp" => Variable::Timestamp,
-            // What `type()` returns.
-            "bool" | "int" | "double" | "decimal" | "string" | "bytes" | "list" | "map" => {
-                return Ok(Op::Constant(Val::string(name.to_owned())));
+            "null_type" => return Ok(Op::Constant(Val::Type("null"))),
+            "optional_type" => return Ok(Op::Constant(Val::Type("optional"))),
+            _ => {
+                let types = ["bool", "int", "double", "decimal", "string", "bytes", "duration", "list", "map", "type"];
+                let found = types.into_iter().find(|known| *known == name);
+                return found
+                    .map(|name| Op::Constant(Val::Type(name)))
+                    .ok_or_else(|| Fault::UnknownVariable(name.to_owned()));
             }
-            _ => return Err(Fault::UnknownVariable(name.to_owned())),
         }))
     }
 
     fn call(&mut self, call: &'a CallExpr, position: Position) -> Compiled<Op> {
-        let name = call.func_name.as_str();
-        let arguments: Vec<&'a IdedExpr> = call.target.as_deref().into_iter().chain(&call.args).collect();
+        let target = call.target.as_deref();
+        let namespace = target.and_then(|target| self.global(target)).filter(|name| NAMESPACES.contains(name));
+        let qualified = namespace.map(|namespace| format!("{namespace}.{}", call.func_name));
+        let name = qualified.as_deref().unwrap_or(&call.func_name);
+        let arguments: Vec<&'a IdedExpr> =
+            target.filter(|_| namespace.is_none()).into_iter().chain(&call.args).collect();
         let usage = |usage| Fault::Usage(usage).at(position);
         if let (Some(binary), [left, right]) = (binary(name), &arguments[..]) {
-            return Ok(Op::Binary(binary, Box::new([self.node(left)?, self.node(right)?])));
+            return Ok(Op::Binary(binary, Box::new([self.operand(left, right)?, self.operand(right, left)?])));
         }
         Ok(match (name, &arguments[..]) {
             (operators::LOGICAL_NOT, [operand]) => Op::Not(self.boxed(operand)?),
@@ -166,6 +222,18 @@ impl<'a> Compiler<'a> {
             ("has", [IdedExpr { expr: Expr::Select(select), .. }]) => {
                 Op::Has(self.boxed(&select.operand)?, select.field.clone())
             }
+            ("or" | "orValue", [optional, otherwise]) => {
+                Op::OrElse(name == "orValue", Box::new([self.node(optional)?, self.node(otherwise)?]))
+            }
+            ("or" | "orValue", _) => return Err(usage("value.?field.orValue(default)")),
+            ("cel.bind", [IdedExpr { expr: Expr::Ident(variable), .. }, source, body]) => {
+                self.bind(BindKind::Value, variable, source, body)?
+            }
+            ("cel.bind", _) => return Err(usage("cel.bind(name, value, expression)")),
+            ("optMap" | "optFlatMap", [source, IdedExpr { expr: Expr::Ident(variable), .. }, body]) => {
+                self.bind(if name == "optMap" { BindKind::Map } else { BindKind::FlatMap }, variable, source, body)?
+            }
+            ("optMap" | "optFlatMap", _) => return Err(usage("value.?field.optMap(x, x + 1)")),
             ("has", _) => return Err(usage("has(value.field)")),
             ("matches", [text, pattern]) => {
                 let pattern = self.node(pattern)?;
@@ -191,6 +259,14 @@ impl<'a> Compiler<'a> {
                 Op::Call(function, arguments.iter().map(|argument| self.node(argument)).collect::<Compiled<_>>()?)
             }
         })
+    }
+
+    fn bind(&mut self, kind: BindKind, variable: &'a str, source: &'a IdedExpr, body: &'a IdedExpr) -> Compiled<Op> {
+        let source = self.node(source)?;
+        self.locals.push(variable);
+        let body = self.node(body)?;
+        self.locals.pop();
+        Ok(Op::Bind(kind, Box::new([source, body])))
     }
 
     fn iteration(&mut self, name: &str, arguments: &[&'a IdedExpr], position: Position) -> Compiled<Op> {
@@ -248,6 +324,7 @@ fn binary(name: &str) -> Option<Binary> {
         operators::GREATER_EQUALS => Binary::GreaterOrEqual,
         operators::IN => Binary::In,
         operators::INDEX => Binary::Index,
+        operators::OPT_INDEX | operators::OPT_SELECT => Binary::OptionalIndex,
         _ => return None,
     })
 }
@@ -274,6 +351,8 @@ fn fold(node: Node, dialect: Dialect) -> Compiled {
     };
     let folded = match &node.op {
         Op::List(items) => items.iter().map(constant).collect::<Option<Vec<_>>>().map(Val::list),
+        // Folding would give the result a known type.
+        Op::Call(function, _) if matches!(function.returns, Returns::Dynamic) => None,
         Op::Call(_, operands) if operands.iter().all(|operand| constant(operand).is_some()) => {
             eval::constant(&node, dialect)?
         }
@@ -309,7 +388,7 @@ fn not_portable(op: &Op, dialect: Dialect) -> Option<String> {
             name => format!("{name}()"),
         },
         Op::Matches(..) => "matches()".to_owned(),
-        Op::Has(..) | Op::Loop(_) => "a macro".to_owned(),
+        Op::Has(..) | Op::Loop(_) | Op::OrElse(..) | Op::Bind(..) => "a macro".to_owned(),
         Op::Map(_) => "a map literal".to_owned(),
         _ => return None,
     })

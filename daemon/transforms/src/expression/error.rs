@@ -1,6 +1,10 @@
 //! Errors of compilation and evaluation. They name types and positions, never a record's values (invariant 12).
 
 use super::{compile, decimal, eval};
+use crate::unavailable::REMEDY;
+
+/// The type name of a value that the CDC source did not receive.
+pub(super) const UNAVAILABLE: &str = "unavailable";
 
 /// A place in the source of an expression, counted from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +37,11 @@ impl ExpressionError {
     pub fn is_missing_field(&self) -> bool {
         matches!(self.0.1, Fault::NoField(_) | Fault::FieldOfNull(_) | Fault::NoEntry)
     }
+
+    /// Whether the expression needs a value that the CDC source did not receive.
+    pub(crate) fn is_unavailable(&self) -> bool {
+        self.0.1 == Fault::Unavailable
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -61,6 +70,17 @@ pub(super) enum Fault {
     NoEntry,
     #[error("{operation} does not apply to ({types}); {}", remedy(*.has_null))]
     Types { operation: String, types: String, has_null: bool },
+    #[error(
+        "{operation} compares {left} with {right}, which are never equal; convert one side with int(), decimal(), string() \
+         or timestamp(), or wrap it in dyn() if its type differs between records"
+    )]
+    NeverEqual { operation: &'static str, left: &'static str, right: &'static str },
+    #[error("an optional value is compared with a plain one; unwrap it with orValue() or value()")]
+    OptionalCompared,
+    #[error("the optional has no value; use orValue(), or test for it with hasValue()")]
+    NoValue,
+    #[error("it needs the value of a field, but {REMEDY}")]
+    Unavailable,
     #[error("the result must be {expected}, but it is {found}")]
     Result { expected: &'static str, found: &'static str },
     #[error("the value is not a valid {0}")]
@@ -96,8 +116,16 @@ impl Fault {
     }
 
     #[cold]
+    pub(super) fn result(expected: &'static str, found: &'static str) -> Self {
+        if found == UNAVAILABLE { Self::Unavailable } else { Self::Result { expected, found } }
+    }
+
+    #[cold]
     pub(super) fn types<'a>(operation: &str, types: impl IntoIterator<Item = &'a str>) -> Self {
         let types = Vec::from_iter(types);
+        if types.contains(&UNAVAILABLE) {
+            return Self::Unavailable;
+        }
         Self::Types { operation: operation.to_owned(), has_null: types.contains(&"null"), types: types.join(", ") }
     }
 }

@@ -7,10 +7,13 @@ use super::{
     infer::{self, Type},
     kind::{Kind, Unit},
     operators, output, time,
-    tree::{Loop, LoopKind, Node, Op, Variable},
+    tree::{Binary, BindKind, Binding, Loop, LoopKind, Node, Op, Variable},
     val::{List, Map, Val},
 };
-use crate::{ConnectRecord, Part};
+use crate::{
+    ConnectRecord, Part,
+    unavailable::{self, Placeholder},
+};
 use levada_connector_api::{Header, Schema, Value};
 use std::{
     borrow::Cow,
@@ -21,6 +24,8 @@ use std::{
 pub(super) const MAX_STEPS: usize = 1_000_000;
 /// Levels of a value that a comparison or a copy descends.
 pub(super) const MAX_VALUE_DEPTH: usize = 100;
+/// Steps for deriving the types of two operands.
+const INFERENCE_STEPS: usize = 100;
 
 type Evaluated<T> = Result<T, ExpressionError>;
 
@@ -37,11 +42,25 @@ pub(crate) enum Dialect {
 pub(super) struct Context {
     pub(super) dialect: Dialect,
     steps: usize,
+    /// How the record marks its unavailable values: with a placeholder, and by their names.
+    unavailable: Option<(Arc<Placeholder>, Vec<String>)>,
 }
 
 impl Context {
     pub(super) fn new(dialect: Dialect) -> Self {
-        Self { dialect, steps: 0 }
+        Self { dialect, steps: 0, unavailable: None }
+    }
+
+    pub(super) fn of<R: ConnectRecord>(record: &R, dialect: Dialect, placeholder: &Arc<Placeholder>) -> Self {
+        let listed = unavailable::listed(record).into_iter().map(str::to_owned).collect();
+        Self { unavailable: Some((Arc::clone(placeholder), listed)), ..Self::new(dialect) }
+    }
+
+    /// Whether a field stands in for a value that the CDC source did not receive.
+    pub(super) fn is_unavailable(&self, name: &str, value: &Value) -> bool {
+        self.unavailable.as_ref().is_some_and(|(placeholder, listed)| {
+            placeholder.is(value) || (listed.iter().any(|listed| listed == name) && unavailable::is_blank(value))
+        })
     }
 
     pub(super) fn charge(&mut self, steps: usize) -> Result<(), Fault> {
@@ -57,8 +76,8 @@ impl Context {
 #[derive(Clone, Copy)]
 enum Parts<'a> {
     Connect {
-        key: (&'a Value, Option<&'a Schema>),
-        value: (&'a Value, Option<&'a Schema>),
+        key: (&'a Value, Option<&'a Arc<Schema>>),
+        value: (&'a Value, Option<&'a Arc<Schema>>),
         headers: &'a [Header],
     },
     Json(&'a RecordView<'a>),
@@ -72,6 +91,8 @@ struct Evaluator<'a> {
     timestamp: Option<i64>,
     parts: Parts<'a>,
     locals: Vec<Val<'a>>,
+    /// Where each local gets its values.
+    bindings: Vec<Binding<'a>>,
     context: Context,
     /// Whether the operand of a `has` is being evaluated.
     is_guarded: bool,
@@ -82,7 +103,8 @@ struct Evaluator<'a> {
 pub(crate) struct Expression {
     root: Node,
     dialect: Dialect,
-    /// The fields that `has` did not find in a schema, and that have been logged.
+    placeholder: Arc<Placeholder>,
+    /// The subjects of the warnings that have been logged.
     reported: Arc<Mutex<Vec<String>>>,
 }
 
@@ -93,9 +115,45 @@ impl Expression {
         if let (Some(expected), Some(found)) = (expected, infer::infer(&root, None, None).kind())
             && expected != found
         {
-            return Err(Fault::Result { expected: expected.name(), found: found.name() }.at(root.position));
+            return Err(Fault::result(expected.name(), found.name()).at(root.position));
         }
-        Ok(Self { root, dialect, reported: Arc::default() })
+        Ok(Self { root, dialect, placeholder: Arc::default(), reported: Arc::default() })
+    }
+
+    pub(crate) fn set_placeholder(&mut self, placeholder: &Arc<Placeholder>) {
+        self.placeholder = Arc::clone(placeholder);
+    }
+
+    /// Whether the result is a string for any record.
+    pub(crate) fn is_string(&self) -> bool {
+        infer::infer(&self.root, None, None).kind() == Some(Kind::String)
+    }
+
+    /// Whether everything that the expression may read from the record is unavailable, or is the same in all events of
+    /// a row.
+    pub(crate) fn reads_only_unavailable<R: ConnectRecord>(&self, record: &R) -> bool {
+        let (mut evaluator, mut pending) = (Evaluator::of(record, self), vec![&self.root]);
+        while let Some(node) = pending.pop() {
+            let is_unchanged = match &node.op {
+                Op::Has(parent, name) if parent.is_path() => {
+                    let field = evaluator.eval(parent).map(|parent| evaluator.optional_field(&parent, name, node));
+                    matches!(field.map(|field| field.map(Val::unwrapped)), Ok(Ok(Val::Unavailable(_))))
+                }
+                _ if node.is_path() => {
+                    let root = std::iter::successors(Some(node), |node| node.operands().first().copied()).last();
+                    root.is_some_and(|root| matches!(root.op, Op::Variable(Variable::Key | Variable::Topic)))
+                        || matches!(evaluator.eval(node).map(Val::unwrapped), Ok(Val::Unavailable(_)))
+                }
+                _ => {
+                    pending.extend(node.operands());
+                    true
+                }
+            };
+            if !is_unchanged {
+                return false;
+            }
+        }
+        true
     }
 
     pub(crate) fn test<R: ConnectRecord>(&self, record: &R) -> Evaluated<bool> {
@@ -109,10 +167,11 @@ impl Expression {
 
     /// The result, which must be a string or null.
     pub(crate) fn string<'a, R: ConnectRecord>(&'a self, record: &'a R) -> Evaluated<Option<Cow<'a, str>>> {
-        match Evaluator::of(record, self).eval(&self.root)? {
+        match Evaluator::of(record, self).eval(&self.root)?.unwrapped() {
             Val::Null => Ok(None),
+            Val::Type(name) => Ok(Some(Cow::Borrowed(name))),
             Val::String(text) => Ok(Some(text)),
-            other => Err(Fault::Result { expected: "string", found: other.type_name() }.at(self.root.position)),
+            other => Err(Fault::result("string", other.type_name()).at(self.root.position)),
         }
     }
 
@@ -167,6 +226,7 @@ impl<'a> Evaluator<'a> {
             timestamp: None,
             parts,
             locals: Vec::new(),
+            bindings: Vec::new(),
             context,
             is_guarded: false,
             reported: None,
@@ -176,25 +236,34 @@ impl<'a> Evaluator<'a> {
     fn of<R: ConnectRecord>(record: &'a R, expression: &'a Expression) -> Self {
         let part = |part| {
             let (schema, value) = record.part(part);
-            (value, schema.as_deref())
+            (value, schema.as_ref())
         };
         let parts = Parts::Connect { key: part(Part::Key), value: part(Part::Value), headers: record.headers() };
         let (topic, partition, timestamp) = (&**record.topic(), record.partition(), record.timestamp());
         let reported = Some(&*expression.reported);
-        Self { topic, partition, timestamp, reported, ..Self::new(parts, expression.dialect) }
+        let context = Context::of(record, expression.dialect, &expression.placeholder);
+        Self { topic, partition, timestamp, context, reported, ..Self::new(parts, expression.dialect) }
     }
 
-    /// Warns once for each unknown field. `has` would otherwise hide a typo or a renamed column, and a mask that it
-    /// guards would silently leak data.
+    /// Whether a warning about `subject` has yet to be logged for this expression.
+    fn is_first_report(&self, subject: &str) -> bool {
+        let Some(reported) = self.reported else { return false };
+        let mut reported = reported.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_first = !reported.iter().any(|known| known == subject);
+        if is_first {
+            reported.push(subject.to_owned());
+        }
+        is_first
+    }
+
+    /// Warns once for each unknown field. `has` and `.?` would otherwise hide a typo or a renamed column, and a mask
+    /// that they guard would silently leak data.
     #[cold]
     fn report_unknown_field(&self, name: &str, position: Position) {
-        let Some(reported) = self.reported else { return };
-        let mut reported = reported.lock().unwrap_or_else(PoisonError::into_inner);
-        if !reported.iter().any(|known| known == name) {
-            reported.push(name.to_owned());
+        if self.is_first_report(name) {
             tracing::warn!(
                 topic = self.topic,
-                "has() at line {}, column {} of a CEL expression is false because the record's schema has no field \
+                "has() or .? at line {}, column {} of a CEL expression finds nothing, because the record's schema has no field \
                  {name}; check for a typo or a renamed column",
                 position.line,
                 position.column
@@ -202,11 +271,105 @@ impl<'a> Evaluator<'a> {
         }
     }
 
+    /// Handles a comparison of values whose types are never equal. That is an error if the schemas determine both
+    /// types, because it then holds for every record. Debezium's scripts keep their result, with a warning.
+    #[cold]
+    fn check_types(
+        &mut self,
+        node: &Node,
+        binary: Binary,
+        (left, right): (&'static str, &'static str),
+    ) -> Result<(), Fault> {
+        let (key, value) = match self.parts {
+            Parts::Connect { key, value, .. } => (key.1, value.1),
+            Parts::Json(_) => (None, None),
+            Parts::None => return Ok(()),
+        };
+        self.context.charge(INFERENCE_STEPS)?;
+        if !infer::are_known(&node.operands(), &self.bindings, key, value) {
+            return Ok(());
+        }
+        if self.context.dialect == Dialect::Cel {
+            return Err(Fault::NeverEqual { operation: binary.symbol(), left, right });
+        }
+        let Position { line, column } = node.position;
+        if self.is_first_report(&format!("{line}:{column}")) {
+            tracing::warn!(
+                topic = self.topic,
+                "line {line}, column {column} of a script compares {left} with {right}, which are never equal"
+            );
+        }
+        Ok(())
+    }
+
+    fn binary(
+        &mut self,
+        node: &'a Node,
+        binary: Binary,
+        [left, right]: &'a [Node; 2],
+    ) -> Evaluated<Result<Val<'a>, Fault>> {
+        let (container, operand) = (self.eval(left)?, self.eval(right)?);
+        if let (Binary::OptionalIndex, Op::Constant(Val::String(name))) = (binary, &right.op) {
+            return Ok(self.optional_field(&container, name, node));
+        }
+        let result = operators::apply(binary, &container, &operand, &mut self.context);
+        let is_unequal = matches!(result, Ok(Val::Bool(found)) if found == (binary == Binary::NotEqual));
+        if is_unequal && let Some(types) = operators::unequal_types(binary, &container, &operand, &mut self.context) {
+            return Ok(self.check_types(node, binary, types).and(result));
+        }
+        Ok(result)
+    }
+
+    /// `container.?name`, which `node` evaluates.
+    fn optional_field(&mut self, container: &Val<'a>, name: &str, node: &Node) -> Result<Val<'a>, Fault> {
+        if let Val::Map(Map::Struct(fields)) = container.clone().unwrapped()
+            && fields.schema.field(name).is_none()
+        {
+            self.report_unknown_field(name, node.position);
+        }
+        operators::optional_index(container, &Val::str(name), &mut self.context)
+    }
+
+    /// The value of a node that must be an optional.
+    fn optional(&mut self, node: &'a Node) -> Evaluated<Option<Val<'a>>> {
+        match self.eval(node)? {
+            Val::Optional(value) => Ok(value.map(Arc::unwrap_or_clone)),
+            other => Err(Fault::result("an optional, such as value.?field", other.type_name()).at(node.position)),
+        }
+    }
+
+    /// An element of a list or a value of a map, unless it is left out.
+    fn member(&mut self, node: &'a Node) -> Evaluated<Option<Val<'a>>> {
+        let found =
+            if let Op::IfPresent(optional) = &node.op { self.optional(optional)? } else { Some(self.eval(node)?) };
+        // Sinks would not recognize the placeholder inside a new list or map.
+        if let Some(Val::Unavailable(_)) = found { Err(Fault::Unavailable.at(node.position)) } else { Ok(found) }
+    }
+
+    fn bind(&mut self, kind: BindKind, [source, body]: &'a [Node; 2]) -> Evaluated<Val<'a>> {
+        let value = if kind == BindKind::Value { Some(self.eval(source)?) } else { self.optional(source)? };
+        let Some(value) = value else { return Ok(Val::Optional(None)) };
+        self.with_local(Binding::Value(source), value, |this| match kind {
+            BindKind::Value => this.eval(body),
+            BindKind::Map => this.eval(body).map(|result| Val::optional(Some(result))),
+            BindKind::FlatMap => this.optional(body).map(Val::optional),
+        })
+    }
+
+    fn with_local<T>(&mut self, binding: Binding<'a>, value: Val<'a>, evaluate: impl FnOnce(&mut Self) -> T) -> T {
+        self.bindings.push(binding);
+        self.locals.push(value);
+        let result = evaluate(self);
+        self.locals.pop();
+        self.bindings.pop();
+        result
+    }
+
     fn has(&mut self, operand: &'a Node, name: &str, position: Position) -> Evaluated<bool> {
         let was_guarded = std::mem::replace(&mut self.is_guarded, true);
         let container = self.eval(operand);
         self.is_guarded = was_guarded;
-        match container {
+        match container.map(Val::unwrapped) {
             Ok(Val::Map(map)) => {
                 let found = map.field(name, &mut self.context).map_err(|fault| fault.at(position))?;
                 if found.is_none() && matches!(map, Map::Struct(_)) {
@@ -214,6 +377,7 @@ impl<'a> Evaluator<'a> {
                 }
                 Ok(!matches!(found, None | Some(Val::Null)))
             }
+            Ok(Val::Unavailable(_)) => Err(Fault::Unavailable.at(position)),
             Err(error) if !error.is_missing_field() => Err(error),
             _ => Ok(false),
         }
@@ -235,6 +399,7 @@ impl<'a> Evaluator<'a> {
                     }
                     found => found.map(|found| found.unwrap_or(Val::Null)),
                 },
+                optional @ Val::Optional(_) => self.optional_field(&optional, name, node),
                 Val::Null => Err(Fault::FieldOfNull(name.clone())),
                 other => Err(Fault::types(&format!(".{name}"), [other.type_name()])),
             },
@@ -246,10 +411,7 @@ impl<'a> Evaluator<'a> {
                 let branch = if self.boolean(condition)? { then } else { otherwise };
                 Ok(self.eval(branch)?)
             }
-            Op::Binary(binary, operands) => {
-                let (left, right) = (self.eval(&operands[0])?, self.eval(&operands[1])?);
-                operators::apply(*binary, &left, &right, &mut self.context)
-            }
+            Op::Binary(binary, operands) => self.binary(node, *binary, operands)?,
             Op::Call(function, arguments) => function.call(&self.all(arguments)?, &mut self.context),
             Op::Matches(operand, regex, steps) => match self.eval(operand)? {
                 Val::String(text) => self
@@ -258,7 +420,17 @@ impl<'a> Evaluator<'a> {
                     .map(|()| Val::Bool(regex.is_match(&text))),
                 other => Err(Fault::types("matches", [other.type_name()])),
             },
-            Op::List(items) => Ok(Val::list(self.all(items)?)),
+            Op::List(items) => {
+                Ok(Val::list(items.iter().filter_map(|item| self.member(item).transpose()).collect::<Evaluated<_>>()?))
+            }
+            Op::IfPresent(optional) => Ok(self.eval(optional)?),
+            Op::OrElse(unwraps, operands) => Ok(match (self.optional(&operands[0])?, unwraps) {
+                (Some(value), true) => value,
+                (Some(value), false) => Val::optional(Some(value)),
+                (None, true) => self.eval(&operands[1])?,
+                (None, false) => Val::optional(self.optional(&operands[1])?),
+            }),
+            Op::Bind(kind, operands) => Ok(self.bind(*kind, operands)?),
             Op::Map(entries) => Ok(self.map(entries)?),
             Op::Loop(iteration) => Ok(self.iterate(iteration)?),
         };
@@ -275,10 +447,10 @@ impl<'a> Evaluator<'a> {
             Val::Bool(flag) => Ok(flag),
             // The truthiness rules that Groovy and JavaScript share.
             Val::Null if is_script => Ok(false),
-            Val::Map(Map::Struct(_)) if is_script => Ok(true),
+            Val::Map(Map::Struct(_)) | Val::Unavailable(_) if is_script => Ok(true),
             Val::String(text) if is_script => Ok(!text.is_empty()),
             Val::Int(number) if is_script => Ok(number != 0),
-            other => Err(Fault::Result { expected: "bool", found: other.type_name() }.at(node.position)),
+            other => Err(Fault::result("bool", other.type_name()).at(node.position)),
         }
     }
 
@@ -302,7 +474,7 @@ impl<'a> Evaluator<'a> {
                 .map_or(Val::Null, |millis| Val::Timestamp(time::timestamp_from(millis, Unit::Millis)))),
             (Variable::Key, Parts::Connect { key: (value, schema), .. })
             | (Variable::Value, Parts::Connect { value: (value, schema), .. }) => {
-                Val::from_connect(value, schema, self.context.dialect)
+                Val::from_connect(value, schema.map(|schema| &**schema), self.context.dialect)
             }
             (Variable::Headers, Parts::Connect { headers, .. }) => Ok(Val::Map(Map::Headers(headers))),
             (Variable::Key, Parts::Json(view)) => Val::from_json(view.key),
@@ -322,7 +494,7 @@ impl<'a> Evaluator<'a> {
                     return Err(at_key(Fault::Invalid("key: the map already has it")));
                 }
             }
-            entries.push((key, self.eval(value)?));
+            entries.extend(self.member(value)?.map(|value| (key, value)));
         }
         Ok(Val::Map(Map::Built(entries.into())))
     }
@@ -334,14 +506,12 @@ impl<'a> Evaluator<'a> {
             Val::Map(map) => {
                 List::Built(map.entries(&mut self.context).map_err(at_range)?.into_iter().map(|(key, _)| key).collect())
             }
-            other => return Err(at_range(Fault::Result { expected: "a list or a map", found: other.type_name() })),
+            other => return Err(at_range(Fault::result("a list or a map", other.type_name()))),
         };
         let (mut selected, mut hidden) = (Vec::new(), None);
         for index in 0..range.len() {
             let item = range.get(index, &mut self.context).map_err(at_range)?;
-            self.locals.push(item);
-            let outcome = self.element(iteration);
-            self.locals.pop();
+            let outcome = self.with_local(Binding::Elements(&iteration.range), item, |this| this.element(iteration));
             match (iteration.kind, outcome) {
                 (LoopKind::Exists, Ok(Some(_))) => return Ok(Val::Bool(true)),
                 (LoopKind::All, Ok(None)) => return Ok(Val::Bool(false)),
@@ -367,7 +537,7 @@ impl<'a> Evaluator<'a> {
             return Ok(None);
         }
         match &iteration.result {
-            Some(result) => self.eval(result).map(Some),
+            Some(result) => self.member(result),
             None => Ok(self.locals.last().cloned()),
         }
     }

@@ -1,12 +1,15 @@
-//! The functions that expressions can call: CEL's standard ones, part of its string extension, and those for decimals.
+//! The functions that expressions can call: CEL's standard ones, its extensions, and those for decimals.
 
 use super::{
     decimal::Decimal,
     error::Fault,
-    eval::{Context, Dialect},
+    eval::Context,
+    format::format,
     kind::Unit,
-    operators, time,
-    val::{BYTES_PER_STEP, Val},
+    math::{bits, extreme, of_number},
+    strings::{base64, join, strings},
+    time,
+    val::Val,
 };
 use chrono::{Datelike, TimeDelta, Timelike};
 use std::{borrow::Cow, ops::RangeInclusive};
@@ -25,11 +28,20 @@ pub(super) enum Returns {
     Decimal,
     /// The type of the first argument. For a decimal, the second argument gives the scale.
     Rounded,
+    /// The type of the first argument, widened as in arithmetic.
     Argument,
+    /// Exactly the type of the first argument.
+    Unchanged,
+    /// The type that holds all arguments, or the elements of a list.
+    Common,
+    /// An optional without a value.
+    Nothing,
+    /// A type that is deliberately unknown.
+    Dynamic,
 }
 
 /// `Ok(None)` if the function does not apply to the types of the arguments.
-type Outcome<'a> = Result<Option<Val<'a>>, Fault>;
+pub(super) type Outcome<'a> = Result<Option<Val<'a>>, Fault>;
 type Body = for<'a> fn(&str, &[Val<'a>], &mut Context) -> Outcome<'a>;
 
 #[derive(Debug)]
@@ -61,7 +73,7 @@ const fn function(
 
 pub(super) static NEGATE: Function = function("-", 1..=1, Returns::Argument, "-x", numbers);
 
-static FUNCTIONS: [Function; 34] = [
+static FUNCTIONS: &[Function] = &[
     function("size", 1..=1, Returns::Int, "size(x)", size),
     function("contains", 2..=2, Returns::Bool, "s.contains(part)", strings),
     function("startsWith", 2..=2, Returns::Bool, "s.startsWith(prefix)", strings),
@@ -69,12 +81,43 @@ static FUNCTIONS: [Function; 34] = [
     function("lowerAscii", 1..=1, Returns::String, "s.lowerAscii()", strings),
     function("upperAscii", 1..=1, Returns::String, "s.upperAscii()", strings),
     function("trim", 1..=1, Returns::String, "s.trim()", strings),
-    function("indexOf", 2..=2, Returns::Int, "s.indexOf(part)", strings),
+    function("indexOf", 2..=3, Returns::Int, "s.indexOf(part[, start])", strings),
+    function("lastIndexOf", 2..=3, Returns::Int, "s.lastIndexOf(part[, start])", strings),
+    function("charAt", 2..=2, Returns::String, "s.charAt(index)", strings),
+    function("reverse", 1..=1, Returns::String, "s.reverse()", strings),
+    function("strings.quote", 1..=1, Returns::String, "strings.quote(s)", strings),
+    function("format", 2..=2, Returns::String, "s.format([arguments])", format),
+    function("base64.encode", 1..=1, Returns::String, "base64.encode(bytes)", base64),
+    function("base64.decode", 1..=1, Returns::Bytes, "base64.decode(s)", base64),
     function("substring", 2..=3, Returns::String, "s.substring(start[, end])", strings),
-    function("replace", 3..=3, Returns::String, "s.replace(old, new)", strings),
-    function("split", 2..=2, Returns::Strings, "s.split(separator)", strings),
+    function("replace", 3..=4, Returns::String, "s.replace(old, new[, limit])", strings),
+    function("split", 2..=3, Returns::Strings, "s.split(separator[, limit])", strings),
     function("join", 1..=2, Returns::String, "list.join([separator])", join),
     function("round", 1..=2, Returns::Rounded, "round(x[, places])", numbers),
+    function("math.greatest", 1..=usize::MAX, Returns::Common, "math.greatest(x, y, ...)", extreme),
+    function("math.least", 1..=usize::MAX, Returns::Common, "math.least(x, y, ...)", extreme),
+    function("math.abs", 1..=1, Returns::Argument, "math.abs(x)", of_number),
+    function("math.sign", 1..=1, Returns::Rounded, "math.sign(x)", of_number),
+    function("math.ceil", 1..=1, Returns::Rounded, "math.ceil(x)", of_number),
+    function("math.floor", 1..=1, Returns::Rounded, "math.floor(x)", of_number),
+    function("math.round", 1..=1, Returns::Rounded, "math.round(x)", of_number),
+    function("math.trunc", 1..=1, Returns::Rounded, "math.trunc(x)", of_number),
+    function("math.sqrt", 1..=1, Returns::Double, "math.sqrt(x)", of_number),
+    function("math.isNaN", 1..=1, Returns::Bool, "math.isNaN(x)", of_number),
+    function("math.isInf", 1..=1, Returns::Bool, "math.isInf(x)", of_number),
+    function("math.isFinite", 1..=1, Returns::Bool, "math.isFinite(x)", of_number),
+    function("math.bitNot", 1..=1, Returns::Int, "math.bitNot(n)", bits),
+    function("math.bitAnd", 2..=2, Returns::Int, "math.bitAnd(n, m)", bits),
+    function("math.bitOr", 2..=2, Returns::Int, "math.bitOr(n, m)", bits),
+    function("math.bitXor", 2..=2, Returns::Int, "math.bitXor(n, m)", bits),
+    function("math.bitShiftLeft", 2..=2, Returns::Int, "math.bitShiftLeft(n, places)", bits),
+    function("math.bitShiftRight", 2..=2, Returns::Int, "math.bitShiftRight(n, places)", bits),
+    function("optional.of", 1..=1, Returns::Unchanged, "optional.of(x)", optionals),
+    function("optional.ofNonZeroValue", 1..=1, Returns::Unchanged, "optional.ofNonZeroValue(x)", optionals),
+    function("optional.none", 0..=0, Returns::Nothing, "optional.none()", optionals),
+    function("hasValue", 1..=1, Returns::Bool, "o.hasValue()", optionals),
+    function("value", 1..=1, Returns::Unchanged, "o.value()", optionals),
+    function("dyn", 1..=1, Returns::Dynamic, "dyn(x)", convert),
     function("bool", 1..=1, Returns::Bool, "bool(x)", convert),
     function("int", 1..=1, Returns::Int, "int(x)", convert),
     function("double", 1..=1, Returns::Double, "double(x)", convert),
@@ -119,65 +162,6 @@ fn size<'a>(_: &str, arguments: &[Val<'a>], _: &mut Context) -> Outcome<'a> {
     Ok(Some(Val::Int(size as i64)))
 }
 
-fn strings<'a>(name: &str, arguments: &[Val<'a>], context: &mut Context) -> Outcome<'a> {
-    let (text, rest) = match arguments {
-        [Val::String(text), rest @ ..] => (&**text, rest),
-        [list @ Val::List(_), item] if name == "contains" && context.dialect == Dialect::Groovy => {
-            return Ok(operators::contains(list, item, context)?.map(Val::Bool));
-        }
-        _ => return Ok(None),
-    };
-    Ok(Some(match (name, rest) {
-        ("contains", [Val::String(part)]) => Val::Bool(text.contains(&**part)),
-        ("startsWith", [Val::String(part)]) => Val::Bool(text.starts_with(&**part)),
-        ("endsWith", [Val::String(part)]) => Val::Bool(text.ends_with(&**part)),
-        ("lowerAscii", []) => Val::string(text.to_ascii_lowercase()),
-        ("upperAscii", []) => Val::string(text.to_ascii_uppercase()),
-        ("trim", []) => Val::string(text.trim().to_owned()),
-        ("indexOf", [Val::String(part)]) => {
-            Val::Int(text.find(&**part).map_or(-1, |offset| text[..offset].chars().count() as i64))
-        }
-        ("substring", [Val::Int(start)]) => substring(text, *start, None)?,
-        ("substring", [Val::Int(start), Val::Int(end)]) => substring(text, *start, Some(*end))?,
-        ("replace", [Val::String(old), Val::String(new)]) => {
-            // Charge before building the result, which can be far larger than the arguments.
-            context.charge(text.matches(&**old).count().saturating_mul(1 + new.len() / BYTES_PER_STEP))?;
-            Val::string(text.replace(&**old, new))
-        }
-        ("split", [Val::String(separator)]) => {
-            context.charge(text.matches(&**separator).count())?;
-            let parts = text.split(&**separator).filter(|part| !(separator.is_empty() && part.is_empty()));
-            Val::list(parts.map(|part| Val::string(part.to_owned())).collect())
-        }
-        _ => return Ok(None),
-    }))
-}
-
-/// Positions count characters.
-fn substring<'a>(text: &str, start: i64, end: Option<i64>) -> Result<Val<'a>, Fault> {
-    let offset = |position: i64| {
-        text.char_indices().map(|(offset, _)| offset).chain([text.len()]).nth(usize::try_from(position).ok()?)
-    };
-    let range = offset(start).zip(end.map_or(Some(text.len()), offset));
-    let part = range.and_then(|(start, end)| text.get(start..end)).ok_or(Fault::Range("the string"))?;
-    Ok(Val::string(part.to_owned()))
-}
-
-fn join<'a>(_: &str, arguments: &[Val<'a>], context: &mut Context) -> Outcome<'a> {
-    let (list, separator) = match arguments {
-        [Val::List(list)] => (list, ""),
-        [Val::List(list), Val::String(separator)] => (list, &**separator),
-        _ => return Ok(None),
-    };
-    context.charge(list.len().saturating_mul(separator.len() / BYTES_PER_STEP))?;
-    let part = |item: Val<'a>| match item {
-        Val::String(text) => Ok(text),
-        other => Err(Fault::types("join", [other.type_name()])),
-    };
-    let parts = list.to_vec(context)?.into_iter().map(part).collect::<Result<Vec<_>, _>>()?;
-    Ok(Some(Val::string(parts.join(separator))))
-}
-
 fn numbers<'a>(name: &str, arguments: &[Val<'a>], _: &mut Context) -> Outcome<'a> {
     let (number, places) = match (name, arguments) {
         ("-", [Val::Int(number)]) => return Ok(Some(Val::Int(number.checked_neg().ok_or(Fault::Range("int"))?))),
@@ -197,7 +181,27 @@ fn numbers<'a>(name: &str, arguments: &[Val<'a>], _: &mut Context) -> Outcome<'a
     }))
 }
 
-/// What `string()` returns; `None` for null, lists and maps.
+fn optionals<'a>(name: &str, arguments: &[Val<'a>], _: &mut Context) -> Outcome<'a> {
+    let is_zero = |value: &Val<'_>| match value {
+        Val::Null | Val::Bool(false) => true,
+        Val::String(text) => text.is_empty(),
+        Val::Bytes(bytes) => bytes.is_empty(),
+        Val::List(list) => list.len() == 0,
+        Val::Map(map) => map.len() == 0,
+        Val::Duration(duration) => duration.is_zero(),
+        number => matches!(number.to_decimal(), Some(Ok(number)) if number.compare(&Decimal::from(0)).is_eq()),
+    };
+    Ok(Some(match (name, arguments) {
+        ("optional.none", []) => Val::Optional(None),
+        ("optional.of", [value]) => Val::optional(Some(value.clone())),
+        ("optional.ofNonZeroValue", [value]) => Val::optional((!is_zero(value)).then(|| value.clone())),
+        ("hasValue", [Val::Optional(value)]) => Val::Bool(value.is_some()),
+        ("value", [Val::Optional(value)]) => value.as_deref().ok_or(Fault::NoValue)?.clone(),
+        _ => return Ok(None),
+    }))
+}
+
+/// What `string()` returns; `None` for null, lists, maps and optionals.
 pub(super) fn to_string<'a>(value: &Val<'a>) -> Option<Result<Cow<'a, str>, Fault>> {
     let text = match value {
         Val::String(text) => return Some(Ok(text.clone())),
@@ -208,7 +212,9 @@ pub(super) fn to_string<'a>(value: &Val<'a>) -> Option<Result<Cow<'a, str>, Faul
         Val::Bytes(bytes) => String::from_utf8(bytes.to_vec()).map_err(|_| Fault::Invalid("UTF-8 string")),
         Val::Timestamp(timestamp) => time::format_timestamp(*timestamp),
         Val::Duration(duration) => Ok(time::format_duration(*duration)),
-        Val::Null | Val::List(_) | Val::Map(_) => return None,
+        Val::Type(name) => Ok((*name).to_owned()),
+        Val::Unavailable(_) => Err(Fault::Unavailable),
+        Val::Null | Val::List(_) | Val::Map(_) | Val::Optional(_) => return None,
     };
     Some(text.map(Cow::Owned))
 }
@@ -218,8 +224,9 @@ fn convert<'a>(name: &str, arguments: &[Val<'a>], _: &mut Context) -> Outcome<'a
     let int = |number: Option<i64>| number.map(Val::Int).ok_or(Fault::Range("int"));
     let timestamp = |millis| time::finite(time::timestamp_from(millis, Unit::Millis)).map(Val::Timestamp);
     Ok(Some(match (name, value) {
-        ("type", _) => Val::str(value.type_name()),
-        _ if name == value.type_name() => value.clone(),
+        ("type", Val::Unavailable(_)) => return Ok(None),
+        ("type", _) => Val::Type(value.type_name()),
+        _ if name == "dyn" || name == value.type_name() => value.clone(),
         ("string", _) => return to_string(value).map(|text| text.map(Val::String)).transpose(),
         ("bool", Val::String(text)) => match &**text {
             "true" | "True" | "TRUE" | "t" | "1" => Val::Bool(true),

@@ -6,7 +6,7 @@ use super::{
     error::{ExpressionError, Fault},
     functions::Returns,
     kind::{Kind, Unit, decimal_schema, timestamp_schema},
-    tree::{Binary, LoopKind, Node, Op, Variable},
+    tree::{Binary, Binding, LoopKind, Node, Op, Variable},
     val::{List, Val},
 };
 use crate::schemas::logical;
@@ -119,6 +119,22 @@ pub(super) fn missing_field(node: &Node, key: Option<&Arc<Schema>>, value: &Arc<
     inference.missing
 }
 
+/// Whether the schemas determine the types of all `nodes`, which lie inside the macros of `bindings`.
+pub(super) fn are_known(
+    nodes: &[&Node],
+    bindings: &[Binding<'_>],
+    key: Option<&Arc<Schema>>,
+    value: Option<&Arc<Schema>>,
+) -> bool {
+    let mut inference = Inference { key, value, locals: Vec::new(), missing: None };
+    for binding in bindings {
+        let local = inference.local(*binding);
+        inference.locals.push(local);
+    }
+    nodes.iter().all(|node| inference.infer(node).kind().is_some())
+}
+
+/// An optional has the type of its value, as it does when it is stored.
 struct Inference<'a> {
     key: Option<&'a Arc<Schema>>,
     value: Option<&'a Arc<Schema>>,
@@ -148,7 +164,7 @@ impl Inference<'_> {
             }
             Op::Has(..) | Op::Not(_) | Op::Logical(..) | Op::Matches(..) => plain(SchemaType::Boolean),
             Op::Conditional(operands) => common(self.infer(&operands[1]), self.infer(&operands[2])),
-            Op::Binary(Binary::Index, operands) => {
+            Op::Binary(Binary::Index | Binary::OptionalIndex, operands) => {
                 let name = if let Op::Constant(Val::String(name)) = &operands[1].op { Some(&**name) } else { None };
                 member(self.infer(&operands[0]), name, node)
             }
@@ -157,23 +173,45 @@ impl Inference<'_> {
                 operands,
             ) => arithmetic(*binary, self.infer(&operands[0]), self.infer(&operands[1])),
             Op::Binary(..) => plain(SchemaType::Boolean),
+            Op::IfPresent(optional) => self.infer(optional),
+            Op::OrElse(_, operands) => common(self.infer(&operands[0]), self.infer(&operands[1])),
+            Op::Bind(_, operands) => self.within(Binding::Value(&operands[0]), &operands[1]),
             Op::Call(function, arguments) => self.call(function.returns, arguments),
             Op::List(items) => list_of(&items.iter().map(|item| self.infer(item)).fold(Type::Null, common)),
             Op::Loop(iteration) if iteration.kind == LoopKind::Collect => {
-                let element = self.infer(&iteration.range).element();
-                let Some(result) = &iteration.result else { return list_of(&element) };
-                self.locals.push(element);
-                let result = self.infer(result);
-                self.locals.pop();
-                list_of(&result)
+                let elements = Binding::Elements(&iteration.range);
+                list_of(&match &iteration.result {
+                    Some(result) => self.within(elements, result),
+                    None => self.local(elements),
+                })
             }
             Op::Loop(_) => plain(SchemaType::Boolean),
         }
     }
 
+    fn local(&mut self, binding: Binding<'_>) -> Type {
+        match binding {
+            Binding::Elements(range) => self.infer(range).element(),
+            Binding::Value(source) => self.infer(source),
+        }
+    }
+
+    /// The type of a macro's body.
+    fn within(&mut self, binding: Binding<'_>, body: &Node) -> Type {
+        let local = self.local(binding);
+        self.locals.push(local);
+        let result = self.infer(body);
+        self.locals.pop();
+        result
+    }
+
     fn call(&mut self, returns: Returns, arguments: &[Node]) -> Type {
         let first = arguments.first().map_or(Type::Unknown, |argument| self.infer(argument));
         match (returns, first.kind()) {
+            (Returns::Dynamic, _) => Type::Unknown,
+            (Returns::Nothing, _) => Type::Null,
+            (Returns::Common, Some(Kind::List)) => first.element(),
+            (Returns::Common, _) => arguments.iter().skip(1).map(|argument| self.infer(argument)).fold(first, common),
             (Returns::Bool, _) => plain(SchemaType::Boolean),
             (Returns::Int, _) | (Returns::Argument | Returns::Rounded, Some(Kind::Int)) => plain(SchemaType::Int64),
             (Returns::Double, _) | (Returns::Rounded, Some(Kind::Double)) => plain(SchemaType::Float64),
@@ -190,7 +228,7 @@ impl Inference<'_> {
                 Some(Op::Constant(Val::Int(places))) => u16::try_from(*places.max(&0)).ok().map(i32::from),
                 Some(_) => None,
             }),
-            (Returns::Argument | Returns::Rounded, _) => first,
+            (Returns::Argument | Returns::Rounded | Returns::Unchanged, _) => first,
         }
     }
 }
@@ -203,12 +241,12 @@ fn constant(value: &Val<'_>) -> Type {
         Val::Double(number) => Decimal::from_double(*number)
             .map_or_else(|_| plain(SchemaType::Float64), |exact| Type::DoubleLiteral(exact.scale())),
         Val::Decimal(number) => decimal(Some(number.scale().max(0))),
-        Val::String(_) => plain(SchemaType::String),
+        Val::String(_) | Val::Type(_) => plain(SchemaType::String),
         Val::Bytes(_) => plain(SchemaType::Bytes),
         Val::Timestamp(_) => known(timestamp_schema()),
         Val::Duration(_) => duration(),
         Val::List(List::Built(items)) => list_of(&items.iter().map(constant).fold(Type::Null, common)),
-        Val::List(_) | Val::Map(_) => Type::Unknown,
+        Val::List(_) | Val::Map(_) | Val::Optional(_) | Val::Unavailable(_) => Type::Unknown,
     }
 }
 

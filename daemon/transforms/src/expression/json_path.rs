@@ -10,8 +10,9 @@ use super::{
     tree::Binary,
     val::Val,
 };
-use levada_connector_api::{Schema, Value};
+use crate::{ConnectRecord, Part, unavailable::Placeholder};
 use levada_java::regex::JavaRegex;
+use std::sync::Arc;
 
 /// Names and indexes.
 type Steps = Vec<Val<'static>>;
@@ -60,14 +61,21 @@ impl JsonPath {
     }
 
     /// Whether the predicate is true for the value at the path, or for an element of it. `None` if that value is missing or null.
-    pub(crate) fn matches(&self, value: &Value, schema: Option<&Schema>) -> Result<Option<bool>, ExpressionError> {
+    pub(crate) fn matches<R: ConnectRecord>(
+        &self,
+        record: &R,
+        part: Part,
+        placeholder: &Arc<Placeholder>,
+    ) -> Result<Option<bool>, ExpressionError> {
         // As in Debezium's scripts, times are the numbers that encode them.
-        let context = &mut Context::new(Dialect::Groovy);
+        let context = &mut Context::of(record, Dialect::Groovy, placeholder);
+        let (schema, value) = record.part(part);
         let mut evaluate = || {
-            let root = Val::from_connect(value, schema, context.dialect)?;
+            let root = Val::from_connect(value, schema.as_deref(), context.dialect)?;
             let (items, predicate) = match (follow(&root, &self.steps, context)?, &self.predicate) {
                 (None | Some(Val::Null), _) => return Ok(None),
                 (_, None) => return Ok(Some(true)),
+                (Some(Val::Unavailable(_)), Some(_)) => return Err(Fault::Unavailable),
                 (Some(Val::List(list)), Some(predicate)) => (list.to_vec(context)?, predicate),
                 (Some(single), Some(predicate)) => (vec![single], predicate),
             };
@@ -90,6 +98,7 @@ fn follow<'a>(start: &Val<'a>, steps: &[Val<'_>], context: &mut Context) -> Resu
             (Val::List(list), Val::Int(index)) if (*index as usize) < list.len() => {
                 Some(list.get(*index as usize, context)?)
             }
+            (Val::Unavailable(_), _) => return Err(Fault::Unavailable),
             _ => None,
         };
         let Some(next) = next else { return Ok(None) };
@@ -142,9 +151,10 @@ impl Predicate {
                 match (left.value(root, item, context)?, binary, right.value(root, item, context)?) {
                     (Some(left), Binary::Equal, Some(right)) => equal(&left, &right, context)?,
                     (None | Some(Val::Null), ..) | (.., None | Some(Val::Null)) => false,
-                    (Some(left), _, Some(right)) => {
-                        matches!(operators::apply(*binary, &left, &right, context), Ok(Val::Bool(true)))
-                    }
+                    (Some(left), _, Some(right)) => match operators::apply(*binary, &left, &right, context) {
+                        Err(Fault::Unavailable) => return Err(Fault::Unavailable),
+                        result => matches!(result, Ok(Val::Bool(true))),
+                    },
                 }
             }
             Self::Matches(operand, regex) => {

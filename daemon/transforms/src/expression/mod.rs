@@ -12,12 +12,15 @@ mod condition;
 mod decimal;
 mod error;
 mod eval;
+mod format;
 mod functions;
 mod infer;
 mod json_path;
 mod kind;
+mod math;
 mod operators;
 mod output;
+mod strings;
 #[cfg(test)]
 mod tests;
 mod time;

@@ -6,8 +6,9 @@ use super::{
     eval::{Context, Dialect, MAX_VALUE_DEPTH},
     functions, time,
     tree::Binary,
-    val::Val,
+    val::{Map, Val},
 };
+use levada_connector_api::Value;
 use std::{borrow::Cow, cmp::Ordering};
 
 /// Steps for a decimal division, which always uses big integers.
@@ -43,7 +44,9 @@ pub(super) fn apply<'a>(
             Ok(Val::Bool(equal(left, right, context, 0)? == (binary == Binary::Equal)))
         }
         Binary::In => contains(right, left, context)?.map(Val::Bool).ok_or_else(|| mismatch(binary, left, right)),
+        Binary::OptionalIndex => optional_index(left, right, context),
         Binary::Index => match (left, right) {
+            (Val::Optional(_), _) => optional_index(left, right, context),
             (Val::List(list), Val::Int(index)) => list.get(usize::try_from(*index).unwrap_or(usize::MAX), context),
             (Val::Map(map), key) => map.get(key, context)?.ok_or(Fault::NoEntry),
             _ => Err(mismatch(binary, left, right)),
@@ -52,12 +55,58 @@ pub(super) fn apply<'a>(
     }
 }
 
+/// As with `has`, null counts as absent.
+pub(super) fn optional_index<'a>(container: &Val<'a>, key: &Val<'_>, context: &mut Context) -> Result<Val<'a>, Fault> {
+    let found = match (container.clone().unwrapped(), key) {
+        (Val::Null, _) => None,
+        (Val::Map(map), key) => map.get(key, context)?,
+        (Val::List(list), Val::Int(index)) => {
+            let index = usize::try_from(*index).ok().filter(|index| *index < list.len());
+            index.map(|index| list.get(index, context)).transpose()?
+        }
+        (other, _) => return Err(mismatch(Binary::OptionalIndex, &other, key)),
+    };
+    Ok(Val::optional(found.filter(|found| !matches!(found, Val::Null))))
+}
+
+/// For `==`, `!=` and `in`: the types that the operator compares, if values of them are never equal. The first element
+/// stands for a list.
+pub(super) fn unequal_types(
+    binary: Binary,
+    left: &Val<'_>,
+    right: &Val<'_>,
+    context: &mut Context,
+) -> Option<(&'static str, &'static str)> {
+    match (binary, left, right) {
+        (Binary::In, _, Val::List(list)) => unequal_types(Binary::Equal, left, &list.get(0, context).ok()?, context),
+        (Binary::In, _, Val::Map(Map::Struct(_))) => unequal_types(Binary::Equal, left, &Val::str(""), context),
+        (Binary::In, _, Val::Map(Map::Connect([(key, _), ..], Some(schema)))) => {
+            let key = Val::from_connect(key, schema.key_schema.as_deref(), context.dialect).ok()?;
+            unequal_types(Binary::Equal, left, &key, context)
+        }
+        (Binary::Equal | Binary::NotEqual, Val::List(left), Val::List(right)) => {
+            let (left, right) = (left.get(0, context).ok()?, right.get(0, context).ok()?);
+            if matches!(left, Val::List(_)) { None } else { unequal_types(binary, &left, &right, context) }
+        }
+        (Binary::Equal | Binary::NotEqual, ..) => {
+            let family = |value: &Val<'_>| match value {
+                Val::Null | Val::Unavailable(_) => None,
+                Val::Int(_) | Val::Double(_) | Val::Decimal(_) => Some("number"),
+                Val::Type(_) => Some("string"),
+                other => Some(other.type_name()),
+            };
+            (family(left)? != family(right)?).then(|| (left.type_name(), right.type_name()))
+        }
+        _ => None,
+    }
+}
+
 fn mismatch(binary: Binary, left: &Val<'_>, right: &Val<'_>) -> Fault {
     Fault::types(binary.symbol(), [left.type_name(), right.type_name()])
 }
 
 fn is_coerced(left: &Val<'_>, right: &Val<'_>) -> bool {
-    let is_scalar = |value: &Val<'_>| !matches!(value, Val::Null | Val::List(_) | Val::Map(_));
+    let is_scalar = |value: &Val<'_>| !matches!(value, Val::Null | Val::List(_) | Val::Map(_) | Val::Unavailable(_));
     is_scalar(left) && is_scalar(right) && matches!(compare(left, right), Comparison::Mismatched)
 }
 
@@ -114,6 +163,11 @@ fn compare(left: &Val<'_>, right: &Val<'_>) -> Comparison {
     order.map_or(Comparison::Unordered, Comparison::Ordered)
 }
 
+/// The order of two numbers, unless one is NaN or not a number.
+pub(super) fn numeric_order(left: &Val<'_>, right: &Val<'_>) -> Option<Ordering> {
+    compare(left, right).order()
+}
+
 /// Groovy orders null before everything, and JavaScript treats it as 0.
 fn compare_null(left: &Val<'_>, right: &Val<'_>, dialect: Dialect) -> Option<Comparison> {
     Some(match (dialect, left, right) {
@@ -135,6 +189,18 @@ pub(super) fn equal(left: &Val<'_>, right: &Val<'_>, context: &mut Context, dept
     context.charge(right.steps())?;
     match (left, right) {
         (Val::Null, Val::Null) => Ok(true),
+        // A large value is neither null nor empty, and an expression may test for the placeholder itself.
+        (Val::Unavailable(stand_in), other) | (other, Val::Unavailable(stand_in)) => match (stand_in, other) {
+            (_, Val::Null) => Ok(false),
+            (_, Val::String(text)) if text.is_empty() => Ok(false),
+            (Value::String(placeholder), Val::String(text)) if *placeholder == **text => Ok(true),
+            _ => Err(Fault::Unavailable),
+        },
+        (Val::Optional(Some(left)), Val::Optional(Some(right))) => equal(left, right, context, depth + 1),
+        (Val::Optional(left), Val::Optional(right)) => Ok(left.is_none() && right.is_none()),
+        (Val::Optional(_), _) | (_, Val::Optional(_)) => Err(Fault::OptionalCompared),
+        (Val::Type(left), Val::Type(right)) => Ok(left == right),
+        (Val::Type(name), Val::String(text)) | (Val::String(text), Val::Type(name)) => Ok(name == text),
         (Val::List(left), Val::List(right)) if left.len() == right.len() => {
             for index in 0..left.len() {
                 if !equal(&left.get(index, context)?, &right.get(index, context)?, context, depth + 1)? {
@@ -146,7 +212,7 @@ pub(super) fn equal(left: &Val<'_>, right: &Val<'_>, context: &mut Context, dept
         (Val::Map(left), Val::Map(right)) if left.len() == right.len() => {
             for (key, value) in left.entries(context)? {
                 // A lookup compares keys, so keys that are maps would recurse without a bound.
-                if matches!(key, Val::List(_) | Val::Map(_)) {
+                if matches!(key, Val::List(_) | Val::Map(_) | Val::Optional(_)) {
                     return Err(Fault::Invalid("map key"));
                 }
                 let Some(other) = right.get(&key, context)? else { return Ok(false) };
@@ -169,6 +235,8 @@ fn arithmetic<'a>(binary: Binary, left: &Val<'a>, right: &Val<'a>, context: &mut
         (_, Val::Double(left), Val::Int(right)) => Ok(Val::Double(doubles(binary, *left, *right as f64))),
         (_, Val::Int(left), Val::Double(right)) => Ok(Val::Double(doubles(binary, *left as f64, *right))),
         (Binary::Add, Val::String(left), Val::String(right)) => Ok(Val::string([&**left, &**right].concat())),
+        (Binary::Add, Val::Type(name), Val::String(_)) => arithmetic(binary, &Val::str(name), right, context),
+        (Binary::Add, Val::String(_), Val::Type(name)) => arithmetic(binary, left, &Val::str(name), context),
         (Binary::Add, Val::String(left), Val::Null | Val::Bool(_) | Val::Int(_)) if context.dialect != Dialect::Cel => {
             let right = functions::to_string(right).transpose()?;
             Ok(Val::string([&**left, right.as_deref().unwrap_or("null")].concat()))

@@ -29,6 +29,15 @@ pub(super) fn to_connect(
         to_connect(value, schema, context, depth + 1)
     };
     match (value, schema.zip(kind)) {
+        (Val::Optional(_), _) => to_connect(&value.clone().unwrapped(), schema, context, depth),
+        // A copy of a whole row keeps its placeholders.
+        (Val::Unavailable(Value::String(text)), _) if depth > 0 && is(SchemaType::String) => {
+            Ok(Value::String(text.clone()))
+        }
+        (Val::Unavailable(Value::Bytes(bytes)), _) if depth > 0 && is(SchemaType::Bytes) => {
+            Ok(Value::Bytes(bytes.clone()))
+        }
+        (Val::Unavailable(_), _) => Err(Fault::Unavailable),
         (Val::Null, None) => Ok(Value::Null),
         (Val::Null, Some((schema, _))) if schema.optional => Ok(Value::Null),
         (Val::List(list), _) if is(SchemaType::Array) => {
@@ -70,7 +79,7 @@ fn structure(map: &Map<'_>, schema: &Arc<Schema>, context: &mut Context, depth: 
 }
 
 fn scalar(value: &Val<'_>, schema: &Arc<Schema>, kind: Kind) -> Result<Value, Fault> {
-    let mismatch = || Fault::Result { expected: kind.name(), found: value.type_name() };
+    let mismatch = || Fault::result(kind.name(), value.type_name());
     let decimal = || value.to_decimal().ok_or_else(mismatch)?;
     let bytes = |number: &Decimal| Value::Bytes(Bytes::from(number.to_bytes()));
     Ok(match (kind, value) {
@@ -135,6 +144,7 @@ fn schemaless(value: &Val<'_>) -> Result<Value, Fault> {
         Val::Bytes(content) => Value::Bytes(Bytes::copy_from_slice(content)),
         Val::Timestamp(at) => Value::Int64(time::timestamp_in(*at, Unit::Millis)?),
         Val::Duration(duration) => Value::Int64(duration.num_milliseconds()),
-        Val::Null | Val::List(_) | Val::Map(_) => Value::Null,
+        Val::Type(name) => Value::string(*name),
+        Val::Null | Val::List(_) | Val::Map(_) | Val::Optional(_) | Val::Unavailable(_) => Value::Null,
     })
 }

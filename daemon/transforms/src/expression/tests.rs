@@ -51,6 +51,25 @@ fn expressions_have_their_specified_results() {
         "timestamp.getDayOfWeek() == 3 && timestamp.getDate() == 1 && timestamp.getFullYear() == 2024",
         "string(fromMillis(1500) - timestamp(0)) == '1.5s' && duration('-90m').getHours() == -1",
         "timestamp('9999-12-31T23:59:59Z') > timestamp",
+        "type(timestamp) == timestamp && type(timestamp) == google.protobuf.Timestamp && type(topic) != timestamp",
+        "type(value.none) == null_type && type(duration('1s')) == duration && type(int) == type && type(key) == map",
+        "type(value.n) == 'int' && 'a ' + type(value.tax) == 'a decimal' && type(timestamp) in [int, timestamp]",
+        "value.name.charAt(2) == 'ë' && value.name.charAt(3) == '' && value.name.reverse() == 'ëoZ'",
+        "'éaéa'.indexOf('a', 2) == 3 && 'éaéa'.lastIndexOf('é') == 2 && 'éaéa'.lastIndexOf('a', 2) == 1",
+        "'a-b-c'.replace('-', '+', 1) == 'a+b-c' && 'a-b-c'.split('-', 2) == ['a', 'b-c'] && 'abc'.split('', 2) == ['a', 'bc']",
+        r#"strings.quote('a"\n') == r'"a\"\n"' && base64.decode(base64.encode(b'ab')) == b'ab'"#,
+        "'%s: %.1f%% %d %x'.format([value.name, value.amount, value.n, 255]) == 'Zoë: 100.1% 5 ff'",
+        "'%.2e %s %b'.format([1234.5, {'b': [null], 'a': 1}, -5]) == '1.23e+03 {a: 1, b: [null]} -101'",
+        "math.greatest(value.n, value.amount, 7.5) == 100.1 && math.least(value.items.map(i, i.n)) == 1",
+        "math.ceil(value.amount) == 101 && math.floor(-value.amount) == -101 && math.trunc(decimal('-2.7')) == -2",
+        "math.abs(-value.tax) == 0.2 && math.sign(-value.tax) == -1 && math.round(-2.5) == -3 && math.sqrt(9) == 3",
+        "math.isNaN(0.0 / 0.0) && math.isInf(1.0 / 0.0) && math.isFinite(value.big) && math.floor(value.n) == 5",
+        "math.bitAnd(value.n, 4) == 4 && math.bitXor(5, 1) == 4 && math.bitShiftRight(-1, 63) == 1 && math.bitShiftLeft(1, 64) == 0",
+        "value.?n.orValue(0) == 5 && value.?none.orValue(0) == 0 && value.?nope.x.y.orValue(1) == 1 && !value.none.?x.hasValue()",
+        "value.items[?1].sku.value() == 'b' && value.items[?2].or(value.?n) == optional.of(5) && value.?n.orValue(value.nope) == 5",
+        "value.?n.optMap(n, n + 1).value() == 6 && !value.?name.optFlatMap(s, optional.ofNonZeroValue('')).hasValue()",
+        "[?value.?nope, ?value.?n] == [5] && {?'a': value.?nope, 'b': 1} == {'b': 1} && has(value.?items[0].sku)",
+        "cel.bind(net, value.amount - value.tax, net > 99 && net < 100) && [{'a': 1}].all(math, math.size() == 1)",
     ] {
         assert_eq!(evaluate(source, &order()), Ok(true), "{source}");
     }
@@ -94,6 +113,13 @@ fn runtime_errors_name_the_cause_and_no_value() {
         ("round(value.amount, 99999999999) > 1", "more than 1000 digits"),
         ("value.secret.substring(3, 1) == ''", "out of range"),
         ("value.secret", "must be bool"),
+        ("value.?nope.value() == 1", "has no value"),
+        ("value.?n == 5", "unwrap it"),
+        ("value.secret.charAt(8) == ''", "out of range"),
+        ("value.secret.format([]) + '%d'.format([value.secret]) == ''", "%d does not apply to (string)"),
+        ("'%s %s'.format([value.secret]) == ''", "more clauses than arguments"),
+        ("math.least(value.n, value.secret) == 1", "does not apply to (string)"),
+        ("partition == '3'", "compares int with string"),
     ] {
         let error = evaluate(source, &order()).unwrap_err().to_string();
         assert!(error.contains(expected) && !error.contains("hunter2"), "{source}: {error}");
@@ -132,6 +158,7 @@ fn cost_is_bounded_for_any_record() {
         "size(value.text.replace('a', value.text)) > 0".to_owned(),
         "size(value.list.map(x, 'a').join(value.text)) > 0".to_owned(),
         "value.list.exists(x, value.text.matches('b'))".to_owned(),
+        "size('%s'.format([value.list.map(x, value.text)])) > 0".to_owned(),
         format!("size([value.text]{}) > 0", ".map(s, s + s)".repeat(25)),
         format!("[[key]{}].all(x, x == x)", ".map(l, [l, l, l])".repeat(25)),
     ] {
@@ -166,7 +193,7 @@ proptest! {
     #[test]
     fn any_sequence_of_tokens_has_a_result_or_an_error(tokens in prop::collection::vec(prop::sample::select(vec![
         "value", ".n", ".items", "(", ")", "[", "]", "{", "}", ":", "?", ",", "-", "!", "+", "/", "==", "&&", " in ", "1", "1.5",
-        "'é'", "'", "\\", "`", "b'\\x", "null", ".map(x,", "x", "has(", "\n", "é",
+        "'é'", "'", "\\", "`", "b'\\x", "null", ".map(x,", "x", "has(", ".?", "[?", "\n", "é",
     ]), 1..10)) {
         if let Err(error) = evaluate(&tokens.concat(), &order()) {
             // The message of a parser that panicked.

@@ -26,8 +26,65 @@ pub(super) enum Op {
     /// A regular expression match, with the number of steps that each 4 bytes of input cost.
     Matches(Box<Node>, regex::Regex, usize),
     List(Vec<Node>),
+    /// An optional element of a list or value of a map, as in `[?x]`. It is left out if it has no value.
+    IfPresent(Box<Node>),
+    /// `orValue` if the flag is true, else `or`. The second operand is evaluated only if the first has no value.
+    OrElse(bool, Box<[Node; 2]>),
+    /// Evaluates the second operand with the first as a variable.
+    Bind(BindKind, Box<[Node; 2]>),
     Map(Vec<(Node, Node)>),
     Loop(Box<Loop>),
+}
+
+impl Node {
+    /// The nodes directly below this one.
+    pub(super) fn operands(&self) -> Vec<&Self> {
+        match &self.op {
+            Op::Constant(_) | Op::Variable(_) | Op::Local(_) => Vec::new(),
+            Op::Field(only, _) | Op::Has(only, _) | Op::Not(only) | Op::Matches(only, ..) | Op::IfPresent(only) => {
+                vec![only]
+            }
+            Op::Logical(_, pair) | Op::Binary(_, pair) | Op::OrElse(_, pair) | Op::Bind(_, pair) => {
+                pair.iter().collect()
+            }
+            Op::Conditional(operands) => operands.iter().collect(),
+            Op::Call(_, operands) | Op::List(operands) => operands.iter().collect(),
+            Op::Map(entries) => entries.iter().flat_map(|(key, value)| [key, value]).collect(),
+            Op::Loop(iteration) => {
+                [&iteration.range].into_iter().chain(&iteration.condition).chain(&iteration.result).collect()
+            }
+        }
+    }
+
+    /// Whether the node is a variable, or a path of constant names below one, such as `value.after['a']`.
+    pub(super) fn is_path(&self) -> bool {
+        match &self.op {
+            Op::Variable(_) => true,
+            Op::Field(parent, _) => parent.is_path(),
+            Op::Binary(Binary::Index | Binary::OptionalIndex, pair) => {
+                pair[0].is_path() && matches!(pair[1].op, Op::Constant(Val::String(_)))
+            }
+            _ => false,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum BindKind {
+    /// `cel.bind`.
+    Value,
+    /// `optMap`.
+    Map,
+    /// `optFlatMap`.
+    FlatMap,
+}
+
+/// Where the variable of a macro gets its values.
+#[derive(Clone, Copy)]
+pub(super) enum Binding<'a> {
+    /// The elements of a list, or the keys of a map.
+    Elements(&'a Node),
+    Value(&'a Node),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +112,8 @@ pub(super) enum Binary {
     GreaterOrEqual,
     In,
     Index,
+    /// `a[?b]`, and `a.?b` with the name as a constant.
+    OptionalIndex,
 }
 
 impl Binary {
@@ -73,6 +132,7 @@ impl Binary {
             Self::GreaterOrEqual => ">=",
             Self::In => "in",
             Self::Index => "[]",
+            Self::OptionalIndex => "[?]",
         }
     }
 }

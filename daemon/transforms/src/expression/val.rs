@@ -2,7 +2,7 @@
 
 use super::{
     decimal::Decimal,
-    error::Fault,
+    error::{Fault, UNAVAILABLE},
     eval::{Context, Dialect},
     kind::{Kind, Unit},
     operators, time,
@@ -33,6 +33,11 @@ pub(super) enum Val<'a> {
     Duration(TimeDelta),
     List(List<'a>),
     Map(Map<'a>),
+    /// A result of `type()`, by its [`Val::type_name`].
+    Type(&'static str),
+    Optional(Option<Arc<Val<'a>>>),
+    /// A field that the CDC source did not receive, with what the record has in its place.
+    Unavailable(&'a Value),
 }
 
 #[derive(Clone, Debug)]
@@ -73,6 +78,18 @@ impl<'a> Val<'a> {
 
     pub(super) fn list(items: Vec<Self>) -> Self {
         Self::List(List::Built(items.into()))
+    }
+
+    pub(super) fn optional(value: Option<Self>) -> Self {
+        Self::Optional(value.map(Arc::new))
+    }
+
+    /// The value of an optional, which is null if it has none. Other values are unchanged.
+    pub(super) fn unwrapped(self) -> Self {
+        match self {
+            Self::Optional(value) => value.map_or(Self::Null, Arc::unwrap_or_clone),
+            other => other,
+        }
     }
 
     pub(super) fn from_connect(value: &'a Value, schema: Option<&'a Schema>, dialect: Dialect) -> Result<Self, Fault> {
@@ -118,12 +135,24 @@ impl<'a> Val<'a> {
     }
 
     /// A null stays null where the schema allows it: an explicit NULL in a column is not the column's default.
-    fn from_field(field: &'a Field, value: &'a Value, dialect: Dialect) -> Result<Self, Fault> {
+    fn from_field(field: &'a Field, value: &'a Value, context: &Context) -> Result<Self, Fault> {
+        if context.is_unavailable(&field.name, value) {
+            return Ok(Self::Unavailable(value));
+        }
+        let dialect = context.dialect;
         let value = match &field.schema.default {
             Some(default) if value.is_null() && (!field.schema.optional || dialect != Dialect::Cel) => default,
             _ => value,
         };
         Self::from_connect(value, Some(&field.schema), dialect)
+    }
+
+    /// The value of a map's entry. Without a schema, a row is such a map.
+    fn from_entry(key: &Value, value: &'a Value, schema: Option<&'a Schema>, context: &Context) -> Result<Self, Fault> {
+        match key {
+            Value::String(name) if context.is_unavailable(name, value) => Ok(Self::Unavailable(value)),
+            _ => Self::from_connect(value, schema, context.dialect),
+        }
     }
 
     /// Converts a JSON value. A number that is not an integer becomes the exact decimal with the same digits.
@@ -150,7 +179,7 @@ impl<'a> Val<'a> {
         }
     }
 
-    /// An owned copy of anything but a list or a map.
+    /// An owned copy of a value that has no parts.
     pub(super) fn to_constant(&self) -> Option<Val<'static>> {
         Some(match self {
             Self::Null => Val::Null,
@@ -162,7 +191,8 @@ impl<'a> Val<'a> {
             Self::Bytes(bytes) => Val::Bytes(Cow::Owned(bytes.to_vec())),
             Self::Timestamp(timestamp) => Val::Timestamp(*timestamp),
             Self::Duration(duration) => Val::Duration(*duration),
-            Self::List(_) | Self::Map(_) => return None,
+            Self::Type(name) => Val::Type(name),
+            Self::List(_) | Self::Map(_) | Self::Optional(_) | Self::Unavailable(_) => return None,
         })
     }
 
@@ -199,6 +229,9 @@ impl<'a> Val<'a> {
             Self::Duration(_) => "duration",
             Self::List(_) => "list",
             Self::Map(_) => "map",
+            Self::Type(_) => "type",
+            Self::Optional(_) => "optional",
+            Self::Unavailable(_) => UNAVAILABLE,
         }
     }
 }
@@ -248,12 +281,12 @@ impl<'a> Map<'a> {
             Self::Struct(fields) => {
                 let found =
                     fields.schema.field(name).and_then(|(index, field)| Some((field, fields.values.get(index)?)));
-                found.map(|(field, value)| Val::from_field(field, value, dialect))
+                found.map(|(field, value)| Val::from_field(field, value, context))
             }
             Self::Connect(entries, schema) => {
                 let schema = schema.and_then(|schema| schema.value_schema.as_deref());
                 let found = entries.iter().find(|(key, _)| is_name(key, name));
-                found.map(|(_, value)| Val::from_connect(value, schema, dialect))
+                found.map(|(key, value)| Val::from_entry(key, value, schema, context))
             }
             Self::Headers(headers) => {
                 let found = headers.iter().rfind(|header| header.key == *name);
@@ -272,8 +305,10 @@ impl<'a> Map<'a> {
     }
 
     pub(super) fn get(&self, key: &Val<'_>, context: &mut Context) -> Result<Option<Val<'a>>, Fault> {
-        if let Val::String(name) = key {
-            return self.field(name, context);
+        match key {
+            Val::String(name) => return self.field(name, context),
+            Val::Unavailable(_) => return Err(Fault::Unavailable),
+            _ => {}
         }
         for (candidate, value) in self.entries(context)? {
             if operators::equal(&candidate, key, context, 0)? {
@@ -285,28 +320,37 @@ impl<'a> Map<'a> {
 
     pub(super) fn entries(&self, context: &mut Context) -> Result<Vec<(Val<'a>, Val<'a>)>, Fault> {
         let dialect = context.dialect;
-        let mut entry = |key: Val<'a>, value: Val<'a>| Ok((context.charged(key)?, context.charged(value)?));
+        let charged =
+            |context: &mut Context, key: Val<'a>, value: Val<'a>| Ok((context.charged(key)?, context.charged(value)?));
         match self {
             Self::Struct(fields) => (fields.schema.fields.iter().zip(&fields.values))
-                .map(|(field, value)| entry(Val::str(&field.name), Val::from_field(field, value, dialect)?))
+                .map(|(field, value)| {
+                    let value = Val::from_field(field, value, context)?;
+                    charged(context, Val::str(&field.name), value)
+                })
                 .collect(),
             Self::Connect(entries, schema) => {
                 let keys = schema.and_then(|schema| schema.key_schema.as_deref());
                 let values = schema.and_then(|schema| schema.value_schema.as_deref());
-                let read = |value, schema| Val::from_connect(value, schema, dialect);
-                entries.iter().map(|(key, value)| entry(read(key, keys)?, read(value, values)?)).collect()
+                let entry = |(key, value): &'a (Value, Value)| {
+                    let value = Val::from_entry(key, value, values, context)?;
+                    charged(context, Val::from_connect(key, keys, dialect)?, value)
+                };
+                entries.iter().map(entry).collect()
             }
             Self::Headers(headers) => {
                 let read = |header: &'a Header| Val::from_connect(&header.value, header.schema.as_deref(), dialect);
-                headers.iter().map(|header| entry(Val::str(&header.key), read(header)?)).collect()
+                headers.iter().map(|header| charged(context, Val::str(&header.key), read(header)?)).collect()
             }
             Self::Json(members) => {
-                members.iter().map(|(key, value)| entry(Val::str(key), Val::from_json(value)?)).collect()
+                members.iter().map(|(key, value)| charged(context, Val::str(key), Val::from_json(value)?)).collect()
             }
             Self::JsonHeaders(headers) => {
-                headers.iter().map(|(key, value)| entry(Val::str(key), Val::from_json(value)?)).collect()
+                headers.iter().map(|(key, value)| charged(context, Val::str(key), Val::from_json(value)?)).collect()
             }
-            Self::Built(entries) => entries.iter().map(|(key, value)| entry(key.clone(), value.clone())).collect(),
+            Self::Built(entries) => {
+                entries.iter().map(|(key, value)| charged(context, key.clone(), value.clone())).collect()
+            }
         }
     }
 }

@@ -3,6 +3,7 @@
 use crate::{
     ConnectRecord, Part, Plugin,
     schemas::{SchemaCache, add_field, basics},
+    unavailable,
     values::{Taken, entry, put, put_struct, take},
 };
 use levada_connector_api::{ConnectorConfig, ConnectorError, Result, Schema, Value, config::KeyError};
@@ -32,6 +33,9 @@ impl Plugin for CopyValue {
 
     fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {
         let Config { source_field, target_field } = &self.config;
+        unavailable::rename_listed(&mut record, |name| {
+            [name.to_owned()].into_iter().chain((name == source_field).then(|| target_field.clone())).collect()
+        });
         match take(&mut record, Part::Value, "copy value")? {
             Taken::Null => {}
             Taken::Map(mut map) => {

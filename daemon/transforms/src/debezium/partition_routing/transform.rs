@@ -38,6 +38,12 @@ impl Plugin for PartitionRouting {
         Ok(Self(config))
     }
 
+    fn required_fields(&self) -> Vec<Vec<String>> {
+        // Only the row after a change has unavailable values.
+        let name = |name: &str| if name.trim() == "change" { "after" } else { name.trim() }.to_owned();
+        self.0.fields.iter().map(|path| path.split('.').map(name).collect()).collect()
+    }
+
     fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {
         let Some(event) = envelope(&record).filter(|event| !matches!(string(event, "op"), Some("t" | "m"))) else {
             return Ok(Some(record));
