@@ -64,8 +64,8 @@ pub(crate) struct ConnectionConfig {
     /// Whether TCP keepalive probes are sent on idle connections.
     #[config(key = "database.tcpKeepAlive", default = "true", importance = "low", group = "Connection")]
     pub tcp_keep_alive: bool,
-    /// SQL statements to run on each new connection that reads tables, separated by `;`. Write `;;` for a literal
-    /// semicolon.
+    /// SQL statements to run on each new connection that reads tables, separated by `;`. Validation runs only `SET` and
+    /// `RESET`. Write `;;` for a literal semicolon.
     #[config(key = "database.initial.statements", importance = "low", group = "Connection")]
     pub initial_statements: Option<String>,
     /// Timeout for a query, or for receiving the next row of a snapshot; 0 for no limit.

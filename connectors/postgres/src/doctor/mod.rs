@@ -20,7 +20,7 @@ use crate::{
     config::SourceConfig,
     error::{Error, Result},
     filter::Filters,
-    net::{Credentials, Dialer, LEVADA, Replication, Sql, connect},
+    net::{Credentials, Dialer, LEVADA, Replication, Sql, connect_to_validate},
 };
 use levada_connector_api::{Config, ConnectorConfig, config::KeyError};
 use std::time::Duration;
@@ -109,7 +109,7 @@ async fn examine(config: &SourceConfig, raw: &Config) -> Vec<Finding> {
     let result = async {
         let credentials = Credentials::of(&config.connection);
         let dialer = Dialer::new(&config.connection)?;
-        let sql = connect(config, &dialer, &credentials).await?;
+        let sql = connect_to_validate(config, &dialer, &credentials).await?;
         let filters = Filters::new(&config.capture);
         let facts = Facts::load(&sql, config, &filters).await?;
         let mut findings = evaluate(config, &facts);

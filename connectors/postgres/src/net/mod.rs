@@ -12,7 +12,7 @@ pub(crate) use dial::{Dialer, Stream};
 pub(crate) use replication::{Frame, PG_EPOCH_MICROS, Replication};
 pub(crate) use session::Credentials;
 pub(crate) use sql::Sql;
-pub(crate) use sql::{connect, open};
+pub(crate) use sql::{connect, connect_to_validate, open};
 
 /// The `application_name` of all sessions that do not read a slot.
 pub(crate) const LEVADA: &str = "levada";

@@ -163,19 +163,52 @@ impl Sql {
     }
 }
 
+const STATEMENT_FAILED: &str = "a statement of database.initial.statements failed";
+
+fn initial_statements(config: &SourceConfig) -> Vec<String> {
+    // `;;` is a semicolon within a statement.
+    let mark = "\u{0}";
+    let statements = config.connection.initial_statements.as_deref().unwrap_or_default().replace(";;", mark);
+    statements.split(';').map(str::trim).filter(|text| !text.is_empty()).map(|text| text.replace(mark, ";")).collect()
+}
+
+fn query_timeout(config: &SourceConfig) -> Option<Duration> {
+    Some(config.connection.query_timeout).filter(|timeout| !timeout.is_zero())
+}
+
 /// Opens an SQL session, with the configured statements run.
 pub(crate) async fn connect(config: &SourceConfig, dialer: &Dialer, credentials: &Credentials) -> Result<Sql> {
-    let timeout = Some(config.connection.query_timeout).filter(|timeout| !timeout.is_zero());
-    let sql = Sql::connect(dialer, credentials, timeout).await?;
-    if let Some(statements) = config.connection.initial_statements.as_deref().filter(|text| !text.trim().is_empty()) {
-        // `;;` is a semicolon within a statement.
-        let mark = "\u{0}";
-        let statements = statements.replace(";;", mark);
-        for statement in statements.split(';').map(str::trim).filter(|statement| !statement.is_empty()) {
-            sql.execute("a statement of database.initial.statements failed", &statement.replace(mark, ";"))
-                .await
-                .map_err(|error| error.with_key("database.initial.statements"))?;
-        }
+    let sql = Sql::connect(dialer, credentials, query_timeout(config)).await?;
+    for statement in initial_statements(config) {
+        sql.execute(STATEMENT_FAILED, &statement)
+            .await
+            .map_err(|error| error.with_key("database.initial.statements"))?;
+    }
+    Ok(sql)
+}
+
+/// Opens an SQL session for validation, which must change nothing. Of the configured statements, it runs only those
+/// that change a setting such as the role, and checks the syntax of the others.
+pub(crate) async fn connect_to_validate(
+    config: &SourceConfig,
+    dialer: &Dialer,
+    credentials: &Credentials,
+) -> Result<Sql> {
+    const SYNTAX_ERROR: &str = "42601";
+    let sql = Sql::connect(dialer, credentials, query_timeout(config)).await?;
+    // A semicolon may separate further statements.
+    for statement in initial_statements(config).iter().filter(|statement| !statement.contains(';')) {
+        let command = statement.split_whitespace().next().unwrap_or_default();
+        let checked = if command.eq_ignore_ascii_case("set") || command.eq_ignore_ascii_case("reset") {
+            sql.execute(STATEMENT_FAILED, statement).await
+        } else {
+            match sql.describe(STATEMENT_FAILED, statement).await {
+                // It may use a table that an earlier statement would have created.
+                Err(Error::Server { code, .. }) if code != SYNTAX_ERROR => Ok(()),
+                described => described.map(drop),
+            }
+        };
+        checked.map_err(|error| error.with_key("database.initial.statements"))?;
     }
     Ok(sql)
 }

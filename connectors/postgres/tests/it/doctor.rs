@@ -214,6 +214,18 @@ fn missing_columns_and_statements_are_reported_at_their_keys() {
 }
 
 #[test]
+fn validation_runs_no_initial_statement_that_could_write() {
+    let server = Server::start();
+    server.sql("CREATE TABLE audit (id serial PRIMARY KEY)");
+    let statements = "SET lock_timeout = 1000; INSERT INTO audit DEFAULT VALUES; CREATE TABLE beat (id int); \
+        INSERT INTO beat VALUES (1); SET lock_timeout = 1;; INSERT INTO audit DEFAULT VALUES";
+    assert_eq!(server.validate(&[("database.initial.statements", statements)]), []);
+    server.sql("DO $$ BEGIN ASSERT NOT EXISTS (SELECT FROM audit) AND to_regclass('beat') IS NULL; END $$");
+    let found = server.validate(&[("database.initial.statements", "SET ROLE nobody_here")]);
+    assert_eq!(keys(&found), ["database.initial.statements"], "{found:?}");
+}
+
+#[test]
 fn extends_a_shared_publication_and_reports_a_missing_signal_table() {
     let server = Server::start();
     server.sql("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); CREATE PUBLICATION dbz_publication FOR TABLE b");
