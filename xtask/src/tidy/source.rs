@@ -60,7 +60,7 @@ impl SourceFile {
     pub(super) fn is_test(&self) -> bool {
         let in_test_dir = self.path.iter().any(|part| part == "tests" || part == "examples" || part == "benches");
         let stem = self.path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
-        in_test_dir || stem == "tests" || stem.ends_with("_tests")
+        in_test_dir || stem == "tests"
     }
 }
 
