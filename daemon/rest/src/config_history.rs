@@ -58,6 +58,8 @@ pub(crate) async fn roll_back(
         return Err(RestError::not_found(format!("Connector {name} has no version {version}; see its history")));
     };
     let config = entry.config.into_iter().map(|(key, value)| (key, Some(value))).collect();
+    // An earlier release may have stored the marker itself.
+    let config = auth::reveal(&rest, name, config)?;
     let (_, info) = rest.herder.put_config(name, &config).await?;
     Ok(Json(dto::connector(&rest.shown(info))))
 }

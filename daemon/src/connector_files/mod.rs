@@ -8,4 +8,4 @@ mod walk;
 mod yaml;
 
 pub(crate) use definition::{Definition, LoadError, parse_state, state_name};
-pub(crate) use walk::{load, load_one};
+pub(crate) use walk::{EmptyFiles, load, load_one};

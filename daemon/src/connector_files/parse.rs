@@ -70,7 +70,15 @@ fn json_entry(origin: &str, mut value: Json) -> Result<Entry, LoadError> {
 
 fn definition(origin: &str, entry: Entry) -> Result<Definition, LoadError> {
     let Entry { name, mut config, state, initial_state } = entry;
-    let name = config.get("name").cloned().flatten().or(name).unwrap_or_default().trim().to_owned();
+    let [outer, inner] = [name, config.get("name").cloned().flatten()]
+        .map(|name| name.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()));
+    if let (Some(outer), Some(inner)) = (&outer, &inner)
+        && outer != inner
+    {
+        let reason = format!("name is `{outer}`, but config.name is `{inner}`; remove config.name");
+        return Err(LoadError::invalid(origin, reason));
+    }
+    let name = outer.or(inner).unwrap_or_default();
     if !name.is_empty() {
         config.insert("name".to_owned(), Some(name.clone()));
     }

@@ -106,6 +106,8 @@ fn errors_name_the_file_and_the_key_but_no_secret() {
         ("a.yaml", "name: n\nconfig:\n  condition: ! value.a\n", "line 3 starts with !"),
         ("a.yaml", "password=hush\n", "expected a connector"),
         ("a.json", r#"{"name": "n", "state": 1, "config": {}}"#, "running, paused or stopped"),
+        ("a.json", r#"{"name": "n", "config": {"name": "m"}}"#, "name is `n`, but config.name is `m`"),
+        ("a.yaml", "name: n\nconfig:\n  name: m\n", "name is `n`, but config.name is `m`"),
         ("a.json", "{", "invalid JSON"),
         ("a.json", "", "invalid JSON"),
         ("a.json", "[1]", "object"),
@@ -125,10 +127,29 @@ fn a_hidden_value_keeps_the_stored_one_and_needs_one() {
 }
 
 #[test]
+fn an_empty_file_is_rejected_and_the_last_named_file_wins() {
+    let home = tempfile::tempdir().unwrap();
+    let file = |name: &str, text: &str| {
+        fs::write(home.path().join(name), text).unwrap();
+        home.path().join(name)
+    };
+    for (name, text) in [("a.yaml", ""), ("a.yaml", "# name: a\n---\n"), ("a.json", "[]")] {
+        let paths = [file(name, text)];
+        assert!(load(&paths, EmptyFiles::Reject).unwrap_err().to_string().contains("defines no connector"), "{text}");
+        assert_eq!(load(&paths, EmptyFiles::Skip).unwrap(), []);
+    }
+    let all =
+        load(&[file("a.yaml", "name: a\nk: 1\n"), file("b.yaml", "name: a\nk: 2\n")], EmptyFiles::Reject).unwrap();
+    assert_eq!((names(&all), value(&all[0], "k")), (vec!["a"], "2"));
+    let twice = [file("a.yaml", "name: a\n---\nname: a\n")];
+    assert!(matches!(load(&twice, EmptyFiles::Reject), Err(LoadError::Duplicate { .. })));
+}
+
+#[test]
 fn reads_directories_as_kubernetes_mounts_them() {
     let home = tempfile::tempdir().unwrap();
     let (root, paths) = (home.path(), [home.path().to_owned()]);
-    assert_eq!(load(&paths).unwrap(), []);
+    assert_eq!(load(&paths, EmptyFiles::Reject).unwrap(), []);
     for directory in ["..data", "team"] {
         fs::create_dir(root.join(directory)).unwrap();
     }
@@ -137,13 +158,13 @@ fn reads_directories_as_kubernetes_mounts_them() {
     fs::write(root.join("team/b.properties"), "name=b").unwrap();
     fs::write(root.join("README.md"), "text").unwrap();
     fs::write(root.join("sink.schema.json"), "{}").unwrap();
-    assert_eq!(names(&load(&paths).unwrap()), ["a", "b"]);
+    assert_eq!(names(&load(&paths, EmptyFiles::Reject).unwrap()), ["a", "b"]);
 
     fs::write(root.join("z.json"), r#"{"name": "b"}"#).unwrap();
-    assert!(matches!(load(&paths), Err(LoadError::Duplicate { name, .. }) if name == "b"));
+    assert!(matches!(load(&paths, EmptyFiles::Reject), Err(LoadError::Duplicate { name, .. }) if name == "b"));
     fs::write(root.join("z.json"), "{}").unwrap();
-    assert!(load(&paths).unwrap_err().to_string().contains("\"name\""));
+    assert!(load(&paths, EmptyFiles::Reject).unwrap_err().to_string().contains("\"name\""));
     assert_eq!(load_one(&root.join("z.json")).unwrap().name, "");
     symlink(".", root.join("loop")).unwrap();
-    assert!(load(&paths).unwrap_err().to_string().contains("symbolic links"));
+    assert!(load(&paths, EmptyFiles::Reject).unwrap_err().to_string().contains("symbolic links"));
 }

@@ -16,31 +16,52 @@ const EXTENSIONS: [&str; 4] = ["json", "yaml", "yml", "properties"];
 /// Ends a loop of symbolic links.
 const MAX_DEPTH: usize = 16;
 
+/// What a file that defines no connector means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum EmptyFiles {
+    /// A mistake, such as a failed template, after which pruning would delete the file's connector.
+    Reject,
+    Skip,
+}
+
 /// The connectors of `paths`, in order. A path is a file, a directory, or `-` for standard input.
 ///
 /// A directory is read recursively in the order of names, without hidden entries and JSON Schemas. Symbolic links are followed, because
 /// Kubernetes mounts a ConfigMap that way.
-pub(crate) fn load(paths: &[PathBuf]) -> Result<Vec<Definition>, LoadError> {
-    let (mut all, mut has_directory) = (Vec::new(), false);
+pub(crate) fn load(paths: &[PathBuf], empty: EmptyFiles) -> Result<Vec<Definition>, LoadError> {
+    let (mut files, mut has_directory) = (Vec::new(), false);
     for path in paths {
         if path.as_os_str() != "-" && kind(path)? == FileKind::Dir {
             has_directory = true;
-            directory(path, 0, &mut all)?;
+            directory(path, 0, &mut files)?;
         } else {
-            all.extend(file(path)?);
+            files.push(path.clone());
         }
     }
-    let mut origins = HashMap::new();
-    for Definition { name, origin, .. } in &all {
+    let mut all = Vec::new();
+    for path in &files {
+        let definitions = file(path)?;
+        if definitions.is_empty() && empty == EmptyFiles::Reject {
+            return Err(LoadError::invalid(
+                &origin(path),
+                "it defines no connector; restore its content, or remove it",
+            ));
+        }
+        all.extend(definitions);
+    }
+    let mut last = HashMap::new();
+    for (index, Definition { name, origin, .. }) in all.iter().enumerate() {
         if name.is_empty() {
             return Err(LoadError::invalid(origin, "the connector has no name; add the key \"name\""));
         }
         // If the files were named individually, the user chose their order, so the last definition wins.
-        if let Some(first) = origins.insert(name, origin).filter(|_| has_directory) {
+        if let Some(first) = last.insert(name.clone(), index).map(|first| &all[first].origin)
+            && (has_directory || first == origin)
+        {
             return Err(LoadError::Duplicate { name: name.clone(), first: first.clone(), second: origin.clone() });
         }
     }
-    Ok(all)
+    Ok(all.into_iter().enumerate().filter(|(index, one)| last[&one.name] == *index).map(|(_, one)| one).collect())
 }
 
 /// The only connector of a file. It needs no name.
@@ -51,7 +72,8 @@ pub(crate) fn load_one(path: &Path) -> Result<Definition, LoadError> {
     }
 }
 
-fn directory(path: &Path, depth: usize, all: &mut Vec<Definition>) -> Result<(), LoadError> {
+/// Lists the connector files below a directory.
+fn directory(path: &Path, depth: usize, files: &mut Vec<PathBuf>) -> Result<(), LoadError> {
     if depth > MAX_DEPTH {
         let reason = format!("directories are nested more than {MAX_DEPTH} deep; check for a loop of symbolic links");
         return Err(LoadError::invalid(&origin(path), reason));
@@ -60,9 +82,9 @@ fn directory(path: &Path, depth: usize, all: &mut Vec<Definition>) -> Result<(),
     for entry in entries.iter().filter(|entry| !entry.name.starts_with('.')) {
         let path = path.join(&entry.name);
         match kind(&path)? {
-            FileKind::Dir => directory(&path, depth + 1, all)?,
+            FileKind::Dir => directory(&path, depth + 1, files)?,
             FileKind::File if has_extension(&entry.name, &EXTENSIONS) && !entry.name.ends_with(".schema.json") => {
-                all.extend(file(&path)?);
+                files.push(path);
             }
             FileKind::File | FileKind::Other => {}
         }

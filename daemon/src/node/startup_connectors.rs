@@ -6,7 +6,7 @@
 use super::NodeError;
 use crate::{
     config::{Settings, keys},
-    connector_files::{self, Definition, LoadError},
+    connector_files::{self, Definition, EmptyFiles, LoadError},
 };
 use levada_backoff::Backoff;
 use levada_connect::{
@@ -31,7 +31,8 @@ enum ApplyError {
 /// Reads the directory, so that a broken file stops the start before anything else happens.
 pub(super) fn load(settings: &Settings) -> Result<Vec<Definition>, NodeError> {
     let Some(dir) = settings.get(keys::node::CONNECTORS_DIR) else { return Ok(Vec::new()) };
-    connector_files::load(&[dir.into()]).map_err(|error| NodeError::Config(format!("node.connectors.dir: {error}")))
+    connector_files::load(&[dir.into()], EmptyFiles::Skip)
+        .map_err(|error| NodeError::Config(format!("node.connectors.dir: {error}")))
 }
 
 /// Applies the definitions in the background. Dropping the result ends the attempts.

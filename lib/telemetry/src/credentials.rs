@@ -34,6 +34,34 @@ pub fn is_literal(value: &str) -> bool {
     !value.is_empty() && placeholder.is_none_or(|inside| inside.contains('}'))
 }
 
+/// Whether the value of `key` must be hidden where a configuration is shown. `is_declared` says that a plugin declares
+/// the key as a password.
+pub fn is_hidden(key: &str, value: &str, is_declared: bool) -> bool {
+    // A database URL is declared as a password only because it may contain one, and a key such as `oauth2.token.url`
+    // only mentions a secret. Another declared URL, such as a webhook's, may be a secret as a whole.
+    let schemes: &[&str] = if is_declared { &["jdbc:"] } else { &["jdbc:", "http://", "https://"] };
+    let is_address = key.ends_with("url") && schemes.iter().any(|scheme| value.starts_with(scheme));
+    let is_secret = (is_declared || is_secret_key(key)) && is_literal(value);
+    (is_secret && (!is_address || may_hold_credential(value))) || !embedded(key, value).is_empty()
+}
+
+/// Whether a URL may have a credential in the syntax of any driver, beyond those that [`embedded`] knows.
+fn may_hold_credential(url: &str) -> bool {
+    let is_given = |rest: &str| {
+        let after_placeholder = rest.strip_prefix("${").and_then(|rest| rest.split_once('}')).map(|(_, after)| after);
+        after_placeholder.is_none_or(|after| !after.is_empty() && !after.starts_with(['&', ';', ',', ')']))
+    };
+    let has_parameter = url.match_indices('=').any(|(at, _)| {
+        let name = url[..at].trim_end().rsplit(|c: char| !c.is_ascii_alphanumeric() && c != '_').next();
+        let (name, value) = (name.unwrap_or_default().to_ascii_lowercase(), &url[at + 1..]);
+        let is_suspect = ["pass", "auth", "cred"].iter().any(|part| name.contains(part)) || name.ends_with("key");
+        (is_suspect || is_credential_parameter(&name, value)) && is_given(value)
+    });
+    let user = url.split_once("://").and_then(|(_, rest)| rest.rsplit_once('@')).map(|(user, _)| user);
+    let password = user.and_then(|user| user.split_once(':')).map(|(_, password)| password);
+    has_parameter || password.is_some_and(is_literal) || url.to_ascii_lowercase().contains("%3d")
+}
+
 /// The credentials inside the value of `key`. Placeholders are not credentials.
 pub fn embedded<'a>(key: &str, value: &'a str) -> Vec<&'a str> {
     let mut found = Vec::new();
@@ -180,5 +208,25 @@ mod tests {
         for hidden in ["x", "a${file:/x:y}", "${file:/x:y}a", "${x}secret${y}", "${x"] {
             assert!(is_literal(hidden), "{hidden}");
         }
+    }
+
+    #[test]
+    fn an_address_is_hidden_only_if_it_may_hold_a_credential() {
+        for (url, hidden) in [
+            ("jdbc:sqlite:first.db", false),
+            ("jdbc:mysql://app@h:3306/d?sslMode=REQUIRED&allowPublicKeyRetrieval=true", false),
+            ("jdbc:postgresql://h/d?user=u&password=${env:PW}&ssl=true", false),
+            ("jdbc:postgresql://h/d?password=${env:PW}x", true),
+            ("jdbc:postgresql://h/d?options=-c%20password%3Dx", true),
+            ("jdbc:mysql://u:p/w@h/d", true),
+            ("jdbc:mysql://address=(host=h)(password=x)/d", true),
+            ("jdbc:db2://h/d:password=x;", true),
+            ("jdbc:oracle:thin:u/pw@h", true),
+            ("https://hooks.example/team/room", true),
+        ] {
+            assert_eq!(is_hidden("connection.url", url, true), hidden, "{url}");
+        }
+        assert!(!is_hidden("oauth2.token.url", "https://h/token", false));
+        assert!(is_hidden("db.password", "jdbc:x", false));
     }
 }

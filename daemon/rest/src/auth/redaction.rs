@@ -10,15 +10,12 @@ use levada_connect::{
     validate::{FindingList, RawConfig, plugin_definitions},
 };
 use levada_connector_api::{Config, config::HIDDEN};
-use levada_telemetry::{
-    credentials,
-    secrets::{self, is_secret_key},
-};
+use levada_telemetry::{credentials, secrets};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// The keys of a configuration whose values are secrets: those that the connector and its plugins declare, and those named like one.
-fn secret_keys(rest: &RestState, config: &Config) -> BTreeSet<String> {
+/// The keys that the connector and its plugins declare as passwords.
+fn declared_keys(rest: &RestState, config: &Config) -> BTreeSet<String> {
     let registry = rest.herder.view().registry();
     // A connector may select a jar whose class is also built in.
     let by_name = config.get("connector.class").and_then(|class| registry.find(class));
@@ -27,7 +24,6 @@ fn secret_keys(rest: &RestState, config: &Config) -> BTreeSet<String> {
     let passwords = of_plugin.iter().filter(|key| key["type"] == "PASSWORD").filter_map(|key| key["name"].as_str());
     let mut keys: BTreeSet<String> = passwords.map(str::to_owned).collect();
     keys.extend(stages::password_keys(&registry, config).into_iter().map(|key| key.name));
-    keys.extend(config.keys().filter(|key| is_secret_key(key)).cloned());
     keys
 }
 
@@ -44,9 +40,9 @@ pub(crate) fn shown(rest: &RestState, config: Config) -> Config {
 
 /// The configuration with its secrets hidden, whether or not authentication is on.
 pub(crate) fn without_secrets(rest: &RestState, mut config: Config) -> Config {
-    let secrets = secret_keys(rest, &config);
+    let declared = declared_keys(rest, &config);
     for (key, value) in &mut config {
-        if (secrets.contains(key) && credentials::is_literal(value)) || holds_password(key, value) {
+        if credentials::is_hidden(key, value, declared.contains(key)) {
             HIDDEN.clone_into(value);
         }
     }
@@ -74,19 +70,28 @@ impl RestState {
 }
 
 /// Replaces the redacted values in a submitted configuration with the connector's stored ones. A redacted value without
-/// a stored one is rejected, because the placeholder would become the password.
+/// a stored one is rejected, because the marker would become the password. This also applies without REST users,
+/// since the history, exports and logs are redacted then too.
 pub(crate) fn reveal(rest: &RestState, name: &str, mut config: RawConfig) -> Result<RawConfig, RestError> {
-    if rest.users.is_some() && config.values().any(|value| value.as_deref() == Some(HIDDEN)) {
-        let stored = rest.herder.view().describe(name).map(|info| info.config).unwrap_or_default();
-        for (key, value) in &mut config {
-            if value.as_deref() == Some(HIDDEN) {
-                let known = stored.get(key).ok_or_else(|| {
-                    let text =
-                        format!("{key} is {HIDDEN}, the placeholder for a redacted secret; provide the actual value");
-                    RestError::bad_request(text)
-                })?;
-                *value = Some(known.clone());
-            }
+    if !config.values().flatten().any(|value| value.contains(HIDDEN)) {
+        return Ok(config);
+    }
+    let stored = rest.herder.view().describe(name).map(|info| info.config).unwrap_or_default();
+    for (key, value) in &mut config {
+        let Some(value) = value else { continue };
+        // The replacement of a `MaskField` is never redacted, so there `[hidden]` is text that the user chose.
+        if key.starts_with("transforms.") && key.ends_with(".replacement") {
+            continue;
+        }
+        if let Some(known) = stored.get(key).filter(|_| value.trim() == HIDDEN) {
+            value.clone_from(known);
+        }
+        let is_marker = value.trim() == HIDDEN;
+        if is_marker || credentials::embedded(key, value).contains(&HIDDEN) {
+            let verb = if is_marker { "is" } else { "contains" };
+            let text =
+                format!("{key} {verb} {HIDDEN}, the placeholder for a redacted secret; provide the actual value");
+            return Err(RestError::bad_request(text));
         }
     }
     Ok(config)

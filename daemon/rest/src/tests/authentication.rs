@@ -109,3 +109,18 @@ async fn passwords_are_not_shown_and_what_was_read_can_be_written() {
         json!({ "name": "d", "config": { "connector.class": "FakeSource", "file": "/a", "db.password": "[hidden]" } });
     api.ask("admin", "POST", "/connectors", copy).await.is_error(400, "db.password is [hidden]");
 }
+
+#[tokio::test]
+async fn the_marker_of_a_secret_is_not_stored_without_users_either() {
+    let api = Api::new().await;
+    let config = json!({ "connector.class": "FakeSource", "file": "/a", "db.password": "hush" });
+    assert_eq!(api.call("PUT", "/connectors/c/config", config).await.status, 201);
+    let mut earlier = api.get("/v1/connectors/c/history").await.json()["versions"][0]["config"].clone();
+    assert_eq!(earlier["db.password"], "[hidden]");
+    assert_eq!(api.call("PUT", "/connectors/c/config", earlier.clone()).await.status, 200);
+    assert_eq!(api.herder.view().describe("c").unwrap().config["db.password"], "hush");
+    earlier["name"] = json!("d");
+    api.call("PUT", "/connectors/d/config", earlier).await.is_error(400, "db.password is [hidden]");
+    let from_a_log = json!({ "db.url": "jdbc:mysql://h/d?password=[hidden]" });
+    api.call("PATCH", "/connectors/c/config", from_a_log).await.is_error(400, "db.url contains [hidden]");
+}

@@ -1,19 +1,20 @@
-//! Creates, updates and prunes connectors. The diff is shown before anything is saved.
+//! Creates, updates and prunes connectors. Every change is validated, shown and confirmed before the first is saved, and
+//! connectors are deleted last.
 
 use super::{
     ApplyArgs, ConfigArgs, CreateArgs, Saving, Waiting, Wanted, deployed, diff,
     lifecycle::{self, Step},
     plan::{Action, Plan},
-    wait,
+    validate, wait,
 };
 use crate::cli::{
     CliError,
-    output::{Cell, Format, Output, Table, Tone, clean, confirm, painted, print, say},
+    output::{Format, Output, Table, clean, confirm, painted, print, say},
     remote::{Rest, decode},
 };
 use crate::connector_files::{Definition, parse_state, state_name};
 use levada_connect::{store::TargetState, validate::RawConfig};
-use levada_rest::v1::{ConnectorHealth, FindingList};
+use levada_rest::v1::ConnectorHealth;
 use levada_telemetry::plural::counted;
 use reqwest::Method;
 use serde_json::{Value as Json, json};
@@ -21,10 +22,18 @@ use serde_json::{Value as Json, json};
 pub(super) async fn create(rest: &Rest, create: &CreateArgs, format: Format) -> Result<(), CliError> {
     let unknown = |name: &str| CliError::config(format!("--state {name} is unknown; use running, paused or stopped"));
     let state = create.state.as_deref().map(|name| parse_state(name).ok_or_else(|| unknown(name))).transpose()?;
+    let definitions = diff::load(&create.from.files, false)?;
+    let configs = definitions.iter().map(|definition| definition.with_stored_secrets(None));
+    let configs = configs.collect::<Result<Vec<_>, _>>()?;
+    // The node validates a single connector as it creates it.
+    if definitions.len() > 1 {
+        let named: Vec<_> = definitions.iter().map(|definition| definition.name.as_str()).zip(&configs).collect();
+        validate::all(rest, &named).await?;
+    }
     let mut created = Vec::new();
-    for definition in diff::load(&create.from.files, false)? {
+    for (definition, config) in definitions.into_iter().zip(&configs) {
         let state = state.or(definition.state).or(definition.initial_state).unwrap_or_default();
-        post(rest, &definition.name, &definition.with_stored_secrets(None)?, state).await?;
+        post(rest, &definition.name, config, state).await?;
         created.push((definition.name, state));
     }
     wait_for_all(rest, &created, &create.waiting).await?;
@@ -33,14 +42,9 @@ pub(super) async fn create(rest: &Rest, create: &CreateArgs, format: Format) -> 
 
 pub(super) async fn apply(rest: &Rest, apply: &ApplyArgs, format: Format) -> Result<(), CliError> {
     let definitions = diff::load(&apply.from.files, apply.prune)?;
-    let mut changed = Vec::new();
-    for definition in &definitions {
-        let state = reconcile(rest, definition, &apply.saving).await?;
-        changed.extend(state.map(|state| (definition.name.clone(), state)));
-    }
-    let deleted = if apply.prune { prune(rest, &definitions, &apply.saving).await? } else { Vec::new() };
-    wait_for_all(rest, &changed, &apply.waiting).await?;
-    print_names(changed.into_iter().map(|(name, _)| name).chain(deleted).collect(), format)
+    let deletions = if apply.prune { diff::undefined(rest, &definitions).await? } else { Vec::new() };
+    let changed = reconcile(rest, &definitions, &deletions, &apply.saving, &apply.waiting).await?;
+    print_names(changed, format)
 }
 
 pub(super) async fn config(rest: &Rest, arguments: &ConfigArgs, format: Format) -> Result<(), CliError> {
@@ -62,8 +66,7 @@ pub(super) async fn config(rest: &Rest, arguments: &ConfigArgs, format: Format) 
     }
     config.insert("name".to_owned(), Some(name.to_owned()));
     let definition = Definition { name: name.to_owned(), config, origin: "--set".to_owned(), ..Definition::default() };
-    let Some(state) = reconcile(rest, &definition, &arguments.saving).await? else { return Ok(()) };
-    wait_for_all(rest, &[(definition.name, state)], &arguments.waiting).await
+    reconcile(rest, &[definition], &[], &arguments.saving, &arguments.waiting).await.map(drop)
 }
 
 async fn show_config(rest: &Rest, name: &str, format: Format) -> Result<(), CliError> {
@@ -75,26 +78,58 @@ async fn show_config(rest: &Rest, name: &str, format: Format) -> Result<(), CliE
     Output { data, names: vec![name.to_owned()], text: table.render(painted()) }.print(format)
 }
 
-/// Makes a connector match its definition. Returns its state if anything was saved.
-async fn reconcile(rest: &Rest, definition: &Definition, saving: &Saving) -> Result<Option<TargetState>, CliError> {
-    let (plan, config) = diff::compare(rest, definition).await?;
-    let name = plan.name.as_str();
-    let named = |error: CliError| CliError { message: format!("{name}: {}", error.message), ..error };
-    if plan.action == Action::Keep {
-        say(&format!("{name} is unchanged"));
-        return Ok(None);
+/// Makes the connectors match their definitions, and then carries out `deletions`. Returns the names of the connectors
+/// that it changed or deleted.
+async fn reconcile(
+    rest: &Rest,
+    definitions: &[Definition],
+    deletions: &[Plan],
+    saving: &Saving,
+    waiting: &Waiting,
+) -> Result<Vec<String>, CliError> {
+    let (mut changes, mut unchanged) = (Vec::new(), Vec::new());
+    for definition in definitions {
+        match diff::compare(rest, definition).await? {
+            (plan, _) if plan.action == Action::Keep => {
+                say(&format!("{} is unchanged", plan.name));
+                unchanged.push((plan.name, plan.state));
+            }
+            change => changes.push(change),
+        }
     }
+    // A change of state alone is not validated, so that a connector whose server is down can be stopped.
+    let reconfigured = changes.iter().filter(|(plan, _)| !plan.changes.is_empty());
+    let configs: Vec<_> = reconfigured.map(|(plan, config)| (plan.name.as_str(), config)).collect();
     if saving.dry_run {
-        print(&plan.render(painted()))?;
-        return check(rest, &config).await.map(|()| None).map_err(named);
+        let plans = changes.iter().map(|(plan, _)| plan).chain(deletions);
+        print(&plans.map(|plan| plan.render(painted())).collect::<String>())?;
+        return validate::all_with_warnings(rest, &configs).await.map(|()| Vec::new());
     }
-    if plan.action == Action::Create {
-        post(rest, name, &config, plan.state).await.map_err(named)?;
-    } else {
-        approve(&plan.render(painted()), &format!("Update {name}?"), saving)?;
-        update(rest, &plan, &config).await.map_err(named)?;
+    validate::all(rest, &configs).await?;
+    for (plan, _) in changes.iter().filter(|(plan, _)| plan.action == Action::Update) {
+        approve(&plan.render(painted()), &format!("Update {}?", plan.name), saving)?;
     }
-    Ok(Some(plan.state))
+    if !deletions.is_empty() {
+        let text: String = deletions.iter().map(|plan| plan.render(painted())).collect();
+        approve(&text, &format!("Delete {}?", counted(deletions.len(), "connector", "connectors")), saving)?;
+    }
+    for (plan, config) in &changes {
+        let saved = match plan.action {
+            Action::Create => post(rest, &plan.name, config, plan.state).await,
+            _ => update(rest, plan, config).await,
+        };
+        saved.map_err(|error| validate::of_connector(&plan.name, error))?;
+    }
+    let changed: Vec<_> = changes.into_iter().map(|(plan, _)| (plan.name, plan.state)).collect();
+    wait_for_all(rest, &changed, waiting).await?;
+    if !deletions.is_empty() {
+        // A replacement that an earlier run created is unchanged now, and may still be failing.
+        wait_for_all(rest, &unchanged, waiting).await?;
+    }
+    for plan in deletions {
+        lifecycle::perform(rest, Step::Delete, &plan.name).await?;
+    }
+    Ok(changed.into_iter().map(|(name, _)| name).chain(deletions.iter().map(|plan| plan.name.clone())).collect())
 }
 
 async fn post(rest: &Rest, name: &str, config: &RawConfig, state: TargetState) -> Result<(), CliError> {
@@ -128,20 +163,6 @@ async fn update(rest: &Rest, plan: &Plan, config: &RawConfig) -> Result<(), CliE
     Ok(())
 }
 
-/// Deletes the connectors that no file defines, and returns their names.
-async fn prune(rest: &Rest, definitions: &[Definition], saving: &Saving) -> Result<Vec<String>, CliError> {
-    let plans = diff::undefined(rest, definitions).await?;
-    let text: String = plans.iter().map(|plan| plan.render(painted())).collect();
-    if saving.dry_run || plans.is_empty() {
-        return print(&text).map(|()| Vec::new());
-    }
-    approve(&text, &format!("Delete {}?", counted(plans.len(), "connector", "connectors")), saving)?;
-    for plan in &plans {
-        lifecycle::perform(rest, Step::Delete, &plan.name).await?;
-    }
-    Ok(plans.into_iter().map(|plan| plan.name).collect())
-}
-
 /// Shows a diff on standard error, and asks for confirmation at a terminal.
 pub(super) fn approve(diff: &str, question: &str, saving: &Saving) -> Result<(), CliError> {
     eprint!("{diff}");
@@ -170,28 +191,6 @@ async fn warn_of_unknown_keys(rest: &Rest, name: &str) {
     let findings = decode::<ConnectorHealth>(&response).unwrap_or_default().findings;
     for finding in findings.iter().filter(|finding| is_unknown_key(finding)) {
         say(&format!("warning: {}", clean(finding)));
-    }
-}
-
-/// Has the node validate a configuration, and prints the findings.
-async fn check(rest: &Rest, config: &RawConfig) -> Result<(), CliError> {
-    let class = config.get("connector.class").cloned().flatten();
-    let class = class.ok_or_else(|| CliError::config("the configuration has no connector.class"))?;
-    let found =
-        rest.put(&["v1", "connector-plugins", class.trim(), "config", "validate"], Some(&json!(config))).await?;
-    let mut table = Table::new(["FINDING", "KEY", "MESSAGE"]);
-    let FindingList { findings, error_count, .. } = decode(&found)?;
-    for finding in &findings {
-        let tone = if finding.severity == "error" { Tone::Bad } else { Tone::Warning };
-        let key = finding.key.as_deref().unwrap_or("-");
-        table.row([Cell::toned(&finding.severity, tone), key.into(), finding.message.as_str().into()]);
-    }
-    if !findings.is_empty() {
-        print(&table.render(painted()))?;
-    }
-    match error_count {
-        0 => Ok(()),
-        count => Err(CliError::config(format!("{}; nothing would be saved", counted(count, "error", "errors")))),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::cli::{
     output::{Format, Output, painted, say},
     remote::Rest,
 };
-use crate::connector_files::{self, Definition};
+use crate::connector_files::{self, Definition, EmptyFiles};
 use levada_connect::validate::RawConfig;
 use levada_telemetry::plural::counted;
 use std::path::PathBuf;
@@ -38,7 +38,7 @@ pub(super) async fn run(rest: &Rest, arguments: &DiffArgs, format: Format) -> Re
 /// Loads the files. With `prune`, an empty result is an error: a wrong path is more likely than a request to delete
 /// every connector.
 pub(super) fn load(paths: &[PathBuf], prune: bool) -> Result<Vec<Definition>, CliError> {
-    let definitions = connector_files::load(paths)?;
+    let definitions = connector_files::load(paths, EmptyFiles::Reject)?;
     if definitions.is_empty() {
         let found =
             "the files define no connector; directories are searched for *.yaml, *.yml, *.json and *.properties";

@@ -12,6 +12,7 @@ mod plan;
 mod preview;
 mod secrets;
 mod show;
+mod validate;
 mod wait;
 
 pub(super) use export::file_stem;

@@ -6,8 +6,7 @@ use crate::cli::{
 };
 use levada_connect::validate::RawConfig;
 use levada_connector_api::config::HIDDEN;
-use levada_rest::auth::holds_password;
-use levada_telemetry::{credentials::is_literal, secrets::is_secret_key};
+use levada_telemetry::credentials::is_hidden;
 use std::collections::BTreeSet;
 
 /// The keys that plugins declare as passwords.
@@ -35,8 +34,7 @@ impl Secrets {
 
     /// The value, or `[hidden]`. A config provider's placeholder is not a secret.
     pub(super) fn shown(&self, key: &str, value: &str) -> String {
-        let is_secret = (self.declared.contains(key) || is_secret_key(key)) && is_literal(value);
-        if is_secret || holds_password(key, value) { HIDDEN } else { value }.to_owned()
+        if is_hidden(key, value, self.declared.contains(key)) { HIDDEN } else { value }.to_owned()
     }
 
     /// The configuration with its secrets hidden.

@@ -46,6 +46,62 @@ fn a_directory_is_applied_compared_and_pruned() {
 }
 
 #[test]
+fn a_mistake_in_any_file_changes_nothing() {
+    let cli = Fixture::started(&[]);
+    cli.define("a", "");
+    cli.define("b", "");
+    cli.run("connectors apply git", 0);
+    cli.define("a", "  batch.size: 8\n");
+    cli.define("b", "  tasks.max: many\nstate: stopped\n");
+    cli.define("c", "  batch.size: few\n");
+    let error = cli.run("connectors apply git", 2).err;
+    assert!(error.contains("b: tasks.max") && error.contains("c: batch.size"), "{error}");
+    assert_eq!(cli.run("connectors diff git -o name", 4).out, "a\nb\nc\n");
+    assert_eq!(cli.json("connectors diff git", 4)[1]["state"]["old"], "running");
+
+    fs::remove_file(cli.path("git/c.yaml")).unwrap();
+    for (text, expected) in [("", "defines no connector"), ("name: b\nconfig:\n  name: c\n", "config.name")] {
+        cli.write("git/b.yaml", text);
+        assert_has(&cli.run("connectors apply git --prune", 2).err, expected);
+    }
+    assert_eq!(cli.run("connectors -o name", 0).out, "a\nb\n");
+}
+
+#[test]
+fn nothing_is_pruned_until_the_wait_has_succeeded() {
+    let cli = Fixture::started(&[]);
+    cli.define("old", "");
+    cli.run("connectors apply git", 0);
+    fs::remove_file(cli.path("git/old.yaml")).unwrap();
+    let sink = |file: &str| {
+        let config = json!({"connector.class": "FileStreamSink", "topics": "t", "file": cli.path(file)});
+        cli.write("git/new.json", &json!({"name": "new", "config": config}).to_string());
+    };
+    sink("missing/out.txt");
+    // The second run, a retry, finds the failing connector unchanged.
+    for _ in 0..2 {
+        assert_has(&cli.run("connectors apply git --prune --wait", 1).err, "new has failed");
+        assert_eq!(cli.run("connectors -o name", 0).out, "new\nold\n");
+    }
+    sink("out.txt");
+    assert_eq!(cli.run("connectors apply git --prune --wait -o name", 0).out, "new\nold\n");
+    assert_eq!(cli.run("connectors -o name", 0).out, "new\n");
+}
+
+#[test]
+fn a_database_url_without_a_secret_is_shown() {
+    for cli in [Fixture::started(&[]), Fixture::with_users()] {
+        let url = format!("jdbc:sqlite:{}", cli.path("copy.db").display());
+        let config = json!({"connector.class": "io.confluent.connect.jdbc.JdbcSinkConnector", "topics": "t", "connection.url": url, "auto.create": "true"});
+        cli.write("git/a.json", &json!({"name": "a", "state": "stopped", "config": config}).to_string());
+        assert_has(&cli.run("connectors apply git --dry-run", 0).out, &url);
+        assert!(!cli.path("copy.db").exists());
+        cli.run("connectors apply git", 0);
+        assert_has(&cli.run("connectors export", 0).out, &url);
+    }
+}
+
+#[test]
 fn export_then_apply_changes_nothing_and_reveals_no_secret() {
     for mut cli in [Fixture::started(&[]), Fixture::with_users()] {
         let define = |cli: &Fixture, password: &str| {
