@@ -230,7 +230,7 @@ fn truncates_nothing_without_metadata() {
     let mut run = exact(&world, &group, &[]).unwrap();
     run.put(&records(0, 5..6)).unwrap();
     run.commit(&mut group).unwrap();
-    assert_eq!(read(&world), "precious, without line end0:5\n");
+    assert_eq!(read(&world), "precious, without line end\n0:5\n");
 }
 
 #[test]

@@ -35,7 +35,8 @@ impl TitleSample {
 
     /// The number of rows above the header. `expected` are the names of configured fields.
     pub(super) fn rows_above_header(self, expected: &[String]) -> Result<u32> {
-        let columns: BTreeSet<u32> = self.0.iter().flat_map(|(_, cells)| cells.keys().copied()).collect();
+        // Column A always counts, because only it can be the unnamed index of pandas.
+        let columns: BTreeSet<u32> = self.0.iter().flat_map(|(_, cells)| cells.keys().copied()).chain([0]).collect();
         let filled = |(number, mut cells): (u32, BTreeMap<u32, String>)| {
             (u64::from(number), columns.iter().map(|column| cells.remove(column).unwrap_or_default()).collect())
         };
