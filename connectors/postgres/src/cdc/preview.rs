@@ -37,6 +37,8 @@ pub(crate) fn first_rows(config: &SourceConfig, raw: &Config, limits: &PreviewLi
     let records = collector.finish();
     match outcome {
         Ok(Ok(()) | Err(Error::Stopped)) => Ok(records),
+        // Validation does not run these statements, so a mistake in them shows only now.
+        Ok(Err(error @ Error::Server { key: Some(INITIAL_STATEMENTS), .. })) => Err(Error::Setup(error.to_string())),
         Ok(Err(error)) => Err(error),
         Err(_) if records.is_empty() => {
             let text = format!("no row was read within {} ms; a table may be locked", limits.timeout.as_millis());
