@@ -2,11 +2,16 @@
 
 use crate::Partition;
 use bytes::Bytes;
+use std::ops::Range;
 
 /// The field ids of a position delete file.
 pub(crate) const DELETE_PATH_ID: i32 = 2147483546;
 pub(crate) const DELETE_POSITION_ID: i32 = 2147483545;
 pub(crate) const PARQUET: &str = "PARQUET";
+pub(crate) const PUFFIN: &str = "PUFFIN";
+
+/// Identifies a manifest entry's file by its path and offset. Several deletion vectors can share a path.
+pub(crate) type FileId = (String, Option<u64>);
 
 /// What a file contains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -14,7 +19,7 @@ pub enum Content {
     /// Rows.
     #[default]
     Data = 0,
-    /// Paths and positions of deleted rows.
+    /// Paths and positions of deleted rows, or a deletion vector.
     PositionDeletes = 1,
     /// Column values of deleted rows.
     EqualityDeletes = 2,
@@ -45,7 +50,7 @@ pub struct DataFile {
     pub content: Content,
     /// Its location.
     pub path: String,
-    /// `PARQUET`, `AVRO` or `ORC`, in any case.
+    /// `PARQUET`, `AVRO`, `ORC` or `PUFFIN`, in any case.
     pub format: String,
     /// The spec of its partition.
     pub spec_id: i32,
@@ -67,11 +72,23 @@ pub struct DataFile {
     pub sort_order_id: Option<i32>,
     /// The only data file that its position deletes refer to.
     pub referenced_data_file: Option<String>,
+    /// The row id of a data file's first row. A commit assigns it, from format version 3.
+    pub first_row_id: Option<i64>,
+    /// Where a deletion vector is in its file.
+    pub blob: Option<Range<u64>>,
 }
 
 impl DataFile {
     pub(crate) fn is_readable(&self) -> bool {
-        self.format.eq_ignore_ascii_case(PARQUET) && self.key_metadata.is_none()
+        (self.format.eq_ignore_ascii_case(PARQUET) || self.is_deletion_vector()) && self.key_metadata.is_none()
+    }
+
+    pub(crate) fn is_deletion_vector(&self) -> bool {
+        self.content == Content::PositionDeletes && self.format.eq_ignore_ascii_case(PUFFIN)
+    }
+
+    pub(crate) fn id(&self) -> FileId {
+        (self.path.clone(), self.blob.as_ref().map(|blob| blob.start))
     }
 
     fn path_bounds(&self) -> [Option<&[u8]>; 2] {

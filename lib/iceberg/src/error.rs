@@ -27,6 +27,12 @@ pub enum Error {
     /// The table uses a feature that is not implemented.
     #[error("{0}")]
     Unsupported(String),
+    /// Equality deletes apply to this data file, so its live rows cannot be read.
+    #[error("equality deletes apply to {location}; compact the table with the engine that wrote them")]
+    EqualityDeletes {
+        /// The data file.
+        location: String,
+    },
     /// A file does not follow the specification.
     #[error("{location} cannot be read: {reason}")]
     Corrupt {

@@ -29,6 +29,9 @@ pub struct TableMetadata {
     /// The highest sequence number of any snapshot so far.
     #[serde(default)]
     pub last_sequence_number: i64,
+    /// Higher than every assigned row id, from format version 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_row_id: Option<i64>,
     /// When it last changed.
     pub last_updated_ms: i64,
     /// The highest field id so far.
@@ -92,6 +95,12 @@ pub struct Snapshot {
     /// The table's schema at that time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schema_id: Option<i32>,
+    /// The table's next row id before this snapshot, from format version 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_row_id: Option<i64>,
+    /// The number of row ids that it reserves, from format version 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub added_rows: Option<i64>,
     /// Attributes that are only preserved.
     #[serde(flatten)]
     pub other: Map<String, Json>,
@@ -123,7 +132,7 @@ pub struct SnapshotRef {
     /// Overrides `history.expire.max-snapshot-age-ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_snapshot_age_ms: Option<i64>,
-    /// When other engines may remove the reference.
+    /// The age of its snapshot at which the reference is removed. Overrides `history.expire.max-ref-age-ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_ref_age_ms: Option<i64>,
 }
@@ -149,7 +158,7 @@ pub struct MetadataLogEntry {
 }
 
 impl TableMetadata {
-    /// An empty table of format version 2. The schema keeps its field ids.
+    /// An empty table of the version in the property `format-version`, by default 2. The schema keeps its field ids.
     pub fn new(
         location: &str,
         schema: &Schema,
@@ -159,11 +168,8 @@ impl TableMetadata {
     ) -> Result<Self> {
         schema.validate()?;
         Partitioner::new(schema, spec)?;
-        if let Some(version) = properties.remove("format-version").filter(|version| version.trim() != "2") {
-            return Err(Error::Unsupported(format!(
-                "the table property format-version is {version}, but only version 2 is supported; set it to 2 or remove it"
-            )));
-        }
+        let format_version = properties::Properties(&properties).new_format_version()?;
+        properties.remove(properties::FORMAT_VERSION);
         properties.entry(properties::DELETE_OLD_METADATA.to_owned()).or_insert_with(|| "true".to_owned());
         let last_partition_id = spec.fields.iter().map(|field| field.field_id).max();
         let other = [
@@ -172,7 +178,8 @@ impl TableMetadata {
             ("sort-orders", json!([{"order-id": 0, "fields": []}])),
         ];
         Ok(Self {
-            format_version: 2,
+            format_version,
+            next_row_id: (format_version >= 3).then_some(0),
             table_uuid: uuid::Uuid::new_v4().to_string(),
             location: location.trim_end_matches('/').to_owned(),
             last_sequence_number: 0,
@@ -205,17 +212,22 @@ impl TableMetadata {
         serde_json::from_slice(json).map_err(|cause| Error::corrupt(location, cause))
     }
 
-    /// Rejects every format version but 2.
+    /// Rejects every format version but 2 and 3.
     pub fn check_version(&self) -> Result<()> {
         let fix = match self.format_version {
-            2 => return Ok(()),
+            2 | 3 => return Ok(()),
             1 => "upgrade it with ALTER TABLE ... SET TBLPROPERTIES ('format-version'='2')",
-            _ => "write to a table that was created with the property format-version=2",
+            _ => "write to a table that was created with the property format-version=2 or 3",
         };
         Err(Error::Unsupported(format!(
-            "the table has Iceberg format version {}, but only version 2 is supported; {fix}",
+            "the table has Iceberg format version {}, but only versions 2 and 3 are supported; {fix}",
             self.format_version
         )))
+    }
+
+    /// Whether the table has deletion vectors and row lineage.
+    pub fn is_version_3(&self) -> bool {
+        self.format_version >= 3
     }
 
     /// The current schema.

@@ -6,6 +6,7 @@ use parquet::basic::{BrotliLevel, Compression, GzipLevel, ZstdLevel};
 use std::{collections::BTreeMap, str::FromStr};
 
 pub(crate) const DELETE_OLD_METADATA: &str = "write.metadata.delete-after-commit.enabled";
+pub(crate) const FORMAT_VERSION: &str = "format-version";
 const CODEC: &str = "write.parquet.compression-codec";
 const LEVEL: &str = "write.parquet.compression-level";
 const DEFAULT_METRICS: &str = "write.metadata.metrics.default";
@@ -27,6 +28,7 @@ pub fn check_properties(properties: &BTreeMap<String, String>) -> Result<()> {
     let properties = Properties(properties);
     properties.check_writing()?;
     properties.previous_versions()?;
+    properties.new_format_version()?;
     properties.retention().map(drop)
 }
 
@@ -65,6 +67,7 @@ impl FromStr for MetricsMode {
 pub(crate) struct Retention {
     pub enabled: bool,
     pub max_age_ms: i64,
+    pub max_ref_age_ms: i64,
     pub min_snapshots: u64,
     pub max_snapshots: Option<u64>,
 }
@@ -87,7 +90,23 @@ impl<'a> Properties<'a> {
         Ok(self.parsed(key, "true or false")?.unwrap_or(true))
     }
 
+    /// The format version that the properties of a new table ask for.
+    pub(crate) fn new_format_version(self) -> Result<u8> {
+        match self.0.get(FORMAT_VERSION).map(|version| version.trim()) {
+            None | Some("2") => Ok(2),
+            Some("3") => Ok(3),
+            Some(other) => Err(invalid(FORMAT_VERSION, other, "2 or 3")),
+        }
+    }
+
     pub(crate) fn check_writing(self) -> Result<()> {
+        if self.0.contains_key("encryption.key-id") {
+            return Err(Error::Unsupported(
+                "the table property encryption.key-id is set, but encrypted tables are not supported; use the store's \
+                 server-side encryption instead"
+                    .to_owned(),
+            ));
+        }
         self.target_file_bytes()?;
         self.row_group_bytes()?;
         self.compression()?;
@@ -157,6 +176,9 @@ impl<'a> Properties<'a> {
         Ok(Retention {
             enabled: self.enabled("gc.enabled")?,
             max_age_ms: max_age_ms.map_or(5 * 24 * 3_600_000, |age| i64::try_from(age).unwrap_or(i64::MAX)),
+            max_ref_age_ms: self
+                .number("history.expire.max-ref-age-ms")?
+                .map_or(i64::MAX, |age| i64::try_from(age).unwrap_or(i64::MAX)),
             min_snapshots: self.number("history.expire.min-snapshots-to-keep")?.unwrap_or(1),
             max_snapshots: self.number(MAX_SNAPSHOTS)?.filter(|_| max_age_ms.is_none()),
         })

@@ -1,13 +1,16 @@
 //! The live files of a branch, and the deletes that apply to each.
 
 use crate::{
-    Content, DataFile, Error, Partition, Result, Table,
+    Content, DataFile, Error, Partition, Result, Table, deletion_vector,
     manifest::{Entry, Manifest},
+    parallel,
     table::position_delete_fields,
 };
 use levada_connector_api::Value;
 use roaring::RoaringTreemap;
 use std::{collections::HashMap, sync::Arc};
+
+const MANIFESTS_AT_A_TIME: usize = 4;
 
 /// A data file of a snapshot.
 #[derive(Clone, Debug)]
@@ -64,8 +67,9 @@ impl Table {
 
     fn files_of(&self, manifests: &[Manifest]) -> Result<LiveFiles> {
         let mut entries: Vec<Entry> = Vec::new();
-        for manifest in manifests {
-            entries.extend(self.manifests().entries(manifest)?.iter().filter(|entry| entry.is_live()).cloned());
+        let width = if self.cache.has_all(manifests) { 1 } else { MANIFESTS_AT_A_TIME };
+        for read in parallel::try_map(manifests, width, |manifest| self.manifests().entries(manifest))? {
+            entries.extend(read.iter().filter(|entry| entry.is_live()).cloned());
         }
         entries.sort_by(|left, right| {
             (left.sequence_number, &left.file.path).cmp(&(right.sequence_number, &right.file.path))
@@ -93,16 +97,25 @@ impl Table {
             };
             let scopes = [Scope::File(&file.path), Scope::Partition(file.spec_id, &file.partition), Scope::Table];
             let candidates = scopes.iter().filter_map(|scope| by_scope.get(scope)).flatten();
-            let deletes = candidates.filter(applies).map(|delete| Arc::clone(&delete.file)).collect();
+            let mut deletes: Vec<_> = candidates.filter(applies).map(|delete| Arc::clone(&delete.file)).collect();
+            // A deletion vector includes all earlier position deletes of its data file.
+            if deletes.iter().any(|delete| delete.is_deletion_vector()) {
+                deletes.retain(|delete| delete.is_deletion_vector() || delete.content == Content::EqualityDeletes);
+            }
             live.data.push(LiveFile { file: Arc::clone(file), sequence_number: *sequence_number, deletes });
         }
         Ok(live)
     }
 
-    /// The rows of a file that its position deletes name. Equality deletes are not applied.
+    /// The rows of a file that its position deletes or its deletion vector name. Equality deletes are not applied.
     pub fn deleted_positions(&self, file: &LiveFile) -> Result<RoaringTreemap> {
         let (fields, mut positions) = (position_delete_fields(), RoaringTreemap::new());
         for delete in file.deletes.iter().filter(|delete| delete.content == Content::PositionDeletes) {
+            if delete.is_deletion_vector() {
+                positions |= self.read_deletion_vector(delete)?;
+                positions.remove_range(file.file.record_count..);
+                continue;
+            }
             let is_exclusive = delete.only_target() == Some(file.file.path.as_str());
             let mut reader = self.read(delete, if is_exclusive { &fields[1..] } else { &fields })?;
             while let Some((_, row)) = reader.next_row()? {
@@ -117,5 +130,11 @@ impl Table {
             }
         }
         Ok(positions)
+    }
+
+    fn read_deletion_vector(&self, file: &DataFile) -> Result<RoaringTreemap> {
+        let blob = file.blob.clone().filter(|blob| blob.end - blob.start <= deletion_vector::MAX_BYTES);
+        let blob = blob.ok_or_else(|| Error::corrupt(&file.path, "a deletion vector has no valid offset and size"))?;
+        deletion_vector::decode(&file.path, &self.storage.read_range(&file.path, blob)?, file.record_count)
     }
 }

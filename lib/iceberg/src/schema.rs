@@ -52,7 +52,7 @@ pub enum Type {
     List(Box<Field>),
     /// `Value::Map`. The fields are named `key` and `value`.
     Map(Box<Field>, Box<Field>),
-    /// A type of a later format version.
+    /// A type that cannot be read or written, such as `variant`.
     Other(String),
 }
 
@@ -231,7 +231,7 @@ impl Schema {
         self.all_fields().map(|field| field.id).max().unwrap_or(0)
     }
 
-    /// Checks that a table of format version 2 can have this schema, and that Parquet can store it.
+    /// Checks that a table can have this schema, and that Parquet can store it.
     pub fn validate(&self) -> Result<()> {
         if self.fields.is_empty() {
             return Err(Error::Invalid("the schema has no columns".to_owned()));
@@ -280,7 +280,7 @@ fn validate_fields(fields: &[&Field], depth: usize, ids: &mut HashSet<i32>) -> R
             Type::Fixed(length) if *length == 0 || i32::try_from(*length).is_err() => {
                 format!("has the type {}, whose length is out of range", field.kind)
             }
-            Type::Other(name) => format!("has the type {name}, which format version 2 lacks"),
+            Type::Other(name) => format!("has the type {name}, which is not supported; drop that column"),
             kind => {
                 validate_fields(&kind.children(), depth + 1, ids)?;
                 continue;

@@ -2,11 +2,13 @@
 
 use crate::{
     Change, Commit, Content, DataFile, Error, MAIN_BRANCH, RefKind, Result, Snapshot, SnapshotRef, Table, TableUpdate,
-    manifest::{Entry, Manifest, ManifestWriter, Status, encode_list},
+    data_file::FileId,
+    file_name::{self, MAX_COMMIT_AGE_MS},
+    manifest::{Entry, Manifest, ManifestWriter, Status, assign_row_ids, encode_list},
     summary, tiers,
 };
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
 };
 
@@ -33,7 +35,8 @@ struct Group {
 impl Table {
     /// Prepares one attempt to commit `change` on top of the current metadata.
     ///
-    /// Returns [`Error::Conflict`] if a position delete refers to a data file that is no longer live.
+    /// Returns [`Error::Conflict`] if a position delete refers to a data file that is no longer live, or was written
+    /// before the table was upgraded to format version 3.
     pub fn stage(&self, branch: &str, change: &Change, now_ms: i64) -> Result<Staged> {
         self.stage_replacing(branch, change, &HashSet::new(), now_ms)
     }
@@ -49,13 +52,17 @@ impl Table {
         &self,
         branch: &str,
         change: &Change,
-        replaced: &HashSet<String>,
+        replaced: &HashSet<FileId>,
         now_ms: i64,
     ) -> Result<Staged> {
         let metadata = &*self.metadata;
         let reference = metadata.refs.get(branch).cloned().unwrap_or_default();
         if reference.kind == RefKind::Tag {
             return Err(Error::Invalid(format!("{branch:?} is a tag, which cannot be committed to; choose a branch")));
+        }
+        let age_ms = |file: &DataFile| file_name::age_ms(&file.path, &metadata.table_uuid, now_ms);
+        if let Some(file) = change.added.iter().find(|file| age_ms(file) > Some(MAX_COMMIT_AGE_MS)) {
+            return Err(Error::Conflict(format!("{} is so old that it may have been removed as an orphan", file.path)));
         }
         let parent = self.base(branch)?;
         let mut snapshot = Snapshot {
@@ -65,15 +72,19 @@ impl Table {
             // Java rejects a snapshot log that runs backwards.
             timestamp_ms: now_ms.max(parent.map_or(0, |parent| parent.timestamp_ms)),
             schema_id: Some(metadata.current_schema_id),
+            first_row_id: metadata.is_version_3().then(|| metadata.next_row_id.unwrap_or(0)),
             ..Snapshot::default()
         };
         let manifests = self.manifests().of_head(parent)?;
         self.check_targets(change, &manifests)?;
-        let is_removed = |file: &DataFile| change.remove_all || replaced.contains(&file.path);
+        let vectors = self.new_vectors(change)?;
+        let superseding = |file: &DataFile| vectors.get(file.only_target()?).copied();
+        let is_replaced = |file: &DataFile| !replaced.is_empty() && replaced.contains(&file.id());
+        let is_removed = |file: &DataFile| change.remove_all || is_replaced(file) || superseding(file).is_some();
         let (mut groups, mut removed) = (BTreeMap::<(bool, i32), Group>::new(), Vec::new());
         for manifest in manifests {
             let before = removed.len();
-            if change.remove_all || !replaced.is_empty() {
+            if change.remove_all || !replaced.is_empty() || (manifest.has_deletes && !vectors.is_empty()) {
                 let entries = self.manifests().entries(&manifest)?;
                 removed.extend(
                     entries.iter().filter(|it| it.is_live() && is_removed(&it.file)).map(|it| Arc::clone(&it.file)),
@@ -82,8 +93,12 @@ impl Table {
             let group = groups.entry((manifest.has_deletes, manifest.spec_id)).or_default();
             if removed.len() > before { &mut group.affected } else { &mut group.unaffected }.push(manifest);
         }
-        if !replaced.is_empty() && removed.len() != replaced.len() {
+        if removed.iter().filter(|file| is_replaced(file)).count() != replaced.len() {
             return Err(Error::Conflict("a rewritten file is no longer in the table".to_owned()));
+        }
+        let restores_rows = |old: &DataFile| superseding(old).is_some_and(|new| new.record_count < old.record_count);
+        if removed.iter().any(|old| old.is_deletion_vector() && restores_rows(old)) {
+            return Err(Error::Conflict("a deletion vector lacks rows that are already deleted".to_owned()));
         }
         for file in &change.added {
             groups.entry((file.content != Content::Data, file.spec_id)).or_default().added.push(Entry {
@@ -91,7 +106,7 @@ impl Table {
                 snapshot_id: snapshot.snapshot_id,
                 sequence_number: snapshot.sequence_number,
                 file_sequence_number: Some(snapshot.sequence_number),
-                file: Arc::new(file.clone()),
+                file: Arc::new(DataFile { first_row_id: None, ..file.clone() }),
             });
         }
         snapshot.summary = summary::of(change, &removed, !replaced.is_empty(), parent);
@@ -101,7 +116,7 @@ impl Table {
         let source = (branch != MAIN_BRANCH && metadata.head_id(branch).is_none()).then_some(MAIN_BRANCH);
         let mut staged =
             Staged { commit: Commit::on(metadata, [branch].into_iter().chain(source)), written: Vec::new() };
-        match self.write_manifests(groups, &snapshot, &is_removed, &mut staged.written) {
+        match self.write_manifests(groups, &mut snapshot, &is_removed, &mut staged.written) {
             Ok(list) => snapshot.manifest_list = Some(list),
             Err(error) => {
                 self.discard(staged);
@@ -115,6 +130,23 @@ impl Table {
         ];
         staged.commit = staged.commit.with_properties(change.set_properties.clone(), change.remove_properties.clone());
         Ok(staged)
+    }
+
+    /// The deletion vectors that `change` adds, by their data file. Format version 3 allows no other position deletes,
+    /// and one vector for each data file.
+    fn new_vectors<'a>(&self, change: &'a Change) -> Result<HashMap<&'a str, &'a DataFile>> {
+        let mut vectors = HashMap::new();
+        for file in change.added.iter().filter(|file| file.content == Content::PositionDeletes) {
+            if file.is_deletion_vector() != self.metadata.is_version_3() {
+                return Err(Error::Conflict(format!("{} was written for another format version", file.path)));
+            }
+            if let Some(target) = file.only_target().filter(|_| file.is_deletion_vector())
+                && vectors.insert(target, file).is_some()
+            {
+                return Err(Error::Invalid(format!("a commit has two deletion vectors for {target}")));
+            }
+        }
+        Ok(vectors)
     }
 
     /// Checks that the position deletes refer to live data files. A delete for a file that compaction has replaced
@@ -144,7 +176,7 @@ impl Table {
     fn write_manifests(
         &self,
         groups: BTreeMap<(bool, i32), Group>,
-        snapshot: &Snapshot,
+        snapshot: &mut Snapshot,
         is_removed: &dyn Fn(&DataFile) -> bool,
         written: &mut Vec<String>,
     ) -> Result<String> {
@@ -179,6 +211,7 @@ impl Table {
             }
             list.append(&mut group.unaffected);
         }
+        snapshot.added_rows = snapshot.first_row_id.map(|first| assign_row_ids(&mut list, first));
         let location = self.new_location("metadata", &format!("snap-{}-", snapshot.snapshot_id), ".avro");
         self.storage.write(&location, encode_list(snapshot, &list)?)?;
         self.cache.remember_list(&location, list.into());

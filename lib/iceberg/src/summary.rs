@@ -16,14 +16,15 @@ fn rows(file: &DataFile, content: Content) -> u64 {
 }
 
 /// The keys for what was added, what was removed and the total.
-const COUNTS: [(&str, &str, Option<&str>, Measure); 8] = [
+const COUNTS: [(&str, &str, Option<&str>, Measure); 9] = [
     ("added-data-files", "deleted-data-files", Some("total-data-files"), |it| u64::from(it.content == Content::Data)),
     ("added-delete-files", "removed-delete-files", Some("total-delete-files"), |it| {
         u64::from(it.content != Content::Data)
     }),
     ("added-position-delete-files", "removed-position-delete-files", None, |it| {
-        u64::from(it.content == Content::PositionDeletes)
+        u64::from(it.content == Content::PositionDeletes && !it.is_deletion_vector())
     }),
+    ("added-dvs", "removed-dvs", None, |it| u64::from(it.is_deletion_vector())),
     ("added-equality-delete-files", "removed-equality-delete-files", None, |it| {
         u64::from(it.content == Content::EqualityDeletes)
     }),
@@ -34,7 +35,9 @@ const COUNTS: [(&str, &str, Option<&str>, Measure); 8] = [
     ("added-equality-deletes", "removed-equality-deletes", Some("total-equality-deletes"), |it| {
         rows(it, Content::EqualityDeletes)
     }),
-    ("added-files-size", "removed-files-size", Some("total-files-size"), |it| it.size_bytes),
+    ("added-files-size", "removed-files-size", Some("total-files-size"), |it| {
+        it.blob.as_ref().map_or(it.size_bytes, |blob| blob.end - blob.start)
+    }),
 ];
 
 pub(crate) fn of(

@@ -3,8 +3,10 @@
 use crate::{
     Content, DataFile, DataWriter, Error, Field, MAIN_BRANCH, Partition, Result, RowReader, Schema, Snapshot,
     TableMetadata, Type,
-    data_file::{DELETE_PATH_ID, DELETE_POSITION_ID},
+    data_file::{DELETE_PATH_ID, DELETE_POSITION_ID, PUFFIN},
+    deletion_vector, file_name,
     manifest::{ManifestCache, ManifestStore},
+    now_ms, parallel,
     properties::Properties,
     storage::Storage,
 };
@@ -12,11 +14,12 @@ use levada_connector_api::Value;
 use roaring::RoaringTreemap;
 use std::{collections::BTreeMap, sync::Arc};
 
-/// One version of a table, and a cache that outlives the version.
+/// One version of a table, and a cache that outlives the version. Clones share the cache.
+#[derive(Clone)]
 pub struct Table {
     pub(crate) metadata: Arc<TableMetadata>,
     pub(crate) storage: Arc<dyn Storage>,
-    pub(crate) cache: ManifestCache,
+    pub(crate) cache: Arc<ManifestCache>,
     overrides: BTreeMap<String, String>,
     /// The table's properties with the overrides.
     properties: BTreeMap<String, String>,
@@ -48,7 +51,7 @@ impl Table {
         write_props: BTreeMap<String, String>,
     ) -> Result<Self> {
         let properties = write_properties(&metadata, &write_props)?;
-        Ok(Self { metadata, storage, cache: ManifestCache::default(), overrides: write_props, properties })
+        Ok(Self { metadata, storage, cache: Arc::default(), overrides: write_props, properties })
     }
 
     /// Moves to the version that the catalog returned.
@@ -72,24 +75,39 @@ impl Table {
     /// Begins a data file.
     pub fn data_writer(&self, schema: &Schema, spec_id: i32, partition: Partition) -> Result<DataWriter> {
         schema.validate()?;
+        self.unchecked_writer(schema, spec_id, partition)
+    }
+
+    /// Begins a data file whose schema may have metadata columns.
+    pub(crate) fn unchecked_writer(&self, schema: &Schema, spec_id: i32, partition: Partition) -> Result<DataWriter> {
         let file =
             DataFile { path: self.new_location("data", "", ".parquet"), spec_id, partition, ..DataFile::default() };
         DataWriter::new(Arc::clone(&self.storage), schema, self.properties(), file)
     }
 
     /// Writes a position delete file for rows of one data file, in that file's partition.
+    ///
+    /// In format version 3 it writes a deletion vector, whose commit replaces the data file's earlier deletes. So
+    /// `positions` must then include the rows that are already deleted.
     pub fn write_position_deletes(&self, data: &DataFile, positions: &RoaringTreemap) -> Result<DataFile> {
         if positions.max().is_none_or(|last| last >= data.record_count) {
             return Err(Error::Invalid(format!("the positions to delete are not rows of {}", data.path)));
         }
+        let is_vector = self.metadata.is_version_3();
         let file = DataFile {
             content: Content::PositionDeletes,
-            path: self.new_location("data", "", "-deletes.parquet"),
+            path: self.new_location("data", "", if is_vector { "-deletes.puffin" } else { "-deletes.parquet" }),
             spec_id: data.spec_id,
             partition: data.partition.clone(),
             referenced_data_file: Some(data.path.clone()),
             ..DataFile::default()
         };
+        if is_vector {
+            let (content, blob) = deletion_vector::encode(&data.path, positions);
+            let (record_count, size_bytes) = (positions.len(), content.len() as u64);
+            self.storage.write(&file.path, content)?;
+            return Ok(DataFile { format: PUFFIN.to_owned(), record_count, size_bytes, blob: Some(blob), ..file });
+        }
         let schema = Schema::new(position_delete_fields(), Vec::new());
         let mut writer = DataWriter::new(Arc::clone(&self.storage), &schema, self.properties(), file)?;
         let mut row = [Value::string(data.path.as_str()), Value::Null];
@@ -114,13 +132,14 @@ impl Table {
     /// Deletes files and returns how many were deleted. Stops at the first failure, because the remaining deletions
     /// would probably fail too.
     pub(crate) fn delete_locations<'a>(&self, locations: impl IntoIterator<Item = &'a str>) -> usize {
-        let delete = |location: &&str| {
-            let outcome = self.storage.delete(location);
-            outcome
-                .inspect_err(|error| tracing::warn!(%error, "unreferenced Iceberg files could not be deleted"))
-                .is_ok()
-        };
-        locations.into_iter().take_while(delete).count()
+        let locations = Vec::from_iter(locations);
+        // A few deletions are not worth a thread each.
+        let width = locations.len().div_ceil(4).min(parallel::REQUESTS);
+        let (deleted, outcome) = parallel::run(locations, width, |location| self.storage.delete(location));
+        if let Err(error) = outcome {
+            tracing::warn!(%error, "unreferenced Iceberg files could not be deleted");
+        }
+        deleted.len()
     }
 
     pub(crate) fn manifests(&self) -> ManifestStore<'_> {
@@ -134,7 +153,7 @@ impl Table {
     /// A unique location in the `data` or `metadata` directory.
     pub(crate) fn new_location(&self, directory: &str, prefix: &str, suffix: &str) -> String {
         let directory = self.properties().directory(&self.metadata.location, directory);
-        format!("{directory}/{prefix}{}{suffix}", uuid::Uuid::new_v4())
+        format!("{directory}/{prefix}{}{suffix}", file_name::new(&self.metadata.table_uuid, now_ms()))
     }
 
     /// The snapshot that a commit to `branch` builds on. A new branch starts from the main branch.

@@ -70,6 +70,16 @@ pub enum TableUpdate {
         #[serde(flatten)]
         reference: SnapshotRef,
     },
+    /// Removes a branch or tag.
+    RemoveSnapshotRef {
+        /// Its name.
+        ref_name: String,
+    },
+    /// Raises the format version.
+    UpgradeFormatVersion {
+        /// The new version.
+        format_version: u8,
+    },
     /// Expires snapshots.
     RemoveSnapshots {
         /// Their ids.
@@ -187,6 +197,15 @@ impl TableMetadata {
                 }
                 TableUpdate::AddSnapshot { snapshot } => next.add_snapshot(snapshot)?,
                 TableUpdate::SetSnapshotRef { ref_name, reference } => next.set_ref(ref_name, reference)?,
+                TableUpdate::RemoveSnapshotRef { ref_name } => {
+                    next.refs.remove(ref_name);
+                    next.current_snapshot_id.take_if(|_| ref_name == MAIN_BRANCH);
+                }
+                TableUpdate::UpgradeFormatVersion { format_version } => {
+                    next.format_version = next.format_version.max(*format_version);
+                    next.check_version()?;
+                    next.next_row_id = next.next_row_id.or(next.is_version_3().then_some(0));
+                }
                 TableUpdate::RemoveSnapshots { snapshot_ids } => next.remove_snapshots(snapshot_ids)?,
                 TableUpdate::SetProperties { updates } => next.properties.extend(updates.clone()),
                 TableUpdate::RemoveProperties { removals } => next.properties.retain(|key, _| !removals.contains(key)),
@@ -222,6 +241,13 @@ impl TableMetadata {
             return Err(Error::Conflict(format!(
                 "another commit has used snapshot id {snapshot_id} or sequence number {sequence_number}"
             )));
+        }
+        if self.is_version_3() {
+            // A snapshot without row ids was prepared before the table was upgraded.
+            let first = snapshot.first_row_id.filter(|first| *first >= self.next_row_id.unwrap_or(0));
+            let next = first.zip(snapshot.added_rows).map(|(first, added)| first.saturating_add(added));
+            let stale = || Error::Conflict(format!("snapshot {snapshot_id} does not begin at the table's next row id"));
+            self.next_row_id = Some(next.ok_or_else(stale)?);
         }
         self.last_sequence_number = sequence_number;
         self.last_updated_ms = self.last_updated_ms.max(snapshot.timestamp_ms);

@@ -108,10 +108,6 @@ impl Settings {
                 }
             }
         }
-        if let Some(version) = create_properties.get("format-version").filter(|version| *version != "2") {
-            let key = "iceberg.tables.auto-create-props.format-version";
-            errors.push(KeyError::invalid(key, version, "only format version 2 is supported; remove the key"));
-        }
         let local = LocalAccess { check: local_files::check, open: local_files::open };
         let catalog = CatalogConfig::parse(&below(config, CATALOG_PREFIX), local).map_err(|found| errors.extend(found));
         match catalog {

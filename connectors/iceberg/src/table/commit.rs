@@ -377,6 +377,8 @@ impl Target {
             summary: BTreeMap::new(),
             rewrite: keys.rewrite,
             expire: keys.expire,
+            remove_orphans: false,
+            turn: None,
             max_rewrite_bytes: MAX_REWRITE_BYTES,
             cancelled: &|| services.context.cancelled(),
         };

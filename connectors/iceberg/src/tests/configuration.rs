@@ -19,7 +19,7 @@ fn validation_names_the_key_and_the_fix() {
         ("iceberg.tables.name-template", "db.${topic}", "dynamic-enabled=true"),
         ("iceberg.table.db.t.partition-by", "week(n)", "bucket(c,N)"),
         ("iceberg.tables.default-id-columns", "id", "id column `id`"),
-        ("iceberg.tables.auto-create-props.format-version", "3", "version 2"),
+        ("iceberg.tables.auto-create-props.format-version", "4", "2 or 3"),
         ("iceberg.tables.write-props.write.parquet.compression-codec", "rar", "compression-codec"),
         ("iceberg.catalog.type", "hive", "rest"),
     ];

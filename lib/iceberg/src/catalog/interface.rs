@@ -17,7 +17,7 @@ pub struct LoadedTable {
     pub storage: Arc<dyn Storage>,
 }
 
-/// A table to create, in format version 2. The catalog may assign other field ids.
+/// A table to create, in the version of its property `format-version`, by default 2. The catalog may assign other field ids.
 #[derive(Clone, Debug)]
 pub struct NewTable {
     /// Its columns.

@@ -7,9 +7,9 @@ use levada_connector_api::Value;
 use levada_formats::ByteValues;
 use parquet::{
     basic::{LogicalType, Repetition, TimeUnit, Type as Physical},
+    column::writer::{ColumnWriter, get_typed_column_writer_mut as typed},
     data_type::{BoolType, ByteArrayType, DoubleType, FixedLenByteArrayType, FloatType, Int32Type, Int64Type},
     errors::Result,
-    file::writer::SerializedColumnWriter,
     schema::types::{Type as ParquetType, TypePtr},
 };
 use std::{cmp::Ordering, ops::Range, sync::Arc};
@@ -254,7 +254,7 @@ impl Column {
     }
 
     /// Encodes the buffered values and frees them.
-    pub(super) fn drain_into(&mut self, writer: &mut SerializedColumnWriter<'_>) -> Result<()> {
+    pub(super) fn drain_into(&mut self, writer: &mut ColumnWriter<'_>) -> Result<()> {
         if self.mode != MetricsMode::None {
             self.update_statistics();
         }
@@ -262,16 +262,16 @@ impl Column {
         let definitions = (self.levels.definition > 0).then_some(definitions.as_slice());
         let repetitions = (self.levels.repetition > 0).then_some(repetitions.as_slice());
         match std::mem::replace(&mut self.values, primitive(&self.kind).0) {
-            Values::Boolean(values) => writer.typed::<BoolType>().write_batch(&values, definitions, repetitions),
-            Values::Int32(values) => writer.typed::<Int32Type>().write_batch(&values, definitions, repetitions),
-            Values::Int64(values) => writer.typed::<Int64Type>().write_batch(&values, definitions, repetitions),
-            Values::Float(values) => writer.typed::<FloatType>().write_batch(&values, definitions, repetitions),
-            Values::Double(values) => writer.typed::<DoubleType>().write_batch(&values, definitions, repetitions),
+            Values::Boolean(values) => typed::<BoolType>(writer).write_batch(&values, definitions, repetitions),
+            Values::Int32(values) => typed::<Int32Type>(writer).write_batch(&values, definitions, repetitions),
+            Values::Int64(values) => typed::<Int64Type>(writer).write_batch(&values, definitions, repetitions),
+            Values::Float(values) => typed::<FloatType>(writer).write_batch(&values, definitions, repetitions),
+            Values::Double(values) => typed::<DoubleType>(writer).write_batch(&values, definitions, repetitions),
             Values::Bytes(mut values) => {
-                writer.typed::<ByteArrayType>().write_batch(&values.take(), definitions, repetitions)
+                typed::<ByteArrayType>(writer).write_batch(&values.take(), definitions, repetitions)
             }
             Values::Fixed(mut values, _) => {
-                writer.typed::<FixedLenByteArrayType>().write_batch(&values.take(), definitions, repetitions)
+                typed::<FixedLenByteArrayType>(writer).write_batch(&values.take(), definitions, repetitions)
             }
         }
         .map(drop)

@@ -143,13 +143,7 @@ impl Planner<'_> {
         if let Some(value) = self.constants.get(&field.id) {
             return literal::canonical(&field.kind, value).ok_or_else(|| self.mismatch(field));
         }
-        if field.other.get("initial-default").is_some_and(|default| !default.is_null()) {
-            return Err(Error::Unsupported(format!(
-                "column {:?} has a default value, which format version 2 lacks",
-                field.name
-            )));
-        }
-        Ok(Value::Null)
+        field.initial_default()
     }
 
     fn mismatch(&self, field: &Field) -> Error {

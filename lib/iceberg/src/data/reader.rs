@@ -51,7 +51,7 @@ impl RowReader {
         fields: &[Field],
     ) -> Result<Self> {
         let (path, size) = (&file.path, file.size_bytes);
-        if !file.is_readable() {
+        if !file.is_readable() || file.is_deletion_vector() {
             return Err(Error::Unsupported(format!(
                 "{path} is not an unencrypted Parquet file; rewrite the table with write.format.default=parquet"
             )));

@@ -7,19 +7,25 @@ use super::{
 use crate::{
     Content, DataFile, Error, Field, Result, Schema, Type,
     data_file::PARQUET,
+    parallel,
     properties::{MetricsMode, Properties},
     storage::{Storage, StorageError, Upload},
 };
+use bytes::Bytes;
 use levada_connector_api::Value;
 use parquet::{
+    column::writer::get_column_writer,
     errors::ParquetError,
     file::{
         properties::{EnabledStatistics, WriterProperties},
-        writer::SerializedFileWriter,
+        writer::{SerializedFileWriter, SerializedPageWriter, TrackedWrite},
     },
     schema::types::{ColumnPath, SchemaDescriptor},
 };
 use std::{io::Write, sync::Arc};
+
+/// From this size, the columns of a row group are encoded and compressed on several cores.
+const PARALLEL_BYTES: usize = 1 << 20;
 
 /// Writes the rows of one partition to one file. Dropping it before [`Self::finish`] leaves no file.
 pub struct DataWriter {
@@ -168,11 +174,19 @@ impl DataWriter {
             return Ok(());
         }
         self.file.split_offsets.push(self.encoder.bytes_written() as i64);
-        let mut group = self.encoder.next_row_group()?;
-        for column in &mut self.columns {
-            let Some(mut writer) = group.next_column()? else { break };
+        let (leaves, settings) = (self.encoder.schema_descr().columns(), self.encoder.properties());
+        let width = if self.buffered_bytes >= PARALLEL_BYTES { parallel::cores() } else { 1 };
+        let chunks = parallel::try_map(self.columns.iter_mut().zip(leaves), width, |(column, leaf)| {
+            let mut pages = TrackedWrite::new(Vec::new());
+            let sink = Box::new(SerializedPageWriter::new(&mut pages));
+            let mut writer = get_column_writer(Arc::clone(leaf), Arc::clone(settings), sink);
             column.drain_into(&mut writer)?;
-            writer.close()?;
+            let closed = writer.close()?;
+            Ok::<_, ParquetError>((Bytes::from(pages.into_inner()?), closed))
+        })?;
+        let mut group = self.encoder.next_row_group()?;
+        for (pages, closed) in chunks {
+            group.append_column(&pages, closed)?;
         }
         for (column, chunk) in self.columns.iter_mut().zip(group.close()?.columns()) {
             column.statistics.bytes += chunk.compressed_size();

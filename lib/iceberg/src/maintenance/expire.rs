@@ -1,9 +1,12 @@
 //! Expires snapshots, and deletes the files that no remaining snapshot references.
 
-use super::{retention, step::Step};
+use super::{
+    retention,
+    step::{Maintenance, Step},
+};
 use crate::{
-    Commit, Error, Result, Snapshot, TableUpdate, catalog::CatalogError, manifest::Manifest, properties::Properties,
-    storage::StorageError, summary,
+    Commit, Error, Result, Snapshot, TableMetadata, TableUpdate, catalog::CatalogError, manifest::Manifest,
+    properties::Properties, storage::StorageError, summary,
 };
 use std::{
     collections::{HashMap, HashSet},
@@ -18,23 +21,32 @@ fn unless_missing<T>(read: Result<Arc<[T]>>) -> Result<Arc<[T]>> {
     }
 }
 
+/// The commit that applies the retention policy, and the snapshots that it expires. `None` if nothing is due.
+fn expiry<'a>(metadata: &'a TableMetadata, options: &Maintenance<'_>) -> Result<Option<(Commit, Vec<&'a Snapshot>)>> {
+    let policy = Properties(&metadata.properties).retention()?;
+    let aged = retention::aged_refs(metadata, &policy, options.branch, options.now_ms);
+    let due = retention::due(metadata, &policy, options.branch, options.now_ms);
+    let mut commit = Commit::on(metadata, metadata.refs.keys().map(String::as_str));
+    commit.updates.extend(aged.iter().map(|name| TableUpdate::RemoveSnapshotRef { ref_name: (*name).to_owned() }));
+    // Older Java catalogs accept only one id in an update.
+    commit.updates.extend(due.iter().map(|it| TableUpdate::RemoveSnapshots { snapshot_ids: vec![it.snapshot_id] }));
+    Ok((policy.enabled && !commit.updates.is_empty()).then_some((commit, due)))
+}
+
 impl Step<'_> {
     pub(super) fn expire(&mut self) -> Result<()> {
-        let before = Arc::clone(&self.table.metadata);
-        let policy = Properties(&before.properties).retention()?;
-        let mut due = retention::due(&before, &policy, self.options.branch, self.options.now_ms);
-        if !policy.enabled || due.is_empty() {
+        if expiry(&self.table.metadata, self.options)?.is_none() {
             return Ok(());
         }
         self.check_cancelled()?;
-        let mut commit = Commit::on(&before, before.refs.keys().map(String::as_str));
-        // Older Java catalogs accept only one id in an update.
-        commit.updates =
-            due.iter().map(|it| TableUpdate::RemoveSnapshots { snapshot_ids: vec![it.snapshot_id] }).collect();
+        let turn = self.take_turn()?;
+        let before = Arc::clone(&self.table.metadata);
+        let Some((commit, mut due)) = expiry(&before, self.options)? else { return Ok(()) };
         match self.commit(&commit) {
             Err(CatalogError::Conflict(_)) => return self.reload(),
             outcome => outcome??,
         }
+        drop(turn);
         // Use the metadata from the catalog's response, because it also reflects concurrent commits.
         let after = Arc::clone(&self.table.metadata);
         due.retain(|snapshot| after.snapshot(snapshot.snapshot_id).is_none());
@@ -42,7 +54,7 @@ impl Step<'_> {
         if Properties(&after.properties).retention()?.enabled {
             let unreachable = self.unreachable_files(&due)?;
             let own = unreachable.iter().map(String::as_str).filter(|location| self.owns(location));
-            self.done.deleted_files = self.table.delete_locations(own.take_while(|_| !(self.options.cancelled)()));
+            self.done.deleted_files = self.delete(&own.collect::<Vec<_>>());
         }
         Ok(())
     }

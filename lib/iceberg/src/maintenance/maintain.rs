@@ -7,7 +7,7 @@ use crate::{
 };
 
 impl Table {
-    /// Commits at most one rewrite and one expiry, if they are due, and moves to the resulting version.
+    /// Commits at most one rewrite and one expiry, if they are due, removes orphan files if asked to, and moves to the resulting version.
     ///
     /// Losing a race against another commit is no error. After an error, reload the table.
     pub fn maintain(
@@ -22,6 +22,9 @@ impl Table {
         let can_continue = !matches!(rewritten, Err(Error::Cancelled | Error::Catalog(_) | Error::Storage(_)));
         if options.expire && can_continue {
             step.expire()?;
+        }
+        if options.remove_orphans && can_continue {
+            step.remove_orphans()?;
         }
         rewritten.map(|()| step.done)
     }

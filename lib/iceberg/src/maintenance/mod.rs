@@ -1,10 +1,14 @@
-//! Keeps a table fast without another engine: rewrites small and mostly deleted files, and expires snapshots.
+//! Keeps a table fast without another engine: rewrites small and mostly deleted files, expires snapshots, and
+//! removes orphan files.
 //!
-//! Manifests are merged by every commit. A file is deleted in only two cases: the catalog has confirmed the expiry of
-//! the last snapshot that references it, or has definitely rejected the commit that would have added it.
+//! Manifests are merged by every commit. A file is deleted in only three cases: the catalog has confirmed the expiry of
+//! the last snapshot that references it, the commit that would have added it has definitely failed, or this crate wrote
+//! it days ago and no snapshot references it.
 
 mod expire;
 mod maintain;
+mod merge;
+mod orphans;
 mod plan;
 mod retention;
 mod rewrite;

@@ -1,6 +1,6 @@
 //! Decides which files to rewrite, from their manifest entries alone.
 
-use crate::{Content, DataFile, LiveFile, LiveFiles, Partition, tiers};
+use crate::{Content, DataFile, LiveFile, LiveFiles, Partition, data_file::FileId, tiers};
 use std::{
     cmp::Reverse,
     collections::{HashMap, HashSet},
@@ -31,8 +31,6 @@ pub(super) struct Plan {
     pub data: Vec<Vec<LiveFile>>,
     /// For each data file, the delete files listed here become one.
     pub deletes: Vec<LiveFile>,
-    /// Position delete files that apply to nothing once `data` is rewritten.
-    pub obsolete: Vec<Arc<DataFile>>,
 }
 
 /// Delete files for several data files do not say how many rows they delete from each, and are not counted.
@@ -82,7 +80,8 @@ impl Budget {
 }
 
 impl Plan {
-    pub(super) fn new(live: &LiveFiles, max_bytes: u64, target_file_bytes: u64) -> Self {
+    /// Delete files are merged only with `merges_deletes`. Format version 3 merges them with each deletion vector.
+    pub(super) fn new(live: &LiveFiles, max_bytes: u64, target_file_bytes: u64, merges_deletes: bool) -> Self {
         let mut partitions: HashMap<(i32, &Partition), Vec<&LiveFile>> = HashMap::new();
         for file in live.data.iter().filter(|file| is_rewritable(file)) {
             partitions.entry((file.file.spec_id, &file.file.partition)).or_default().push(file);
@@ -95,21 +94,32 @@ impl Plan {
         for files in partitions {
             plan.add_partition(files, cheap_bytes, max_bytes.min(target_file_bytes), &mut budget);
         }
+        // A file that exceeds the budget of any step would never be rewritten, so each step takes one such file.
+        let is_oversized = |file: &&LiveFile| cost(file) > max_bytes && is_mostly_deleted(file) && is_rewritable(file);
+        let oversized = live.data.iter().filter(is_oversized).max_by_key(|file| deleted_rows(file));
+        plan.data.extend(oversized.map(|file| vec![file.clone()]));
 
-        let rewritten: HashSet<&str> = plan.data.iter().flatten().map(|file| file.file.path.as_str()).collect();
-        let mut needed = HashSet::new();
-        for file in live.data.iter().filter(|file| !rewritten.contains(file.file.path.as_str())) {
-            needed.extend(file.deletes.iter().map(|delete| delete.path.as_str()));
-            plan.deletes.extend(deletes_to_merge(file, &mut budget));
-        }
-        let is_obsolete =
-            |file: &&Arc<DataFile>| file.content == Content::PositionDeletes && !needed.contains(file.path.as_str());
-        plan.obsolete = live.deletes.iter().filter(is_obsolete).cloned().collect();
+        let rewritten = plan.rewritten();
+        let kept = live.data.iter().filter(|file| merges_deletes && !rewritten.contains(file.file.path.as_str()));
+        plan.deletes = kept.filter_map(|file| deletes_to_merge(file, &mut budget)).collect();
         plan
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.data.is_empty() && self.deletes.is_empty() && self.obsolete.is_empty()
+    fn rewritten(&self) -> HashSet<&str> {
+        self.data.iter().flatten().map(|file| file.file.path.as_str()).collect()
+    }
+
+    /// The files that the plan's commit removes from `live`: its inputs, and the position deletes that then apply to
+    /// nothing.
+    pub(super) fn replaced(&self, live: &LiveFiles) -> HashSet<FileId> {
+        let rewritten = self.rewritten();
+        let kept = live.data.iter().filter(|file| !rewritten.contains(file.file.path.as_str()));
+        let needed: HashSet<FileId> = kept.flat_map(|file| &file.deletes).map(|file| file.id()).collect();
+        let is_obsolete =
+            |file: &&Arc<DataFile>| file.content == Content::PositionDeletes && !needed.contains(&file.id());
+        let (data, merged) = (self.data.iter().flatten(), self.deletes.iter().flat_map(|file| &file.deletes));
+        let files = data.map(|file| &file.file).chain(merged).chain(live.deletes.iter().filter(is_obsolete));
+        files.map(|file| file.id()).collect()
     }
 
     fn add_partition(&mut self, mut files: Vec<&LiveFile>, cheap_bytes: u64, file_bytes: u64, budget: &mut Budget) {
@@ -211,7 +221,7 @@ mod tests {
         }
 
         fn maintain(&mut self) {
-            let plan = Plan::new(&self.live, 64 << 20, 512 << 20);
+            let plan = Plan::new(&self.live, 64 << 20, 512 << 20, true);
             assert!(plan.data.iter().flatten().map(cost).sum::<u64>() <= 64 << 20);
             for group in plan.data {
                 self.live.data.retain(|file| group.iter().all(|rewritten| rewritten.file.path != file.file.path));

@@ -9,12 +9,33 @@ const GRACE_MS: i64 = 60_000;
 /// The maximum number of snapshots that one step expires.
 const MAX_EXPIRED: usize = 200;
 
-/// The snapshots to expire now, oldest first. The limit on the count applies to `branch` only.
+/// The branches and tags whose snapshot is older than their maximum age. The main branch and `branch`, which the caller
+/// writes to, always stay.
+pub(super) fn aged_refs<'a>(
+    metadata: &'a TableMetadata,
+    policy: &Retention,
+    branch: &str,
+    now_ms: i64,
+) -> Vec<&'a str> {
+    let is_aged = |reference: &SnapshotRef| {
+        let max_age_ms = reference.max_ref_age_ms.unwrap_or(policy.max_ref_age_ms);
+        metadata.snapshot(reference.snapshot_id).is_some_and(|it| now_ms.saturating_sub(it.timestamp_ms) > max_age_ms)
+    };
+    let aged = metadata.refs.iter().filter(|(_, reference)| is_aged(reference)).map(|(name, _)| name.as_str());
+    aged.filter(|name| ![MAIN_BRANCH, branch].contains(name)).collect()
+}
+
+/// The snapshots to expire now, oldest first, once the [`aged_refs`] are removed. The limit on the count applies to
+/// `branch` only.
 pub(super) fn due<'a>(metadata: &'a TableMetadata, policy: &Retention, branch: &str, now_ms: i64) -> Vec<&'a Snapshot> {
+    let aged = aged_refs(metadata, policy, branch, now_ms);
     let age = |snapshot: &Snapshot| now_ms.saturating_sub(snapshot.timestamp_ms);
     let (mut retained, mut on_branches) = (HashSet::new(), HashSet::new());
     let implied = (!metadata.refs.contains_key(MAIN_BRANCH)).then(|| (MAIN_BRANCH, SnapshotRef::default()));
     for (name, reference) in metadata.refs.iter().map(|(name, it)| (name.as_str(), it.clone())).chain(implied) {
+        if aged.contains(&name) {
+            continue;
+        }
         retained.extend(metadata.head_id(name));
         if reference.kind == RefKind::Tag {
             continue;
@@ -40,7 +61,7 @@ pub(super) fn due<'a>(metadata: &'a TableMetadata, policy: &Retention, branch: &
     };
     let mut due: Vec<&Snapshot> = metadata.snapshots.iter().filter(is_due).collect();
     // Expiry needs its own commit, so it is postponed until a tenth of the snapshots are due.
-    if due.len() < (metadata.snapshots.len() / 10).min(MAX_EXPIRED) {
+    if aged.is_empty() && due.len() < (metadata.snapshots.len() / 10).min(MAX_EXPIRED) {
         return Vec::new();
     }
     due.sort_by_key(|snapshot| (snapshot.sequence_number, snapshot.timestamp_ms));

@@ -1,100 +1,105 @@
-//! Rewrites the files of a plan, and commits them unless a concurrent change makes that wrong.
+//! Rewrites the files of a plan, and commits them together with the deletes that arrived meanwhile.
 
-use super::{plan::Plan, step::Step};
+use super::{merge::Merged, plan::Plan, step::Step};
 use crate::{Change, DataFile, Error, LiveFile, Result, Snapshot, catalog::CatalogError, new_snapshot_id};
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 const ATTEMPTS: usize = 3;
+
+/// A plan and the files that were written for it.
+struct Rewrite {
+    plan: Plan,
+    /// The sequence number of the snapshot that was read, and the table's format version at that time.
+    base: (i64, u8),
+    merged: Vec<Merged>,
+    /// The merged delete files.
+    deletes: Vec<DataFile>,
+    /// The delete files of the current attempt, for rows of the new data files.
+    late_deletes: Vec<DataFile>,
+    may_be_committed: bool,
+}
+
+impl Rewrite {
+    fn files(&self) -> Vec<DataFile> {
+        let data = self.merged.iter().filter_map(|merged| merged.output.as_ref());
+        data.chain(&self.deletes).chain(&self.late_deletes).cloned().collect()
+    }
+}
 
 impl Step<'_> {
     pub(super) fn rewrite(&mut self) -> Result<()> {
         let (table, options) = (&*self.table, self.options);
-        let Some(base) = table.metadata.head(options.branch).map(|head| head.snapshot_id) else { return Ok(()) };
-        let plan = Plan::new(&table.live_files(options.branch)?, options.max_rewrite_bytes, table.target_file_bytes());
-        if plan.is_empty() {
+        let Some(head) = table.metadata.head(options.branch) else { return Ok(()) };
+        let (live, merges_deletes) = (table.live_files(options.branch)?, !table.metadata.is_version_3());
+        let plan = Plan::new(&live, options.max_rewrite_bytes, table.target_file_bytes(), merges_deletes);
+        if plan.replaced(&live).is_empty() {
             return Ok(());
         }
-        let mut change =
-            Change { snapshot_id: new_snapshot_id(), summary: options.summary.clone(), ..Change::default() };
-        let mut may_be_committed = false;
-        let outcome = self
-            .write_files(&plan, &mut change.added)
-            .and_then(|()| self.commit_rewrite(&plan, &change, base, &mut may_be_committed));
-        if !may_be_committed {
-            self.table.delete_files(&change.added);
+        drop(live);
+        let mut rewrite = Rewrite {
+            plan,
+            base: (head.sequence_number, table.metadata.format_version),
+            merged: Vec::new(),
+            deletes: Vec::new(),
+            late_deletes: Vec::new(),
+            may_be_committed: false,
+        };
+        let outcome = self.write_files(&mut rewrite).and_then(|()| self.commit_rewrite(&mut rewrite));
+        if !rewrite.may_be_committed {
+            self.table.delete_files(&rewrite.files());
         }
         outcome
     }
 
-    fn write_files(&self, plan: &Plan, added: &mut Vec<DataFile>) -> Result<()> {
-        for group in &plan.data {
-            added.extend(self.merge_rows(group)?);
+    fn write_files(&self, rewrite: &mut Rewrite) -> Result<()> {
+        for group in &rewrite.plan.data {
+            rewrite.merged.push(Merged::write(self.table, group, &|| self.check_cancelled())?);
         }
-        for file in &plan.deletes {
+        for file in &rewrite.plan.deletes {
             self.check_cancelled()?;
             let positions = self.table.deleted_positions(file)?;
             if !positions.is_empty() {
-                added.push(self.table.write_position_deletes(&file.file, &positions)?);
+                rewrite.deletes.push(self.table.write_position_deletes(&file.file, &positions)?);
             }
         }
         Ok(())
     }
 
-    /// One file with the live rows of `group`, if there are any.
-    fn merge_rows(&self, group: &[LiveFile]) -> Result<Option<DataFile>> {
-        let (table, Some(first)) = (&*self.table, group.first()) else { return Ok(None) };
-        let schema = table.metadata.schema()?;
-        let mut writer = table.data_writer(schema, first.file.spec_id, first.file.partition.clone())?;
-        for file in group {
-            self.check_cancelled()?;
-            let deleted = table.deleted_positions(file)?;
-            if deleted.len() == file.file.record_count {
-                continue;
-            }
-            let (mut reader, mut deleted) = (table.read(&file.file, &schema.fields)?, deleted.iter().peekable());
-            for position in (0..file.file.record_count).filter(|position| deleted.next_if_eq(position).is_none()) {
-                reader.skip_to(position)?;
-                let (_, row) = reader.next_row()?.ok_or_else(|| Error::corrupt(&file.file.path, "it ends early"))?;
-                let written = writer.write(&row).map_err(|error| match error {
-                    Error::Row(reason) => Error::corrupt(&file.file.path, reason),
-                    other => other,
-                })?;
-                if written % 4096 == 0 {
-                    self.check_cancelled()?;
-                }
-            }
-        }
-        (writer.rows() > 0).then(|| writer.finish()).transpose()
-    }
-
-    fn commit_rewrite(&mut self, plan: &Plan, change: &Change, base: i64, may_be_committed: &mut bool) -> Result<()> {
-        let data: Vec<_> = plan.data.iter().flatten().map(|file| &file.file).collect();
-        let deletes = plan.deletes.iter().flat_map(|file| &file.deletes).chain(&plan.obsolete);
-        let replaced: HashSet<String> = data.iter().copied().chain(deletes).map(|file| file.path.clone()).collect();
+    fn commit_rewrite(&mut self, rewrite: &mut Rewrite) -> Result<()> {
+        let (options, snapshot_id) = (self.options, new_snapshot_id());
+        let _turn = self.take_turn()?;
         for _ in 0..ATTEMPTS {
             self.check_cancelled()?;
-            let staged = match self.table.stage_replacing(self.options.branch, change, &replaced, self.options.now_ms) {
+            let live = self.table.live_files(options.branch)?;
+            let replaced = rewrite.plan.replaced(&live);
+            if replaced.is_empty() || !self.catch_up(rewrite, &live.data)? {
+                break;
+            }
+            let change =
+                Change { snapshot_id, added: rewrite.files(), summary: options.summary.clone(), ..Change::default() };
+            let staged = match self.table.stage_replacing(options.branch, &change, &replaced, options.now_ms) {
                 Err(Error::Conflict(_)) => break,
                 staged => staged?,
             };
             match self.commit(&staged.commit) {
                 Ok(refreshed) => {
-                    *may_be_committed = true;
-                    self.done.rewritten_data_files = data.len();
-                    self.done.rewritten_delete_files = replaced.len() - data.len();
+                    rewrite.may_be_committed = true;
+                    self.done.rewritten_data_files = rewrite.plan.data.iter().map(Vec::len).sum();
+                    self.done.rewritten_delete_files = replaced.len() - self.done.rewritten_data_files;
                     return refreshed;
                 }
                 Err(unknown @ CatalogError::Unknown(_)) => {
-                    *may_be_committed = true;
+                    rewrite.may_be_committed = true;
                     return Err(unknown.into());
                 }
                 Err(CatalogError::Conflict(_)) => {
-                    self.reload()?;
                     // The commit may have succeeded: if a proxy resends the request, it conflicts with itself.
-                    if self.table.metadata.snapshot(change.snapshot_id).is_some() {
-                        *may_be_committed = true;
+                    rewrite.may_be_committed = true;
+                    self.reload()?;
+                    if self.table.metadata.snapshot(snapshot_id).is_some() {
                         break;
                     }
+                    rewrite.may_be_committed = false;
                     self.table.discard(staged);
                 }
                 Err(rejected) => {
@@ -102,32 +107,33 @@ impl Step<'_> {
                     return Err(rejected.into());
                 }
             }
-            if !self.still_holds(plan, base)? {
-                break;
-            }
         }
         Ok(())
     }
 
-    /// Whether the rewrite is still valid: no commit since snapshot `base` has changed the rewritten rows or the
-    /// caller's summary entries.
-    fn still_holds(&self, plan: &Plan, base: i64) -> Result<bool> {
+    /// Writes delete files for the rewritten rows that later commits have deleted. Without them, a rewrite that takes
+    /// longer than the commit interval would never succeed under updates.
+    ///
+    /// Returns `false` if the rewrite is no longer valid, because a commit has changed its inputs in another way, or
+    /// has changed the caller's summary entries or the format version.
+    fn catch_up(&self, rewrite: &mut Rewrite, live: &[LiveFile]) -> Result<bool> {
         let (table, options) = (&*self.table, self.options);
+        table.delete_files(&std::mem::take(&mut rewrite.late_deletes));
         let contradicts = |snapshot: &Snapshot| {
             options.summary.iter().any(|(key, value)| snapshot.summary.get(key).is_some_and(|other| other != value))
         };
-        let stop = table.metadata.ancestors(options.branch).find(|it| it.snapshot_id == base || contradicts(it));
-        if stop.is_none_or(|snapshot| snapshot.snapshot_id != base) {
+        let (sequence_number, format_version) = rewrite.base;
+        let mut later = table.metadata.ancestors(options.branch).take_while(|it| it.sequence_number > sequence_number);
+        if table.metadata.format_version != format_version || later.any(contradicts) {
             return Ok(false);
         }
-        let live = table.live_files(options.branch)?;
-        let mut rewritten: HashMap<&str, &LiveFile> =
-            plan.data.iter().flatten().map(|it| (it.file.path.as_str(), it)).collect();
-        let obsolete: HashSet<&str> = plan.obsolete.iter().map(|file| file.path.as_str()).collect();
-        let unchanged = live.data.iter().all(|now| match rewritten.remove(now.file.path.as_str()) {
-            Some(then) => now.deletes.iter().map(|it| &it.path).eq(then.deletes.iter().map(|it| &it.path)),
-            None => now.deletes.iter().all(|delete| !obsolete.contains(delete.path.as_str())),
-        });
-        Ok(unchanged && rewritten.is_empty())
+        let by_path: HashMap<&str, &LiveFile> = live.iter().map(|file| (file.file.path.as_str(), file)).collect();
+        for merged in &rewrite.merged {
+            let Some(late) = merged.late_deletes(table, |path| by_path.get(path).copied())? else { return Ok(false) };
+            if let Some(output) = merged.output.as_ref().filter(|_| !late.is_empty()) {
+                rewrite.late_deletes.push(table.write_position_deletes(output, &late)?);
+            }
+        }
+        Ok(true)
     }
 }

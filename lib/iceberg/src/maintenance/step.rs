@@ -3,8 +3,13 @@
 use crate::{
     Commit, Error, Result, Table,
     catalog::{Catalog, CatalogError, TableIdent},
+    parallel,
 };
-use std::collections::BTreeMap;
+use parking_lot::{Mutex, MutexGuard};
+use std::{collections::BTreeMap, time::Duration};
+
+/// How often, and for how long at a time, a step waits for its turn before it commits without one.
+const TURN_WAITS: (u32, Duration) = (600, Duration::from_millis(100));
 
 /// What a step may do.
 pub struct Maintenance<'a> {
@@ -19,7 +24,12 @@ pub struct Maintenance<'a> {
     pub rewrite: bool,
     /// Whether snapshots expire.
     pub expire: bool,
-    /// The maximum live data that the step rewrites. Files stop growing at half of this.
+    /// Whether the table's directories are searched for orphan files. This reads every manifest.
+    pub remove_orphans: bool,
+    /// A lock that the other writers of this process hold while they commit. The step holds it only for its commits.
+    pub turn: Option<&'a Mutex<()>>,
+    /// The maximum live data that the step rewrites, apart from one larger file that is mostly deleted. Files stop
+    /// growing at half of this.
     pub max_rewrite_bytes: u64,
     /// Polled during the work, which ends with [`Error::Cancelled`] when it returns true.
     pub cancelled: &'a dyn Fn() -> bool,
@@ -36,6 +46,8 @@ pub struct Maintained {
     pub expired_snapshots: usize,
     /// Files of any kind that were deleted from storage after their snapshots expired.
     pub deleted_files: usize,
+    /// Files that were deleted because no commit had ever added them, or because an expiry had left them.
+    pub orphan_files: usize,
 }
 
 /// A step in progress.
@@ -47,9 +59,32 @@ pub(super) struct Step<'a> {
     pub ident: &'a TableIdent,
 }
 
-impl Step<'_> {
+impl<'a> Step<'a> {
+    /// Waits for the other writers of this process, and adopts their commits.
+    pub(super) fn take_turn(&mut self) -> Result<Option<MutexGuard<'a, ()>>> {
+        let Some(turn) = self.options.turn else { return Ok(None) };
+        let mut waits = (0..TURN_WAITS.0).take_while(|_| !(self.options.cancelled)());
+        let guard = waits.find_map(|_| turn.try_lock_for(TURN_WAITS.1));
+        self.check_cancelled()?;
+        self.reload()?;
+        Ok(guard)
+    }
+
     pub(super) fn check_cancelled(&self) -> Result<()> {
         if (self.options.cancelled)() { Err(Error::Cancelled) } else { Ok(()) }
+    }
+
+    /// Deletes files until the step is cancelled or a deletion fails, and returns how many were deleted.
+    pub(super) fn delete(&self, locations: &[&str]) -> usize {
+        let mut deleted = 0;
+        for batch in locations.chunks(8 * parallel::REQUESTS).take_while(|_| !(self.options.cancelled)()) {
+            let count = self.table.delete_locations(batch.iter().copied());
+            deleted += count;
+            if count < batch.len() {
+                break;
+            }
+        }
+        deleted
     }
 
     /// The outer error comes from the catalog. The inner one arises after the commit was applied.

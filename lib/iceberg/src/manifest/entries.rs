@@ -52,7 +52,7 @@ pub(super) fn count(entries: &[Entry]) -> Counts {
     counts
 }
 
-fn schema(partition: &[Field]) -> Result<Json> {
+fn schema(partition: &[Field], is_version_3: bool) -> Result<Json> {
     let mut names = HashSet::new();
     let partition_field = |field: &Field| {
         let kind = avro::primitive(field.id, &field.kind).ok_or_else(|| {
@@ -67,7 +67,7 @@ fn schema(partition: &[Field]) -> Result<Json> {
         }
         Ok(optional(field.id, &name, kind))
     };
-    let file = vec![
+    let mut file = vec![
         required(134, "content", "int"),
         required(100, "file_path", "string"),
         required(101, "file_format", "string"),
@@ -86,6 +86,10 @@ fn schema(partition: &[Field]) -> Result<Json> {
         optional(140, "sort_order_id", "int"),
         optional(143, "referenced_data_file", "string"),
     ];
+    if is_version_3 {
+        let longs = [(142, "first_row_id"), (144, "content_offset"), (145, "content_size_in_bytes")];
+        file.extend(longs.map(|(id, name)| optional(id, name, "long")));
+    }
     let fields = vec![
         required(0, "status", "int"),
         optional(1, "snapshot_id", "long"),
@@ -111,7 +115,7 @@ pub(crate) struct ManifestWriter<'a> {
 impl<'a> ManifestWriter<'a> {
     pub(crate) fn new(metadata: &'a TableMetadata, spec_id: i32, has_deletes: bool) -> Result<Self> {
         let partition = metadata.partition_fields(spec_id)?;
-        let (schema, partitions) = (schema(&partition)?, vec![Vec::new(); partition.len()]);
+        let (schema, partitions) = (schema(&partition, metadata.is_version_3())?, vec![Vec::new(); partition.len()]);
         Ok(Self {
             metadata,
             spec_id,
@@ -172,6 +176,11 @@ impl<'a> ManifestWriter<'a> {
         out.optional_list(&file.equality_ids, |out, id| out.long(i64::from(*id)));
         out.optional(file.sort_order_id.map(i64::from), Encoder::long);
         out.optional(file.referenced_data_file.as_ref(), Encoder::bytes);
+        if self.metadata.is_version_3() {
+            out.optional(file.first_row_id, Encoder::long);
+            out.optional(file.blob.as_ref().map(|blob| blob.start as i64), Encoder::long);
+            out.optional(file.blob.as_ref().map(|blob| (blob.end - blob.start) as i64), Encoder::long);
+        }
         self.entries.push(entry);
         Ok(())
     }
@@ -188,7 +197,7 @@ impl<'a> ManifestWriter<'a> {
             ("schema-id", table_schema.schema_id.to_string()),
             ("partition-spec", json!(spec.fields).to_string()),
             ("partition-spec-id", self.spec_id.to_string()),
-            ("format-version", "2".to_owned()),
+            ("format-version", self.metadata.format_version.to_string()),
             ("content", if self.has_deletes { "deletes" } else { "data" }.to_owned()),
         ];
         let header: Vec<_> = header.iter().map(|(key, value)| (*key, value.as_str())).collect();
@@ -211,6 +220,7 @@ impl<'a> ManifestWriter<'a> {
             counts: Some(count(&entries)),
             partitions: is_ordered.then_some(summaries),
             key_metadata: None,
+            first_row_id: None,
         };
         Ok((manifest, entries, content))
     }
@@ -274,5 +284,7 @@ fn decode_file(file: Record<'_>, spec_id: i32, partition: &[Field]) -> Result<Da
         equality_ids: file.items(135).iter().filter_map(avro::integer).map(|id| id as i32).collect(),
         sort_order_id: file.long(140).map(|id| id as i32),
         referenced_data_file: file.string(143),
+        first_row_id: file.long(142),
+        blob: file.count(144).zip(file.count(145)).map(|(start, length)| start..start + length),
     })
 }

@@ -20,6 +20,8 @@ pub(crate) struct Manifest {
     pub counts: Option<Counts>,
     pub partitions: Option<Vec<PartitionSummary>>,
     pub key_metadata: Option<Bytes>,
+    /// The first row id that its data files inherit.
+    pub first_row_id: Option<i64>,
 }
 
 /// The files and rows of a manifest, each as added, existing and deleted.
@@ -45,14 +47,14 @@ impl Manifest {
     }
 }
 
-fn schema() -> Json {
+fn schema(has_row_ids: bool) -> Json {
     let summary = vec![
         required(509, "contains_null", "boolean"),
         optional(518, "contains_nan", "boolean"),
         optional(510, "lower_bound", "bytes"),
         optional(511, "upper_bound", "bytes"),
     ];
-    let fields = vec![
+    let mut fields = vec![
         required(500, "manifest_path", "string"),
         required(501, "manifest_length", "long"),
         required(502, "partition_spec_id", "int"),
@@ -69,10 +71,23 @@ fn schema() -> Json {
         optional(507, "partitions", avro::list(508, avro::record("r508", summary))),
         optional(519, "key_metadata", "bytes"),
     ];
+    fields.extend(has_row_ids.then(|| optional(520, "first_row_id", "long")));
     avro::record("manifest_file", fields)
 }
 
-/// The manifest list of `snapshot`.
+/// Gives row ids from `first` to the data manifests that have none, and returns how many were reserved. Existing files
+/// count too, because those from before an upgrade to format version 3 inherit their ids in the same way.
+pub(crate) fn assign_row_ids(manifests: &mut [Manifest], first: i64) -> i64 {
+    let mut next = first;
+    for manifest in manifests.iter_mut().filter(|manifest| !manifest.has_deletes && manifest.first_row_id.is_none()) {
+        let [added, existing, _] = manifest.counts.unwrap_or_default().rows;
+        manifest.first_row_id = Some(next);
+        next = next.saturating_add_unsigned(added).saturating_add_unsigned(existing);
+    }
+    next - first
+}
+
+/// The manifest list of `snapshot`, in format version 3 if that has row ids.
 pub(crate) fn encode_list(snapshot: &Snapshot, manifests: &[Manifest]) -> Result<Bytes> {
     let mut out = Encoder::default();
     for manifest in manifests {
@@ -96,16 +111,21 @@ pub(crate) fn encode_list(snapshot: &Snapshot, manifests: &[Manifest]) -> Result
             });
         });
         out.optional(manifest.key_metadata.as_ref(), Encoder::bytes);
+        if snapshot.first_row_id.is_some() {
+            out.optional(manifest.first_row_id, Encoder::long);
+        }
     }
     let (id, sequence_number) = (snapshot.snapshot_id.to_string(), snapshot.sequence_number.to_string());
     let parent = snapshot.parent_snapshot_id.map_or_else(|| "null".to_owned(), |id| id.to_string());
-    let header = [
+    let first_row_id = snapshot.first_row_id.map(|id| id.to_string());
+    let mut header = vec![
         ("snapshot-id", id.as_str()),
         ("parent-snapshot-id", parent.as_str()),
         ("sequence-number", sequence_number.as_str()),
-        ("format-version", "2"),
+        ("format-version", if first_row_id.is_some() { "3" } else { "2" }),
     ];
-    out.into_file(&schema(), &header, manifests.len())
+    header.extend(first_row_id.as_deref().map(|id| ("first-row-id", id)));
+    out.into_file(&schema(first_row_id.is_some()), &header, manifests.len())
 }
 
 pub(super) fn decode_list(location: &str, content: Bytes) -> Result<Vec<Manifest>> {
@@ -133,6 +153,7 @@ pub(super) fn decode_list(location: &str, content: Bytes) -> Result<Vec<Manifest
                 .filter(|it| !it.is_null())
                 .map(|_| record.records(507).map(summary).collect()),
             key_metadata: record.bytes(519),
+            first_row_id: record.long(520),
         })
     })
 }

@@ -6,5 +6,5 @@ mod list;
 mod store;
 
 pub(crate) use entries::{Entry, ManifestWriter, Status};
-pub(crate) use list::{Manifest, encode_list};
+pub(crate) use list::{Manifest, assign_row_ids, encode_list};
 pub(crate) use store::{ManifestCache, ManifestStore};

@@ -20,6 +20,11 @@ pub(crate) struct ManifestCache {
 }
 
 impl ManifestCache {
+    pub(crate) fn has_all(&self, manifests: &[Manifest]) -> bool {
+        let entries = self.entries.lock();
+        manifests.iter().all(|manifest| entries.contains_key(&manifest.path))
+    }
+
     pub(crate) fn remember_list(&self, path: &str, manifests: Arc<[Manifest]>) {
         self.lists.lock().insert(path.to_owned(), manifests);
     }
@@ -61,11 +66,19 @@ impl ManifestStore<'_> {
         Ok(manifests)
     }
 
-    /// The entries of a manifest, which stay in the cache.
+    /// The entries of a manifest with the row ids that they inherit. They stay in the cache.
     pub(crate) fn entries(&self, manifest: &Manifest) -> Result<Arc<[Entry]>> {
         let entries = self.read_entries(manifest)?;
+        // The cache has them as stored, because after an upgrade each branch assigns its own ids to a manifest.
         self.cache.remember_entries(&manifest.path, Arc::clone(&entries));
-        Ok(entries)
+        let inherits = |entry: &Entry| entry.is_live() && entry.file.first_row_id.is_none();
+        let Some(mut next) = manifest.first_row_id.filter(|_| entries.iter().any(inherits)) else { return Ok(entries) };
+        let mut entries = entries.to_vec();
+        for entry in entries.iter_mut().filter(|entry| inherits(entry)) {
+            Arc::make_mut(&mut entry.file).first_row_id = Some(next);
+            next = next.saturating_add_unsigned(entry.file.record_count);
+        }
+        Ok(entries.into())
     }
 
     /// The manifests of any snapshot, without adding to the cache.

@@ -31,6 +31,9 @@ pub trait Storage: Debug + Send + Sync {
     /// Deletes a file, if it exists.
     fn delete(&self, location: &str) -> Result<(), StorageError>;
 
+    /// The names of the files directly in a directory. A missing directory has none.
+    fn file_names(&self, directory: &str) -> Result<Vec<String>, StorageError>;
+
     /// Copies `file` to a new file, and returns its size.
     fn upload_file(&self, location: &str, file: &mut dyn Read) -> Result<u64, StorageError> {
         let mut upload = self.create(location)?;

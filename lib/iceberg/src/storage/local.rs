@@ -128,6 +128,10 @@ fn rename_unless_present(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 impl Storage for LocalStorage {
+    fn file_names(&self, directory: &str) -> Result<Vec<String>, StorageError> {
+        Ok(self.list(directory, "")?.files)
+    }
+
     fn create(&self, location: &str) -> Result<Box<dyn Upload>, StorageError> {
         Ok(Box::new(at(location, |path| self.begin(path))?))
     }

@@ -32,6 +32,10 @@ impl Router {
 }
 
 impl Storage for Router {
+    fn file_names(&self, directory: &str) -> Result<Vec<String>, StorageError> {
+        Ok(self.list(directory, "")?.files)
+    }
+
     fn create(&self, location: &str) -> Result<Box<dyn Upload>, StorageError> {
         self.of(location)?.create(location)
     }

@@ -169,6 +169,10 @@ impl Object {
 }
 
 impl Storage for S3Storage {
+    fn file_names(&self, directory: &str) -> Result<Vec<String>, StorageError> {
+        Ok(self.list(directory, "")?.files)
+    }
+
     fn create(&self, location: &str) -> Result<Box<dyn Upload>, StorageError> {
         let object = self.object(location)?;
         Ok(Box::new(NewObject {

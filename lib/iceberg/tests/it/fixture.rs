@@ -95,7 +95,10 @@ impl Fixture {
             let replaced: RoaringTreemap =
                 rows.filter(|(_, id, _)| changes.contains_key(id)).map(|row| row.0).collect();
             if !replaced.is_empty() {
-                added.push(self.table.write_position_deletes(&file.file, &replaced).unwrap());
+                let earlier =
+                    self.table.metadata().is_version_3().then(|| self.table.deleted_positions(&file).unwrap());
+                let positions = replaced | earlier.unwrap_or_default();
+                added.push(self.table.write_position_deletes(&file.file, &positions).unwrap());
             }
         }
         Change { added, ..Change::default() }
@@ -112,6 +115,8 @@ impl Fixture {
             summary: BTreeMap::new(),
             rewrite: true,
             expire: true,
+            remove_orphans: false,
+            turn: None,
             max_rewrite_bytes: 64 << 20,
             cancelled: &|| false,
         }

@@ -6,3 +6,4 @@ mod fixture;
 mod foreign_files;
 mod maintenance;
 mod metadata;
+mod version_3;

@@ -43,8 +43,9 @@ fn set_ref(fixture: &mut Fixture, name: &str, reference: SnapshotRef) {
 
 #[test]
 fn random_histories_match_the_model() {
-    for seed in [0, 2] {
-        let (mut fixture, mut random) = (Fixture::key_value(seed as u32, &[(AGE, "240000")]), Random(seed));
+    for (seed, version) in [(0, "2"), (2, "2"), (1, "3")] {
+        let (mut fixture, mut random) =
+            (Fixture::key_value(seed as u32, &[(AGE, "240000"), ("format-version", version)]), Random(seed));
         let mut history = HashMap::from([(fixture.commit(MAIN_BRANCH, Change::default()), Rows::new())]);
         for step in 0..40 {
             let branch = if random.below(4) == 0 { "audit" } else { MAIN_BRANCH };
@@ -152,11 +153,11 @@ fn equality_delete(fixture: &Fixture) -> Change {
 }
 
 #[test]
-fn a_rewrite_yields_to_concurrent_deletes_but_not_to_appends() {
+fn a_rewrite_survives_concurrent_appends_and_position_deletes() {
     type Concurrent = fn(&Fixture) -> Change;
     let cases: [(Concurrent, usize, usize); 5] = [
         (|fixture| fixture.prepare(MAIN_BRANCH, &[(9, Some(0))].into()), 4, 5),
-        (|fixture| fixture.prepare(MAIN_BRANCH, &[(0, None)].into()), 0, 3),
+        (|fixture| fixture.prepare(MAIN_BRANCH, &[(0, None)].into()), 4, 3),
         (|_| Change { remove_all: true, ..Change::default() }, 0, 0),
         (|_| Change { summary: strings(&[("offset", "2")]), ..Change::default() }, 0, 4),
         (equality_delete, 0, 4),
@@ -288,4 +289,61 @@ fn a_cancelled_step_leaves_nothing() {
             done => break assert!(done.unwrap().rewritten_data_files == 4 && allowed > 4),
         }
     }
+}
+
+#[test]
+fn a_file_beyond_the_budget_is_rewritten_under_updates() {
+    for version in ["2", "3"] {
+        let mut fixture = Fixture::key_value(0, &[("format-version", version)]);
+        fixture.upsert(MAIN_BRANCH, (0..1000).map(|id| (id, id)));
+        let halved = (0..1000).step_by(2).map(|id| (id, None)).collect();
+        fixture.commit(MAIN_BRANCH, fixture.prepare(MAIN_BRANCH, &halved));
+        let mut stale = fixture.load();
+        fixture.upsert(MAIN_BRANCH, [(1, -1), (501, -1), (999, -1)]);
+        let before = fixture.rows(MAIN_BRANCH);
+        let options = Maintenance { max_rewrite_bytes: 100, ..fixture.options(MAIN_BRANCH) };
+        assert_eq!(stale.maintain(&fixture.catalog, &fixture.ident, &options).unwrap().rewritten_data_files, 1);
+        assert_eq!(fixture.rows(MAIN_BRANCH), before);
+        assert_no_loss_or_leak(&fixture);
+    }
+}
+
+#[test]
+fn references_expire_by_their_own_age_or_the_tables() {
+    let mut fixture = fragmented(&[(AGE, "0"), ("history.expire.max-ref-age-ms", "1")]);
+    let snapshot_id = fixture.table.metadata().snapshots[0].snapshot_id;
+    for (name, max_ref_age_ms) in [("brief", Some(1000)), ("default", None), ("kept", Some(i64::MAX))] {
+        let reference = SnapshotRef { snapshot_id, kind: RefKind::Tag, max_ref_age_ms, ..SnapshotRef::default() };
+        set_ref(&mut fixture, name, reference);
+    }
+    fixture.now_ms += 60_000;
+    fixture.maintain(MAIN_BRANCH);
+    assert_eq!(fixture.load().metadata().refs.keys().collect::<Vec<_>>(), ["kept", MAIN_BRANCH]);
+    assert_no_loss_or_leak(&fixture);
+}
+
+#[test]
+fn only_the_tables_own_old_and_unreferenced_files_are_orphans() {
+    const DAY_MS: i64 = 86_400_000;
+    let (mut fixture, other) = (fragmented(&[]), fragmented(&[]));
+    let lost = Change { snapshot_id: 7, ..fixture.prepare(MAIN_BRANCH, &[(0, Some(1))].into()) };
+    fixture.table.stage(MAIN_BRANCH, &lost, fixture.now_ms).unwrap();
+    let late = fixture.table.stage(MAIN_BRANCH, &lost, fixture.now_ms + 2 * DAY_MS);
+    assert!(matches!(late, Err(Error::Conflict(_))));
+    let directory = fixture.directory.path().join("db/t/data");
+    let foreign = [directory.join("spark.parquet"), directory.join(other.stored("data", "")[0].file_name().unwrap())];
+    for path in &foreign {
+        std::fs::write(path, "x").unwrap();
+    }
+    let removed = [2, 4].map(|days| {
+        let (now_ms, all) = (fixture.now_ms + days * DAY_MS, fixture.options(MAIN_BRANCH));
+        let options = Maintenance { now_ms, rewrite: false, expire: false, remove_orphans: true, ..all };
+        fixture.table.maintain(&fixture.catalog, &fixture.ident, &options).unwrap().orphan_files
+    });
+    assert_eq!(removed, [0, 5]);
+    for path in foreign {
+        std::fs::remove_file(path).unwrap();
+    }
+    assert_no_loss_or_leak(&fixture);
+    assert_eq!(fixture.rows(MAIN_BRANCH).len(), 4);
 }

@@ -22,7 +22,7 @@ fn unknown_attributes_survive_a_commit() {
 
 #[test]
 fn other_format_versions_are_rejected_with_the_fix() {
-    for (version, fix) in [(1, "upgrade it"), (3, "format-version=2")] {
+    for (version, fix) in [(1, "upgrade it"), (4, "format-version=2")] {
         let json = json!({"format-version": version, "location": "/t", "last-updated-ms": 1, "last-column-id": 1, "refs": null});
         let error = TableMetadata::parse(json.to_string().as_bytes(), "v1").unwrap().check_version().unwrap_err();
         assert!(error.to_string().contains(fix), "{error}");

@@ -41,6 +41,8 @@ pub(super) fn failure(operation: &str, effect: Effect, response: &HttpResponse) 
         409 => CatalogError::Conflict(message),
         // Servers built on older versions of Java's library report a concurrent commit to another branch like this.
         400 if reason.contains("Cannot add snapshot with sequence number") => CatalogError::Conflict(message),
+        // The table was upgraded to format version 3, or another commit has used the row ids.
+        400 if reason.contains("first-row-id") => CatalogError::Conflict(message),
         401 | 419 => CatalogError::Config(format!(
             "{message}; check iceberg.catalog.credential, iceberg.catalog.token or the keys that sign requests"
         )),

@@ -1,0 +1,75 @@
+//! Streams the live rows of a snapshot.
+
+use crate::{Error, Field, LiveFile, Result, RowReader, Table};
+use levada_connector_api::Value;
+use roaring::RoaringTreemap;
+use std::vec;
+
+/// The rows of one data file that are not deleted.
+pub(crate) struct FileRows {
+    /// `None` if no row is left, so that the file is not opened.
+    reader: Option<RowReader>,
+    remaining: roaring::treemap::IntoIter,
+}
+
+impl FileRows {
+    pub(crate) fn open(table: &Table, file: &LiveFile, deleted: &RoaringTreemap, fields: &[Field]) -> Result<Self> {
+        // Opening the file verifies its row count, which the bitmap's size depends on.
+        let reader = (deleted.len() < file.file.record_count).then(|| table.read(&file.file, fields)).transpose()?;
+        let mut live = RoaringTreemap::new();
+        if reader.is_some() {
+            live.insert_range(0..file.file.record_count);
+            live -= deleted;
+        }
+        Ok(Self { reader, remaining: live.into_iter() })
+    }
+
+    /// The next row and its position.
+    pub(crate) fn next_row(&mut self) -> Result<Option<(u64, Vec<Value>)>> {
+        let Some((reader, position)) = self.reader.as_mut().zip(self.remaining.next()) else { return Ok(None) };
+        reader.skip_to(position)?;
+        reader.next_row()
+    }
+}
+
+/// The rows of a snapshot, with position deletes and deletion vectors applied, in no particular order.
+///
+/// Besides the list of files, it holds the deleted positions of one data file and the compressed columns of one row
+/// group. Later commits do not affect it, but it fails if the snapshot expires and a remaining file is deleted.
+pub struct LiveRows {
+    table: Table,
+    fields: Vec<Field>,
+    files: vec::IntoIter<LiveFile>,
+    current: Option<FileRows>,
+}
+
+impl Table {
+    /// Reads a snapshot. `fields` are top-level fields in any order, and are matched to each file's columns by their ids.
+    ///
+    /// Returns [`Error::EqualityDeletes`] if such deletes apply to any data file, and [`Error::Conflict`] if the
+    /// snapshot has expired.
+    pub fn scan(&self, snapshot_id: i64, fields: &[Field]) -> Result<LiveRows> {
+        let files = self.live_files_at(snapshot_id)?.data;
+        if let Some(live) = files.iter().find(|live| live.has_equality_deletes()) {
+            return Err(Error::EqualityDeletes { location: live.file.path.clone() });
+        }
+        Ok(LiveRows { table: self.clone(), fields: fields.to_vec(), files: files.into_iter(), current: None })
+    }
+}
+
+impl LiveRows {
+    /// The next row, with one value for each requested field. After an error, the reader must not be used again.
+    pub fn next_row(&mut self) -> Result<Option<Vec<Value>>> {
+        loop {
+            if let Some(current) = &mut self.current
+                && let Some((_, row)) = current.next_row()?
+            {
+                return Ok(Some(row));
+            }
+            self.current = None;
+            let Some(file) = self.files.next() else { return Ok(None) };
+            let deleted = self.table.deleted_positions(&file)?;
+            self.current = Some(FileRows::open(&self.table, &file, &deleted, &self.fields)?);
+        }
+    }
+}
