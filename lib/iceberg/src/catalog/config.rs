@@ -1,26 +1,31 @@
 //! Selects and configures a catalog by the properties of Java's `CatalogUtil`.
 
 use super::{
+    glue::{GlueCatalog, GlueSettings},
     hadoop::HadoopCatalog,
     interface::Catalog,
     rest::{RestCatalog, RestSettings},
 };
 use crate::{
     catalog_error::CatalogError,
-    storage::{LocalAccess, Location, Observer, Properties, PropertyReader, S3Clients, S3Settings, assume_role},
+    storage::{
+        Grant, Grants, LocalAccess, Location, Observer, Properties, PropertyReader, Router, S3Clients, S3Settings,
+        assume_role,
+    },
 };
 use levada_connector_api::config::KeyError;
 use levada_s3::AssumeRole;
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
-const USE_SUPPORTED: &str = "set iceberg.catalog.type=rest with iceberg.catalog.uri, or iceberg.catalog.type=hadoop with \
-    a directory in iceberg.catalog.warehouse";
+const USE_SUPPORTED: &str = "set iceberg.catalog.type=rest with iceberg.catalog.uri, iceberg.catalog.type=glue, or \
+    iceberg.catalog.type=hadoop with a directory in iceberg.catalog.warehouse";
 /// The classes of `io-impl` whose locations can be used.
 const FILE_IOS: [&str; 3] = ["S3FileIO", "HadoopFileIO", "ResolvingFileIO"];
 
 #[derive(Clone, Debug)]
 enum Kind {
     Rest(Box<RestSettings>),
+    Glue(Box<GlueSettings>),
     Hadoop { warehouse: String },
 }
 
@@ -42,6 +47,10 @@ impl CatalogConfig {
         let mut reader = PropertyReader::new(&properties);
         let kind = match catalog_type(&mut reader) {
             Some("rest") => RestSettings::read(&mut reader).map(|settings| Kind::Rest(Box::new(settings))),
+            Some("glue") => {
+                let warehouse = reader.text("warehouse").and_then(|_| warehouse(&mut reader, local));
+                GlueSettings::read(&mut reader, warehouse).map(|settings| Kind::Glue(Box::new(settings)))
+            }
             Some(_) => warehouse(&mut reader, local).map(|warehouse| Kind::Hadoop { warehouse }),
             None => None,
         };
@@ -67,6 +76,11 @@ impl CatalogConfig {
             Kind::Rest(settings) => {
                 Arc::new(RestCatalog::new(settings, self.properties.clone(), self.local, clients, observer)?)
             }
+            Kind::Glue(settings) => {
+                let s3 = self.s3.clone();
+                let grants = Arc::new(Grants::new(move || Ok(Grant::configured(s3.clone()))));
+                Arc::new(GlueCatalog::new(settings, Arc::new(Router::new(self.local, clients, grants)), observer)?)
+            }
             Kind::Hadoop { warehouse } => Arc::new(HadoopCatalog::new(warehouse, self.local, clients, self.s3.clone())),
         })
     }
@@ -76,7 +90,7 @@ fn simple_name(class: &str) -> &str {
     class.rsplit('.').next().unwrap_or(class)
 }
 
-/// `rest` or `hadoop`.
+/// `rest`, `glue` or `hadoop`.
 fn catalog_type(reader: &mut PropertyReader<'_>) -> Option<&'static str> {
     let of_class = |class| simple_name(class).trim_end_matches("Catalog").to_ascii_lowercase();
     let (key, name) =
@@ -95,10 +109,7 @@ fn catalog_type(reader: &mut PropertyReader<'_>) -> Option<&'static str> {
     let advice = match name.as_str() {
         "rest" => return Some("rest"),
         "hadoop" => return Some("hadoop"),
-        "glue" => {
-            "use Glue's REST endpoint: iceberg.catalog.type=rest, iceberg.catalog.uri=https://glue.REGION.amazonaws.com/iceberg, \
-            iceberg.catalog.rest.sigv4-enabled=true and iceberg.catalog.rest.signing-name=glue"
-        }
+        "glue" => return Some("glue"),
         "nessie" => {
             "use Nessie's REST endpoint: iceberg.catalog.type=rest and iceberg.catalog.uri=http://HOST:19120/iceberg"
         }
@@ -145,7 +156,9 @@ mod tests {
         for (pairs, key, text) in [
             ("", "type", "iceberg.catalog.type=rest"),
             ("type=hive uri=thrift://h", "type", "the hive catalog is not supported"),
-            ("catalog-impl=org.apache.iceberg.aws.glue.GlueCatalog", "catalog-impl", "signing-name=glue"),
+            ("catalog-impl=org.apache.iceberg.aws.glue.GlueCatalog lock-impl=a.B", "lock-impl", "conditional"),
+            ("type=glue glue.endpoint=http://u:hush@h", "glue.endpoint", "without a user"),
+            ("type=glue client.region=a/b", "client.region", "eu-west-1"),
             ("type=rest catalog-impl=a.HadoopCatalog", "catalog-impl", "contradicts"),
             ("type=hadoop", "warehouse", "directory"),
             ("type=hadoop warehouse=hdfs://h/w", "warehouse", "only S3"),

@@ -3,25 +3,25 @@
 use super::{
     identifier::{MAX_LEVELS, TableIdent, check_namespace},
     interface::{Catalog, LoadedTable, NewTable},
+    metadata_file::{self, translate},
     versions::{Version, Versions},
 };
 use crate::{
-    Error, TableMetadata, TableRequirement, TableUpdate,
+    TableMetadata, TableRequirement, TableUpdate,
     catalog_error::CatalogError,
+    now_ms,
     storage::{
         Directories, Grant, Grants, LocalAccess, LocalStorage, Location, Router, S3Clients, S3Settings, Storage,
     },
 };
 use bytes::Bytes;
-use flate2::{Compression, write::GzEncoder};
 use std::{
-    fs, io,
+    fs,
     path::Path,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::SystemTime,
 };
 use uuid::Uuid;
 
@@ -116,17 +116,13 @@ impl HadoopCatalog {
         metadata: &TableMetadata,
     ) -> Result<Option<Version>, CatalogError> {
         self.require_exclusive_writes(location)?;
-        let has =
-            |name: &str, value: &str| metadata.properties.get(name).is_some_and(|set| set.eq_ignore_ascii_case(value));
         // Java derives the metadata file's name from the codec. Do the same, because concurrent writers conflict only
         // if they use the same name.
-        let is_compressed = has("write.metadata.compression-codec", "gzip");
-        let content = encode(metadata, is_compressed)
-            .map_err(|error| CatalogError::Rejected(format!("the metadata of {location} can't be written: {error}")))?;
+        let (content, is_compressed) = metadata_file::encode(metadata)?;
         let versions = Versions::new(&*self.storage, location);
         let Some(version) = versions.append(base, content, is_compressed)? else { return Ok(None) };
         let completed = versions.publish(version.number).and_then(|listed| {
-            let deletes = has("write.metadata.delete-after-commit.enabled", "true");
+            let deletes = metadata_file::deletes_old(metadata);
             if deletes { versions.delete_old(&listed, metadata.metadata_log.len()) } else { Ok(()) }
         });
         if let Err(error) = completed {
@@ -134,16 +130,6 @@ impl HadoopCatalog {
         }
         Ok(Some(version))
     }
-}
-
-fn encode(metadata: &TableMetadata, is_compressed: bool) -> io::Result<Bytes> {
-    let json = serde_json::to_vec(metadata)?;
-    if !is_compressed {
-        return Ok(json.into());
-    }
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
-    io::Write::write_all(&mut encoder, &json)?;
-    Ok(encoder.finish()?.into())
 }
 
 fn is_same_place(one: &str, other: &str) -> bool {
@@ -154,17 +140,6 @@ fn is_same_place(one: &str, other: &str) -> bool {
         }
         _ => false,
     }
-}
-
-fn translate(error: Error) -> CatalogError {
-    match error {
-        Error::Conflict(_) => CatalogError::Conflict(error.to_string()),
-        _ => CatalogError::Rejected(error.to_string()),
-    }
-}
-
-fn now_ms() -> i64 {
-    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64)
 }
 
 impl Catalog for HadoopCatalog {

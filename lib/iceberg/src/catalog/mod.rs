@@ -1,12 +1,15 @@
 //! Catalogs: where a table's current metadata is found and replaced.
 //!
-//! [`CatalogConfig`] reads the properties of Java's catalogs and opens a REST catalog, or a directory with the layout of Java's
+//! [`CatalogConfig`] reads the properties of Java's catalogs and opens a REST catalog, AWS Glue, or a directory with the layout of Java's
 //! `HadoopCatalog`. All calls block. No message contains a secret (invariant 12).
 
+mod client;
 mod config;
+mod glue;
 mod hadoop;
 mod identifier;
 mod interface;
+mod metadata_file;
 mod rest;
 mod versions;
 

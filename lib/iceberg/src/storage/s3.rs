@@ -82,6 +82,7 @@ impl S3Storage {
         };
         let grant = self.grants.latest()?;
         let scope = grant.scope(&format!("{bucket}/{key}"));
+        scope.denial.clone().map_or(Ok(()), Err)?;
         let settings = &scope.settings;
         let mut cache = if scope.is_vended { self.vended.lock() } else { self.clients.shared.lock() };
         let cache_key = (settings.address.clone(), bucket.to_owned(), scope.prefix.clone());

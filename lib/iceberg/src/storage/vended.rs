@@ -6,6 +6,7 @@ use super::{
     s3_settings::S3Settings,
 };
 use levada_connector_api::config::ConfigErrors;
+use levada_http::Url;
 use levada_s3::{IssueKeys, SessionKeys};
 use parking_lot::Mutex;
 use std::{
@@ -25,6 +26,8 @@ pub(super) struct Scope {
     pub settings: S3Settings,
     /// Whether the keys are the catalog's rather than the connector's.
     pub is_vended: bool,
+    /// Why the store must not be used, if the catalog names one that the connector's credentials are not meant for.
+    pub denial: Option<StorageError>,
 }
 
 /// What one response of a catalog says about a table's storage.
@@ -38,29 +41,36 @@ pub(crate) struct Grant {
 impl Grant {
     /// The connector's own settings.
     pub(crate) fn configured(settings: S3Settings) -> Self {
-        Self { default: Scope { prefix: String::new(), settings, is_vended: false }, scopes: Vec::new() }
+        Self { default: Scope { prefix: String::new(), settings, is_vended: false, denial: None }, scopes: Vec::new() }
     }
 
-    /// A table's `config` takes precedence over the catalog's properties, and its `credentials` over both.
+    /// A table's `config` takes precedence over the catalog's properties, and its `credentials` over both. `own` are
+    /// the connector's properties. Its credentials are only ever used with the store that they name.
     pub(crate) fn parse(
+        own: &Properties,
         catalog: &Properties,
         config: &Properties,
         credentials: &[(String, Properties)],
         now: SystemTime,
     ) -> Result<Self, StorageError> {
         let scope = |prefix: &str, vended: &Properties| {
-            let properties = catalog.overlaid(vended);
+            let (mut properties, mut denial) = (catalog.overlaid(vended), None);
+            let is_vended = vended.get("s3.access-key-id").is_some();
+            let has_catalogs_keys = properties.get("s3.access-key-id") != own.get("s3.access-key-id")
+                && own.get("client.assume-role.arn").is_none();
+            if !is_vended && !has_catalogs_keys {
+                denial = keep_own_store(own, &mut properties).err();
+            }
             let mut reader = PropertyReader::new(&properties);
             let mut settings = S3Settings::read(&mut reader);
             reader.finish().map_err(|errors| {
                 StorageError::Config(format!("the catalog returns invalid storage settings: {}", ConfigErrors(errors)))
             })?;
-            let is_vended = vended.get("s3.access-key-id").is_some();
             if let Some(keys) = settings.keys.as_mut().filter(|_| is_vended) {
                 keys.expiry.get_or_insert(now + DEFAULT_LIFETIME);
             }
             let prefix = prefix.split_once("://").map_or("", |(_, rest)| rest).to_owned();
-            Ok::<_, StorageError>(Scope { prefix, settings, is_vended })
+            Ok::<_, StorageError>(Scope { prefix, settings, is_vended, denial })
         };
         let for_s3 = credentials.iter().filter(|(prefix, _)| prefix.starts_with("s3"));
         let scopes = for_s3.map(|(prefix, credential)| scope(prefix, &config.overlaid(credential)));
@@ -73,6 +83,28 @@ impl Grant {
     pub(super) fn scope(&self, path: &str) -> &Scope {
         self.scopes.iter().find(|scope| path.starts_with(&scope.prefix)).unwrap_or(&self.default)
     }
+}
+
+/// Restores the connector's endpoint in `properties`. Without one, its credentials are taken to be for AWS.
+fn keep_own_store(own: &Properties, properties: &mut Properties) -> Result<(), StorageError> {
+    if own.get("s3.endpoint").is_some() {
+        let kept = ["s3.endpoint", "s3.path-style-access"].map(|name| Some((name, own.get(name)?)));
+        properties.0.extend(kept.into_iter().flatten().map(|(name, value)| (name.to_owned(), value.to_owned())));
+        return Ok(());
+    }
+    let Some(url) = properties.get("s3.endpoint").and_then(|url| Url::parse(url).ok()) else { return Ok(()) };
+    // Other hosts below this domain belong to AWS's customers.
+    let region = url.host_str().and_then(|host| host.strip_prefix("s3.")?.strip_suffix("amazonaws.com"));
+    let is_aws =
+        region.is_some_and(|region| region.is_empty() || (region.ends_with('.') && region.matches('.').count() == 1));
+    if is_aws && url.scheme() == "https" {
+        return Ok(());
+    }
+    let store = url.origin().ascii_serialization();
+    Err(StorageError::Config(format!(
+        "the catalog names the store {store} and returns no credentials for it; if the connector's credentials are \
+         meant for that store, set iceberg.catalog.s3.endpoint={store}"
+    )))
 }
 
 type Renew = dyn Fn() -> Result<Grant, StorageError> + Send + Sync;
@@ -161,7 +193,7 @@ mod tests {
         let own = keys("own", &[("s3.session-token", "own token")]);
         let credentials = [("s3://b/t", "table"), ("s3a://b/t/data", "data"), ("gs://b/t/metadata", "other")]
             .map(|(prefix, id)| (prefix.to_owned(), keys(id, &[])));
-        let grant = Grant::parse(&own, &Properties::default(), &credentials, SystemTime::now()).unwrap();
+        let grant = Grant::parse(&own, &own, &Properties::default(), &credentials, SystemTime::now()).unwrap();
         let chosen = ["b/t/metadata/m", "b/t/data/d", "c/t"].map(|path| {
             let keys = grant.scope(path).settings.keys.as_ref().unwrap();
             (keys.access_key.reveal(), keys.session_token.is_some(), grant.scope(path).is_vended)
@@ -170,8 +202,26 @@ mod tests {
     }
 
     #[test]
+    fn the_connectors_credentials_go_only_to_its_own_store() {
+        let endpoint = |url: &str| Properties([("s3.endpoint".to_owned(), url.to_owned())].into());
+        let store = |own: &Properties, config: &Properties| {
+            let scope = Grant::parse(own, own, config, &[], SystemTime::now()).unwrap().default;
+            scope.denial.is_none().then(|| scope.settings.address.url.unwrap())
+        };
+        let (other, aws) = ("http://other.invalid", "https://s3.eu-west-1.amazonaws.com");
+        let placed = keys("own", &[("s3.endpoint", "http://own.invalid")]);
+        assert_eq!(store(&placed, &endpoint(other)).unwrap(), "http://own.invalid");
+        assert_eq!(store(&placed, &keys("vended", &[("s3.endpoint", other)])).unwrap(), other);
+        for own in [keys("own", &[]), Properties::default()] {
+            assert_eq!([other, aws].map(|url| store(&own, &endpoint(url))), [None, Some(aws.to_owned())]);
+        }
+    }
+
+    #[test]
     fn the_catalog_is_asked_only_without_a_newer_valid_grant() {
-        let grant = |config: Properties| Grant::parse(&Properties::default(), &config, &[], SystemTime::now());
+        let grant = |config: Properties| {
+            Grant::parse(&Properties::default(), &Properties::default(), &config, &[], SystemTime::now())
+        };
         let renewals = AtomicU32::new(0);
         let grants = Arc::new(Grants::new(move || {
             grant(keys(&format!("renewed {}", renewals.fetch_add(1, Ordering::Relaxed)), &[]))

@@ -1,8 +1,7 @@
 //! The operations of a REST catalog.
 
 use super::{
-    client::Request,
-    outcome::{Effect, requires_location},
+    outcome::requires_location,
     routes::{Routes, with_query},
     session::{Access, Session, storage_error},
     settings::RestSettings,
@@ -10,6 +9,7 @@ use super::{
 use crate::{
     TableMetadata, TableRequirement, TableUpdate,
     catalog::{
+        client::{Effect, Request},
         identifier::{MAX_LEVELS, TableIdent, check_namespace},
         interface::{Catalog, LoadedTable, NewTable},
     },

@@ -1,7 +1,6 @@
 //! The client of a REST catalog, as Iceberg's `rest-catalog-open-api.yaml` specifies it.
 
 mod catalog;
-mod client;
 mod outcome;
 mod routes;
 mod session;

@@ -1,29 +1,11 @@
 //! What a catalog's error response means. Pure.
 
-use crate::catalog_error::CatalogError;
+use crate::{
+    catalog::client::{Effect, printable},
+    catalog_error::CatalogError,
+};
 use levada_http::HttpResponse;
 use serde_json::Value as Json;
-
-/// Characters of a server's message that are repeated.
-const MAX_MESSAGE_CHARS: usize = 500;
-
-/// Whether a request can change the catalog even if its response is lost.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Effect {
-    /// It changes nothing, or can be sent again safely.
-    Repeatable,
-    Commit,
-}
-
-impl Effect {
-    /// The error for a request whose outcome is unknown.
-    pub(super) fn undecided(self, message: String) -> CatalogError {
-        match self {
-            Self::Repeatable => CatalogError::Unavailable(message),
-            Self::Commit => CatalogError::Unknown(format!("{message}; the commit may have been applied")),
-        }
-    }
-}
 
 /// The error for a response without a 2xx status. `operation` is what was requested, such as `loading a.b`.
 pub(super) fn failure(operation: &str, effect: Effect, response: &HttpResponse) -> CatalogError {
@@ -31,8 +13,7 @@ pub(super) fn failure(operation: &str, effect: Effect, response: &HttpResponse) 
     let field = |name: &str| body.as_ref().and_then(|body| body.get("error")?.get(name)?.as_str());
     let (kind, reason) = (field("type").unwrap_or_default(), field("message").unwrap_or_default());
     let detail = if reason.is_empty() { response.text() } else { format!("{}: {kind}: {reason}", response.status) };
-    let detail: String = detail.chars().take(MAX_MESSAGE_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect();
-    let message = format!("{operation} failed: the catalog responds with {detail}");
+    let message = format!("{operation} failed: the catalog responds with {}", printable(&detail));
     match response.status.as_u16() {
         // These 404s do not prove that the table is missing. A proxy returns 404 if its backend is down, and so do
         // Java's catalogs for an unreadable metadata file.

@@ -1,11 +1,12 @@
 //! Combines the connector's properties with the server's (`GET /v1/config`), and exchanges JSON under the result.
 
 use super::{
-    client::{Request, RestClient},
+    outcome::failure,
     routes::Routes,
     settings::{self, RestSettings},
 };
 use crate::{
+    catalog::client::{CatalogClient, Request},
     catalog_error::CatalogError,
     storage::{Grant, Observer, Properties, PropertyReader, StorageError},
 };
@@ -42,7 +43,7 @@ pub(super) struct Access {
 /// A client, and the configuration that its first call fetches.
 #[derive(Debug)]
 pub(super) struct Session {
-    client: RestClient,
+    client: CatalogClient,
     settings: RestSettings,
     own: Properties,
     negotiated: OnceLock<Negotiated>,
@@ -54,7 +55,7 @@ impl Session {
         own: Properties,
         observer: Arc<dyn Observer + Send + Sync>,
     ) -> Result<Self, CatalogError> {
-        let client = RestClient::new(settings, observer)?;
+        let client = CatalogClient::new(&settings.client, settings.signing.clone(), failure, observer)?;
         Ok(Self { client, settings: settings.clone(), own, negotiated: OnceLock::new() })
     }
 
@@ -105,7 +106,7 @@ impl Session {
             |credential: &Json| Some((credential["prefix"].as_str()?.to_owned(), properties(&credential["config"])));
         let credentials: Vec<_> =
             access.storage_credentials.as_array().into_iter().flatten().filter_map(scoped).collect();
-        Grant::parse(catalog, &properties(&access.config), &credentials, SystemTime::now())
+        Grant::parse(&self.own, catalog, &properties(&access.config), &credentials, SystemTime::now())
     }
 }
 

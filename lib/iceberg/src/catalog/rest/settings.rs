@@ -1,25 +1,18 @@
 //! The properties of Java's `RESTCatalog`: address, authentication, headers and TLS.
 
-use crate::storage::{PropertyReader, assume_role, credential_source, region, session_keys};
+use crate::{
+    catalog::client::Signing,
+    storage::{PropertyReader, assume_role, credential_source, region, session_keys},
+};
 use levada_connector_api::config::Secret;
 use levada_http::{
     Auth, ClientAuthentication, ClientSettings, OauthSettings, Redirects, StoreFile, TlsSettings, Url,
     header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue},
 };
-use levada_s3::{AssumeRole, CredentialSource};
 use std::time::Duration;
 
 const DELEGATION: &str = "x-iceberg-access-delegation";
 const MAX_TIMEOUT_MS: u64 = 3_600_000;
-
-/// How requests are signed for AWS.
-#[derive(Clone, Debug)]
-pub(super) struct Signing {
-    pub service: String,
-    pub region: String,
-    pub credentials: CredentialSource,
-    pub role: Option<AssumeRole>,
-}
 
 /// How to reach a REST catalog. The server can change none of the credentials, nor where they are exchanged for a token.
 #[derive(Clone, Debug)]
@@ -120,6 +113,7 @@ fn signing(reader: &mut PropertyReader<'_>) -> Signing {
         region: reader.owned("rest.signing-region").unwrap_or_else(|| region(reader)),
         credentials: credential_source(session_keys(reader, "rest")),
         role: assume_role(reader),
+        key_group: "rest",
     }
 }
 

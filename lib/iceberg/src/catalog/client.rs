@@ -1,9 +1,5 @@
 //! Sends authenticated requests to a catalog, and blocks until their bounded responses arrive.
 
-use super::{
-    outcome::{Effect, failure},
-    settings::RestSettings,
-};
 use crate::{
     catalog_error::CatalogError,
     storage::{MISSING_CREDENTIALS, Observer},
@@ -15,7 +11,7 @@ use levada_http::{
     header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue},
     shown,
 };
-use levada_s3::RequestSigner;
+use levada_s3::{AssumeRole, CredentialSource, RequestSigner};
 use std::{
     fmt,
     sync::{
@@ -29,7 +25,7 @@ use tokio::runtime::Runtime;
 
 /// Limit of a response (invariant 9). A table's metadata grows by about 1 KB with each snapshot.
 const MAX_RESPONSE_BYTES: usize = 128 * 1024 * 1024;
-/// Attempts of a GET after the first.
+/// Attempts of a read after the first.
 const RETRIES: u32 = 2;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 /// Time after which a request is reported as stalled (invariant 11).
@@ -37,6 +33,47 @@ const STALL: Duration = Duration::from_secs(8);
 /// The time that a request may still take after its task is told to stop, so that a last commit can succeed.
 const GRACE: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Characters of a server's message that are repeated.
+const MAX_MESSAGE_CHARS: usize = 500;
+
+/// A server's message, on one line of limited length.
+pub(super) fn printable(message: &str) -> String {
+    message.chars().take(MAX_MESSAGE_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect()
+}
+
+/// Whether a request can change the catalog even if its response is lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Effect {
+    /// It changes nothing, and is retried.
+    Read,
+    /// It can be sent again safely.
+    Repeatable,
+    Commit,
+}
+
+impl Effect {
+    /// The error for a request whose outcome is unknown.
+    pub(super) fn undecided(self, message: String) -> CatalogError {
+        match self {
+            Self::Read | Self::Repeatable => CatalogError::Unavailable(message),
+            Self::Commit => CatalogError::Unknown(format!("{message}; the commit may have been applied")),
+        }
+    }
+}
+
+/// How requests are signed for AWS.
+#[derive(Clone, Debug)]
+pub(super) struct Signing {
+    pub service: String,
+    pub region: String,
+    pub credentials: CredentialSource,
+    pub role: Option<AssumeRole>,
+    /// The catalog properties with its keys are `GROUP.access-key-id` and `GROUP.secret-access-key`.
+    pub key_group: &'static str,
+}
+
+/// Gives the error for a response without a 2xx status, from the request's operation and effect.
+pub(super) type Classify = fn(&str, Effect, &HttpResponse) -> CatalogError;
 
 /// One request.
 pub(super) struct Request<'a> {
@@ -54,36 +91,41 @@ impl<'a> Request<'a> {
     }
 }
 
-pub(super) struct RestClient {
+pub(super) struct CatalogClient {
     http: Arc<HttpClient>,
     /// The client that holds the token. It differs from `http` if requests are signed, because the signature uses the
     /// `Authorization` header.
     authenticator: Arc<HttpClient>,
     signer: Option<RequestSigner>,
+    key_group: &'static str,
+    classify: Classify,
     runtime: Option<Runtime>,
     observer: Arc<dyn Observer + Send + Sync>,
 }
 
-impl fmt::Debug for RestClient {
+impl fmt::Debug for CatalogClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RestClient").finish_non_exhaustive()
+        f.debug_struct("CatalogClient").finish_non_exhaustive()
     }
 }
 
-impl RestClient {
+impl CatalogClient {
     pub(super) fn new(
-        settings: &RestSettings,
+        settings: &ClientSettings,
+        signing: Option<Signing>,
+        classify: Classify,
         observer: Arc<dyn Observer + Send + Sync>,
     ) -> Result<Self, CatalogError> {
         let create = |settings: &ClientSettings| {
             HttpClient::new(settings).map(Arc::new).map_err(|error| CatalogError::Config(error.to_string()))
         };
-        let authenticator = create(&settings.client)?;
-        let (http, signer) = match settings.signing.clone() {
+        let authenticator = create(settings)?;
+        let key_group = signing.as_ref().map_or("", |signing| signing.key_group);
+        let (http, signer) = match signing {
             Some(signing) => {
                 let signer = RequestSigner::new(&signing.service, &signing.region, signing.credentials, signing.role);
-                let signer = signer.map_err(|error| signing_failed(&error))?;
-                (create(&ClientSettings { auth: Auth::None, ..settings.client.clone() })?, Some(signer))
+                let signer = signer.map_err(|error| signing_failed(&error, key_group))?;
+                (create(&ClientSettings { auth: Auth::None, ..settings.clone() })?, Some(signer))
             }
             None => (Arc::clone(&authenticator), None),
         };
@@ -92,17 +134,15 @@ impl RestClient {
         let runtime = runtime.map_err(|cause| {
             CatalogError::Unavailable(format!("the catalog client can't start its thread: {cause}"))
         })?;
-        Ok(Self { http, authenticator, signer, runtime: Some(runtime), observer })
+        Ok(Self { http, authenticator, signer, key_group, classify, runtime: Some(runtime), observer })
     }
 
-    /// Returns the body of a successful response. Only a GET is retried.
+    /// Returns the body of a successful response. Only a read is retried.
     pub(super) fn send(&self, request: &Request<'_>, headers: &HeaderMap) -> Result<Bytes, CatalogError> {
-        let mut retries = 0;
+        let (mut retries, is_read) = (0, request.method == Method::GET || request.effect == Effect::Read);
         loop {
             match self.send_once(request, headers) {
-                Err(CatalogError::Unavailable(_))
-                    if request.method == Method::GET && retries < RETRIES && !self.observer.cancelled() =>
-                {
+                Err(CatalogError::Unavailable(_)) if is_read && retries < RETRIES && !self.observer.cancelled() => {
                     thread::sleep(BACKOFF.delay(retries));
                     retries += 1;
                 }
@@ -122,7 +162,7 @@ impl RestClient {
             response = self.exchange(request, headers)?;
         }
         if !response.status.is_success() {
-            return Err(failure(request.operation, request.effect, &response));
+            return Err((self.classify)(request.operation, request.effect, &response));
         }
         if response.cut {
             return Err(request.effect.undecided(format!(
@@ -156,7 +196,7 @@ impl RestClient {
             }
             signer
                 .sign(&*self.observer, method, url, &mut call.headers, body)
-                .map_err(|error| signing_failed(&error))?;
+                .map_err(|error| signing_failed(&error, self.key_group))?;
         }
         let http = Arc::clone(&self.http);
         let response = self.wait(url, async move { http.call(&call, MAX_RESPONSE_BYTES).await });
@@ -196,11 +236,11 @@ impl RestClient {
     }
 }
 
-fn signing_failed(error: &levada_s3::Error) -> CatalogError {
+fn signing_failed(error: &levada_s3::Error, group: &str) -> CatalogError {
     if error.is_missing_credentials() {
         CatalogError::Config(format!(
-            "there are no credentials to sign the catalog's requests: set iceberg.catalog.rest.access-key-id and \
-             iceberg.catalog.rest.secret-access-key, {MISSING_CREDENTIALS}"
+            "there are no credentials to sign the catalog's requests: set iceberg.catalog.{group}.access-key-id and \
+             iceberg.catalog.{group}.secret-access-key, {MISSING_CREDENTIALS}"
         ))
     } else if error.is_transient() {
         CatalogError::Unavailable(error.to_string())
@@ -209,7 +249,7 @@ fn signing_failed(error: &levada_s3::Error) -> CatalogError {
     }
 }
 
-impl Drop for RestClient {
+impl Drop for CatalogClient {
     /// Shuts the runtime down in the background. A plain drop would wait for DNS lookups, and would panic on an async
     /// thread.
     fn drop(&mut self) {
