@@ -2,7 +2,10 @@
 
 use levada_env::Instant;
 use parking_lot::Mutex;
-use std::time::Duration;
+use std::{
+    thread::{self, ThreadId},
+    time::Duration,
+};
 
 /// Which calls run now, and since when. Written once per call, and read by the supervisor.
 #[derive(Debug, Default)]
@@ -14,6 +17,8 @@ struct State {
     panicked: Option<&'static str>,
     /// The running calls. There are two entries, because a transform can run during an overlapped `poll` or `put`.
     running: [Option<(&'static str, Instant)>; 2],
+    /// The thread of each running call.
+    threads: [Option<ThreadId>; 2],
 }
 
 impl CallWatch {
@@ -22,7 +27,17 @@ impl CallWatch {
         let mut state = self.0.lock();
         let slot = usize::from(state.running[0].is_some());
         (state.last, state.running[slot]) = (Some(call), Some((call, Instant::now())));
+        state.threads[slot] = Some(thread::current().id());
         CallGuard { watch: self, slot }
+    }
+
+    /// Restarts the age of the call that runs on this thread, because it has made progress. A report from another thread
+    /// does not show that the call is alive.
+    pub(super) fn renew(&self) {
+        let (state, own) = (&mut *self.0.lock(), Some(thread::current().id()));
+        for (running, _) in state.running.iter_mut().zip(state.threads).filter(|(_, thread)| *thread == own) {
+            *running = running.map(|(call, _)| (call, Instant::now()));
+        }
     }
 
     /// The oldest running call and its age.
@@ -57,6 +72,17 @@ impl Drop for CallGuard<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_calls_own_thread_renews_it() {
+        let watch = CallWatch::default();
+        let since = || watch.0.lock().running[0].map(|(_, since)| since);
+        let (_put, began) = (watch.begin("put"), since());
+        thread::scope(|scope| drop(scope.spawn(|| watch.renew())));
+        assert_eq!(since(), began);
+        watch.renew();
+        assert!(since() > began);
+    }
 
     #[test]
     fn a_transform_does_not_hide_the_poll_beside_it() {

@@ -317,7 +317,12 @@ impl SharedTaskState {
     /// Stores the progress that the task reports.
     pub(crate) fn set_progress(&self, progress: Progress) {
         let now = self.runtime.clock.wall_ms();
-        *self.reported_progress.lock() = Some((now, progress.bounded()));
+        let (progress, mut reported) = (progress.bounded(), self.reported_progress.lock());
+        // A call that keeps advancing is not hung, however long it takes.
+        if reported.as_ref().is_none_or(|(_, last)| last.rows != progress.rows) {
+            self.call.renew();
+        }
+        *reported = Some((now, progress));
     }
 
     /// Stores the problems that the task reports (invariant 11).

@@ -202,7 +202,7 @@ keys! {
     /// Number of threads stuck in plugin calls at which new tasks are rejected.
     PLUGIN_ABANDONED_THREADS_MAX: i64 = "plugin.abandoned.threads.max", Kind::Integer(0, 100_000), default "64";
 
-    /// Timeout of one call into a task, after which the task fails and its thread is abandoned.
+    /// Timeout of one call into a task that reports no progress, after which the task fails and its thread is abandoned.
     TASK_CALL_TIMEOUT_MS: Duration = "task.call.timeout.ms", Kind::Integer(1, i64::MAX), default "300000";
 
     /// Whether source connectors may set how their topics are created.
