@@ -1,4 +1,5 @@
 """topic -> Iceberg in a local directory: appends beside Apache's sink, upserts and their memory, and a scan after many commits.
+Also one commit to many partitions on a store that takes 100 ms for each request.
 
 Rows are JSON of about 150 bytes, in two partitions. CPU and memory are those of the worker and the broker together."""
 import argparse
@@ -27,12 +28,17 @@ from measure import (
 # isort: split
 import admin
 import iceberg_readers
+import iceberg_servers
 from iceberg_sink import CLASS, LAST_100_SNAPSHOTS, UPSERT
 
 PARTITIONS = 2
 LIMIT = 1800.0
 # A prime, so that multiples of it visit all keys in a scattered order.
 STRIDE = 2_147_483_647
+AIMS = {"append": 400_000, "update": 200_000}
+AIM_RSS_MB = 300
+AIM_COMMIT_S = 15
+LATENCY_S = 0.1
 
 
 def produce(producer: Any, topic: str, ids: Iterable[int], version: int) -> None:
@@ -78,7 +84,7 @@ class Run:
                 raise SystemExit(f"the sink has not written {end} records: {status.text}")
             time.sleep(pause)
 
-    def catch_up(self, who: str, mode: str, ids: Iterable[int], records: int) -> None:
+    def catch_up(self, who: str, mode: str, ids: Iterable[int], records: int, aim: int | None = None) -> None:
         """Produces while the sink is paused, and measures from its resumption to its last commit."""
         self.worker.put(f"/connectors/{self.name}/pause")
         self.worker.wait_for_states(self.name, "PAUSED", "PAUSED")
@@ -87,8 +93,9 @@ class Run:
         self.worker.put(f"/connectors/{self.name}/resume")
         self.wait()
         seconds, cpu = time.monotonic() - start, cpu_seconds(*self.pids) - before
+        aims = {"aim_records_per_s": aim, "aim_rss_mb": AIM_RSS_MB} if aim else {}
         figure("iceberg", who=who, mode=mode, records=records, seconds=seconds, records_per_s=int(records / seconds),
-               records_per_cpu_s=int(records / cpu), peak_rss_mb=memory_mb("VmHWM", *self.pids))
+               records_per_cpu_s=int(records / cpu), peak_rss_mb=memory_mb("VmHWM", *self.pids), **aims)
 
     def expect_rows(self, count: int) -> None:
         """Apache's sink commits the group's offsets before the table."""
@@ -113,7 +120,7 @@ def appends(run: Run, who: str, count: int) -> None:
     run.produce([0])
     run.start(1000, {})
     run.expect_rows(1)
-    run.catch_up(who, "append", range(1, count + 1), count)
+    run.catch_up(who, "append", range(1, count + 1), count, AIMS["append"] if who == "levada" else None)
     run.expect_rows(count + 1)
 
 
@@ -122,8 +129,29 @@ def upserts(run: Run, keys: int, updates: int) -> None:
     run.start(2000, UPSERT)
     run.wait()
     run.catch_up("levada", "upsert of new keys", range(keys), keys)
-    run.catch_up("levada", f"upsert over {keys} keys", (number * STRIDE % keys for number in range(updates)), updates)
+    run.catch_up("levada", f"upsert over {keys} keys", (number * STRIDE % keys for number in range(updates)), updates, AIMS["update"])
     run.expect_rows(keys)
+
+
+def wide_commit(partitions: int) -> None:
+    """From the first upload to the end of the commit. Data files are not stored, so that moto's own speed does not count."""
+    uploads: list[float] = []
+
+    def slow(request: Any) -> Any:
+        is_data = request.method == "PUT" and ".parquet" in request.path
+        if is_data:
+            uploads.append(time.monotonic())
+        time.sleep(LATENCY_S)
+        return iceberg_servers.Response(200, headers={"etag": '"x"'}) if is_data else request.forward()
+
+    with iceberg_servers.moto(fresh("iceberg-store")) as store, iceberg_servers.proxy(store, slow) as endpoint, on_levada("wide") as run:
+        run.warehouse = iceberg_readers.Warehouse(f"s3://{iceberg_servers.BUCKET}/bench", s3=store)
+        run.produce(range(partitions * 100))
+        run.start(3000, {"iceberg.catalog.s3.endpoint": endpoint, "iceberg.tables.default-partition-by": "truncate(id,100)"})
+        run.wait()
+        seconds = time.monotonic() - min(uploads)
+        figure("iceberg", mode="commit to a slow store", partitions=partitions, files=len(uploads), request_ms=int(LATENCY_S * 1000),
+               seconds=seconds, aim_seconds=AIM_COMMIT_S, peak_rss_mb=memory_mb("VmHWM", *run.pids))
 
 
 def scan_seconds(run: Run, reader: str) -> float:
@@ -164,6 +192,7 @@ def main(options: argparse.Namespace) -> None:
             appends(run, "levada", count)
     with on_levada("upserts") as run:
         upserts(run, options.keys, min(options.keys, 1_000_000))
+    wide_commit(options.table_partitions)
     scans(min(options.keys, 1_000_000), options.commits)
     if options.peer:
         os.environ["PEER_PLUGINS"] = str(levada.TOOLS / "iceberg-sink")

@@ -16,6 +16,7 @@ import uuid
 
 import pyarrow
 import pyarrow.parquet
+from pyiceberg.catalog.glue import GlueCatalog
 from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.table import StaticTable
 
@@ -33,18 +34,24 @@ def classpath(tool):
 
 @dataclasses.dataclass(frozen=True)
 class Warehouse:
-    """A REST catalog at `uri`, or else a Hadoop catalog at `location`. `s3` is the address of the store, if files are there."""
+    """A REST catalog at `uri`, Glue at `glue`, or else a Hadoop catalog at `location`. `s3` is the address of the store, if files are there."""
 
     location: str
     uri: str | None = None
     s3: str | None = None
+    glue: str | None = None
 
     def storage_properties(self):
         keys = {"s3.access-key-id": S3_KEY, "s3.secret-access-key": S3_SECRET, "client.region": S3_REGION}
         return {"s3.endpoint": self.s3, "s3.path-style-access": "true", **keys} if self.s3 else {}
 
+    def glue_properties(self):
+        return {"glue.endpoint": self.glue, "glue.access-key-id": S3_KEY, "glue.secret-access-key": S3_SECRET}
+
     def sink_keys(self):
         own = {"type": "rest", "uri": self.uri} if self.uri else {"type": "hadoop", "warehouse": self.location}
+        if self.glue:
+            own = {"catalog-impl": "org.apache.iceberg.aws.glue.GlueCatalog", "warehouse": self.location, **self.glue_properties()}
         return {f"iceberg.catalog.{key}": value for key, value in {**own, **self.storage_properties()}.items()}
 
     def directory(self, table):
@@ -58,6 +65,8 @@ class Warehouse:
 
     def load(self, table):
         """The table as PyIceberg has it."""
+        if self.glue:
+            return GlueCatalog("test", **self.glue_properties(), **self.storage_properties()).load_table(table)
         if self.uri:
             return self.catalog().load_table(table)
         return StaticTable.from_metadata(self.directory(table), self.storage_properties())

@@ -63,14 +63,20 @@ def _create_bucket(port, log_path):
 
 
 @contextlib.contextmanager
+def moto(directory):
+    """Yields the address of moto, which serves S3 and Glue."""
+    port = levada.free_port()
+    with _process([sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", port], directory / "moto.log"):
+        yield _create_bucket(port, directory / "moto.log")
+
+
+@contextlib.contextmanager
 def servers(directory):
     """Yields two warehouses of the REST catalog: one in a local directory, and one on moto."""
-    store, local, remote = (levada.free_port() for _ in range(3))
+    local, remote = (levada.free_port() for _ in range(2))
     locations = f"file://{directory}/warehouse", f"s3://{BUCKET}/rest"
     catalog = [*JAVA, "-cp", classpath("catalog"), "Catalog", local, locations[0], remote, locations[1]]
-    moto = [sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", store]
-    with _process(catalog, directory / "catalog.log"), _process(moto, directory / "moto.log"):
-        url = _create_bucket(store, directory / "moto.log")
+    with _process(catalog, directory / "catalog.log"), moto(directory) as url:
         _wait_for_port(remote, directory / "catalog.log")
         yield Warehouse(locations[0], f"http://127.0.0.1:{local}"), Warehouse(locations[1], f"http://127.0.0.1:{remote}", url)
 
@@ -166,7 +172,10 @@ def proxy(upstream, handle, certificate=None):
 
         do_GET = do_HEAD = do_POST = do_PUT = do_DELETE = serve
 
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+    class Server(http.server.ThreadingHTTPServer):
+        request_queue_size = 128  # for concurrent uploads
+
+    with Server(("127.0.0.1", 0), Handler) as server:
         if certificate:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(certificate)

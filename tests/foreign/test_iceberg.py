@@ -145,8 +145,12 @@ def check(sink, server, filters, readers):
     iceberg_readers.check(sink.warehouse, sink.table, columns, expected, readers)
 
 
-def mirror(node, server, warehouse, partition_by, kills, readers=(with_pyiceberg, with_duckdb), filters=FILTERS):
-    sink, chance, alters = capture(node, server, warehouse, {"iceberg.tables.default-partition-by": partition_by}), random.Random(2), iter(ALTERS)
+def mirror(node, server, warehouse, partition_by, kills, readers=(with_pyiceberg, with_duckdb), filters=FILTERS, version="2"):
+    keys = {"iceberg.tables.default-partition-by": partition_by, "iceberg.tables.auto-create-props.format-version": version}
+    if version == "3":
+        # Small files are otherwise rewritten at once, and no deletion vector would be left for the readers.
+        keys["iceberg.tables.write-props.write.target-file-size-bytes"] = "20000"
+    sink, chance, alters = capture(node, server, warehouse, keys), random.Random(2), iter(ALTERS)
     with changes(server) as start_round:
         for _ in range(kills):
             before = progress(sink)
@@ -159,10 +163,19 @@ def mirror(node, server, warehouse, partition_by, kills, readers=(with_pyiceberg
             admin.client.cache_clear()  # the old client would wait before it connects again
     wait_until_mirrored(sink, server)
     check(sink, server, filters, readers)
+    if version == "3":
+        metadata = warehouse.load(sink.table).metadata
+        assert metadata.format_version == 3 and any(int(each.summary["added-dvs"] or 0) for each in metadata.snapshots)
 
 
 def test_a_directory_mirrors_the_table(daemons, server, scratch, rounds):
     mirror(daemons(), server, Warehouse(str(scratch)), "region", KILL_ROUNDS * rounds)
+
+
+@pytest.mark.parametrize("more", [pytest.param((), id="python"), pytest.param((with_java,), id="java", marks=pytest.mark.long)])
+def test_version_3_mirrors_the_table(daemons, server, scratch, rounds, more):
+    readers = (with_pyiceberg, with_duckdb, *more)
+    mirror(daemons(), server, Warehouse(f"file://{scratch}"), "region", 2 * rounds, readers, FILTERS[:5], version="3")
 
 
 def test_a_rest_catalog_on_s3_mirrors_the_table(daemons, server, scratch, rounds):

@@ -147,6 +147,137 @@ def test_no_fault_of_a_commit_loses_or_duplicates_a_row(sinks, local, mode, part
         sink.delete()
 
 
+def test_a_table_that_is_upgraded_during_a_commit_continues(sinks, local):
+    model, upgrades = Model(), []
+
+    def handle(request):
+        if request.is_commit and upgrades:
+            body = json.dumps({"requirements": [], "updates": [upgrades.pop()]}).encode()
+            upgrade = dataclasses.replace(request, body=body, headers={**request.headers, "content-length": str(len(body))})
+            assert upgrade.forward().status == 200
+        return request.forward()
+
+    with proxy(local.uri, handle) as uri:
+        sink = sinks(local, partitions=1).start({"iceberg.catalog.uri": uri, "iceberg.maintenance.rewrite-enabled": "false", **UPSERT})
+        sink.write(model.changes())
+        sink.write(model.changes())
+        upgrades.append({"action": "upgrade-format-version", "format-version": 3})
+        sink.write(model.changes())
+        sink.write(model.changes())
+        assert int(local.load(sink.table).current_snapshot().summary["added-dvs"]) > 0
+        sink.check(model.rows())
+        sink.delete()
+
+
+class Glue:
+    """Checks signatures and the condition of an update, which moto ignores, and injects a fault into every other update."""
+
+    def __init__(self):
+        self.lock, self.conflicts = threading.Lock(), 0
+        self.remaining = [step for fault in (self.overtaken, self.applied_but_500, self.resent, self.lost) for step in (None, fault)]
+
+    def __call__(self, request):
+        if not request.is_signed_with(iceberg_readers.S3_SECRET, "glue", iceberg_readers.S3_REGION):
+            return Response.of(400, {"__type": "InvalidSignatureException"})
+        with self.lock:
+            if request.headers["x-amz-target"] != "AWSGlue.UpdateTable":
+                return request.forward()
+            fault = self.remaining.pop(0) if self.remaining else None
+            return (fault or self.update)(request)
+
+    def call(self, request, action, document):
+        body = json.dumps(document).encode()
+        headers = {**request.headers, "x-amz-target": f"AWSGlue.{action}", "content-length": str(len(body))}
+        return json.loads(dataclasses.replace(request, headers=headers, body=body).forward().body or "{}")
+
+    def current(self, request):
+        update = json.loads(request.body)
+        return self.call(request, "GetTable", {"DatabaseName": update["DatabaseName"], "Name": update["TableInput"]["Name"]})["Table"]
+
+    def update(self, request):
+        if json.loads(request.body)["VersionId"] == self.current(request)["VersionId"]:
+            return request.forward()
+        self.conflicts += 1
+        return Response.of(400, {"__type": "ConcurrentModificationException"})
+
+    def overtaken(self, request):
+        table = self.current(request)
+        changed = {key: table[key] for key in ("Name", "TableType", "Parameters", "StorageDescriptor")}
+        changed["Parameters"]["team"] = "sales"
+        self.call(request, "UpdateTable", {"DatabaseName": table["DatabaseName"], "TableInput": changed})
+        return self.update(request)
+
+    def applied_but_500(self, request):
+        self.update(request)
+        return Response.of(500, {"__type": "InternalServiceException"})
+
+    def resent(self, request):
+        self.update(request)
+        return self.update(request)
+
+    def lost(self, _):
+        return Response(503)
+
+
+def test_glue_commits_are_conditional_and_survive_faults(sinks, on_s3):
+    glue, model = Glue(), Model()
+    warehouse = Warehouse(f"s3://{BUCKET}/glue", s3=on_s3.s3, glue=on_s3.s3)
+    with proxy(on_s3.s3, glue) as endpoint:
+        sink = sinks(warehouse, table="sales.orders").start({"iceberg.catalog.glue.endpoint": endpoint, **UPSERT})
+        while glue.remaining:
+            sink.write(model.changes())
+        sink.check(model.rows(), readers=[with_pyiceberg])
+        sink.delete()
+    entry = warehouse.load(sink.table).catalog.glue.get_table(DatabaseName="sales", Name="orders")["Table"]
+    assert glue.conflicts >= 2 and entry["Parameters"]["team"] == "sales"
+    assert [column["Type"] for column in entry["StorageDescriptor"]["Columns"]] == ["bigint", "string"]
+    assert warehouse.load(sink.table).location() == f"s3://{BUCKET}/glue/sales.db/orders"
+
+
+def test_partitions_are_uploaded_concurrently(sinks, on_s3):
+    """No upload gets its response before eight are in flight."""
+    barrier = threading.Barrier(8, timeout=50)
+
+    def handle(request):
+        if request.method == "PUT" and ".parquet" in request.path:
+            barrier.wait()
+        return request.forward()
+
+    with proxy(on_s3.s3, handle) as endpoint:
+        sink = sinks(Warehouse(f"s3://{BUCKET}/wide", s3=on_s3.s3), partitions=1)
+        sink.produce(rows(range(8)))
+        sink.start({"iceberg.catalog.s3.endpoint": endpoint, "iceberg.tables.default-partition-by": "id",
+                    "iceberg.control.commit.interval-ms": "1000"}).wait_until_written()
+        assert not barrier.broken
+        sink.check(rows(range(8)), readers=[with_pyiceberg])
+        sink.delete()
+
+
+def test_a_table_that_was_forbidden_catches_up_after_the_other(sinks, local):
+    forbidden = [True]
+
+    def handle(request):
+        if forbidden and request.path.endswith("/tables/a"):
+            return Response.error(403, "ForbiddenException", "this table only")
+        return request.forward()
+
+    def count(table):
+        return with_pyiceberg(local, table, ["true"])[0].num_rows if local.catalog().table_exists(table) else 0
+
+    with proxy(local.uri, handle) as uri:
+        keys = {"iceberg.catalog.uri": uri, "iceberg.tables": None, "iceberg.tables.dynamic-enabled": "true", "iceberg.tables.route-field": "to"}
+        sink = sinks(local, partitions=1)
+        sink.produce([{"id": number, "to": f"apart.{'ba'[number % 2]}"} for number in range(20)])
+        sink.start(keys)
+        levada.wait_for(lambda: count("apart.b") == 10, 60, sink.status)
+        health = f"/v1/connectors/{sink.name}/health"
+        levada.wait_for(lambda: "table apart.a" in sink.worker.get(health).text, 60, "the health names the table")
+        forbidden.clear()
+        sink.wait_until_written()
+        sink.delete()
+    assert (count("apart.a"), count("apart.b")) == (10, 10)
+
+
 def rewrite_with_pyiceberg(sink):
     def rewritten():
         table = sink.warehouse.load(sink.table)

@@ -32,6 +32,8 @@ pub(crate) struct Owned {
     pub next: i64,
     /// The offset after the last successful `put`. Only records from this offset on may be redelivered.
     pub acknowledged: i64,
+    /// The records below this offset were handled before, and are read again for a table that missed them.
+    pub replay_end: i64,
     /// The first record that some table may not have committed.
     pub first_buffered: Option<i64>,
     /// The highest timestamp of the records that this task has read.
@@ -75,6 +77,7 @@ impl Assignment {
             group: added.offset,
             next: 0,
             acknowledged: 0,
+            replay_end: 0,
             first_buffered: None,
             max_timestamp: None,
             previous: if added.metadata.starts_with(AFTER_DELETE) { Previous::Delete(None) } else { Previous::Other },

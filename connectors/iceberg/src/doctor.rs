@@ -1,6 +1,9 @@
 //! Checks a configuration against the catalog, for validation and `levada doctor`. Nothing is written.
 
-use crate::{config::Settings, row::schema::id_column};
+use crate::{
+    config::Settings,
+    row::{hazards, schema::id_column},
+};
 use levada_connector_api::{Config, config::KeyError};
 use levada_iceberg::{
     Table,
@@ -55,6 +58,8 @@ fn examine(config: &Config) -> Findings {
         Err(error) => {
             let key = if config.contains_key("iceberg.catalog.uri") {
                 "iceberg.catalog.uri"
+            } else if config.contains_key("iceberg.catalog.glue.endpoint") {
+                "iceberg.catalog.glue.endpoint"
             } else {
                 "iceberg.catalog.warehouse"
             };
@@ -89,6 +94,12 @@ fn examine_table(name: &str, loaded: LoadedTable, settings: &Settings, config: &
     };
     for reason in table.id_columns.iter().filter_map(|column| id_column(&schema.fields, column, keys).err()) {
         found.add(!keys.evolve, &key_of("id-columns"), format!("table {name}: {reason}"));
+    }
+    if let Err(error) = schema.validate() {
+        found.add(true, TABLES, format!("table {name}: {error}"));
+    }
+    if let Some(hazard) = hazards::time_column(&schema.fields) {
+        found.add(false, TABLES, format!("table {name}: {hazard}"));
     }
     let wanted = table.partition_by.iter().map(|term| &term.transform);
     if !table.partition_by.is_empty() && !wanted.eq(spec.fields.iter().map(|field| &field.transform)) {

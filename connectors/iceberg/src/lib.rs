@@ -5,6 +5,8 @@
 //! 2. `row` converts it to a table's types, and derives new and evolved schemas.
 //! 3. `table` buffers the rows of one table and commits them. `index` finds the rows that they replace.
 //! 4. `offsets` are stored in the same commit, which makes delivery exactly once without a coordinator.
+//!
+//! `lane` keeps the failure of one table from stopping the others.
 
 mod assignment;
 mod config;
@@ -14,6 +16,7 @@ mod doctor;
 mod error;
 mod event;
 mod index;
+mod lane;
 mod offsets;
 mod preview;
 mod route;

@@ -3,13 +3,17 @@
 //! Each commit stores the offsets of all partitions in two places. The snapshot summary describes that snapshot's
 //! content, so a rollback also rolls these offsets back. The table property holds the latest committed offsets, so it
 //! survives snapshot expiry and reveals a rollback.
+//!
+//! Every retained snapshot repeats the summary, so it has a short form, without field names and timestamps.
 
 use levada_connector_api::{ConnectorError, OffsetChange, TopicPartition};
 use levada_iceberg::{Change, Snapshot, TableMetadata};
 use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 
-/// The range of one topic partition that a table contains.
+/// The range of one topic partition that a table contains. It is also read from an array, so the order of the fields
+/// must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Position {
     /// The offset of the first record that was ever written to the table.
@@ -51,6 +55,9 @@ pub(crate) struct Offsets {
     /// The sequence number of the snapshot that wrote this.
     sequence: i64,
     topics: BTreeMap<String, Topic>,
+    /// Whether `REPLACE TABLE` has started a new history since these offsets were stored.
+    #[serde(skip)]
+    pub is_replaced: bool,
 }
 
 /// Why the offsets of a table are not known.
@@ -94,19 +101,27 @@ impl Offsets {
         let Some(last) = metadata.properties.get(key).map(parse).transpose()? else {
             return Ok(in_summary.unwrap_or_default());
         };
+        // A branch that was removed starts again from the main branch.
+        let is_removed = branch != "main" && metadata.head(branch).is_none();
         let current = match (in_summary, history(metadata, branch).last()) {
             (Some(current), _) => current,
-            (None, None) => Self::default(),
-            // All retained snapshots are newer than the last commit. Either older snapshots have expired, or `REPLACE
-            // TABLE` has started a new history.
+            (None, None) if is_removed => Self::default(),
+            // `REPLACE TABLE` starts a new history, which may be empty. Its rows are the user's choice, as after an
+            // overwrite, and usually include the committed ones. So nothing is written again.
+            (None, None) => return Ok(Self { is_replaced: true, ..last }),
+            // All retained snapshots are newer than the last commit: older ones have expired, or it was replaced.
             (None, Some(oldest)) if oldest.sequence_number > last.sequence => {
-                let is_retained = metadata.snapshots.iter().any(|snapshot| snapshot.summary.contains_key(key));
-                if oldest.parent_snapshot_id.is_some() || !is_retained {
-                    return Ok(last);
-                }
-                Self::default()
+                return Ok(Self { is_replaced: oldest.parent_snapshot_id.is_none(), ..last });
             }
-            (None, Some(oldest)) if oldest.parent_snapshot_id.is_none() => Self::default(),
+            // It was rolled back to the first snapshot of a history. A replacement has the offsets of the commit before it.
+            (None, Some(oldest)) if oldest.parent_snapshot_id.is_none() => {
+                let earlier = || metadata.snapshots.iter().filter(|it| it.sequence_number < oldest.sequence_number);
+                match earlier().filter_map(|it| Some((it.sequence_number, it.summary.get(key)?))).max() {
+                    Some((_, text)) => parse(text)?,
+                    None if earlier().count() as i64 + 1 < oldest.sequence_number => return Err(OffsetsError::Expired),
+                    None => Self::default(),
+                }
+            }
             (None, Some(_)) => return Err(OffsetsError::Expired),
         };
         Ok(current.noting_losses(&last))
@@ -128,6 +143,7 @@ impl Offsets {
             for (partition, had) in &had.partitions {
                 let empty = Position { first: had.first, next: had.first, lost_until: None, max_timestamp: None };
                 let position = topic.partitions.entry(*partition).or_insert(empty);
+                position.max_timestamp = position.max_timestamp.or(had.max_timestamp);
                 let reached = position.lost_until.max(had.lost_until).max(Some(had.next));
                 position.lost_until = reached.filter(|reached| *reached > position.next);
             }
@@ -199,16 +215,43 @@ impl Offsets {
         self.topics.retain(|_, topic| !topic.partitions.is_empty());
     }
 
+    /// The form for a snapshot's summary, with each position as an array. Earlier releases parse it too.
+    fn short_form(&self) -> Json {
+        let mut json = json!(self);
+        for (name, topic) in &self.topics {
+            for (partition, Position { first, next, lost_until, .. }) in &topic.partitions {
+                let numbers: Vec<_> = [first, next].into_iter().chain(lost_until).collect();
+                json["topics"][name]["partitions"][partition.to_string()] = json!(numbers);
+            }
+        }
+        json
+    }
+
     /// A change without files that stores these offsets on top of `metadata`.
     pub(crate) fn into_change(mut self, metadata: &TableMetadata, key: &str) -> Change {
         self.sequence = metadata.last_sequence_number + 1;
-        // Strings and numbers always serialize.
-        let entry = BTreeMap::from([(key.to_owned(), serde_json::to_string(&self).unwrap_or_default())]);
+        let entry = |json: Json| BTreeMap::from([(key.to_owned(), json.to_string())]);
         Change {
             snapshot_id: levada_iceberg::new_snapshot_id(),
-            summary: entry.clone(),
-            set_properties: entry,
+            summary: entry(self.short_form()),
+            set_properties: entry(json!(self)),
             ..Change::default()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_summary_of_a_hundred_partitions_is_short_and_keeps_the_offsets() {
+        let (mut offsets, at) = (Offsets::default(), |partition| TopicPartition { topic: "t".into(), partition });
+        for partition in 0..100 {
+            offsets.advance(&at(partition), Some("id"), 0, 12_345_678, Some(1_700_000_000_000));
+        }
+        let text = offsets.short_form().to_string();
+        assert!(text.len() < 2000, "{}", text.len());
+        assert_eq!(serde_json::from_str::<Offsets>(&text).unwrap().noting_losses(&offsets), offsets);
     }
 }

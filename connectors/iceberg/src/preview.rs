@@ -5,7 +5,7 @@ use crate::{
     error::{Failure, Rejection},
     event::{Action, Event},
     route::Router,
-    row::{Effect, Mapper, schema},
+    row::{Effect, Mapper, hazards, schema},
 };
 use levada_connector_api::{PlannedWrite, SinkRecord};
 use levada_iceberg::catalog::TableIdent;
@@ -81,6 +81,13 @@ fn describe_row(settings: &Settings, name: &str, event: &Event<'_>) -> Result<St
         .iter()
         .map(|field| format!("  {} {}{}", field.name, field.kind, if field.required { " NOT NULL" } else { "" }));
     // Writing to a String cannot fail.
+    for hazard in hazards::time_column(&schema.fields).into_iter().chain(hazards::variable_decimal(
+        &schema.fields,
+        event.row,
+        keys,
+    )) {
+        let _ = writeln!(text, "-- Note: {hazard}.");
+    }
     let _ = write!(
         text,
         "-- If the table does not exist:\nCREATE TABLE {name} (\n{}\n)",

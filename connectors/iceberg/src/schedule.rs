@@ -3,7 +3,6 @@
 use levada_backoff::Backoff;
 use std::time::{Duration, Instant};
 
-const AFTER_FAILURE: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(15));
 /// The retry backoff while records wait for another task's commit. It is capped at the commit interval.
 const WHILE_WAITING: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(3600));
 
@@ -13,8 +12,6 @@ pub(crate) struct Schedule {
     since: Option<Instant>,
     /// A wait that is shorter than the interval.
     sooner: Option<Duration>,
-    /// Transient failures in a row.
-    failures: u32,
     /// Commits in a row that left records waiting.
     incomplete_commits: u32,
 }
@@ -28,10 +25,6 @@ impl Schedule {
         self.since.is_some()
     }
 
-    pub(crate) fn is_failing(&self) -> bool {
-        self.failures > 0
-    }
-
     /// Makes the next commit due immediately, because the task may be about to end.
     pub(crate) fn hurry(&mut self) {
         self.sooner = Some(Duration::ZERO);
@@ -40,11 +33,6 @@ impl Schedule {
     pub(crate) fn is_due(&self, now: Instant, interval: Duration, is_stopping: bool) -> bool {
         let wait = self.sooner.map_or(interval, |sooner| sooner.min(interval));
         self.since.is_some_and(|since| is_stopping || now.saturating_duration_since(since) >= wait)
-    }
-
-    pub(crate) fn failed(&mut self, now: Instant) {
-        (self.since, self.sooner) = (Some(now), Some(AFTER_FAILURE.delay(self.failures)));
-        self.failures = self.failures.saturating_add(1);
     }
 
     pub(crate) fn succeeded(&mut self, now: Instant, is_complete: bool) {
@@ -71,10 +59,6 @@ mod tests {
         schedule.buffered(|| start);
         schedule.buffered(|| start + Duration::from_secs(1));
         assert_eq!(first_due_ms(&schedule), Some(2000));
-        for expected in [500, 1000, 2000, 2000] {
-            schedule.failed(start);
-            assert_eq!(first_due_ms(&schedule), Some(expected));
-        }
         for expected in [250, 500] {
             schedule.succeeded(start, false);
             assert_eq!(first_due_ms(&schedule), Some(expected));

@@ -6,9 +6,10 @@ use crate::{
     error::{Failure, restart},
     event::{Action, Event},
     index::Pages,
+    lane::{self, Lane},
     route::Router,
     schedule::Schedule,
-    table::{Services, TableSink},
+    table::{Maintainer, Services, TableSink, report_step},
 };
 use levada_connector_api::{
     Committed, Config, ConnectorError, Done, ErrorKind, Gauge, ItemProgress, Problem, Progress, Result, SinkRecord,
@@ -26,8 +27,10 @@ use std::{
 const MAX_CACHED_TABLES: usize = 64;
 /// The names of missing tables are evicted each time this many more have accumulated (invariant 9).
 const MAX_MISSING_TABLES: usize = 1024;
-/// Once a commit of all tables has taken this long, the remaining tables are not maintained in that round.
-const MAX_MAINTENANCE: Duration = Duration::from_secs(30);
+/// After a round of commits with fewer records, the task has time to spare. It then waits for the maintenance of its
+/// tables for a moment, so that an idle table is usually maintained when the group's offsets advance.
+const SMALL_ROUND: usize = 10_000;
+const MAINTENANCE_WAIT: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 2 });
 
 /// A task that may not be started yet.
 #[derive(Default)]
@@ -80,13 +83,14 @@ impl SinkTask for IcebergTask {
                 .open(Arc::new(Watch { context: Arc::clone(&context), problems: Arc::clone(&problems) }))?,
         };
         let pages = Arc::new(Pages::new(settings.spill_directory()));
-        let services = Services { settings, catalog, context, pages, names: parking_lot::Mutex::default() };
+        let services = Arc::new(Services { settings, catalog, context, pages, names: parking_lot::Mutex::default() });
         let mut tables = BTreeMap::new();
         for name in &services.settings.keys.tables {
             let table = TableSink::new(name, &services).map_err(|reason| ConnectorError::config(reason.to_string()))?;
-            tables.insert(Arc::from(name.as_str()), table);
+            tables.insert(Arc::from(name.as_str()), Lane::new(table));
         }
         self.running = Some(Running {
+            maintainer: Maintainer::new(Arc::clone(&services)),
             services,
             problems,
             assignment: Assignment::default(),
@@ -153,11 +157,12 @@ struct Rewind {
 }
 
 struct Running {
-    services: Services,
+    services: Arc<Services>,
+    maintainer: Maintainer,
     problems: Arc<Problems>,
     assignment: Assignment,
     router: Router,
-    tables: BTreeMap<Arc<str>, TableSink>,
+    tables: BTreeMap<Arc<str>, Lane>,
     schedule: Schedule,
     /// While this is set, records are ignored and no offset advances.
     rewind: Option<Rewind>,
@@ -169,13 +174,13 @@ struct Running {
 impl Running {
     fn add(&mut self, added: &Committed) -> Slot {
         self.forget(&added.partition);
-        self.tables.values_mut().for_each(TableSink::mark_stale);
+        self.tables.values_mut().for_each(|lane| lane.table.mark_stale());
         self.assignment.add(added, self.services.context.topic_id(&added.partition.topic))
     }
 
     fn forget(&mut self, partition: &TopicPartition) {
         let Some(slot) = self.assignment.remove(partition) else { return };
-        self.tables.values_mut().for_each(|table| table.forget(slot));
+        self.tables.values_mut().for_each(|lane| lane.forget(slot));
         self.offered.clear();
         if let Some(rewind) = &mut self.rewind {
             rewind.offsets.retain(|(other, _)| *other != slot);
@@ -190,8 +195,9 @@ impl Running {
             return Ok(());
         }
         let mut seeks = BTreeMap::<Slot, i64>::new();
-        for (name, table) in &mut self.tables {
-            match table.load(&self.services, &self.assignment) {
+        let has_several = self.has_several_tables();
+        for (name, lane) in &mut self.tables {
+            match lane.table.load(&self.services, &self.assignment) {
                 Ok(()) => {}
                 Err(Failure::Rewind(offsets)) => {
                     self.services
@@ -203,6 +209,7 @@ impl Running {
                 }
                 // Returning the error from `open` would fail the task. The table is loaded again for its first record.
                 Err(Failure::Task(error)) if error.kind == ErrorKind::Retriable => break,
+                Err(Failure::Task(error)) if has_several && lane::is_confined(&error) => {}
                 Err(failure) => return Err(failure.of_table(name)),
             }
         }
@@ -210,7 +217,7 @@ impl Running {
         for slot in slots {
             let Some(owned) = self.assignment.get_mut(slot) else { continue };
             // If the group has lost its offset, the tables' offsets take precedence over `auto.offset.reset`.
-            let stored = || self.tables.values().map(|table| table.committed_offset(slot)).min().flatten();
+            let stored = || self.tables.values().map(|lane| lane.table.committed_offset(slot)).min().flatten();
             let offset = seeks.get(&slot).copied().or_else(|| stored().filter(|_| owned.group.is_none() && !is_routed));
             if let Some(offset) = offset {
                 self.services.context.seek(&owned.partition, offset)?;
@@ -222,13 +229,20 @@ impl Running {
 
     fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
         if self.is_full() {
-            self.commit_tables(true)?;
+            self.commit_tables(true, true)?;
             self.services.context.request_commit();
+            // Failing tables must leave the others enough room for commits of a useful size.
+            let is_crowded = self.buffered_bytes() as i64 >= self.services.settings.keys.buffer_bytes / 2;
+            if is_crowded && self.has_several_tables() {
+                self.tables.values_mut().for_each(Lane::shed);
+            }
             if self.is_full() && self.rewind.is_none() {
-                return Err(ConnectorError::retriable(
+                let outage = self.tables.values().find_map(|lane| lane.outage.as_ref());
+                return Err(ConnectorError::retriable(outage.map_or(
                     "the buffer is full of records that wait for the delete event of a key change in another partition; \
                      raise buffer.memory.bytes, or set the source table's REPLICA IDENTITY to FULL",
-                ));
+                    |outage| outage.message.as_str(),
+                )));
             }
         }
         for record in records {
@@ -238,6 +252,7 @@ impl Running {
             }
             self.put_record(record)?;
         }
+        self.check_stopped()?;
         let is_same =
             |a: &SinkRecord, b: &SinkRecord| a.partition == b.partition && a.original_topic() == b.original_topic();
         for last in records.chunk_by(is_same).filter_map(<[_]>::last) {
@@ -269,6 +284,7 @@ impl Running {
             return Ok(());
         }
         owned.first_buffered.get_or_insert(record.offset);
+        let is_replay = record.offset < owned.replay_end;
         owned.max_timestamp = owned.max_timestamp.max(Some(record.timestamp));
         self.schedule.buffered(Instant::now);
         let event = Event::of(record, &self.services.settings.keys);
@@ -280,8 +296,8 @@ impl Running {
             Ok(event) if event.action == Action::Skip || repeats_delete => None,
             // This tombstone may follow a delete event that was already applied. Applying it again is harmless, and a
             // rejection of it can be ignored.
-            Ok(event) => self.distribute(&event, slot)?.filter(|_| !may_repeat_delete),
-            Err(reason) => Some(ConnectorError::data(reason.to_string())),
+            Ok(event) => self.distribute(&event, slot, is_replay)?.filter(|_| !may_repeat_delete),
+            Err(reason) => (!is_replay).then(|| ConnectorError::data(reason.to_string())),
         };
         if let Some(error) = rejection {
             self.services.context.report(record, error)?;
@@ -294,36 +310,67 @@ impl Running {
         Ok(())
     }
 
-    /// Gives an event to each of its tables. Returns the first reason for which one of them rejects it.
-    fn distribute(&mut self, event: &Event<'_>, slot: Slot) -> Result<Option<ConnectorError>> {
-        let names = match self.router.route(&self.services.settings.routing, event) {
+    /// Gives an event to each of its tables. Returns the first reason for which one of them rejects it. A record that is
+    /// read again goes only to the tables that have missed it.
+    fn distribute(&mut self, event: &Event<'_>, slot: Slot, is_replay: bool) -> Result<Option<ConnectorError>> {
+        let (services, has_several) = (&*self.services, self.has_several_tables());
+        let names = match self.router.route(&services.settings.routing, event) {
             Ok(names) => names,
-            Err(reason) => return Ok(Some(ConnectorError::data(reason.to_string()))),
+            Err(reason) => return Ok((!is_replay).then(|| ConnectorError::data(reason.to_string()))),
         };
         let mut rejection = None;
         for name in names {
-            let result = match self.tables.get_mut(name) {
-                Some(table) => table.accept(event, slot, &self.services, &self.assignment),
-                None => TableSink::new(name, &self.services).map_err(Failure::Record).and_then(|table| {
-                    if self.tables.len().is_multiple_of(MAX_MISSING_TABLES) {
-                        self.tables.retain(|_, table| table.exists());
-                    }
-                    let table = self.tables.entry(Arc::clone(name)).or_insert(table);
-                    table.accept(event, slot, &self.services, &self.assignment)
-                }),
-            };
-            match result {
+            if !is_replay && !self.tables.contains_key(name) {
+                if self.tables.len().is_multiple_of(MAX_MISSING_TABLES) {
+                    self.tables.retain(|_, lane| {
+                        lane.table.exists() || lane.uncommitted().next().is_some() || lane.is_replaying()
+                    });
+                }
+                match TableSink::new(name, services) {
+                    Ok(table) => drop(self.tables.insert(Arc::clone(name), Lane::new(table))),
+                    Err(reason) => rejection = rejection.or_else(|| Some(Failure::Record(reason).of_table(name))),
+                }
+            }
+            let Some(lane) = self.tables.get_mut(name) else { continue };
+            if !lane.admits(slot, event.record.offset, is_replay) {
+                continue;
+            }
+            match lane.table.accept(event, slot, services, &self.assignment) {
                 Ok(()) => {}
                 Err(failure @ Failure::Record(_)) => rejection = rejection.or_else(|| Some(failure.of_table(name))),
                 Err(Failure::Rewind(offsets)) => {
                     self.rewind = Some(Rewind { offsets, message: Failure::Rewind(Vec::new()).of_table(name).message });
-                    self.services.context.request_commit();
+                    services.context.request_commit();
                     return Ok(None);
                 }
-                Err(failure) => return Err(failure.of_table(name)),
+                Err(failure) => {
+                    let (error, failing) =
+                        (failure.of_table(name), self.tables.values().filter(|it| it.is_skipping()).count());
+                    let is_confined = has_several && lane::is_confined(&error) && failing < MAX_MISSING_TABLES;
+                    let Some(lane) = self.tables.get_mut(name).filter(|_| is_confined) else { return Err(error) };
+                    tracing::warn!(connector = services.context.connector(), %error, "a table skips its records");
+                    lane.block(slot, event.record);
+                    lane.fail(error, Instant::now(), &services.settings.keys);
+                    report_step(&*services.context, "loading", failing + 1, self.tables.len());
+                }
             }
         }
         Ok(rejection)
+    }
+
+    /// Whether anything is gained if the task continues without one of its tables.
+    fn has_several_tables(&self) -> bool {
+        self.tables.len() > 1 || self.services.settings.keys.dynamic
+    }
+
+    /// Fails the task if every table has an error that a retry is unlikely to fix.
+    fn check_stopped(&self) -> Result<()> {
+        let stopped =
+            self.tables.values().map(|lane| lane.outage.as_ref().filter(|it| it.kind != ErrorKind::Retriable));
+        match stopped.collect::<Option<Vec<_>>>().as_deref() {
+            Some([first, ..]) => Err(ConnectorError::new(first.kind, first.message.clone())),
+            _ => Ok(()),
+        }
     }
 
     fn is_full(&self) -> bool {
@@ -331,92 +378,136 @@ impl Running {
     }
 
     fn buffered_bytes(&self) -> usize {
-        self.tables.values().map(TableSink::buffered_bytes).sum()
+        self.tables.values().map(|lane| lane.table.buffered_bytes()).sum()
     }
 
-    /// Commits every table that has buffered records. A transient failure of one does not hold back the others.
-    fn commit_tables(&mut self, maintains: bool) -> Result<()> {
+    /// Whether a table that is not failing has buffered records.
+    fn has_committable(&self) -> bool {
+        self.tables.values().any(|lane| lane.outage.is_none() && lane.table.buffered_records() > 0)
+    }
+
+    /// Commits the working tables if `is_due`, and then retries the failing tables whose backoff has passed.
+    fn commit_tables(&mut self, is_due: bool, maintains: bool) -> Result<()> {
         if self.rewind.is_some() {
             return Ok(());
         }
-        let (started, keeps_metadata) = (Instant::now(), self.tables.len() <= MAX_CACHED_TABLES);
-        let mut transient = None;
-        for (name, table) in &mut self.tables {
-            match table.commit(&self.services, &self.assignment) {
+        let (services, started) = (&*self.services, Instant::now());
+        let (keeps_metadata, mut waits) = (self.tables.len() <= MAX_CACHED_TABLES, self.maintainer.is_idle());
+        let is_wanted = |lane: &Lane| match lane.outage {
+            Some(_) => lane.is_retry_due(started),
+            None => is_due && lane.table.buffered_records() > 0,
+        };
+        let mut lanes: Vec<_> = self.tables.iter_mut().filter(|(_, lane)| is_wanted(lane)).collect();
+        lanes.sort_by_key(|(_, lane)| lane.retry_at());
+        waits &= lanes.iter().map(|(_, lane)| lane.table.buffered_records()).sum::<usize>() < SMALL_ROUND;
+        let total = lanes.len();
+        for (done, (name, lane)) in lanes.into_iter().enumerate() {
+            report_step(&*services.context, "committing", done, total);
+            let attempted = Instant::now();
+            let outcome = lane.commit(services, &self.assignment);
+            if !keeps_metadata {
+                lane.table.release_metadata();
+            }
+            match outcome {
                 Ok(false) => {}
                 Ok(true) => {
                     self.snapshots += 1;
-                    if maintains && !self.services.context.cancelled() && started.elapsed() < MAX_MAINTENANCE {
-                        table.maintain(&self.services);
+                    if maintains && !services.context.cancelled() {
+                        lane.table.maintain(&mut self.maintainer);
+                        // In tests, the order of all commits must not depend on the threads' timing.
+                        if cfg!(test) {
+                            self.maintainer.wait(MAINTENANCE_WAIT);
+                        }
                     }
                 }
                 Err(Failure::Rewind(offsets)) => {
                     self.rewind = Some(Rewind { offsets, message: Failure::Rewind(Vec::new()).of_table(name).message });
                     return Ok(());
                 }
-                Err(Failure::Task(error)) if error.kind == ErrorKind::Retriable => {
-                    transient.get_or_insert(Failure::Task(error).of_table(name));
-                    // Stop early, because while the catalog is unavailable each remaining table would wait for its own
-                    // timeout.
-                    if started.elapsed() >= self.services.settings.keys.commit_timeout {
+                Err(failure) => {
+                    let error = failure.of_table(name);
+                    if !lane::is_confined(&error) {
+                        return Err(error);
+                    }
+                    tracing::warn!(connector = services.context.connector(), %error, "commit failed; retrying");
+                    lane.fail(error, attempted, &services.settings.keys);
+                    // While the catalog is unavailable, each remaining table would wait for its own timeout. They come
+                    // first in the next round.
+                    if started.elapsed() >= services.settings.keys.commit_timeout {
                         break;
                     }
                 }
-                Err(failure) => return Err(failure.of_table(name)),
             }
-            if !keeps_metadata {
-                table.release_metadata();
-            }
+        }
+        if waits {
+            self.maintainer.wait(MAINTENANCE_WAIT);
         }
         self.problems.set("request", Vec::new());
-        let problem = transient.iter().map(|error| Problem::stalled(format!("a commit is retried: {error}")));
-        self.problems.set("commit", problem.collect());
-        if let Some(error) = transient {
-            self.schedule.failed(Instant::now());
-            return Err(error);
+        self.report_outages();
+        if is_due {
+            self.schedule.succeeded(Instant::now(), !self.has_committable());
         }
-        let is_complete = self.buffered_bytes() == 0;
-        self.schedule.succeeded(Instant::now(), is_complete);
         self.assignment.values_mut().for_each(|owned| owned.first_buffered = None);
-        // The records that are still buffered are waiting for the delete event of a key change.
-        for (slot, offset) in self.tables.values().flat_map(TableSink::buffered_offsets) {
+        // These records belong to failing tables, or wait for the delete event of a key change.
+        for (slot, offset) in self.tables.values().flat_map(Lane::uncommitted) {
             if let Some(owned) = self.assignment.get_mut(slot) {
                 owned.first_buffered = Some(owned.first_buffered.map_or(offset, |first| first.min(offset)));
+            }
+        }
+        self.check_stopped()
+    }
+
+    /// Reads the records again that tables have skipped, if those tables work again.
+    fn resume_tables(&mut self) -> Result<()> {
+        let missed: Vec<_> = self.tables.values_mut().flat_map(|lane| lane.resume(&self.assignment)).collect();
+        for (slot, offset) in missed {
+            if let Some(owned) = self.assignment.get_mut(slot).filter(|owned| offset < owned.next) {
+                self.services.context.seek(&owned.partition, offset)?;
+                owned.replay_end = owned.replay_end.max(owned.next);
+                (owned.next, owned.acknowledged, owned.previous) = (offset, offset, Previous::Delete(None));
             }
         }
         Ok(())
     }
 
-    /// Like [`Self::commit_tables`], for callers that can continue while records stay buffered.
-    fn try_commit_tables(&mut self, maintains: bool) -> Result<()> {
-        match self.commit_tables(maintains) {
-            Err(error) if error.kind == ErrorKind::Retriable => {
-                tracing::warn!(connector = self.services.context.connector(), %error, "commit failed; retrying");
-                Ok(())
-            }
-            result => result,
-        }
+    fn report_outages(&self) {
+        let is_total = self.tables.values().all(|lane| lane.outage.is_some());
+        let problem = |lane: &Lane| {
+            let message = &lane.outage.as_ref()?.message;
+            Some(if is_total {
+                Problem::stalled(format!("a commit is retried: {message}"))
+            } else {
+                Problem::degraded(format!(
+                    "one table has stopped, and resumes from its own offsets if the topic still retains them: {message}"
+                ))
+            })
+        };
+        self.problems.set("commit", self.tables.values().filter_map(problem).collect());
     }
 
     fn pre_commit(&mut self, consumed: &[(TopicPartition, i64)]) -> Result<Vec<(TopicPartition, i64, String)>> {
         let (interval, is_stopping) = (self.services.settings.keys.commit_interval, self.services.context.cancelled());
         // Records that were all skipped or rejected need no table commit, so the group need not wait for one.
-        let is_trivial = self.schedule.has_records() && self.buffered_bytes() == 0;
-        if is_trivial || self.schedule.is_due(Instant::now(), interval, is_stopping) {
-            self.try_commit_tables(true)?;
+        let is_trivial = self.schedule.has_records() && !self.has_committable();
+        let now = Instant::now();
+        let is_due = is_trivial || self.schedule.is_due(now, interval, is_stopping);
+        if is_due || (!is_stopping && self.tables.values().any(|lane| lane.is_retry_due(now))) {
+            self.commit_tables(is_due, true)?;
         }
         self.report_status();
         if self.rewind.is_some() {
             return self.offer_rewind();
         }
+        self.resume_tables()?;
         self.offered.clear();
         let mut offsets = Vec::new();
         for (partition, consumed) in consumed {
             let Some(slot) = self.assignment.find(&partition.topic, partition.partition) else { continue };
             let Some(owned) = self.assignment.get_mut(slot) else { continue };
-            let safe = owned.first_buffered.map_or(*consumed, |first| first.min(*consumed));
+            let consumed = if owned.next < owned.replay_end { owned.next.min(*consumed) } else { *consumed };
+            let safe = owned.first_buffered.map_or(consumed, |first| first.min(consumed));
             if owned.group != Some(safe) {
-                owned.table_offsets.extend(self.tables.values().filter_map(|table| table.table_offset(slot)));
+                owned.table_offsets.extend(self.tables.values().filter_map(|lane| lane.table.table_offset(slot)));
                 offsets.push((partition.clone(), safe, owned.metadata(safe)));
                 self.offered.push((slot, safe));
             }
@@ -460,18 +551,23 @@ impl Running {
             .iter()
             .any(|(_, owned)| owned.first_buffered.is_some() && partitions.contains(&owned.partition));
         let result =
-            if has_buffered && !lost && !self.schedule.is_failing() { self.try_commit_tables(false) } else { Ok(()) };
+            if has_buffered && !lost && self.has_committable() { self.commit_tables(true, false) } else { Ok(()) };
         for partition in partitions {
             self.forget(partition);
         }
-        if self.buffered_bytes() == 0 {
-            self.problems.set("commit", Vec::new());
-        }
+        self.report_outages();
         result
     }
 
     fn report_status(&self) {
-        self.problems.set("tables", self.tables.values().flat_map(TableSink::findings).cloned().collect());
+        self.report_outages();
+        let tables = || self.tables.iter().map(|(name, lane)| (name, &lane.table));
+        let failed = self.maintainer.failures().into_iter().map(|error| {
+            Problem::note(format!(
+                "compaction or snapshot expiry failed, and is tried again after the next commit: {error}"
+            ))
+        });
+        self.problems.set("tables", tables().flat_map(|(_, table)| table.findings()).cloned().chain(failed).collect());
         let item = |(name, table): (&Arc<str>, &TableSink)| {
             let (done, buffered) = (table.committed_records, table.buffered_records() as u64);
             ItemProgress {
@@ -480,9 +576,9 @@ impl Running {
                 finished: buffered == 0,
             }
         };
-        let items: Vec<_> = self.tables.iter().filter(|(_, table)| table.exists()).map(item).collect();
+        let items: Vec<_> = tables().filter(|(_, table)| table.exists()).map(item).collect();
         let gauges = [
-            ("iceberg_buffered_records", self.tables.values().map(TableSink::buffered_records).sum::<usize>() as u64),
+            ("iceberg_buffered_records", tables().map(|(_, table)| table.buffered_records()).sum::<usize>() as u64),
             ("iceberg_buffered_bytes", self.buffered_bytes() as u64),
             ("iceberg_key_index_bytes", self.services.pages.size_bytes()),
             ("iceberg_commits", self.snapshots),

@@ -16,6 +16,15 @@ pub(crate) enum EpochUnit {
     Nanos,
 }
 
+/// The type of a new column for a value that Iceberg's own type does not always suit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
+pub(crate) enum Mapping {
+    /// Iceberg's type.
+    Native,
+    /// A string.
+    String,
+}
+
 /// The keys as they are given.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(crate) struct Keys {
@@ -70,6 +79,18 @@ pub(crate) struct Keys {
         group = "Tables"
     )]
     pub decimal_scale: i32,
+    /// The type of a new column for a decimal that has no declared scale, such as PostgreSQL's plain `numeric`: `native`
+    /// for a decimal with `native.types.decimal.scale`, or `string` to keep every digit. Specific to Levada.
+    #[config(key = "iceberg.tables.variable-decimal-type", default = "native", importance = "low", group = "Tables")]
+    pub variable_decimal_type: Mapping,
+    /// Whether a number with more decimal places than its decimal column is rounded, with halves away from zero, instead
+    /// of being rejected. Id columns are never rounded. Specific to Levada.
+    #[config(key = "iceberg.tables.decimal-rounding-enabled", default = "false", importance = "low", group = "Tables")]
+    pub rounds_decimals: bool,
+    /// The type of a new column for a time of day: `native` for `time`, which Spark 4.0 cannot read, or `string` for
+    /// ISO 8601 text. Specific to Levada.
+    #[config(key = "iceberg.tables.time-type", default = "native", importance = "low", group = "Tables")]
+    pub time_type: Mapping,
     /// Whether to upsert: each record replaces the row with the same id columns, and a record with a null value deletes
     /// the row identified by its key.
     #[config(key = "iceberg.tables.upsert-mode-enabled", default = "false", group = "Changes")]
@@ -81,6 +102,10 @@ pub(crate) struct Keys {
     /// rows. Specific to Levada.
     #[config(key = "iceberg.tables.debezium-enabled", default = "true", group = "Changes")]
     pub debezium: bool,
+    /// Declares that change events carry the whole old row, as with `REPLICA IDENTITY FULL`. Otherwise a value outside the
+    /// record key identifies no row if it may be a filler. Specific to Levada.
+    #[config(key = "iceberg.tables.full-before-image", default = "false", importance = "low", group = "Changes")]
+    pub has_full_before: bool,
     /// Whether to apply a truncate event to a table that is fed by several topic partitions, although the event is not
     /// ordered relative to the records of the other partitions. Specific to Levada.
     #[config(
@@ -116,7 +141,8 @@ pub(crate) struct Keys {
     /// Levada.
     #[config(key = "iceberg.maintenance.rewrite-enabled", default = "true", group = "Commits")]
     pub rewrite: bool,
-    /// Whether old snapshots are expired, and their files deleted, after a commit. Specific to Levada.
+    /// Whether old snapshots, branches and tags are expired after a commit, and their files and the sink's orphan files
+    /// deleted. Specific to Levada.
     #[config(key = "iceberg.maintenance.expire-enabled", default = "true", group = "Commits")]
     pub expire: bool,
 }

@@ -5,6 +5,6 @@ mod keys;
 mod partition_by;
 mod settings;
 
-pub(crate) use keys::{EpochUnit, Keys};
+pub(crate) use keys::{EpochUnit, Keys, Mapping};
 pub(crate) use partition_by::PartitionBy;
 pub(crate) use settings::{Routing, Settings, TableSettings, TemplatePart, advice, config_def};

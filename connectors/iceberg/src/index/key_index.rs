@@ -6,7 +6,7 @@ use crate::{
     row::{Key, KeyHasher},
 };
 use levada_connector_api::ConnectorError;
-use levada_iceberg::{Content, DataFile, Field, LiveFile, LiveFiles, Table};
+use levada_iceberg::{Content, DataFile, Field, LiveFile, LiveFiles, Table, parallel};
 use roaring::RoaringTreemap;
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -16,6 +16,12 @@ use std::{
 
 /// Entries that are sorted in memory before they become a run: 12 MiB. Tests reach the limit with small tables.
 const MAX_PENDING: usize = if cfg!(test) { 3 } else { 512 * 1024 };
+
+/// The keys of files with at most this many rows are read concurrently.
+const SMALL_FILE_ROWS: u64 = if cfg!(test) { 2 } else { 16 * 1024 };
+const SMALL_FILE_BYTES: u64 = 1 << 20;
+/// The fewest keys that are worth a thread of their own.
+const KEYS_PER_THREAD: usize = if cfg!(test) { 2 } else { 4096 };
 
 /// What a lookup needs to read the table.
 pub(crate) struct Lookup<'a> {
@@ -62,6 +68,11 @@ impl KeyIndex {
         file.ok_or_else(|| ConnectorError::retriable("the key index was dropped during a commit"))
     }
 
+    /// The deleted rows of a data file, as of the last lookup.
+    pub(crate) fn deleted(&self, number: u32) -> Option<&RoaringTreemap> {
+        self.files.get(&number).map(|indexed| &indexed.deleted)
+    }
+
     /// Forgets the files that are not in `live`.
     pub(crate) fn retain(&mut self, live: &LiveFiles) -> io::Result<()> {
         let paths: HashSet<&str> = live.data.iter().map(|live| live.file.path.as_str()).collect();
@@ -88,19 +99,23 @@ impl KeyIndex {
         let number_of = |live: &LiveFile| self.numbers.get(&live.file.path).copied();
         let live: BTreeMap<u32, &LiveFile> =
             live.data.iter().filter_map(|live| Some((number_of(live)?, live))).collect();
-        for (number, indexed) in &mut self.files {
-            if let Some(live) = live.get(number) {
-                indexed.follow_deletes(live, lookup.table)?;
-            }
-        }
-        let mut found = Vec::new();
-        self.runs.find(keys, |entry| {
-            let Location { file, position } = entry.location;
-            let is_kept = |indexed: &IndexedFile| !indexed.deleted.contains(position.into());
-            if self.files.get(&file).is_some_and(is_kept) && live.contains_key(&file) {
-                found.push(entry);
-            }
-        })?;
+        let table = lookup.table;
+        let pairs = self.files.iter_mut().filter_map(|(number, indexed)| Some((indexed, *live.get(number)?)));
+        let behind = pairs.filter(|(indexed, live)| !indexed.knows_deletes(live));
+        parallel::try_map(behind, parallel::REQUESTS, |(indexed, live)| indexed.follow_deletes(live, table))?;
+        let shares = keys.chunks(keys.len().div_ceil(parallel::cores()).max(KEYS_PER_THREAD));
+        let found = parallel::try_map(shares, parallel::cores(), |keys| {
+            let mut found = Vec::new();
+            self.runs.find(keys, |entry| {
+                let Location { file, position } = entry.location;
+                let is_kept = |indexed: &IndexedFile| !indexed.deleted.contains(position.into());
+                if self.files.get(&file).is_some_and(is_kept) && live.contains_key(&file) {
+                    found.push(entry);
+                }
+            })?;
+            Ok::<_, io::Error>(found)
+        });
+        let mut found = found?.concat();
         let age = |entry: &Entry| (live.get(&entry.location.file).map(|live| live.sequence_number), entry.location);
         found.sort_unstable_by(|a, b| a.key.cmp(&b.key).then_with(|| age(a).cmp(&age(b))));
         Ok(found)
@@ -120,6 +135,10 @@ impl KeyIndex {
     /// Registers a delete file that this task has just committed, so that it need not be read.
     pub(crate) fn add_deletes(&mut self, number: u32, delete_file: &DataFile, positions: &RoaringTreemap) {
         if let Some(indexed) = self.files.get_mut(&number) {
+            // A deletion vector replaces the earlier deletes.
+            if delete_file.blob.is_some() {
+                indexed.delete_files.clear();
+            }
             indexed.delete_files.insert(delete_file.path.clone());
             indexed.deleted |= positions;
         }
@@ -142,7 +161,23 @@ impl KeyIndex {
         let new: Vec<_> =
             live.data.iter().map(|live| &live.file).filter(|file| !self.numbers.contains_key(&file.path)).collect();
         let (mut done, total) = (0, new.iter().map(|file| file.record_count).sum());
-        for file in new {
+        let (small, large): (Vec<_>, Vec<_>) = new
+            .into_iter()
+            .partition(|file| file.record_count <= SMALL_FILE_ROWS && file.size_bytes <= SMALL_FILE_BYTES);
+        for batch in small.chunks(parallel::REQUESTS) {
+            (lookup.progress)(done, total)?;
+            let (table, fields, hasher) = (lookup.table, &lookup.id_fields, &lookup.hasher);
+            let read = parallel::try_map(batch, parallel::REQUESTS, |file| {
+                let (mut reader, mut hasher, mut keys) = (table.read(file, fields)?, hasher.clone(), Vec::new());
+                while let Some((_, values)) = reader.next_row()? {
+                    keys.push(hasher.key(&values));
+                }
+                Ok::<_, Failure>(keys)
+            })?;
+            self.add_written(batch.iter().zip(&read).map(|(file, keys)| (&***file, &keys[..])))?;
+            done += batch.iter().map(|file| file.record_count).sum::<u64>();
+        }
+        for file in large {
             (lookup.progress)(done, total)?;
             let number = self.register(Arc::clone(file));
             if let Err(failure) = self.read_keys(number, file, lookup) {
@@ -184,6 +219,11 @@ impl KeyIndex {
 }
 
 impl IndexedFile {
+    fn knows_deletes(&self, live: &LiveFile) -> bool {
+        let deletes = || live.deletes.iter().filter(|file| file.content == Content::PositionDeletes);
+        deletes().count() == self.delete_files.len() && deletes().all(|file| self.delete_files.contains(&file.path))
+    }
+
     /// Reads the new delete files of a data file. If a known delete file was removed, all are read again.
     fn follow_deletes(&mut self, live: &LiveFile, table: &Table) -> Result<(), Failure> {
         let deletes = || live.deletes.iter().filter(|file| file.content == Content::PositionDeletes);

@@ -2,7 +2,7 @@
 
 use levada_connector_kit::nameless_file;
 use parking_lot::Mutex;
-use std::{fs::File, io, os::unix::fs::FileExt, path::PathBuf};
+use std::{fs::File, io, os::unix::fs::FileExt, path::PathBuf, sync::Arc};
 
 pub(super) const PAGE_BYTES: usize = 16 * 1024;
 
@@ -15,7 +15,7 @@ pub(crate) struct Pages {
 
 #[derive(Debug, Default)]
 struct State {
-    file: Option<File>,
+    file: Option<Arc<File>>,
     count: u32,
     free: Vec<u32>,
 }
@@ -35,7 +35,7 @@ impl Pages {
         let state = &mut *self.state.lock();
         let file = match &mut state.file {
             Some(file) => file,
-            absent => absent.insert(nameless_file(&self.directory, "iceberg-index")?),
+            absent => absent.insert(Arc::new(nameless_file(&self.directory, "iceberg-index")?)),
         };
         let number = state.free.last().copied().unwrap_or(state.count);
         file.write_all_at(bytes, offset(number))?;
@@ -46,7 +46,8 @@ impl Pages {
     }
 
     pub(super) fn read(&self, number: u32, bytes: &mut [u8]) -> io::Result<()> {
-        self.state.lock().file.as_ref().ok_or(io::ErrorKind::NotFound)?.read_exact_at(bytes, offset(number))
+        let file = self.state.lock().file.clone();
+        file.ok_or(io::ErrorKind::NotFound)?.read_exact_at(bytes, offset(number))
     }
 
     pub(super) fn free(&self, numbers: impl Iterator<Item = u32>) {

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     config::Keys,
-    datum::{Datum, find_column, has_content},
+    datum::{Datum, find_column, has_content, is_same_name},
     error::Rejection,
 };
 use levada_connector_api::{Schema, Value};
@@ -48,6 +48,8 @@ impl From<ColumnError> for Rejection {
 pub(super) struct Conversion<'a> {
     pub keys: &'a Keys,
     pub unknown: Option<UnknownFields>,
+    /// The ids of the fields whose values were rounded.
+    pub rounded: Vec<i32>,
 }
 
 /// The fields of a record that have a value and no column.
@@ -69,6 +71,8 @@ type Bindings = Vec<(Option<usize>, Logical)>;
 pub(super) struct Columns {
     nodes: Vec<Node>,
     by_name: HashMap<String, usize>,
+    /// The columns that have a default for records without their field.
+    defaults: Vec<(usize, Value)>,
     bindings: Vec<(Arc<Schema>, Bindings)>,
 }
 
@@ -85,6 +89,9 @@ impl Columns {
         Self {
             nodes: fields.iter().map(|field| Node::new(&field.kind)).collect(),
             by_name: fields.iter().enumerate().map(|(index, field)| (field.name.clone(), index)).collect(),
+            defaults: (fields.iter().enumerate())
+                .filter_map(|(index, field)| Some((index, field.write_default().ok().filter(|it| !it.is_null())?)))
+                .collect(),
             bindings: Vec::new(),
         }
     }
@@ -136,6 +143,11 @@ impl Columns {
                 row[column] = self.nodes[column].convert(field, member, logical, conversion)?;
             }
         }
+        for (column, default) in &self.defaults {
+            if !datum.members().any(|(name, _)| is_same_name(name, &fields[*column].name, ignore_case)) {
+                row[*column] = default.clone();
+            }
+        }
         let is_missing =
             |(field, value): &(&Field, &Value)| field.required && value.is_null() && !unavailable.contains(&field.id);
         match fields.iter().zip(row.iter()).find(is_missing) {
@@ -183,7 +195,11 @@ impl Node {
             (_, _, Value::Null) if field.required => return Err(ColumnError::new(Misfit::Required, field)),
             (_, _, Value::Null) => return Ok(Value::Null),
             (Self::Scalar, kind, value) => {
-                let converted = scalar::convert(value, datum.schema, logical, kind, conversion.keys.epoch_unit);
+                let mut converted = scalar::convert(value, datum.schema, logical, kind, conversion.keys.epoch_unit);
+                if conversion.keys.rounds_decimals && matches!(converted, Err(Misfit::Scale)) {
+                    conversion.rounded.push(field.id);
+                    converted = scalar::rounded(value, logical, kind);
+                }
                 return converted.map_err(|reason| ColumnError::new(reason, field));
             }
             (Self::Struct(columns), Type::Struct(fields), _) if datum.is_object() => {

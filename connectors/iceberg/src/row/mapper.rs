@@ -3,6 +3,7 @@
 use super::{
     Key, KeyHasher, MoveId,
     columns::{ColumnError, Columns, Conversion, IsUnavailable, UnknownFields},
+    filler,
     scalar::{self, Logical, Misfit},
     schema::id_column,
 };
@@ -141,6 +142,9 @@ impl Mapper {
         let mut replaces = None;
         if event.before.is_object() && !self.has_id_columns(event.key(), keys) {
             replaces = self.key_of_object(event.before, keys)?.filter(|before| *before != key);
+            if replaces.is_some() {
+                self.check_carried(event, event.before, keys)?;
+            }
         }
         let old = replaces.or_else(|| self.other_key(event, keys));
         let move_id = old.map(|old| self.hasher.move_id(old, key, event.source()));
@@ -162,10 +166,15 @@ impl Mapper {
             placeholder.is(value) || (is_schemaless && value == base64) || listed.contains(&name)
         };
         let is_unavailable = may_be_incomplete.then_some(&is_unavailable as IsUnavailable<'_>);
-        let mut conversion = Conversion { keys, unknown: None };
+        let mut conversion = Conversion { keys, unknown: None, rounded: Vec::new() };
         let result =
             self.columns.convert(&self.schema.fields, event.row, is_unavailable, &mut conversion, &mut self.row);
         self.unknown = conversion.unknown;
+        // Rounding could give two rows the same id.
+        let mut ids = self.id_columns.iter().map(|index| &self.schema.fields[*index]);
+        if let Some(field) = ids.find(|field| conversion.rounded.contains(&field.id)) {
+            return Err(ColumnError::new(Misfit::Scale, field).into());
+        }
         Ok(result?)
     }
 
@@ -207,17 +216,24 @@ impl Mapper {
     fn deleted_key(&mut self, event: &Event<'_>, keys: &Keys) -> Result<Key, Rejection> {
         let record_key = event.key();
         // In `before`, columns outside the replica identity have default values, so the record key is more reliable.
-        let candidates = if event.is_envelope { [record_key, event.row] } else { [event.row, record_key] };
-        for candidate in candidates {
-            if let Some(key) = self.key_of_object(candidate, keys)? {
-                return Ok(key);
+        if event.is_envelope
+            && let Some(key) = self.key_of_object(record_key, keys)?
+        {
+            return Ok(key);
+        }
+        let is_whole_key = self.id_columns.len() == 1 && !record_key.value.is_null() && !record_key.is_object();
+        if let Some(key) = self.key_of_object(event.row, keys)? {
+            match self.check_carried(event, event.row, keys) {
+                Ok(()) => return Ok(key),
+                Err(reason) if !is_whole_key => return Err(reason),
+                Err(_) => {}
             }
         }
-        if let [index] = self.id_columns[..]
-            && !record_key.value.is_null()
-            && !record_key.is_object()
-        {
-            let value = id_value(record_key, &self.schema.fields[index], keys)?;
+        if let Some(key) = self.key_of_object(record_key, keys)? {
+            return Ok(key);
+        }
+        if is_whole_key {
+            let value = id_value(record_key, &self.schema.fields[self.id_columns[0]], keys)?;
             return Ok(self.hasher.key([&value]));
         }
         let names: Vec<_> = self.id_fields().into_iter().map(|field| field.name).collect();
@@ -228,12 +244,37 @@ impl Mapper {
         )))
     }
 
+    /// Rejects an old row whose value of an id column may be a filler, which would match no row or a wrong one.
+    fn check_carried(&self, event: &Event<'_>, old: Datum<'_>, keys: &Keys) -> Result<(), Rejection> {
+        let is_doubtful = |index: &usize| {
+            self.id_member(event.key(), *index, keys).is_none()
+                && self.id_member(old, *index, keys).is_some_and(|value| !filler::is_carried(event, old, value))
+        };
+        match self.id_columns.iter().copied().filter(|_| !keys.has_full_before).find(is_doubtful) {
+            None => Ok(()),
+            Some(index) => Err(Rejection::new(format!(
+                "id column `{}` is not in the record key, and the event's old row may have only a filler for it; use the \
+                 primary key as the id columns, which need not include partition columns, or set the source table's \
+                 REPLICA IDENTITY to FULL and iceberg.tables.full-before-image=true",
+                self.schema.fields[index].name
+            ))),
+        }
+    }
+
+    /// An id column that an update's key and old row both lack. If its value changed, the old row stays in the table.
+    pub(crate) fn untracked_id(&self, event: &Event<'_>, keys: &Keys) -> Option<&str> {
+        let is_blind = event.is_envelope && event.action == Action::Upsert && !event.before.is_object();
+        let mut ids = self.id_columns.iter().copied().filter(|_| is_blind && event.key().is_object());
+        let index = ids.find(|index| self.id_member(event.key(), *index, keys).is_none())?;
+        Some(&self.schema.fields[index].name)
+    }
+
     fn id_member<'a>(&self, object: Datum<'a>, index: usize, keys: &Keys) -> Option<Datum<'a>> {
         let fields = &self.schema.fields;
         let inexact = || object.members().find(|(name, _)| find_column(fields, name, true) == Some(index));
         let member = object.member(&fields[index].name);
         let member = member.or_else(|| if keys.case_insensitive { inexact().map(|(_, member)| member) } else { None });
-        member.filter(|member| !member.value.is_null())
+        member.filter(|member| !member.value.is_null() && !self.placeholder.is(member.value))
     }
 
     fn has_id_columns(&self, object: Datum<'_>, keys: &Keys) -> bool {

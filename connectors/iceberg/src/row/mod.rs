@@ -5,6 +5,8 @@
 
 pub(crate) mod codec;
 mod columns;
+mod filler;
+pub(crate) mod hazards;
 mod key;
 mod mapper;
 mod project;

@@ -11,7 +11,7 @@ pub(crate) fn project(values: &[Value], from: &[Field], to: &[Field]) -> Vec<Val
         let index = if from.get(index).is_some_and(is_it) { index } else { from.iter().position(is_it)? };
         Some(promote(values.get(index)?, &from[index].kind, &new.kind))
     };
-    to.iter().enumerate().map(|new| column(new).unwrap_or_default()).collect()
+    to.iter().enumerate().map(|new| column(new).or_else(|| new.1.write_default().ok()).unwrap_or_default()).collect()
 }
 
 fn promote(value: &Value, from: &Type, to: &Type) -> Value {

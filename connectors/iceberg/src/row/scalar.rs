@@ -20,6 +20,12 @@ pub(super) enum Misfit {
     Required,
     #[error("the number is out of range or would be rounded; use a wider column type")]
     Inexact,
+    #[error(
+        "the number has more decimal places than the column, whose scale Iceberg cannot change; set \
+         iceberg.tables.decimal-rounding-enabled=true to round it, unless it is an id, or create the table again with \
+         iceberg.tables.variable-decimal-type=string or a higher native.types.decimal.scale"
+    )]
+    Scale,
     #[error("the value is a number without a logical type, so its unit is not known; set iceberg.tables.epoch-unit")]
     Unit,
     #[error("the value is not a valid ISO 8601 date or time")]
@@ -73,11 +79,9 @@ pub(super) fn convert(
         (Type::Double, _) => double(value, logical).map(Value::Float64),
         (Type::Float, _) => float(value, logical).map(Value::Float32),
         (Type::Decimal { precision, scale }, _) => {
-            let number = unscaled(value, logical, *scale as i32)?;
-            if 10_u128.checked_pow(*precision).is_some_and(|limit| number.unsigned_abs() >= limit) {
-                return Err(Misfit::Inexact);
-            }
-            Ok(Value::Bytes(decimal::unscaled_from_i128(number).into()))
+            let is_too_fine = || rounded(value, logical, target).is_ok();
+            let number = unscaled(value, logical, *scale as i32);
+            within(number.map_err(|reason| if is_too_fine() { Misfit::Scale } else { reason })?, *precision)
         }
         (Type::Date, _) => temporal(value, logical, NativeType::Date, unit),
         (Type::Time, _) => temporal(value, logical, NativeType::Time(TimeUnit::Micros, Clock::Local), unit),
@@ -94,6 +98,26 @@ pub(super) fn convert(
         (Type::Binary, _) => binary(value, logical, None),
         _ => Err(Misfit::Type),
     }
+}
+
+fn within(number: i128, precision: u32) -> Result<Value, Misfit> {
+    if 10_u128.checked_pow(precision).is_some_and(|limit| number.unsigned_abs() >= limit) {
+        return Err(Misfit::Inexact);
+    }
+    Ok(Value::Bytes(decimal::unscaled_from_i128(number).into()))
+}
+
+/// Rounds a number that has more decimal places than a decimal column, with halves away from zero.
+pub(super) fn rounded(value: &Value, logical: Logical, target: &Type) -> Result<Value, Misfit> {
+    let Type::Decimal { precision, scale } = *target else { return Err(Misfit::Type) };
+    let (bytes, own) = digits(value, logical)?;
+    let dropped = usize::try_from(i64::from(own) - i64::from(scale)).map_err(|_| Misfit::Inexact)?;
+    let text = levada_connector_api::java_text::integer(&bytes).ok_or(Misfit::Inexact)?;
+    let magnitude = text.trim_start_matches('-');
+    let (kept, rest) = magnitude.len().checked_sub(dropped).map_or(("", ""), |length| magnitude.split_at(length));
+    let number = format!("0{kept}").parse::<i128>().ok().and_then(|kept| kept.checked_add((rest >= "5").into()));
+    let number = number.ok_or(Misfit::Inexact)?;
+    within(if text.starts_with('-') { -number } else { number }, precision)
 }
 
 fn integer(value: &Value) -> Option<i64> {
@@ -272,7 +296,7 @@ mod tests {
             (money.clone(), text("999.99"), Ok(unscaled(99_999))),
             (money.clone(), text(".-5"), Err(Misfit::Type)),
             (money.clone(), Int64(1000), Err(Misfit::Inexact)),
-            (money, Float64(0.001), Err(Misfit::Inexact)),
+            (money, Float64(0.001), Err(Misfit::Scale)),
             (Type::Date, text("1970-01-03"), Ok(Int32(2))),
             (Type::Date, text("1970-01-03T01:00:00Z"), Err(Misfit::InexactTime)),
             (Type::Date, Int64(1_700_000_000_000), Err(Misfit::InexactTime)),
@@ -291,6 +315,16 @@ mod tests {
         }
         let millis = convert(&Int64(5), None, Logical::Schemaless, &Type::Timestamp, EpochUnit::Millis);
         assert_eq!(millis, Ok(Int64(5000)));
+    }
+
+    #[test]
+    fn rounding_takes_halves_away_from_zero() {
+        let money = Type::Decimal { precision: 5, scale: 2 };
+        let round = |text: &str| rounded(&Value::string(text), Logical::Schemaless, &money);
+        for (text, cents) in [("3.3333", 333), ("-0.005", -1), ("0.0049", 0), ("0.0009", 0), ("1.995", 200)] {
+            assert_eq!(round(text), Ok(unscaled(cents)), "{text}");
+        }
+        assert_eq!(round("999.995"), Err(Misfit::Inexact));
     }
 
     #[test]

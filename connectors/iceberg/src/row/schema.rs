@@ -2,7 +2,7 @@
 
 use super::scalar::{self, Logical};
 use crate::{
-    config::{Keys, TableSettings},
+    config::{Keys, Mapping, TableSettings},
     datum::{Datum, find_column},
     error::{Failure, Rejection},
     event::{Action, Event},
@@ -249,12 +249,16 @@ impl Builder<'_> {
         };
         match Logical::of(Some(schema)) {
             Logical::Time(field) => Some(match field.native {
+                NativeType::Time(..) if self.keys.time_type == Mapping::String => Type::String,
                 NativeType::Time(..) => Type::Time,
                 NativeType::Timestamp(_, Clock::Utc) => Type::Timestamptz,
                 NativeType::Timestamp(_, Clock::Local) => Type::Timestamp,
                 NativeType::Date | NativeType::Uuid => Type::Date,
             }),
             Logical::Decimal(DecimalField::Fixed(scale)) => Some(decimal(scale)),
+            Logical::Decimal(DecimalField::Variable) if self.keys.variable_decimal_type == Mapping::String => {
+                Some(Type::String)
+            }
             Logical::Decimal(DecimalField::Variable) => Some(decimal(self.keys.decimal_scale)),
             Logical::Plain | Logical::Schemaless => {
                 let is_uuid = matches!(schema.name.as_deref(), Some("uuid" | "io.debezium.data.Uuid"))

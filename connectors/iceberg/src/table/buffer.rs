@@ -8,6 +8,7 @@ use levada_connector_api::{Bytes, ConnectorError, Header, SinkRecord, Str, Value
 use levada_formats::ValueSize;
 use levada_iceberg::Schema;
 use std::{
+    ops::Range,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -112,10 +113,10 @@ impl Buffer {
         }
     }
 
-    /// Drops the first `count` operations of a sealed buffer, and releases their memory.
-    pub(super) fn remove_first(&mut self, count: usize) {
+    /// Keeps only these operations of a sealed buffer, and releases the memory of the others.
+    pub(super) fn keep(&mut self, kept: Range<usize>) {
         let Self { operations, chunks, .. } = std::mem::take(self);
-        for operation in operations.into_iter().skip(count) {
+        for operation in operations.into_iter().take(kept.end).skip(kept.start) {
             let chunk =
                 chunks.get(operation.row.0 as usize).filter(|_| matches!(operation.kind, Kind::Append | Kind::Upsert));
             match chunk.and_then(|(bytes, schema)| Some((codec::decode(bytes, operation.row.1 as usize)?, schema))) {
@@ -138,7 +139,7 @@ impl Buffer {
 }
 
 /// A copy that shares no buffer with the original.
-pub(super) fn detached(record: &SinkRecord) -> SinkRecord {
+pub(crate) fn detached(record: &SinkRecord) -> SinkRecord {
     let header = |header: &Header| Header {
         key: Str::from(header.key.as_str()),
         schema: header.schema.clone(),

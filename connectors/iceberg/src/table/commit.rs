@@ -5,7 +5,9 @@ use super::{
     buffer::Kind,
     moves::{self, Note},
     now_ms,
+    pending::Pending,
     plan::{self, Found, Plan, Rows, Source},
+    report_step,
     target::{Target, loaded},
     write::{OldValues, RowWriter, Written},
 };
@@ -18,15 +20,16 @@ use crate::{
 };
 use levada_backoff::Backoff;
 use levada_connector_api::{ConnectorError, Done, Progress};
-use levada_iceberg::{
-    Change, DataFile, Error, Maintenance,
-    catalog::{CatalogError, LoadedTable},
-};
+use levada_iceberg::{Change, DataFile, Error, catalog::CatalogError, parallel};
+use parking_lot::Mutex;
 use roaring::RoaringTreemap;
 use std::{
-    collections::{BTreeMap, HashSet, btree_map},
+    collections::{BTreeMap, HashSet},
     hash::{BuildHasher, DefaultHasher, Hash, Hasher, RandomState},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     thread,
     time::{Duration, Instant},
 };
@@ -39,8 +42,8 @@ const MIN_RETRIES: u32 = 4;
 const MAX_INDEXING: Duration = Duration::from_secs(60);
 /// With at least this many operations, a task writes its files before it waits for its turn to commit.
 const LARGE_COMMIT: usize = if cfg!(test) { 4 } else { 10_000 };
-/// The maximum input size of one compaction, which runs on the task's thread.
-const MAX_REWRITE_BYTES: u64 = 64 << 20;
+/// After this many unknown outcomes in a row the table backs off, so that the task's other tables are committed.
+const MAX_UNKNOWN_OUTCOMES: u32 = 3;
 
 /// The files that earlier commit attempts have written. The next attempt reuses those that its plan still needs.
 #[derive(Default)]
@@ -51,8 +54,8 @@ struct Draft {
     deletes: BTreeMap<u32, (RoaringTreemap, DataFile)>,
     /// Files that no later attempt will reference.
     obsolete: Vec<DataFile>,
-    /// Whether a commit with an unknown outcome references any of these files. If so, no file is deleted.
-    is_exposed: bool,
+    /// The table's format version when the files were written.
+    format_version: u8,
 }
 
 /// A commit of the draft's files, ready to be sent.
@@ -70,6 +73,8 @@ enum Outcome {
     /// Nothing was committed, because all operations are waiting for the delete event of a key change.
     Waiting,
     Retry(String),
+    /// The commit is pending.
+    Unknown(String),
 }
 
 impl Target {
@@ -79,7 +84,7 @@ impl Target {
         self.buffer.seal();
         let mut draft = Draft::default();
         let result = self.attempt_until_timeout(&mut draft, services, assignment);
-        if let Some(table) = self.table.as_ref().filter(|_| !draft.is_exposed) {
+        if let Some(table) = &self.table {
             draft.obsolete.extend(draft.data.iter().flat_map(Written::files).cloned());
             draft.obsolete.extend(draft.deletes.into_values().map(|(_, file)| file));
             table.delete_files(&draft.obsolete);
@@ -99,16 +104,38 @@ impl Target {
         }
         let turns = Arc::clone(&self.turns);
         let _turn = turns.wait(services.context.cancelled());
-        let (started, mut retries) = (Instant::now(), 0);
+        let (started, mut retries, mut has_committed) = (Instant::now(), 0, false);
+        // A commit that was already pending gets one more request.
+        let mut unknown = if self.pending.is_some() { MAX_UNKNOWN_OUTCOMES - 1 } else { 0 };
         loop {
             self.reload(services, assignment)?;
-            if self.buffer.operations.is_empty() {
-                return Ok(false);
-            }
-            let reason = match self.attempt(draft, services, assignment)? {
+            let table = loaded(self.table.as_ref())?;
+            let outcome = match Pending::settle(&mut self.pending, table, &*services.catalog, &self.ident) {
+                Ok(resent) => {
+                    if let Some(committed) = resent {
+                        has_committed = true;
+                        self.refresh(committed, services, assignment)?;
+                    }
+                    if self.buffer.operations.is_empty() {
+                        return Ok(has_committed);
+                    }
+                    self.attempt(draft, services, assignment)?
+                }
+                Err(CatalogError::Unknown(reason)) => Outcome::Unknown(reason),
+                Err(CatalogError::Conflict(reason) | CatalogError::NotFound(reason)) => Outcome::Retry(reason),
+                Err(error) => return Err(error.into()),
+            };
+            let reason = match outcome {
                 Outcome::Committed => return Ok(true),
-                Outcome::Waiting => return Ok(false),
+                Outcome::Waiting => return Ok(has_committed),
                 Outcome::Retry(reason) => reason,
+                Outcome::Unknown(reason) => {
+                    unknown += 1;
+                    if unknown >= MAX_UNKNOWN_OUTCOMES {
+                        return Err(ConnectorError::retriable(reason).into());
+                    }
+                    reason
+                }
             };
             let configured = loaded(self.table.as_ref())?.metadata().properties.get("commit.retry.num-retries");
             let min_retries = configured.and_then(|text| text.parse().ok()).unwrap_or(MIN_RETRIES).min(100);
@@ -182,11 +209,12 @@ impl Target {
         let committed = match services.catalog.commit(&self.ident, &staged.commit.requirements, &staged.commit.updates)
         {
             Ok(committed) => committed,
-            // This commit may still be applied later. It and the next attempt require the same branch head, so at most
-            // one of them succeeds.
+            // This commit may still be applied later, so its files leave the draft. It and any other attempt require the
+            // same branch head, so at most one of them succeeds.
             Err(CatalogError::Unknown(reason)) => {
-                draft.is_exposed = true;
-                return Ok(Outcome::Retry(reason));
+                *draft = Draft { obsolete: std::mem::take(&mut draft.obsolete), ..Draft::default() };
+                self.pending = Some(Pending { staged, files: change.added, since: Instant::now() });
+                return Ok(Outcome::Unknown(reason));
             }
             Err(error) => {
                 table.discard(staged);
@@ -195,7 +223,7 @@ impl Target {
                 return if is_retried { Ok(Outcome::Retry(error.to_string())) } else { Err(error.into()) };
             }
         };
-        self.buffer.remove_first(ready);
+        self.buffer.keep(ready..usize::MAX);
         let (data, deletes) = (std::mem::take(&mut draft.data), std::mem::take(&mut draft.deletes));
         for (number, (positions, file)) in &deletes {
             self.index.add_deletes(*number, file, positions);
@@ -307,33 +335,59 @@ impl Target {
         Ok(())
     }
 
-    fn write_files(&self, plan: Plan, keeps_keys: bool, draft: &mut Draft, services: &Services) -> Result<(), Failure> {
+    fn write_files(
+        &self,
+        mut plan: Plan,
+        keeps_keys: bool,
+        draft: &mut Draft,
+        services: &Services,
+    ) -> Result<(), Failure> {
         let (table, schema) = (loaded(self.table.as_ref())?, self.mapper.schema());
         let mut records = DefaultHasher::new();
         for operation in &self.buffer.operations {
             (operation.slot, operation.offset).hash(&mut records);
         }
         let wanted = (records.finish(), plan.rows);
-        if draft.rows.as_ref() != Some(&wanted) {
+        let version = table.metadata().format_version;
+        let is_upgraded = std::mem::replace(&mut draft.format_version, version) != version;
+        let (context, done) = (&*services.context, AtomicUsize::new(0));
+        let total = wanted.1.operations.len() + plan.deletes.values().map(|rows| rows.len() as usize).sum::<usize>();
+        let progress = |rows| report_step(context, "writing", done.fetch_add(rows, Ordering::Relaxed) + rows, total);
+        if is_upgraded || draft.rows.as_ref() != Some(&wanted) {
             draft.rows = None;
             draft.obsolete.extend(std::mem::take(&mut draft.data).iter().flat_map(Written::files).cloned());
             let rows = &wanted.1;
             let old_values = OldValues::read(rows, schema, table, &self.index, &services.settings.spill_directory())?;
             let (buffer, incomplete_column) = (&self.buffer, &self.incomplete_column);
-            RowWriter { table, schema, buffer, rows, old_values, keeps_keys, incomplete_column }
-                .write(&mut draft.data)?;
+            let (files, progress) = (Mutex::default(), &progress);
+            let outcome =
+                RowWriter { table, schema, buffer, rows, old_values, keeps_keys, incomplete_column, progress }
+                    .write(&files);
+            draft.data = files.into_inner();
+            outcome?;
             draft.rows = Some(wanted);
         }
-        let changed =
-            draft.deletes.extract_if(.., |number, (positions, _)| plan.deletes.get(number) != Some(&*positions));
-        draft.obsolete.extend(changed.map(|(_, (_, file))| file));
-        for (number, positions) in plan.deletes {
-            if let btree_map::Entry::Vacant(entry) = draft.deletes.entry(number) {
-                let file = table.write_position_deletes(self.index.file(number)?, &positions)?;
-                entry.insert((positions, file));
+        let mut counts = BTreeMap::new();
+        for (number, positions) in &mut plan.deletes {
+            counts.insert(*number, positions.len() as usize);
+            // A deletion vector replaces the file's earlier deletes, so it must include them.
+            if let Some(earlier) = self.index.deleted(*number).filter(|_| table.metadata().is_version_3()) {
+                *positions |= earlier;
             }
         }
-        Ok(())
+        let changed = draft
+            .deletes
+            .extract_if(.., |number, (positions, _)| is_upgraded || plan.deletes.get(number) != Some(&*positions));
+        draft.obsolete.extend(changed.map(|(_, (_, file))| file));
+        let (missing, index) =
+            (plan.deletes.into_iter().filter(|(it, _)| !draft.deletes.contains_key(it)), &self.index);
+        let (written, outcome) = parallel::run(missing, parallel::REQUESTS, |(number, positions)| {
+            let file = table.write_position_deletes(index.file(number)?, &positions)?;
+            progress(counts.get(&number).copied().unwrap_or(0));
+            Ok::<_, Failure>((number, (positions, file)))
+        });
+        draft.deletes.extend(written);
+        outcome
     }
 
     /// The stored offsets, advanced past the first `ready` operations.
@@ -353,36 +407,5 @@ impl Target {
             );
         }
         Ok(offsets.into_change(loaded(self.table.as_ref())?.metadata(), &self.offsets_key))
-    }
-
-    /// Runs one bounded step of compaction and snapshot expiry. The key index is updated at the next lookup.
-    pub(super) fn maintain(&mut self, services: &Services) -> Result<(), Failure> {
-        let keys = &services.settings.keys;
-        let Some(table) = self.table.as_mut().filter(|_| keys.rewrite || keys.expire) else { return Ok(()) };
-        let _turn = self.turns.wait(services.context.cancelled());
-        if Arc::strong_count(&self.turns) > 1 {
-            // Reload the table, because other tasks may have committed during the wait. If it was replaced, the next
-            // commit reports that.
-            let LoadedTable { metadata, storage, .. } = services.catalog.load_table(&self.ident)?;
-            if metadata.table_uuid != table.metadata().table_uuid {
-                return Ok(());
-            }
-            table.refresh(metadata, storage)?;
-        }
-        let options = Maintenance {
-            branch: &self.branch,
-            now_ms: now_ms(),
-            // The summary gets no offsets, because a concurrent commit could make them stale. They are read from the
-            // parent snapshot instead.
-            summary: BTreeMap::new(),
-            rewrite: keys.rewrite,
-            expire: keys.expire,
-            remove_orphans: false,
-            turn: None,
-            max_rewrite_bytes: MAX_REWRITE_BYTES,
-            cancelled: &|| services.context.cancelled(),
-        };
-        table.maintain(&*services.catalog, &self.ident, &options)?;
-        Ok(())
     }
 }

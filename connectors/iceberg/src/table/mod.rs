@@ -7,7 +7,9 @@
 
 mod buffer;
 mod commit;
+mod maintainer;
 mod moves;
+mod pending;
 mod plan;
 mod services;
 mod sink;
@@ -15,5 +17,8 @@ mod target;
 mod turns;
 mod write;
 
-pub(crate) use services::{Services, now_ms};
+pub(crate) use buffer::detached;
+pub(crate) use levada_iceberg::now_ms;
+pub(crate) use maintainer::Maintainer;
+pub(crate) use services::{Services, report_step};
 pub(crate) use sink::TableSink;

@@ -1,14 +1,10 @@
 //! What all tables of a task share.
 
 use crate::{config::Settings, index::Pages};
-use levada_connector_api::SinkTaskContext;
+use levada_connector_api::{Done, Progress, SinkTaskContext};
 use levada_iceberg::catalog::{Catalog, TableIdent};
 use parking_lot::Mutex;
-use std::{
-    collections::BTreeMap,
-    sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 /// The task's settings and connections.
 pub(crate) struct Services {
@@ -20,7 +16,8 @@ pub(crate) struct Services {
     pub names: Mutex<BTreeMap<(String, String), TableIdent>>,
 }
 
-/// The time of a snapshot.
-pub(crate) fn now_ms() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis() as i64)
+/// Reports the steps of a long call, which keeps the runtime from taking it for a hung one.
+pub(crate) fn report_step(context: &dyn SinkTaskContext, phase: &str, done: usize, total: usize) {
+    let rows = Some(Done { done: done as u64, total: Some(total as u64) });
+    context.set_progress(Progress { phase: phase.to_owned(), rows, ..Progress::default() });
 }

@@ -1,7 +1,7 @@
 //! Takes the events of one table: loads, creates or evolves the table as needed, and buffers their operations.
 
 use super::{
-    Services,
+    Maintainer, Services,
     buffer::{Incomplete, Kind, Operation, detached},
     target::{Target, loaded},
 };
@@ -10,11 +10,11 @@ use crate::{
     config::{Keys, Routing, TableSettings},
     error::{Failure, Rejection},
     event::{Action, Event},
-    row::{Effect, Key, Mapper, schema},
+    row::{Effect, Key, Mapper, hazards, schema},
 };
-use levada_connector_api::{self as connect, ConnectorError, ErrorKind, Problem, SinkRecord};
+use levada_connector_api::{self as connect, ConnectorError, Problem, SinkRecord};
 use levada_iceberg::{
-    Commit,
+    Commit, Schema,
     catalog::{CatalogError, LoadedTable, NewTable, TableIdent},
     check_row, default_properties,
 };
@@ -31,6 +31,8 @@ const MISSING_FOR: Duration = Duration::from_secs(1);
 const MAX_EVOLUTIONS: usize = 10;
 /// Record schemas that are remembered as needing no evolution.
 const MAX_CHECKED_SCHEMAS: usize = 16;
+/// The records that a failing table keeps when its memory is needed.
+const KEPT_RECORDS: usize = 4;
 
 /// The recent kinds of mismatch between records and the table that reloading the table did not fix.
 struct Mismatches {
@@ -60,6 +62,8 @@ pub(crate) struct TableSink {
     has_changes: bool,
     checked_schemas: Vec<Arc<connect::Schema>>,
     mismatches: Mismatches,
+    /// The schemas of the last record and of the table when they were examined for hazards.
+    examined: Option<(Option<Arc<connect::Schema>>, Arc<Schema>)>,
     /// The problems to report for this table, by subject.
     findings: BTreeMap<&'static str, Problem>,
     /// Records that this task has committed, or found committed by another.
@@ -77,6 +81,7 @@ impl TableSink {
             has_changes: false,
             checked_schemas: Vec::new(),
             mismatches: Mismatches { signatures: Vec::new(), since: Instant::now() },
+            examined: None,
             findings: BTreeMap::new(),
             committed_records: 0,
         })
@@ -126,8 +131,35 @@ impl TableSink {
         if let Some(target) = &mut self.target {
             self.findings.remove("waiting");
             target.cursors.remove(&slot);
+            // Nothing more may be written for a partition that has another owner.
+            target.pending = None;
             target.buffer.retain(|operation| operation.slot != slot);
         }
+    }
+
+    /// Drops all but the first few buffered records, whose commit will show when the table works again. Returns the
+    /// first dropped offset of each partition.
+    pub(crate) fn shed(&mut self) -> BTreeMap<Slot, i64> {
+        let (Some(target), mut dropped) = (&mut self.target, BTreeMap::new()) else { return BTreeMap::new() };
+        let operations = &target.buffer.operations;
+        let records = operations.chunk_by(|a, b| (a.slot, a.offset) == (b.slot, b.offset));
+        let mut kept: usize = records.take(KEPT_RECORDS).map(<[_]>::len).sum();
+        // The two operations of one record may have been separated by those of other partitions.
+        while operations[kept..]
+            .iter()
+            .any(|b| operations[..kept].iter().any(|a| (a.slot, a.offset) == (b.slot, b.offset)))
+        {
+            kept += 1;
+        }
+        for operation in &operations[kept..] {
+            dropped.entry(operation.slot).or_insert(operation.offset);
+        }
+        for (slot, offset) in &dropped {
+            target.cursors.entry(*slot).and_modify(|cursor| cursor.next = *offset);
+        }
+        target.buffer.seal();
+        target.buffer.keep(0..kept);
+        dropped
     }
 
     /// Frees the metadata and cached manifests. The key index stays.
@@ -324,6 +356,7 @@ impl TableSink {
                 ))
             });
         }
+        self.examine(target, event, keys);
         let (row, schema) = (target.mapper.row(), target.mapper.schema());
         if event.has_row() && !matches!(&effect, Effect::Upsert { unavailable, .. } if !unavailable.is_empty()) {
             check_row(&schema.fields, row).map_err(Rejection::new)?;
@@ -361,6 +394,33 @@ impl TableSink {
             cursor.next = record.offset + 1;
         }
         Ok(())
+    }
+
+    /// Notes what will go wrong later with this table and records like this one.
+    fn examine(&mut self, target: &Target, event: &Event<'_>, keys: &Keys) {
+        let (ident, schema, declared) = (&self.ident, target.mapper.schema(), &event.record.value_schema);
+        let note = |text: String| Problem::note(format!("table {ident}: {text}"));
+        if let Some(name) = target.mapper.untracked_id(event, keys) {
+            self.findings.entry("untracked id").or_insert_with(|| {
+                note(format!(
+                    "id column `{name}` is not in the record key and updates have no old row, so a change of it leaves \
+                     the old row in the table, and deletes are rejected; use the primary key as the id columns, or set \
+                     the source table's REPLICA IDENTITY to FULL"
+                ))
+            });
+        }
+        let is_known = self.examined.as_ref().is_some_and(|(record, table)| {
+            record.as_ref().map(Arc::as_ptr) == declared.as_ref().map(Arc::as_ptr) && Arc::ptr_eq(table, schema)
+        });
+        if is_known || !event.has_row() {
+            return;
+        }
+        self.examined = Some((declared.clone(), Arc::clone(schema)));
+        let decimal = hazards::variable_decimal(&schema.fields, event.row, keys);
+        for (subject, hazard) in [("time", hazards::time_column(&schema.fields)), ("decimal", decimal)] {
+            self.findings.remove(subject);
+            self.findings.extend(hazard.map(|text| (subject, note(text))));
+        }
     }
 
     /// Changes the table's schema if that lets it hold the event's row.
@@ -421,21 +481,22 @@ impl TableSink {
             );
             self.findings.insert("incomplete", Problem::degraded(text));
         }
+        if std::mem::take(&mut target.was_replaced) {
+            let text = format!(
+                "table {} was replaced, and the connector has continued after its last commit; to write all records \
+                 again, stop the connector and run `levada offsets reset`",
+                self.ident
+            );
+            self.findings.insert("replaced", Problem::note(text));
+        }
         self.committed_records += (before - self.buffered_records()) as u64;
         result
     }
 
-    /// Runs table maintenance. A failure loses no data, so it is only reported.
-    pub(crate) fn maintain(&mut self, services: &Services) {
-        let result = self.target.as_mut().map_or(Ok(()), |target| target.maintain(services));
-        self.findings.remove("maintenance");
-        if let Err(error) = result.map_err(|failure| failure.of_table(&self.ident))
-            && error.kind != ErrorKind::Cancelled
-        {
-            tracing::warn!(connector = services.context.connector(), %error, "table maintenance failed");
-            let text =
-                format!("compaction or snapshot expiry failed, and is tried again after the next commit: {error}");
-            self.findings.insert("maintenance", Problem::note(text));
+    /// Queues a step of maintenance.
+    pub(crate) fn maintain(&self, maintainer: &mut Maintainer) {
+        if let Some(target) = &self.target {
+            maintainer.request(target);
         }
     }
 }

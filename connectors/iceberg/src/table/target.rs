@@ -1,6 +1,6 @@
 //! A table that exists: what the task knows of it, and how each load is reconciled with the buffer.
 
-use super::{Services, buffer::Buffer, turns::Turns};
+use super::{Services, buffer::Buffer, pending::Pending, turns::Turns};
 use crate::{
     assignment::{Assignment, Slot},
     config::TableSettings,
@@ -14,7 +14,11 @@ use levada_iceberg::{
     Partitioner, Table,
     catalog::{CatalogError, LoadedTable, TableIdent},
 };
-use std::{cell::OnceCell, collections::BTreeMap, sync::Arc, time::Instant};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+    time::Instant,
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// How far the table is in one partition.
@@ -30,7 +34,7 @@ pub(super) struct Target {
     pub ident: TableIdent,
     pub branch: String,
     pub offsets_key: String,
-    uuid: String,
+    pub uuid: String,
     /// Identifies the table and branch in the consumer group's offset metadata.
     pub fingerprint: u32,
     pub turns: Arc<Turns>,
@@ -51,9 +55,12 @@ pub(super) struct Target {
     /// recorded.
     pub has_omitted_values: bool,
     /// The first column that was written as null because its unchanged value could not be found.
-    pub incomplete_column: OnceCell<String>,
+    pub incomplete_column: OnceLock<String>,
     pub buffer: Buffer,
     pub index: KeyIndex,
+    pub pending: Option<Pending>,
+    /// Whether a load has shown that `REPLACE TABLE` started a new history.
+    pub was_replaced: bool,
 }
 
 impl Target {
@@ -95,8 +102,10 @@ impl Target {
             partitioner: None,
             stores_envelopes: false,
             has_omitted_values: false,
-            incomplete_column: OnceCell::new(),
+            incomplete_column: OnceLock::new(),
             buffer: Buffer::default(),
+            pending: None,
+            was_replaced: false,
             index: KeyIndex::new(Arc::clone(&services.pages)),
         })
     }
@@ -144,6 +153,7 @@ impl Target {
         self.buffer.retain(|operation| {
             cursors.get(&operation.slot).is_some_and(|cursor| cursor.committed <= Some(operation.offset))
         });
+        self.was_replaced |= offsets.is_replaced;
         if offsets.sequence() != self.offsets.sequence() {
             self.offsets_changed_at = Instant::now();
         }

@@ -14,7 +14,7 @@ static TABLES: Mutex<BTreeMap<String, Weak<Turns>>> = Mutex::new(BTreeMap::new()
 
 /// The queue of one table.
 #[derive(Debug, Default)]
-pub(super) struct Turns(Mutex<()>);
+pub(super) struct Turns(Arc<Mutex<()>>);
 
 impl Turns {
     pub(super) fn of(table_uuid: &str) -> Arc<Self> {
@@ -26,6 +26,11 @@ impl Turns {
         let turns = Arc::default();
         tables.insert(table_uuid.to_owned(), Arc::downgrade(&turns));
         turns
+    }
+
+    /// The lock alone, for maintenance, which does not count as another task.
+    pub(super) fn lock(&self) -> Arc<Mutex<()>> {
+        Arc::clone(&self.0)
     }
 
     /// Waits for this task's turn. Returns `None` on a timeout, so that a hung task does not block the others

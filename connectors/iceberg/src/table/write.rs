@@ -1,4 +1,4 @@
-//! Writes the rows of a plan into data files, one partition and one file at a time.
+//! Writes the rows of a plan into data files, several partitions at a time.
 
 use super::{
     buffer::Buffer,
@@ -11,17 +11,22 @@ use crate::{
 };
 use levada_connector_api::{ConnectorError, Value};
 use levada_connector_kit::nameless_file;
-use levada_iceberg::{DataFile, Field, Partition, Partitioner, Schema, Table};
+use levada_formats::ValueSize;
+use levada_iceberg::{DataFile, Field, Partition, Partitioner, Schema, Table, parallel};
+use parking_lot::Mutex;
 use roaring::RoaringTreemap;
 use std::{
-    cell::OnceCell,
     collections::{BTreeSet, HashMap},
     fs::File,
     io::{BufWriter, IntoInnerError, Write},
     os::unix::fs::FileExt,
     path::Path,
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
+
+/// Partitions with more buffered bytes are written on few threads, because each writer holds a row group and a part of
+/// an upload. So all writers together need no more memory than a few large ones.
+const SMALL_PARTITION_BYTES: usize = 512 << 10;
 
 /// A new data file, with the key of each row if the commit has keyed operations.
 #[derive(Debug)]
@@ -111,22 +116,34 @@ pub(super) struct RowWriter<'a> {
     pub old_values: OldValues,
     pub keeps_keys: bool,
     /// The first column whose omitted value was also missing from the previous version of the row.
-    pub incomplete_column: &'a OnceCell<String>,
+    pub incomplete_column: &'a OnceLock<String>,
+    /// Called with the rows of each finished file.
+    pub progress: &'a (dyn Fn(usize) + Sync),
 }
 
 impl RowWriter<'_> {
     /// Adds each file to `written` as soon as it exists, so that the caller can delete it after a failure.
-    pub(super) fn write(&self, written: &mut Vec<Written>) -> Result<(), Failure> {
+    pub(super) fn write(&self, written: &Mutex<Vec<Written>>) -> Result<(), Failure> {
         let spec = self.table.metadata().default_spec()?;
         let partitioner = Partitioner::new(self.schema, spec)?;
         if spec.fields.is_empty() {
             return self.write_partition(spec.spec_id, &Partition::default(), &self.rows.operations, written);
         }
-        let mut partitions = HashMap::<Partition, Vec<u32>>::new();
+        let mut partitions = HashMap::<Partition, (Vec<u32>, usize)>::new();
         for &index in &self.rows.operations {
-            partitions.entry(partitioner.partition(&self.row(index)?)?).or_default().push(index);
+            let row = self.row(index)?;
+            let (rows, bytes) = partitions.entry(partitioner.partition(&row)?).or_default();
+            rows.push(index);
+            *bytes += row.iter().map(|value| ValueSize::of(value).memory()).sum::<usize>();
         }
-        partitions.iter().try_for_each(|(partition, rows)| self.write_partition(spec.spec_id, partition, rows, written))
+        let (small, large): (Vec<_>, Vec<_>) =
+            partitions.iter().partition(|(_, (_, bytes))| *bytes <= SMALL_PARTITION_BYTES);
+        for (partitions, width) in [(small, parallel::REQUESTS), (large, parallel::cores().max(2))] {
+            parallel::try_map(partitions, width, |(partition, (rows, _))| {
+                self.write_partition(spec.spec_id, partition, rows, written)
+            })?;
+        }
+        Ok(())
     }
 
     fn write_partition(
@@ -134,7 +151,7 @@ impl RowWriter<'_> {
         spec_id: i32,
         partition: &Partition,
         rows: &[u32],
-        written: &mut Vec<Written>,
+        written: &Mutex<Vec<Written>>,
     ) -> Result<(), Failure> {
         let target_bytes = self.table.target_file_bytes();
         let mut rows = rows.iter().peekable();
@@ -155,10 +172,15 @@ impl RowWriter<'_> {
             }
             let deleted = departed.iter().filter(|(index, _)| self.rows.departed.get(index) == Some(&true));
             let positions: RoaringTreemap = deleted.map(|(_, position)| u64::from(*position)).collect();
-            written.push(Written { file: writer.finish()?, keys, departed, departed_deletes: None });
-            if let Some(last) = written.last_mut().filter(|_| !positions.is_empty()) {
-                last.departed_deletes = Some(self.table.write_position_deletes(&last.file, &positions)?);
-            }
+            let file = writer.finish()?;
+            let deletes = (!positions.is_empty()).then(|| self.table.write_position_deletes(&file, &positions));
+            let (departed_deletes, outcome) = match deletes.transpose() {
+                Ok(deletes) => (deletes, Ok(())),
+                Err(error) => (None, Err(error)),
+            };
+            (self.progress)(file.record_count as usize);
+            written.lock().push(Written { file, keys, departed, departed_deletes });
+            outcome?;
         }
         Ok(())
     }

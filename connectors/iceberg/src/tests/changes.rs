@@ -5,7 +5,7 @@ use super::{
     fixture::{TABLE, UNCHANGED, Warehouse, change, key_change, partition, plain, put, tombstone, value, write},
 };
 use levada_connector_api::{Header, SinkRecord, testkit::GroupOffsets};
-use levada_iceberg::Type;
+use levada_iceberg::{TableUpdate, Type};
 use serde_json::{Value as Json, json};
 
 fn event(operation: &str, key: Json, before: Json, after: Json) -> SinkRecord {
@@ -268,4 +268,45 @@ fn heartbeats_and_transaction_markers_without_schemas_are_skipped() {
     let records = vec![heartbeat, plain(json!({ "id": "1" }), marker), plain(json!(null), json!({ "ts_ms": 6 }))];
     write(&mut warehouse.start(&[], &GroupOffsets::new()), records);
     assert_eq!(warehouse.rows(TABLE), ["6"]);
+}
+
+#[test]
+fn a_filler_in_the_old_row_deletes_nothing() {
+    let ids = ("iceberg.tables.default-id-columns", "region");
+    for is_full in ["false", "true"] {
+        let warehouse = Warehouse::new();
+        let mut run = warehouse.start(&[ids, ("iceberg.tables.full-before-image", is_full)], &GroupOffsets::new());
+        run.context.tolerate_errors();
+        write(&mut run, vec![change("c", 1, "", "a", 0), change("c", 2, "eu", "b", 0), change("c", 3, "us", "c", 0)]);
+        write(&mut run, vec![change("d", 3, "us", "", 0), change("d", 2, "", "", 0), tombstone(2)]);
+        if is_full == "true" {
+            assert_eq!(warehouse.rows(TABLE), ["2|eu|b"]);
+            continue;
+        }
+        assert_eq!(warehouse.rows(TABLE), ["1||a", "2|eu|b"]);
+        // Without a schema, any value may be the column's default.
+        let source = json!({ "connector": "postgresql" });
+        let delete = json!({ "before": { "id": 1, "region": "eu" }, "source": source, "op": "d" });
+        write(&mut run, vec![plain(json!({ "id": 1 }), delete), change("d", 1, "", "a", 0)]);
+        assert_eq!(warehouse.rows(TABLE), ["2|eu|b"]);
+        let reported = run.context.reported();
+        assert!(reported.len() == 2 && reported.iter().all(|(_, reason)| reason.contains("filler")), "{reported:?}");
+        write(&mut run, vec![change("u", 2, "eu", "c", 0)]);
+        assert!(run.context.problems()[0].text.contains("`region` is not in the record key"));
+    }
+}
+
+#[test]
+fn a_table_that_is_upgraded_during_a_commit_gets_deletion_vectors() {
+    let warehouse = Warehouse::new();
+    let mut run = warehouse.start(&[("iceberg.maintenance.rewrite-enabled", "false")], &GroupOffsets::new());
+    write(&mut run, (1..=4).map(|id| change("c", id, "eu", "x", 0)).collect());
+    write(&mut run, vec![change("d", 1, "", "", 0)]);
+    let (rival, upgrade) = (warehouse.clone(), TableUpdate::UpgradeFormatVersion { format_version: 3 });
+    warehouse.catalog.inject(Fault::Race(Box::new(move || rival.update(TABLE, upgrade))));
+    write(&mut run, vec![change("u", 2, "eu", "y", 0)]);
+    write(&mut run, vec![change("d", 3, "", "", 0)]);
+    assert_eq!(warehouse.rows(TABLE), ["2|eu|y", "4|eu|x"]);
+    let deletes = warehouse.table(TABLE).unwrap().live_files("main").unwrap().deletes;
+    assert_eq!(deletes.iter().map(|file| (&*file.format, file.record_count)).collect::<Vec<_>>(), [("PUFFIN", 3)]);
 }

@@ -9,7 +9,7 @@ use levada_connector_api::{
     ErrorKind, OffsetChange, Severity, SinkConnector, SinkRecord,
     testkit::{GroupOffsets, SinkCase, SinkRun, accept_sink, config, record},
 };
-use levada_iceberg::{TableUpdate, Type, catalog::Catalog};
+use levada_iceberg::{Change, TableUpdate, Type, catalog::Catalog};
 use serde_json::json;
 use std::ops::Range;
 
@@ -248,4 +248,21 @@ fn a_second_name_of_a_table_is_rejected() {
     let record = SinkRecord { topic: "alias".into(), original_topic: Some(TOPIC.into()), ..numbers(1..2).remove(0) };
     let error = run.put(&[record]).unwrap_err();
     assert!(error.message.contains("the same table as db.t"), "{error}");
+}
+
+#[test]
+fn a_replaced_history_is_not_a_rollback() {
+    let (warehouse, mut group) = (Warehouse::new(), GroupOffsets::new());
+    let mut run = warehouse.start(&[], &group);
+    deliver(&mut run, 0..2, &mut group);
+    let live = warehouse.table(TABLE).unwrap().live_files("main").unwrap().data;
+    warehouse.update(TABLE, TableUpdate::RemoveSnapshotRef { ref_name: "main".to_owned() });
+    let copy = Change { snapshot_id: 7, added: vec![(*live[0].file).clone()], ..Change::default() };
+    let commit = warehouse.table(TABLE).unwrap().stage("main", &copy, crate::table::now_ms()).unwrap().commit;
+    warehouse.catalog.commit(&ident(TABLE), &commit.requirements, &commit.updates).unwrap();
+    deliver(&mut run, 2..3, &mut group);
+    assert_eq!(warehouse.rows(TABLE), ["0", "1", "2"]);
+    assert!(run.context.problems()[0].text.contains("was replaced"));
+    warehouse.roll_back(TABLE, 7);
+    assert_eq!(warehouse.start(&[], &group).context.seeks(), [(partition(0), 2)]);
 }

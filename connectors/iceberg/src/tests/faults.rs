@@ -27,12 +27,19 @@ pub(super) struct FaultyCatalog {
     pub inner: HadoopCatalog,
     /// The faults of the next commits.
     pub faults: Mutex<VecDeque<Fault>>,
+    /// A table whose commits all fail with this error.
+    pub broken: Mutex<Option<(TableIdent, CatalogError)>>,
     delayed: Mutex<Option<Request>>,
 }
 
 impl FaultyCatalog {
     pub(super) fn new(directory: &Path) -> Self {
-        Self { inner: HadoopCatalog::in_directory(directory), faults: Mutex::default(), delayed: Mutex::default() }
+        Self {
+            inner: HadoopCatalog::in_directory(directory),
+            faults: Mutex::default(),
+            broken: Mutex::default(),
+            delayed: Mutex::default(),
+        }
     }
 
     pub(super) fn inject(&self, fault: Fault) {
@@ -53,6 +60,9 @@ impl Catalog for FaultyCatalog {
         requirements: &[TableRequirement],
         updates: &[TableUpdate],
     ) -> Result<LoadedTable, CatalogError> {
+        if let Some((_, error)) = self.broken.lock().as_ref().filter(|(broken, _)| broken == table) {
+            return Err(error.clone());
+        }
         let delayed = self.delayed.lock().take();
         if let Some((table, requirements, updates)) = delayed {
             // The outcome of the delayed commit is ignored, because its caller has already timed out.

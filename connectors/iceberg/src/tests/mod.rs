@@ -5,6 +5,7 @@ mod configuration;
 mod exactly_once;
 mod faults;
 mod fixture;
+mod isolation;
 mod model;
 mod readme;
 mod schemas;

@@ -10,7 +10,7 @@ use levada_connector_api::{
     ErrorKind, Result, SinkRecord,
     testkit::{GroupOffsets, SinkRun},
 };
-use levada_iceberg::{Field, Type};
+use levada_iceberg::{Field, TableUpdate, Type};
 use std::collections::BTreeMap;
 
 const LOG: &str = "db.log";
@@ -132,7 +132,11 @@ fn mirror(seed: u64) {
     let mut tasks = [&[0, 1][..], &[2]].map(|partitions| Task::start(&warehouse, partitions, &group));
     // A former owner, which still reads and writes but cannot commit the group's offsets.
     let mut stale: Option<Task> = None;
-    for _ in 0..150 {
+    for step in 0..150 {
+        // With an odd seed, the table is upgraded while the tasks run.
+        if seed % 2 == 1 && step >= 50 && warehouse.table(TABLE).is_some_and(|it| !it.metadata().is_version_3()) {
+            warehouse.update(TABLE, TableUpdate::UpgradeFormatVersion { format_version: 3 });
+        }
         (0..random.below(3)).for_each(|_| source.change(&mut random));
         let (index, number) = (random.below(2), random.below(PARTITIONS as usize) as i32);
         let (task, table) = (&mut tasks[index], [TABLE, LOG][random.below(2)]);

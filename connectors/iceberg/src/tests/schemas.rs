@@ -112,3 +112,51 @@ fn a_partitioning_that_does_not_apply_creates_no_table() {
         assert!(warehouse.table(TABLE).is_none());
     }
 }
+
+#[test]
+fn times_and_plain_numerics_have_a_finding_and_a_mapping() {
+    let of = |kind| Arc::new(Schema::new(kind));
+    let parts = [("scale", of(SchemaType::Int32)), ("value", of(SchemaType::Bytes))];
+    let numeric = Schema::structure(parts).named("io.debezium.data.VariableScaleDecimal");
+    let row = |scale, unscaled: u8| {
+        let parts = vec![Value::Int32(scale), Value::Bytes(vec![unscaled].into())];
+        let time = ("opens", Schema::new(SchemaType::Int32).named(logical::TIME), Value::Int32(1000));
+        vec![typed(vec![("unit", numeric.clone(), Value::structure(Arc::new(numeric.clone()), parts)), time])]
+    };
+    let (warehouse, scale) = (Warehouse::new(), ("native.types.decimal.scale", "1"));
+    let mut run = warehouse.start(&[scale], &GroupOffsets::new());
+    write(&mut run, row(1, 5));
+    let findings = format!("{:?}", run.context.problems());
+    assert!(findings.contains("Spark") && findings.contains("variable-decimal-type"), "{findings}");
+    assert!(put(&mut run, row(2, 35)).unwrap_err().message.contains("decimal-rounding-enabled"));
+
+    let warehouse = Warehouse::new();
+    write(
+        &mut warehouse.start(&[scale, ("iceberg.tables.decimal-rounding-enabled", "true")], &GroupOffsets::new()),
+        row(2, 35),
+    );
+    assert_eq!(warehouse.rows(TABLE), ["[04]|1000000"]);
+
+    let keys = [("iceberg.tables.variable-decimal-type", "string"), ("iceberg.tables.time-type", "string")];
+    let warehouse = Warehouse::new();
+    let mut run = warehouse.start(&keys, &GroupOffsets::new());
+    write(&mut run, row(12, 35));
+    assert!(warehouse.rows(TABLE)[0].starts_with("0.000000000035|00:00:01") && run.context.problems().is_empty());
+}
+
+#[test]
+fn a_missing_field_gets_its_columns_default_and_a_null_stays() {
+    let warehouse = Warehouse::new();
+    let mut run = warehouse.start(&[("iceberg.tables.auto-create-props.format-version", "3")], &GroupOffsets::new());
+    write(&mut run, rows([json!({ "n": 1 })]));
+    let table = warehouse.table(TABLE).unwrap();
+    let (mut schema, mut added) =
+        (table.metadata().schema().unwrap().clone(), Field::new(2, "added", false, Type::Long));
+    added.other.extend([("initial-default".to_owned(), json!(5)), ("write-default".to_owned(), json!(6))]);
+    schema.fields.push(added);
+    let commit = Commit::set_schema(table.metadata(), schema).unwrap();
+    warehouse.catalog.commit(&ident(TABLE), &commit.requirements, &commit.updates).unwrap();
+    write(&mut run, rows([json!({ "n": 2 })]));
+    write(&mut run, rows([json!({ "n": 3 }), json!({ "n": 4, "added": null })]));
+    assert_eq!(warehouse.rows(TABLE), ["1|5", "2|6", "3|6", "4|null"]);
+}

@@ -1,0 +1,162 @@
+//! One table of a task with its failures, which stop only that table.
+//!
+//! A failing table keeps its buffer and retries with a backoff of its own. If it cannot take a record, or its memory is
+//! needed, it skips its records and remembers the first one of each partition. The consumer group's offsets stay below
+//! those (invariant 7). Once the table works again, the task reads from there, and only this table gets the records.
+
+use crate::{
+    assignment::{Assignment, Slot},
+    config::Keys,
+    error::Failure,
+    event::Event,
+    table::{Services, TableSink, detached},
+};
+use levada_backoff::Backoff;
+use levada_connector_api::{ConnectorError, ErrorKind, SinkRecord};
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    time::{Duration, Instant},
+};
+
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(15));
+/// An attempt that fails this slowly is followed by a pause of several times its length, which the other tables use.
+const SLOW_FAILURE: Duration = Duration::from_secs(5);
+const MAX_PAUSE: Duration = Duration::from_secs(300);
+/// Until this many failures in a row, a full buffer holds back the task instead of being dropped.
+const FAILURES_BEFORE_SHEDDING: u32 = 3;
+
+/// Why a table makes no progress.
+pub(crate) struct Outage {
+    pub kind: ErrorKind,
+    /// With the table's name.
+    pub message: String,
+    failures: u32,
+    retry_at: Instant,
+}
+
+/// Whether an error concerns one table, as opposed to a record or the task. An error with a cause asks for a restart.
+pub(crate) fn is_confined(error: &ConnectorError) -> bool {
+    matches!(error.kind, ErrorKind::Retriable | ErrorKind::Config | ErrorKind::Fatal) && error.source.is_none()
+}
+
+/// A table and its position in the task's records.
+pub(crate) struct Lane {
+    pub table: TableSink,
+    pub outage: Option<Outage>,
+    /// The first skipped offset of each partition. While there is one, the table skips all records.
+    missed: BTreeMap<Slot, i64>,
+    /// The record that the table could not take. It is offered again at each retry.
+    blocked: Option<(Slot, SinkRecord)>,
+    /// The records that are read again for this table.
+    replays: BTreeMap<Slot, Range<i64>>,
+}
+
+impl Lane {
+    pub(crate) fn new(table: TableSink) -> Self {
+        Self { table, outage: None, missed: BTreeMap::new(), blocked: None, replays: BTreeMap::new() }
+    }
+
+    /// Whether the table takes a record now. If it skips the record, that is noted.
+    pub(crate) fn admits(&mut self, slot: Slot, offset: i64, is_replay: bool) -> bool {
+        if is_replay {
+            match self.replays.get_mut(&slot).filter(|range| range.contains(&offset)) {
+                Some(range) => range.start = offset,
+                None => return false,
+            }
+        }
+        if !self.missed.is_empty() {
+            self.miss(slot, offset);
+        }
+        self.missed.is_empty()
+    }
+
+    fn miss(&mut self, slot: Slot, offset: i64) {
+        self.missed.entry(slot).and_modify(|first| *first = offset.min(*first)).or_insert(offset);
+    }
+
+    /// Begins to skip records, with one that the table could not take.
+    pub(crate) fn block(&mut self, slot: Slot, record: &SinkRecord) {
+        self.miss(slot, record.offset);
+        self.blocked = Some((slot, detached(record)));
+    }
+
+    /// Records a failure of an attempt that began at `started`.
+    pub(crate) fn fail(&mut self, error: ConnectorError, started: Instant, keys: &Keys) {
+        let failures = self.outage.as_ref().map_or(0, |outage| outage.failures);
+        let took = started.elapsed();
+        let pause = if took >= SLOW_FAILURE { (took * 3).min(MAX_PAUSE) } else { Duration::ZERO };
+        let retry_at = Instant::now() + BACKOFF.delay(failures).min(keys.commit_interval).max(pause);
+        self.outage =
+            Some(Outage { kind: error.kind, message: error.message, failures: failures.saturating_add(1), retry_at });
+    }
+
+    pub(crate) fn is_retry_due(&self, now: Instant) -> bool {
+        self.retry_at().is_some_and(|retry_at| retry_at <= now)
+    }
+
+    /// `None` unless the table is failing.
+    pub(crate) fn retry_at(&self) -> Option<Instant> {
+        self.outage.as_ref().map(|outage| outage.retry_at)
+    }
+
+    /// Whether records have been read again for this table.
+    pub(crate) fn is_replaying(&self) -> bool {
+        !self.replays.is_empty()
+    }
+
+    /// Releases the memory of a table that keeps failing.
+    pub(crate) fn shed(&mut self) {
+        if self.outage.as_ref().is_some_and(|outage| outage.failures >= FAILURES_BEFORE_SHEDDING) {
+            for (slot, offset) in self.table.shed() {
+                // The blocked record no longer follows the buffered ones.
+                self.blocked = None;
+                self.miss(slot, offset);
+            }
+        }
+    }
+
+    /// Commits the buffer and offers the blocked record again. Returns whether a snapshot was created.
+    pub(crate) fn commit(&mut self, services: &Services, assignment: &Assignment) -> Result<bool, Failure> {
+        let has_committed = self.table.commit(services, assignment)?;
+        if let Some((slot, record)) = &self.blocked {
+            match self.table.accept(&Event::of(record, &services.settings.keys)?, *slot, services, assignment) {
+                // A rejection is reported when the record is read again.
+                Ok(()) | Err(Failure::Record(_)) => {}
+                Err(failure) => return Err(failure),
+            }
+        }
+        (self.outage, self.blocked) = (None, None);
+        Ok(has_committed)
+    }
+
+    /// If the table works again, returns the offsets from which it needs the records that it has skipped.
+    pub(crate) fn resume(&mut self, assignment: &Assignment) -> BTreeMap<Slot, i64> {
+        let missed = if self.outage.is_none() { std::mem::take(&mut self.missed) } else { BTreeMap::new() };
+        for (slot, first) in &missed {
+            let end = assignment.get(*slot).map_or(0, |owned| owned.next.max(owned.replay_end));
+            self.replays.insert(*slot, *first..end);
+        }
+        missed
+    }
+
+    /// The offsets of the buffered records, and of the first skipped ones.
+    pub(crate) fn uncommitted(&self) -> impl Iterator<Item = (Slot, i64)> {
+        self.table.buffered_offsets().chain(self.missed.iter().map(|(slot, offset)| (*slot, *offset)))
+    }
+
+    pub(crate) fn is_skipping(&self) -> bool {
+        !self.missed.is_empty()
+    }
+
+    /// Forgets a partition, with its buffered and skipped records.
+    pub(crate) fn forget(&mut self, slot: Slot) {
+        self.table.forget(slot);
+        self.missed.remove(&slot);
+        self.replays.remove(&slot);
+        self.blocked.take_if(|(own, _)| *own == slot);
+        if self.uncommitted().next().is_none() {
+            self.outage = None;
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Tells the values of an old row from the fillers that stand in for values that the source did not send. Pure.
+//!
+//! Without `REPLICA IDENTITY FULL`, PostgreSQL sends only the key of a deleted row. Debezium's `before` then has null in
+//! the other columns, or, if they are required, their default or the zero of their type. Nothing marks these values.
+
+use crate::{datum::Datum, event::Event};
+use levada_connector_api::Value;
+
+/// Whether `value`, a column of the event's old row that is not in the record key, is certainly the row's own.
+pub(super) fn is_carried(event: &Event<'_>, old: Datum<'_>, value: Datum<'_>) -> bool {
+    let key = event.key();
+    // A source table without a key has no partial old rows.
+    if key.value.is_null() {
+        return true;
+    }
+    // Without a schema, the columns' defaults are not known.
+    let connector = Datum::new(event.source(), None).member("connector").map(|connector| connector.value);
+    if old.schema.is_none() && matches!(connector, Some(Value::String(name)) if *name == "postgresql") {
+        return false;
+    }
+    // One real value outside the key shows that the row is whole. A flattened row proves nothing in this way, because
+    // it may have added fields.
+    let is_real = |(name, other): (&str, Datum<'_>)| key.member(name).is_none() && !may_be_filler(other);
+    !may_be_filler(value) || (event.is_envelope && key.is_object() && old.members().any(is_real))
+}
+
+fn may_be_filler(datum: Datum<'_>) -> bool {
+    datum.schema.is_some_and(|schema| schema.default.as_ref() == Some(datum.value)) || is_zero(datum.value)
+}
+
+fn is_zero(value: &Value) -> bool {
+    match value {
+        Value::Null | Value::Boolean(false) | Value::Int8(0) | Value::Int16(0) | Value::Int32(0) | Value::Int64(0) => {
+            true
+        }
+        Value::Float32(number) => *number == 0.0,
+        Value::Float64(number) => *number == 0.0,
+        // An empty string or document, or a zero as a number, UUID, time, interval or base64.
+        Value::String(text) => {
+            let rest = text.strip_prefix("1970-01-01").unwrap_or(text.as_str());
+            rest.bytes().all(|byte| b"0:.+- {}[]".contains(&byte))
+                || matches!(rest, "AA==" | "PT0S")
+                || (rest.contains('0') && rest.bytes().all(|byte| b"0:.+-TZPYMDHS".contains(&byte)))
+        }
+        Value::Bytes(bytes) => bytes.iter().all(|byte| *byte == 0),
+        Value::Array(items) => items.is_empty(),
+        Value::Map(entries) => entries.iter().all(|(_, value)| is_zero(value)),
+        Value::Struct(structure) => structure.values.iter().all(is_zero),
+        _ => false,
+    }
+}

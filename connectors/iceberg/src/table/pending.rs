@@ -1,0 +1,49 @@
+//! A commit whose outcome is unknown. It is sent again unchanged, so that retries leave no further files behind.
+
+use levada_iceberg::{
+    DataFile, Staged, Table, TableUpdate,
+    catalog::{Catalog, CatalogError, LoadedTable, TableIdent},
+};
+use std::time::{Duration, Instant};
+
+/// After this long the commit is abandoned, well before its files could be removed as orphans.
+const MAX_AGE: Duration = Duration::from_secs(12 * 3600);
+
+/// A staged snapshot, and the data and delete files that it adds.
+pub(super) struct Pending {
+    pub staged: Staged,
+    pub files: Vec<DataFile>,
+    pub since: Instant,
+}
+
+impl Pending {
+    /// Sends the commit again, unless the freshly loaded `table` has decided its outcome. Returns the table if this call
+    /// applied the commit. The commit stays in `slot` for as long as another request may apply it.
+    pub(super) fn settle(
+        slot: &mut Option<Self>,
+        table: &Table,
+        catalog: &dyn Catalog,
+        ident: &TableIdent,
+    ) -> Result<Option<LoadedTable>, CatalogError> {
+        let Some(pending) = slot.take().filter(|pending| pending.since.elapsed() < MAX_AGE) else { return Ok(None) };
+        let (commit, metadata) = (&pending.staged.commit, table.metadata());
+        let Some(TableUpdate::AddSnapshot { snapshot }) = commit.updates.first() else { return Ok(None) };
+        if metadata.last_sequence_number >= snapshot.sequence_number {
+            // Only another snapshot with its sequence number proves that it failed. It may also have expired.
+            let holder = metadata.snapshots.iter().find(|other| other.sequence_number == snapshot.sequence_number);
+            if holder.is_some_and(|holder| holder.snapshot_id != snapshot.snapshot_id) {
+                table.delete_files(&pending.files);
+                table.discard(pending.staged);
+            }
+            return Ok(None);
+        }
+        if commit.requirements.iter().any(|requirement| requirement.check(metadata).is_err()) {
+            return Ok(None);
+        }
+        let outcome = catalog.commit(ident, &commit.requirements, &commit.updates);
+        if matches!(outcome, Err(CatalogError::Unknown(_) | CatalogError::Unavailable(_))) {
+            *slot = Some(pending);
+        }
+        outcome.map(Some)
+    }
+}
