@@ -4,7 +4,7 @@ use crate::{
     column_type::{ColumnType, Kind},
     connection::{Connection, Row},
     error::{Error, Result},
-    literal,
+    literal, session_zone,
 };
 use levada_connector_kit::jdbc::{Backend, TableId, sink::naming::TableName};
 
@@ -115,8 +115,14 @@ pub(crate) async fn version(connection: &mut Connection, name: &TableName) -> Re
         let sql = format!("SELECT group_concat(sql, ';') FROM sqlite_schema WHERE tbl_name = {name} COLLATE NOCASE");
         return Ok(connection.rows(&action, sql).await?.first().filter(|row| !row.is_null(0)).map(|row| row.text(0)));
     }
-    let rows = match connection.rows(&action, format!("SHOW CREATE TABLE {}", quoted(connection.backend, name))).await {
-        Err(error) if error.code() == Some(NO_SUCH_TABLE) => return Ok(None),
+    // The server prints the default of a `TIMESTAMP` column in the session's zone, which differs inside a transaction.
+    let restore = "SET time_zone = @levada_zone";
+    let (utc, table) = (session_zone::UTC, quoted(connection.backend, name));
+    let sql = format!("SET @levada_zone = @@time_zone; SET time_zone = {utc}; SHOW CREATE TABLE {table}; {restore}");
+    let rows = match connection.rows(&action, sql).await {
+        Err(error) if error.code() == Some(NO_SUCH_TABLE) => {
+            return connection.run(&action, restore).await.map(|_| None);
+        }
         rows => rows?,
     };
     // The next auto-increment value is among the table's options, and changes with every insert.

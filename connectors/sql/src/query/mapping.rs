@@ -43,11 +43,13 @@ enum Convert {
 pub(super) struct Field {
     convert: Convert,
     optional: bool,
+    /// Whether the column finds new rows. Only such times are recent enough for the size of a count to show its unit.
+    is_tracked: bool,
 }
 
 impl Field {
     /// The field of a column, and its schema.
-    pub(super) fn of(settings: &Settings, column: &Column) -> (Self, Schema) {
+    pub(super) fn of(settings: &Settings, column: &Column, is_tracked: bool) -> (Self, Schema) {
         let kind = &column.kind;
         let convert = match kind.kind {
             Kind::Integer(bytes) => Convert::Integer(match bytes << u8::from(kind.unsigned) {
@@ -84,7 +86,7 @@ impl Field {
         };
         let mut schema = schema(convert, kind.length);
         schema.optional = !column.not_null;
-        (Self { convert, optional: schema.optional }, schema)
+        (Self { convert, optional: schema.optional, is_tracked }, schema)
     }
 
     /// The expression that selects `column`. MySQL prints only six digits of a `FLOAT`.
@@ -135,7 +137,8 @@ impl Field {
                 let utc = Zone::utc();
                 let micros = match cell {
                     _ if self.is_zero_date(cell) => 0,
-                    Cell::Integer(count) => time::count_as_millis(count).checked_mul(1000)?,
+                    Cell::Integer(count) if self.is_tracked => time::count_as_millis(count).checked_mul(1000)?,
+                    Cell::Integer(millis) => millis.checked_mul(1000)?,
                     Cell::Real(seconds) if (1e8..1e10).contains(&seconds) => (seconds * 1e3).round() as i64 * 1000,
                     cell => instant(cell, if zoned { &utc } else { zone })?,
                 };

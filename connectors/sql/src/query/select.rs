@@ -79,7 +79,9 @@ impl<'a> Select<'a> {
             let (key, message) = findings.swap_remove(0);
             Error::setup(key, message)
         })?;
-        let (fields, schemas): (Vec<_>, Vec<_>) = columns.iter().map(|column| Field::of(settings, column)).unzip();
+        let field =
+            |column: &Column| Field::of(settings, column, keys.times.iter().any(|time| time.name == column.name));
+        let (fields, schemas): (Vec<_>, Vec<_>) = columns.iter().map(field).unzip();
         let mut schema =
             Schema::structure(columns.iter().map(|column| column.name.clone()).zip(schemas.into_iter().map(Arc::new)));
         schema.name = target.table.as_ref().map(|table| table.name.clone());

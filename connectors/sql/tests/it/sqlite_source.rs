@@ -38,6 +38,19 @@ fn counts_of_any_unit_respect_the_delay_and_earlier_offsets() {
 }
 
 #[test]
+fn counts_outside_the_timestamp_column_are_milliseconds() {
+    let database = Database::sqlite();
+    database.sql(
+        "CREATE TABLE t (born DATETIME, expires DATETIME, at DATETIME NOT NULL);
+         INSERT INTO t VALUES (5097600000, 253402214400000, 1720000000)",
+    );
+    let keys = [("mode", "timestamp"), ("timestamp.column.name", "at")];
+    let read = database.source(&keys, &Offsets::default()).take(1).unwrap();
+    let expected = [5_097_600_000, 253_402_214_400_000, 1_720_000_000_000].map(Value::Int64);
+    assert!(matches!(&read[0].value, Value::Struct(row) if row.values == expected), "{read:?}");
+}
+
+#[test]
 fn reads_rows_that_reuse_a_rowid() {
     let (database, offsets) = (Database::sqlite(), Offsets::default());
     database.sql("CREATE TABLE t (id INTEGER PRIMARY KEY, name TEXT); INSERT INTO t (name) VALUES ('a'), ('b'), ('c')");

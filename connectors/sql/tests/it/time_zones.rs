@@ -106,7 +106,7 @@ fn instants_of_a_repeated_hour_stay_distinct(database: &Database) {
 
 fn defaults_of_a_target_use_the_clock_of_the_server(database: &Database) {
     set_zone(database, "-03:30");
-    for more in ["", ", instant TIMESTAMP NULL"] {
+    for more in ["", ", instant TIMESTAMP NULL", ", instant TIMESTAMP NOT NULL DEFAULT '2020-01-01 00:00:00'"] {
         database.sql(&format!(
             "DROP TABLE IF EXISTS t; CREATE TABLE t (id INT, at DATETIME DEFAULT CURRENT_TIMESTAMP{more})"
         ));
