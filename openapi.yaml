@@ -907,6 +907,57 @@ paths:
         "409": {$ref: "#/components/responses/NotRunning"}
         "501": {$ref: "#/components/responses/NoSignals"}
 
+  /v1/connectors/{connector}/verifications:
+    parameters: [{$ref: "#/components/parameters/connector"}]
+    get:
+      operationId: getVerification
+      summary: The progress or result of the sink's latest verification on its worker
+      responses:
+        "200":
+          description: OK
+          x-not-provoked: it needs a database
+          content: {application/json: {schema: {$ref: "#/components/schemas/Verification"}}}
+        "404": {$ref: "#/components/responses/NotFound", x-not-provoked: it needs a database}
+    post:
+      operationId: startVerification
+      summary: Compare a sink's target with its source, and repair it on request
+      requestBody:
+        required: false
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                tables: {type: array, items: {type: string}, description: source or target tables; all without it}
+                source: {type: [string, "null"], description: the source connector; all that have written the sink's topics without it}
+                ignore_columns: {type: array, items: {type: string}}
+                repair: {type: boolean}
+                max_deletes: {type: [integer, "null"], description: for each table; 1 % of its rows without it}
+                show_values: {type: boolean}
+                rows_per_second: {type: [integer, "null"], minimum: 1}
+                timeout_ms: {type: [integer, "null"], minimum: 1}
+              additionalProperties: false
+      responses:
+        "202":
+          description: Started
+          x-not-provoked: it needs a database
+          content: {application/json: {schema: {$ref: "#/components/schemas/Verification"}}}
+        "400": {$ref: "#/components/responses/BadRequest", x-not-provoked: it needs a database}
+        "404": {$ref: "#/components/responses/NotFound", x-not-provoked: it needs a database}
+        "409":
+          description: The sink is being verified, or the worker runs four verifications
+          x-not-provoked: it needs a database
+          content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
+    delete:
+      operationId: cancelVerification
+      summary: Cancel the sink's running verification
+      responses:
+        "202":
+          description: It ends at its next row or wait
+          x-not-provoked: it needs a database
+          content: {application/json: {schema: {$ref: "#/components/schemas/Verification"}}}
+        "404": {$ref: "#/components/responses/NotFound", x-not-provoked: it needs a database}
+
   /v1/connectors/{connector}/metrics:
     parameters: [{$ref: "#/components/parameters/connector"}]
     get:
@@ -1699,7 +1750,55 @@ components:
     CauseKinds:
       type: array
       description: The kind of each element of causes, in the same order. Later releases may add kinds
-      items: {enum: [failed, hung, retrying, no_progress, reported, skipped_records, lost_records, open_transaction]}
+      items: {enum: [failed, hung, retrying, no_progress, reported, skipped_records, lost_records, open_transaction, target_differs]}
+    Verification:
+      type: object
+      required: [id, connector, state, verdict, tables]
+      properties:
+        id: {type: string}
+        connector: {type: string}
+        state: {enum: [running, finished, cancelled]}
+        verdict: {enum: [equal, different, inconclusive, not_verifiable, null]}
+        reason: {type: [string, "null"], description: why no table was compared}
+        phase: {type: string}
+        rows_read: {type: integer}
+        rows_total: {type: integer, description: an estimate}
+        started_ms: {type: integer}
+        finished_ms: {type: [integer, "null"]}
+        sources: {type: array, items: {type: string}}
+        other_sinks: {type: array, items: {type: string}, description: they receive the events of a repair too}
+        tables:
+          type: array
+          items:
+            type: object
+            properties:
+              table: {type: string}
+              source_tables: {type: array, items: {type: string}}
+              verdict: {enum: [equal, different, inconclusive, not_verifiable]}
+              reason: {type: [string, "null"]}
+              source_rows: {type: integer}
+              target_rows: {type: integer}
+              differences: {type: object, additionalProperties: {type: integer}, description: the number of rows of each kind}
+              rows:
+                type: array
+                description: the first 100 differing rows
+                items:
+                  type: object
+                  properties:
+                    kind: {enum: [missing, extra, different, duplicated, merged, rejected, altered]}
+                    key: {type: object}
+                    columns: {type: array, items: {type: string}}
+                    values: {type: object, description: "with `show_values`: `expected` and `actual` for each column"}
+                    reason: {type: string}
+              causes: {type: array, items: {type: string}}
+              ignored_columns: {type: array, items: {type: object, properties: {column: {type: string}, reason: {type: string}}}}
+              repair:
+                type: [object, "null"]
+                properties:
+                  found: {type: object, additionalProperties: {type: integer}}
+                  sent: {type: integer}
+                  not_repairable: {type: integer}
+                  reason: {type: [string, "null"]}
     SnapshotProgress:
       description: Null unless a snapshot is running
       type: [object, "null"]

@@ -32,13 +32,14 @@ import streams  # noqa: E402
 import three_nodes  # noqa: E402
 import tls  # noqa: E402
 import transactions  # noqa: E402
+import verify  # noqa: E402
 from measure import levada  # noqa: E402
 
 SECTIONS = {"pipeline": pipeline, "scaling": scaling, "records": record_path,
             "files": files, "cold": cold, "converters": converters, "clients": clients, "postgres": postgres_bench, "sink": postgres_sink,
             "s3": s3, "iceberg": iceberg, "http": http_sink, "csv": csv_source, "expressions": expressions,
             "java": java_source, "tls": tls, "cluster": three_nodes, "streams": streams,
-            "external": external, "transactions": transactions, "many": many}
+            "external": external, "transactions": transactions, "many": many, "verify": verify}
 
 
 def main():
@@ -57,6 +58,8 @@ def main():
     parser.add_argument("--table-partitions", type=int, default=1000, help="partitions of the Iceberg commit to a slow store")
     parser.add_argument("--lines-of-words", type=int, default=1_000_000, help="lines of the streams section")
     parser.add_argument("--transactions", type=int, default=1000, help="transactions of 100 records in each run of the transactions section")
+    parser.add_argument("--verified", type=lambda text: [int(rows) for rows in text.split(",")], default=[1_000_000, 10_000_000],
+                        help="rows of the tables that the verify section compares, comma-separated")
     parser.add_argument("--no-peer", dest="peer", action="store_false", help="leave Apache Kafka and Connect out")
     options = parser.parse_args()
     profile = levada.BINARY.parent.name

@@ -137,6 +137,9 @@ stop
 say "Run 7: orders joined with PostgreSQL's customers, totals per minute back into PostgreSQL"
 "$PYTHON" "$ROOT/scripts/demo_streams.py" "$ROOT/target/$PROFILE/order-totals" || fail "the totals did not come"
 
+# shellcheck source=scripts/demo_verify.sh
+. "$ROOT/scripts/demo_verify.sh"
+
 say "Try next"
 cat <<T
 start it:    $LEVADA serve --data-dir $DEMO/run2

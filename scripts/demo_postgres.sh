@@ -47,6 +47,16 @@ connector() { # connector NAME JSON-MEMBERS: posts them with what both connector
     fail "posting $1"
 }
 
+copy_packages() { # the connectors shop and copy
+  connector shop "\"connector.class\": \"io.debezium.connector.postgresql.PostgresConnector\", \"tasks.max\": \"1\", \"topic.prefix\": \"shop\",
+    \"plugin.name\": \"pgoutput\", \"publication.autocreate.mode\": \"filtered\", \"table.include.list\": \"public.packages\",
+    \"database.hostname\": \"127.0.0.1\", \"database.port\": \"$PGPORT\", \"database.user\": \"postgres\", \"database.dbname\": \"shop\""
+  connector copy "\"connector.class\": \"io.debezium.connector.jdbc.JdbcSinkConnector\", \"tasks.max\": \"1\", \"topics\": \"shop.public.packages\",
+    \"connection.url\": \"jdbc:postgresql://127.0.0.1:$PGPORT/copy\", \"connection.username\": \"postgres\",
+    \"collection.name.format\": \"\${source.table}\", \"insert.mode\": \"upsert\", \"primary.key.mode\": \"record_key\",
+    \"delete.enabled\": \"true\", \"schema.evolution\": \"basic\""
+}
+
 # Rows and a checksum over all values of a database's table, in an order that both have.
 summary() {
   sql "$1" "SELECT count(*) || ' rows, checksum ' || coalesce(md5(string_agg(md5(t::text), '' ORDER BY id)), 'none') FROM (SELECT $2 FROM packages) t" 2>/dev/null
@@ -94,13 +104,7 @@ fill
 ROWS=$(sql shop 'SELECT count(*) FROM packages')
 start run3
 T0=$(now)
-connector shop "\"connector.class\": \"io.debezium.connector.postgresql.PostgresConnector\", \"tasks.max\": \"1\", \"topic.prefix\": \"shop\",
-  \"plugin.name\": \"pgoutput\", \"publication.autocreate.mode\": \"filtered\", \"table.include.list\": \"public.packages\",
-  \"database.hostname\": \"127.0.0.1\", \"database.port\": \"$PGPORT\", \"database.user\": \"postgres\", \"database.dbname\": \"shop\""
-connector copy "\"connector.class\": \"io.debezium.connector.jdbc.JdbcSinkConnector\", \"tasks.max\": \"1\", \"topics\": \"shop.public.packages\",
-  \"connection.url\": \"jdbc:postgresql://127.0.0.1:$PGPORT/copy\", \"connection.username\": \"postgres\",
-  \"collection.name.format\": \"\${source.table}\", \"insert.mode\": \"upsert\", \"primary.key.mode\": \"record_key\",
-  \"delete.enabled\": \"true\", \"schema.evolution\": \"basic\""
+copy_packages
 COLUMNS_NOW='id, package, version, section, size, price, fields, seen'
 arrives "$COLUMNS_NOW"
 printf 'snapshot: %s rows in %s s, %s rows/s, peak memory %s MB\n' "$ROWS" "$(awk "BEGIN {printf \"%.2f\", $T1 - $T0}")" \

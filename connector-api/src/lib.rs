@@ -34,6 +34,7 @@ pub mod testkit;
 mod text;
 pub mod transform;
 mod value;
+pub mod verify;
 
 pub use bytes::Bytes;
 pub use config::{Config, ConfigDef, ConnectorConfig};

@@ -57,6 +57,11 @@ pub trait SinkConnector: Send + Sync {
         Ok(None)
     }
 
+    /// Connects to the target for a verification; `None` if the connector cannot be verified. Called without `start`.
+    fn verifier(&self, _config: &Config) -> Result<Option<Box<dyn crate::verify::TargetCheck>>> {
+        Ok(None)
+    }
+
     /// Releases the resources that `start` acquired.
     fn stop(&mut self) {}
 }
@@ -71,6 +76,12 @@ pub trait SinkTaskContext: Send + Sync {
 
     /// Requests an early `pre_commit` and commit, instead of waiting for the next interval.
     fn request_commit(&self);
+
+    /// Whether a verification has asked for a commit since the last call. A task that holds records back for long should then
+    /// make them durable in this `pre_commit`.
+    fn take_commit_demand(&self) -> bool {
+        false
+    }
 
     /// Sets the delay before a `put` that failed with a retriable error is retried.
     fn set_retry_backoff(&self, backoff: Duration);

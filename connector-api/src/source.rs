@@ -46,6 +46,11 @@ pub trait SourceConnector: Send + Sync {
         Ok(None)
     }
 
+    /// Connects to the source for a verification; `None` if the connector cannot be verified. Called without `start`.
+    fn verifier(&self, _config: &Config) -> Result<Option<Box<dyn crate::verify::SourceCheck>>> {
+        Ok(None)
+    }
+
     /// Releases the resources that `start` acquired.
     fn stop(&mut self) {}
 }

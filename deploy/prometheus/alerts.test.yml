@@ -326,6 +326,20 @@ tests:
             exp_annotations:
               summary: "Dead letter records of c that have not been resent: 1."
               runbook_url: file:///usr/share/doc/levada/docs/guides/monitoring.md#dead-letter-records
+  - name: LevadaTargetDiffers
+    interval: 1m
+    input_series:
+      - series: 'levada_connect_verification_tables{verdict="different", job="levada", instance="a", connector="c"}'
+        values: 0x29 1x60
+    alert_rule_test:
+      - {eval_time: 29m, alertname: LevadaTargetDiffers, exp_alerts: []}
+      - eval_time: 36m
+        alertname: LevadaTargetDiffers
+        exp_alerts:
+          - exp_labels: {severity: critical, job: levada, connector: c}
+            exp_annotations:
+              summary: "Tables of c that differ from their source: 1."
+              runbook_url: file:///usr/share/doc/levada/docs/guides/monitoring.md#target-differs
   - name: LevadaCdcLagHigh
     interval: 1m
     input_series:

@@ -156,6 +156,13 @@ groups:
         annotations:
           summary: "Dead letter records of {{ $labels.connector }} that have not been resent: {{ $value }}."
           runbook_url: file:///usr/share/doc/levada/docs/guides/monitoring.md#dead-letter-records
+      - alert: LevadaTargetDiffers
+        expr: max by (job, namespace, connector) (levada_connect_verification_tables{job="levada", verdict="different"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Tables of {{ $labels.connector }} that differ from their source: {{ $value }}."
+          runbook_url: file:///usr/share/doc/levada/docs/guides/monitoring.md#target-differs
       - alert: LevadaCdcLagHigh
         expr: max by (job, namespace, connector) (debezium_metrics_MilliSecondsBehindSource{job="levada"}) > 60000
         for: 10m

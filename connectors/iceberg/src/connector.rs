@@ -78,6 +78,10 @@ impl SinkConnector for IcebergSink {
     fn preview(&self, config: &Config, records: &[SinkRecord], _: &PreviewLimits) -> Result<Option<Vec<PlannedWrite>>> {
         Ok(Some(preview::plan(&Settings::read(config)?, records)))
     }
+
+    fn verifier(&self, config: &Config) -> Result<Option<Box<dyn levada_connector_api::verify::TargetCheck>>> {
+        Ok(Some(Box::new(crate::verify::Verifier::new(Settings::read(config)?)?)))
+    }
 }
 
 /// Commits a snapshot without files. A table that has no offsets of this connector is left alone.

@@ -26,6 +26,7 @@ mod table;
 mod task;
 #[cfg(test)]
 mod tests;
+mod verify;
 
 use connector::IcebergSink;
 use levada_connector_api::SinkConnector;

@@ -68,6 +68,11 @@ impl<C, const INDEX: usize> SourceConnector for Source<C, INDEX> {
         self.0.preview(config, limits)
     }
 
+    /// A library is called through the C interface, which has no calls for a verification.
+    fn verifier(&self, _config: &Config) -> Result<Option<Box<dyn levada_connector_api::verify::SourceCheck>>> {
+        Ok(None)
+    }
+
     fn stop(&mut self) {
         self.0.stop();
     }
@@ -102,6 +107,11 @@ impl<C, const INDEX: usize> SinkConnector for Sink<C, INDEX> {
         limits: &PreviewLimits,
     ) -> Result<Option<Vec<PlannedWrite>>> {
         self.0.preview(config, records, limits)
+    }
+
+    /// A library is called through the C interface, which has no calls for a verification.
+    fn verifier(&self, _config: &Config) -> Result<Option<Box<dyn levada_connector_api::verify::TargetCheck>>> {
+        Ok(None)
     }
 
     fn stop(&mut self) {

@@ -1,7 +1,7 @@
 //! The CDC source connector, which has exactly one task.
 
 use crate::{
-    cdc::preview,
+    cdc::{Verifier, preview},
     config::{SourceConfig, rejected_when_changed},
     doctor,
     offset::Position,
@@ -10,7 +10,7 @@ use crate::{
 };
 use levada_connector_api::{
     Config, ConnectorConfig, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, ExactlyOnceSupport,
-    OffsetChange, PreviewLimits, Result, SourceConnector, SourceRecord, SourceTask, config::Rule,
+    OffsetChange, PreviewLimits, Result, SourceConnector, SourceRecord, SourceTask, config::Rule, verify::SourceCheck,
 };
 
 /// Debezium's PostgreSQL connector.
@@ -86,6 +86,10 @@ impl SourceConnector for PostgresSource {
         let config = preview::read_only(config, limits);
         self.info().config_def.check(&config)?;
         Ok(Some(preview::first_rows(&SourceConfig::parse(&config)?, &config, limits)?))
+    }
+
+    fn verifier(&self, config: &Config) -> Result<Option<Box<dyn SourceCheck>>> {
+        Ok(Some(Box::new(Verifier::new(config)?)))
     }
 
     fn exactly_once_support(&self, _config: &Config) -> ExactlyOnceSupport {

@@ -22,6 +22,7 @@ mod mask;
 mod naming;
 mod net;
 mod offset;
+mod paged_read;
 mod pattern;
 mod pgoutput;
 mod query;

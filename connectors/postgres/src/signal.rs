@@ -127,6 +127,23 @@ impl Gathering {
     }
 }
 
+/// Keys of a table that a verification has found to differ.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Repair {
+    /// Table, `schema.table`.
+    pub table: String,
+    /// The text of each key's columns.
+    pub keys: Vec<Vec<String>>,
+}
+
+impl Repair {
+    fn parse(data: &Value) -> Option<Self> {
+        let keys: Vec<Vec<String>> = serde_json::from_value(data.get("keys")?.clone()).ok()?;
+        let table = data.get("data-collection")?.as_str()?.to_owned();
+        (!keys.is_empty()).then_some(Self { table, keys })
+    }
+}
+
 /// The action of a signal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Signal {
@@ -142,6 +159,8 @@ pub(crate) enum Signal {
     Resume,
     /// Log a message.
     Log(String),
+    /// Read keys again, and delete those that are absent.
+    Repair(Repair),
 }
 
 impl Signal {
@@ -170,6 +189,7 @@ impl Signal {
                 );
             }
             "stop-snapshot" => Self::Stop(names(&data)),
+            "repair" => Self::Repair(Repair::parse(&data).ok_or("it needs a data-collection and a list of keys")?),
             "pause-snapshot" => Self::Pause,
             "resume-snapshot" => Self::Resume,
             "log" => Self::Log(data.get("message").and_then(Value::as_str).unwrap_or_default().to_owned()),

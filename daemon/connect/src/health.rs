@@ -66,6 +66,8 @@ pub enum CauseKind {
     LostRecords,
     /// An open transaction blocks the sink.
     OpenTransaction,
+    /// A verification has found that the sink's target differs from its source.
+    TargetDiffers,
     /// A kind that a newer node has sent, or that an older node has not named.
     #[serde(other)]
     Unknown,

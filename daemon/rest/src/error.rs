@@ -7,7 +7,10 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use levada_bus::BusError;
-use levada_connect::{herder::HerderError, preview::PreviewError};
+use levada_connect::{
+    herder::{HerderError, VerifyError},
+    preview::PreviewError,
+};
 use levada_telemetry::LevelError;
 use serde_json::json;
 
@@ -78,6 +81,15 @@ impl From<HerderError> for RestError {
             HerderError::Plugin(_) | HerderError::Log(_) | HerderError::Stopped => StatusCode::INTERNAL_SERVER_ERROR,
         };
         Self::new(status, error.to_string())
+    }
+}
+
+impl From<VerifyError> for RestError {
+    fn from(error: VerifyError) -> Self {
+        match error {
+            VerifyError::Rejected(error) => error.into(),
+            VerifyError::Busy(text) => Self::new(StatusCode::CONFLICT, text),
+        }
     }
 }
 

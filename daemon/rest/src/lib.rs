@@ -39,6 +39,7 @@ mod ui;
 mod unauthenticated;
 mod users;
 pub mod v1;
+mod verifications;
 mod worker;
 
 pub use dto::parse_config;

@@ -76,6 +76,8 @@ pub(super) enum Command {
     Logs(LogsArgs),
     /// Diagnose a connector: the cause of its problem, and the fix
     Why(WhyArgs),
+    /// Compare a sink's target with its source while writes continue, and repair it
+    Verify(super::verify::VerifyArgs),
     /// Watch throughput, lag and snapshot progress, unhealthy connectors first
     Top(TopArgs),
     /// Check whether a node is ready; exits with 0 if it is, else with 1

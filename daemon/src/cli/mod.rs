@@ -32,6 +32,7 @@ mod tests;
 mod top;
 mod topics;
 mod users;
+mod verify;
 mod why;
 
 use crate::connector_files::LoadError;
@@ -62,7 +63,7 @@ impl CliError {
         Self { code: 3, message: message.into() }
     }
 
-    /// `connectors diff` found a difference.
+    /// `connectors diff` or `verify` found a difference.
     fn drift(message: impl Into<String>) -> Self {
         Self { code: 4, message: message.into() }
     }
@@ -122,6 +123,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Dlq(arguments) => dlq::run(&arguments),
         Command::Logs(arguments) => logs::run(&arguments),
         Command::Why(arguments) => why::run(&arguments),
+        Command::Verify(arguments) => verify::run(&arguments),
         Command::Top(arguments) => top::run(&arguments),
         Command::Health(arguments) => health::run(&arguments),
         Command::Acls(arguments) => acls::run(&arguments),

@@ -107,7 +107,7 @@ fn advice(found: &Overview, wrong_config: bool) -> Vec<String> {
             }
             if failed {
                 steps.push(format!("Then restart the failed tasks: levada connectors restart {name} --failed"));
-            } else {
+            } else if cause_kinds(found) != [CauseKind::TargetDiffers] {
                 steps.push("It then resumes automatically.".to_owned());
             }
             if cause_kinds(found).contains(&CauseKind::Hung) {

@@ -166,6 +166,10 @@ impl Node {
             broker.protect_groups(Arc::new(move |group: &str| view.view().owns_group(group)));
         }
 
+        herder.schedule_verifications(levada_connect::schemas::for_converters(
+            Arc::clone(&schemas),
+            tokio::runtime::Handle::current(),
+        ));
         let log_health = log_health(broker.clone(), herder.clone());
         let unsent = UnsentCounts::follow(admin.dead_letters.clone(), herder.clone());
         let page = metrics::page(&env, &settings, broker.clone(), herder.clone(), abandoned, Arc::clone(&unsent));

@@ -102,6 +102,21 @@ impl Mapper {
         self.id_columns.iter().map(|index| self.schema.fields[*index].clone()).collect()
     }
 
+    pub(crate) fn id_columns(&self) -> &[usize] {
+        &self.id_columns
+    }
+
+    /// The values of the id columns of a delete that [`Self::map`] has accepted.
+    pub(crate) fn deleted_ids(&self, event: &Event<'_>, keys: &Keys) -> Result<Vec<Value>, Rejection> {
+        let candidates = if event.is_envelope { [event.key(), event.row] } else { [event.row, event.key()] };
+        let object = candidates.into_iter().find(|object| self.has_id_columns(*object, keys));
+        let value = |index: &usize| {
+            let member = object.and_then(|object| self.id_member(object, *index, keys));
+            id_value(member.unwrap_or(event.key()), &self.schema.fields[*index], keys)
+        };
+        self.id_columns.iter().map(value).collect()
+    }
+
     pub(crate) fn hasher(&self) -> KeyHasher {
         self.hasher.clone()
     }

@@ -17,8 +17,10 @@ mod server;
 mod settings;
 mod shared;
 mod shell;
+mod verify;
 
 pub(crate) use machine::{Handover, check_signal};
 pub(crate) use queue::Popped;
 pub(crate) use reader::Reader;
 pub(crate) use settings::Settings;
+pub(crate) use verify::Verifier;

@@ -22,6 +22,7 @@ mod session;
 mod stages;
 mod steps;
 mod transaction;
+mod verify;
 mod write;
 
 pub(crate) use database::entry_points;

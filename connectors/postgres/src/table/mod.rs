@@ -109,6 +109,12 @@ impl Table {
         if of_events { events } else { own }
     }
 
+    /// The field of the column at `place`, unless the column is excluded or masked.
+    pub(crate) fn unmasked_field(&self, place: usize) -> Option<&str> {
+        self.columns.get(place)?.as_ref().filter(|plan| plan.mask.is_none())?;
+        Some(&self.value_schema.fields.get(self.fields.iter().position(|known| *known == place)?)?.name)
+    }
+
     /// The column names of a received row.
     pub(crate) fn column_names(&self) -> &[String] {
         &self.names

@@ -153,6 +153,13 @@ impl Table {
         Ok((number.ok_or_else(|| self.misfit())?, values))
     }
 
+    /// A row of nulls, and of zeros where a column allows no null.
+    pub(crate) fn blank_row(&self) -> DecodedRow {
+        let mut row = self.room();
+        self.columns.iter().flatten().for_each(|plan| row.push(plan, plan.missing.clone()));
+        row
+    }
+
     fn room(&self) -> DecodedRow {
         DecodedRow {
             values: Vec::with_capacity(self.value_schema.fields.len()),

@@ -19,6 +19,7 @@ mod statement;
 mod target;
 mod textual;
 mod transaction;
+mod verify;
 mod writer;
 
 pub(crate) use target::entry_points;

@@ -26,7 +26,7 @@ const PATCH_TRIES: usize = 5;
 #[derive(Clone)]
 pub struct HerderHandle {
     commands: mpsc::Sender<Command>,
-    view: Arc<View>,
+    pub(super) view: Arc<View>,
     pub(super) worker: Arc<dyn Worker>,
     pub(super) bus: Arc<dyn Bus>,
     pub(super) offset_store: Arc<OffsetStore>,
@@ -51,6 +51,10 @@ impl HerderHandle {
     /// The state that can be read without waiting for the herder.
     pub fn view(&self) -> &View {
         &self.view
+    }
+
+    pub(super) fn has_stopped(&self) -> bool {
+        self.commands.is_closed()
     }
 
     pub(super) async fn request<T>(&self, command: impl FnOnce(Reply<T>) -> Command) -> Result<T, HerderError> {
@@ -195,7 +199,9 @@ impl HerderHandle {
 
     /// Removes a connector; its offsets stay.
     pub async fn delete(&self, name: &str) -> Result<(), HerderError> {
-        self.request(|reply| Command::Delete { name: name.to_owned(), reply }).await
+        self.request(|reply| Command::Delete { name: name.to_owned(), reply }).await?;
+        self.forget_verifications(name).await;
+        Ok(())
     }
 
     /// Pauses a connector.

@@ -28,6 +28,9 @@ mod restarts;
 mod slot;
 #[cfg(test)]
 mod tests;
+mod verdicts;
+mod verifications;
+mod verify_host;
 mod view;
 mod waiters;
 mod workload;
@@ -45,6 +48,7 @@ pub(crate) use plan::{Plan, TaskSet};
 pub(crate) use positions::SinkPositions;
 pub use reload::Reloaded;
 pub(crate) use reports::TaskReports;
+pub use verifications::VerifyError;
 pub use view::View;
 pub(crate) use workload::Assignment;
 pub use workload::Workload;
@@ -129,6 +133,7 @@ impl Herder {
             config_changed: watch::Sender::new(()),
             operations: RwLock::default(),
             positions: RwLock::default(),
+            verifications: parking_lot::Mutex::default(),
         });
         let (commands, queue) = mpsc::channel(QUEUE);
         let (done, completions) = mpsc::channel(QUEUE);
@@ -160,11 +165,13 @@ impl Herder {
         };
         let writer = tokio::spawn(Arc::clone(&self.statuses).run_writer());
         let status_follower = tokio::spawn(rebalance::follow_statuses(Arc::clone(&view)));
+        let requests = tokio::spawn(verifications::serve_requests(Arc::clone(&view)));
         let watch = tokio::spawn(health_monitor::run(Arc::clone(&self.bus), Arc::clone(&view), Arc::clone(&options)));
         tokio::spawn(async move {
             actor.run().await;
             writer.abort();
             watch.abort();
+            requests.abort();
             follower.abort();
             status_follower.abort();
         });

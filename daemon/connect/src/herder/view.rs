@@ -2,7 +2,7 @@
 
 use super::{
     error::HerderError, events::EventLog, model::ConnectorDescription, plan::TaskSet, positions::SinkPositions,
-    workload::Workload,
+    verdicts, workload::Workload,
 };
 use crate::{
     health::{self, Health},
@@ -35,6 +35,8 @@ pub struct View {
     pub(super) operations: RwLock<BTreeMap<String, (&'static str, Instant)>>,
     /// The consumer group positions of sinks at the last poll.
     pub(super) positions: RwLock<BTreeMap<String, Arc<SinkPositions>>>,
+    /// The latest verification of each sink on this worker.
+    pub(super) verifications: parking_lot::Mutex<BTreeMap<String, Arc<levada_verify::Control>>>,
 }
 
 impl View {
@@ -184,7 +186,15 @@ impl View {
             health.findings.extend(positions.findings());
             positions.report_transaction(&mut health);
         }
+        if let Some(last) = self.last_verification(name) {
+            verdicts::report(name, &last, &mut health);
+        }
         (tasks, health)
+    }
+
+    /// What the verifications of a sink have found, on any worker.
+    pub(crate) fn last_verification(&self, name: &str) -> Option<crate::store::LastVerification> {
+        self.statuses.notes.result(name)
     }
 
     /// A sink's consumer group positions. `None` for a source, and before the first poll.

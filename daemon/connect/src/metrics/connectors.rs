@@ -8,6 +8,7 @@ use crate::{
 };
 use levada_connector_api::TopicPartition;
 use levada_telemetry::prometheus::MetricsPage;
+use levada_verify::Verdict;
 
 levada_telemetry::metrics! {
     pub CONNECTOR_METRICS;
@@ -57,6 +58,10 @@ levada_telemetry::metrics! {
     SINK_LAG = Gauge "levada_connect_sink_lag_records" ["connector", "topic", "partition"] per Partition;
     /// Records of the task's partitions that the sink has not committed.
     TASK_LAG = Gauge "kafka_connect_sink_task_metrics_sink_record_lag" ["connector", "task"] per Task;
+    /// Tables of the sink by their latest verdict: `equal`, `different`, `inconclusive` or `not_verifiable`. Its owner reports it.
+    VERIFIED_TABLES = Gauge "levada_connect_verification_tables" ["connector", "verdict"];
+    /// When the sink's last verification ended, in seconds since the epoch. Its owner reports it.
+    VERIFIED_AT = Gauge "levada_connect_verification_timestamp_seconds" ["connector"];
     /// Records in the sink's dead letter queue that have not been resent. Every worker reports it.
     UNSENT = Gauge "levada_connect_dead_letters_unsent_records" ["connector"];
 }
@@ -127,6 +132,13 @@ fn write_owned(view: &View, status: &ConnectorStatus, page: &mut MetricsPage) {
     if let Some((plugin, _)) = view.plugin_of(name) {
         page.add(&CLASS, [name, &plugin.info.class], 1);
         page.add(&VERSION, [name, &plugin.info.version], 1);
+    }
+    if let Some(last) = view.last_verification(name) {
+        page.add(&VERIFIED_AT, [name], last.finished_ms / 1000);
+        for verdict in [Verdict::Equal, Verdict::Different, Verdict::Inconclusive, Verdict::NotVerifiable] {
+            let tables = last.tables.values().filter(|own| **own == verdict).count();
+            page.add(&VERIFIED_TABLES, [name, &verdict.name().replace(' ', "_")], tables);
+        }
     }
     page.add(&TOTAL_TASKS, [name], status.tasks.len());
     for (metric, state) in [

@@ -136,6 +136,10 @@ impl SinkTaskContext for Context {
         self.shared.id.task
     }
 
+    fn take_commit_demand(&self) -> bool {
+        self.shared.is_commit_demanded.swap(false, Ordering::Relaxed)
+    }
+
     fn request_commit(&self) {
         self.commit_requested.store(true, Ordering::Release);
         self.shared.wake_bus();

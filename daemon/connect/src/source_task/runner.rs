@@ -448,7 +448,10 @@ impl Runner {
     }
 
     fn commit_if_due(&mut self) -> Result<(), TaskFailure> {
-        if self.submitted.has_committable() && self.timer.is_due(Instant::now(), self.is_idle()) {
+        if self.submitted.has_committable()
+            && (self.shared.is_commit_demanded.swap(false, std::sync::atomic::Ordering::Relaxed)
+                || self.timer.is_due(Instant::now(), self.is_idle()))
+        {
             self.commit()?;
         }
         Ok(())

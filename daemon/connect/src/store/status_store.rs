@@ -8,6 +8,7 @@
 //! discarded when it joins.
 
 use super::{
+    notes::Notes,
     status_state::{self, State, Status, StatusKey, StatusState, StatusValue},
     topic::InternalTopic,
     write_lease::WriteMode,
@@ -42,6 +43,8 @@ pub struct StatusStore {
     backlog: Mutex<Backlog>,
     wake: Notify,
     drained: Notify,
+    /// The records that are not statuses.
+    pub(crate) notes: Notes,
 }
 
 /// The keys whose current value has not been written to the topic yet. Pure state.
@@ -90,6 +93,7 @@ impl StatusStore {
             backlog: Mutex::default(),
             wake: Notify::new(),
             drained: Notify::new(),
+            notes: Notes::default(),
         })
     }
 
@@ -97,7 +101,10 @@ impl StatusStore {
     pub async fn load(&self) -> levada_bus::Result<()> {
         let mut loaded = StatusState::default();
         self.topic
-            .load(|record| loaded.apply(record.key.as_deref().unwrap_or_default(), record.value.as_deref()))
+            .load(|record| {
+                self.notes.apply(record.key.as_deref(), record.value.as_deref());
+                loaded.apply(record.key.as_deref().unwrap_or_default(), record.value.as_deref());
+            })
             .await?;
         let newest = loaded.iter().filter_map(|(_, value)| match value {
             StatusValue::Status(status) => Some(status.generation),
@@ -132,6 +139,7 @@ impl StatusStore {
     }
 
     fn take_in(&self, record: &TopicRecord, owns: impl Fn(&StatusKey) -> bool) {
+        self.notes.apply(record.key.as_deref(), record.value.as_deref());
         let Some(key) = record.key.as_deref().and_then(StatusKey::parse) else { return };
         let value = record.value.as_deref().and_then(|value| status_state::parse(&key, value));
         if value.is_none() && record.value.is_some() {
@@ -150,6 +158,11 @@ impl StatusStore {
             Some(value) => all.put(key, value),
             None => all.remove(&key),
         }
+    }
+
+    /// Appends the records of [`Self::notes`].
+    pub(crate) async fn write_notes(&self, records: Vec<WriteRecord>) -> levada_bus::Result<()> {
+        self.topic.write(records).await
     }
 
     /// Runs a closure on the current state.

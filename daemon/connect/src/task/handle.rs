@@ -142,6 +142,11 @@ impl TaskHandle {
         self.shared.progress()
     }
 
+    /// Asks the task to commit at its next opportunity, because a verification waits for that.
+    pub(crate) fn demand_commit(&self) {
+        self.shared.is_commit_demanded.store(true, std::sync::atomic::Ordering::Relaxed);
+    }
+
     /// Queues a signal, which the task handles asynchronously.
     pub fn signal(&self, signal: TaskSignal) -> Result<(), SignalError> {
         self.shared.signal_task(signal)

@@ -63,6 +63,8 @@ pub(crate) struct SharedTaskState {
     problems: Problems,
     /// Signals for the task.
     pub(crate) inbox: TaskSignals,
+    /// Whether a verification waits for a commit.
+    pub(crate) is_commit_demanded: AtomicBool,
     signals: Mutex<Signals>,
     signalled: Condvar,
     signal: Notify,
@@ -98,6 +100,7 @@ impl SharedTaskState {
             reported_progress: Mutex::new(None),
             problems: Problems::default(),
             inbox: TaskSignals::default(),
+            is_commit_demanded: AtomicBool::new(false),
             signals: Mutex::new(Signals { target, ..Signals::default() }),
             signalled: Condvar::new(),
             signal: Notify::new(),

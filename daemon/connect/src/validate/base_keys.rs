@@ -280,6 +280,16 @@ fn sink() -> Vec<Key> {
         .default("false")
         .medium()
         .width(Width::Medium),
+        key(
+            "verify.interval.ms",
+            Type::Long,
+            COMMON,
+            20,
+            "Verification interval",
+            "Time between two comparisons of the target with its source, as by `levada verify`; 0 for none.",
+        )
+        .default("0")
+        .check(at_least(0.0)),
     ];
     keys.into_iter().map(|builder| builder.0).collect()
 }

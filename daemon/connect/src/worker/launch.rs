@@ -381,6 +381,10 @@ impl RunningTask for TaskHandle {
         Self::progress(self)
     }
 
+    fn demand_commit(&self) {
+        Self::demand_commit(self);
+    }
+
     fn signal(&self, signal: TaskSignal) -> Result<(), SignalError> {
         Self::signal(self, signal)
     }

@@ -59,6 +59,8 @@ pub trait RunningTask: Send + Sync {
     fn progress(&self) -> Option<(i64, Progress)> {
         None
     }
+    /// Asks it to commit soon.
+    fn demand_commit(&self) {}
     /// Queues a signal; see [`super::task::TaskHandle::signal`].
     fn signal(&self, _signal: TaskSignal) -> Result<(), SignalError> {
         Err(SignalError::NotTaken)

@@ -5,7 +5,7 @@
 use super::route::{Route, resources, routes};
 use crate::{
     config_history, connectors, dead_letters, definition, diagnostics, groups, health, monitoring, plugins, preview,
-    records, registry, snapshot, tasks, topics, ui, users, v1::RouteEntry, worker,
+    records, registry, snapshot, tasks, topics, ui, users, v1::RouteEntry, verifications, worker,
 };
 use axum::Json;
 
@@ -62,6 +62,10 @@ pub(crate) static API: &[Route] = routes! {
     // Needs the admin role, because a snapshot's filters are SQL.
     POST   "/v1/connectors/{connector}/snapshot" => snapshot::execute, Admin, OwnerOnly;
     POST   "/v1/connectors/{connector}/snapshot/{action}" => snapshot::action, Operate, OwnerOnly;
+    // Even reading needs the admin role, because a report has the keys of rows.
+    GET    "/v1/connectors/{connector}/verifications" => verifications::get, Admin, OwnerOnly;
+    POST   "/v1/connectors/{connector}/verifications" => verifications::start, Admin, OwnerOnly;
+    DELETE "/v1/connectors/{connector}/verifications" => verifications::cancel, Admin, OwnerOnly;
     GET    "/v1/connectors/{connector}/metrics" => monitoring::metrics, Read, Owner;
     GET    "/v1/connectors/{connector}/logs" => monitoring::logs, Read, Owner;
     GET    "/v1/connectors/{connector}/dead-letters" => dead_letters::list, Read, Owner;

@@ -56,6 +56,7 @@ files! {
     "schemas.js": SCRIPT,
     "setting.js": SCRIPT,
     "snapshot.js": SCRIPT,
+    "verification.js": SCRIPT,
     "topic.js": SCRIPT,
     "topics.js": SCRIPT,
     "users.js": SCRIPT,

@@ -5,15 +5,15 @@ use super::{
     batch::WritePath,
     check::{self, Checks, Level},
     config::{config_def, ignored, native_types_advice, rounding_advice, unsupported},
-    ledger,
-    preview::{self, Preview},
-    task,
+    ledger, preview, task,
+    verify::{self, Verify},
 };
 use crate::jdbc::selector::{Selector, VERSION, unavailable};
 use levada_connector_api::{
     Committed, Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, OffsetChange, PlannedWrite,
     PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
     config::{KeyError, Rule},
+    verify::TargetCheck,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -32,16 +32,18 @@ pub struct EntryPoints {
     start_task: StartTask,
     alter_offsets: fn(Dialect, &Config, &str, &[OffsetChange]) -> Result<()>,
     preview: fn(Dialect, &Config, &[SinkRecord]) -> Result<Vec<PlannedWrite>>,
+    verifier: fn(Dialect, &Config) -> Result<Box<dyn TargetCheck>>,
 }
 
 impl EntryPoints {
     /// Instantiates the sink for `D`.
-    pub fn of<D: WritePath + Checks + Preview>() -> Self {
+    pub fn of<D: WritePath + Checks + Verify>() -> Self {
         Self {
             findings: check::findings::<D>,
             start_task: task::start::<D>,
             alter_offsets: ledger::alter::<D>,
             preview: preview::writes::<D>,
+            verifier: verify::open::<D>,
         }
     }
 }
@@ -122,6 +124,10 @@ impl SinkConnector for JdbcSink {
         _limits: &PreviewLimits,
     ) -> Result<Option<Vec<PlannedWrite>>> {
         ((self.select)(config)?.preview)(self.dialect, config, records).map(Some)
+    }
+
+    fn verifier(&self, config: &Config) -> Result<Option<Box<dyn TargetCheck>>> {
+        ((self.select)(config)?.verifier)(self.dialect, config).map(Some)
     }
 }
 

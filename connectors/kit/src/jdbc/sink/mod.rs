@@ -13,6 +13,7 @@
 //! | [`ledger::OffsetStore`] | The statements on the offset table |
 //! | [`check::Checks`] | Privilege checks for validation |
 //! | [`preview::Preview`] | Example statements |
+//! | [`verify::Verify`] | Reads for `levada verify` |
 //!
 //! Invariants: what `put` has accepted is committed (invariant 7); an invalid record affects no other record; with
 //! `exactly.once.mode=transaction`, a record's rows and its offset are committed atomically; no transaction commits, and no record
@@ -40,6 +41,7 @@ pub mod preview;
 pub mod retry;
 mod task;
 mod typing;
+pub mod verify;
 
 pub use config::{FieldFilter, InsertMode, PkMode, Settings};
 pub(super) use connector::JdbcSink;

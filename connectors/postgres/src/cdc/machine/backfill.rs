@@ -12,6 +12,7 @@ use super::{
     command::{Command, Query},
     commits::{LONG_WAIT, PendingCommits},
     now::{Now, WallTime},
+    repair::Repairs,
     tables::{IncrementalProgress, KeyCursor, Method, Obstacle, TableState, Tables},
 };
 use crate::{
@@ -35,6 +36,7 @@ const LOCK_NOT_AVAILABLE: &str = "55P03";
 #[derive(Debug)]
 enum Attempt {
     Chunk,
+    Repair,
     /// A blocking snapshot at this WAL position.
     Whole(Moment),
 }
@@ -45,6 +47,10 @@ pub(super) struct Backfill {
     /// The chunk that waits for the stream.
     pub held: Option<HeldChunk>,
     attempt: Option<Attempt>,
+    /// The keys that wait for a repair. They precede the chunks of tables.
+    pub repairs: Repairs,
+    /// Whether the chunk that is being read belongs to a repair.
+    is_repairing: bool,
     /// The earliest time for the next chunk attempt, or for the next request of the server's position while a chunk is
     /// held.
     chunk_at: Option<Duration>,
@@ -82,6 +88,14 @@ impl Backfill {
             // An idle server also reports its position unprompted, but rarely.
             self.chunk_at = Some(now.elapsed + RETRY);
             return Some(Command::RequestPosition);
+        }
+        if between && std::mem::take(&mut self.repairs.needs_checkpoint) {
+            self.chunk_at = Some(now.elapsed);
+            return Some(Command::Checkpoint);
+        }
+        if between && self.repairs.next().is_some() {
+            self.attempt = Some(Attempt::Repair);
+            return Some(Command::Query(Query::BeginChunk { lock_timeout: LOCKED_TIMEOUT }));
         }
         let tables = &mut capture.ledger.tables;
         if !between || !tables.is_incremental_running() {
@@ -126,12 +140,25 @@ impl Backfill {
                 tables.defer(Obstacle::BlockingSnapshot);
                 vec![Command::Deliver, Command::Query(Query::ReadWhole(moment))]
             }
+            Attempt::Repair => {
+                let Some((table, keys)) = self.repairs.next() else { return vec![Command::Query(Query::AbandonChunk)] };
+                let requested = TableRequest { table: table.to_owned(), filter: None };
+                let request =
+                    ChunkRequest { requested, cursor: KeyCursor::default(), is_first: false, keys: keys.to_vec() };
+                self.is_repairing = true;
+                vec![Command::Query(Query::ReadChunk(request))]
+            }
             Attempt::Chunk => {
                 let Some((requested, cursor)) = tables.chunked() else {
                     return vec![Command::Query(Query::AbandonChunk)];
                 };
                 let is_first = self.checked.as_ref().is_none_or(|(checked, _)| checked != requested);
-                vec![Command::Query(Query::ReadChunk(ChunkRequest { requested: requested.clone(), cursor, is_first }))]
+                vec![Command::Query(Query::ReadChunk(ChunkRequest {
+                    requested: requested.clone(),
+                    cursor,
+                    is_first,
+                    keys: Vec::new(),
+                }))]
             }
         }
     }
@@ -142,6 +169,7 @@ impl Backfill {
             self.warned = true;
             let what = match attempt {
                 Attempt::Chunk => format!("incremental snapshot of {}", chunked_name(&capture.ledger.tables)),
+                Attempt::Repair => "repair".to_owned(),
                 Attempt::Whole(_) => "blocking snapshot".to_owned(),
             };
             capture.output.warn(format!(
@@ -165,6 +193,9 @@ impl Backfill {
         read: Result<ChunkOutcome>,
         now: Now,
     ) -> Result<Vec<Command>> {
+        if std::mem::take(&mut self.is_repairing) {
+            return self.repair_read(capture, read, now);
+        }
         let (table, mut commands) = (chunked_name(&capture.ledger.tables), Vec::new());
         let state = match read {
             Ok(ChunkOutcome::Rows(rows)) => self.hold(capture, *rows)?,
@@ -204,6 +235,33 @@ impl Backfill {
         Ok(commands)
     }
 
+    /// Handles the result of a repair's chunk. A repair that cannot be read ends, and never stops the stream.
+    fn repair_read(&mut self, capture: &mut Capture, read: Result<ChunkOutcome>, now: Now) -> Result<Vec<Command>> {
+        let mut commands = Vec::new();
+        let reason = match read {
+            Ok(ChunkOutcome::Rows(rows)) => match HeldChunk::decode(*rows, true, &mut capture.output) {
+                Ok(held) => {
+                    self.held = held;
+                    return Ok(Vec::from_iter(self.try_chunk(capture, true, now)));
+                }
+                Err(error) => error.to_string(),
+            },
+            Ok(_) => "its table is not captured, or has no unique key".to_owned(),
+            Err(error) if error.code() == Some(LOCK_NOT_AVAILABLE) => {
+                self.chunk_at = Some(now.elapsed + LOCKED_RETRY);
+                return Ok(vec![Command::Query(Query::AbandonChunk)]);
+            }
+            Err(error) if error.kind() == ErrorKind::Retriable => return Err(error),
+            Err(error) => {
+                commands.push(Command::Query(Query::AbandonChunk));
+                error.to_string()
+            }
+        };
+        capture.output.warn(format!("a repair is aborted: {reason}"));
+        self.repairs.advance(usize::MAX, &mut capture.ledger.repaired);
+        Ok(commands)
+    }
+
     /// Holds the rows back, and returns the new state of their table.
     fn hold(&mut self, capture: &mut Capture, rows: ChunkRows) -> Result<TableState> {
         let Some((requested, cursor)) = capture.ledger.tables.chunked() else { return Ok(TableState::Skipped) };
@@ -211,7 +269,7 @@ impl Backfill {
             self.checked = Some((requested.clone(), estimate));
         }
         let cursor = KeyCursor { greatest: Some(rows.greatest.clone()), ..cursor };
-        self.held = HeldChunk::decode(rows, &mut capture.output)?;
+        self.held = HeldChunk::decode(rows, false, &mut capture.output)?;
         Ok(if self.held.is_some() { TableState::ReadInChunks(cursor) } else { TableState::Streamed })
     }
 
@@ -219,6 +277,10 @@ impl Backfill {
     pub(crate) fn stream_reached(&mut self, capture: &mut Capture, lsn: u64, time: WallTime) {
         let Some(chunk) = self.held.take_if(|chunk| chunk.is_reached(lsn)) else { return };
         self.chunk_at = None;
+        if let Some(keys) = chunk.repaired_keys {
+            chunk.emit(&mut KeyCursor::default(), &mut capture.output, capture.ledger.log.lsn, time);
+            return self.repairs.advance(keys, &mut capture.ledger.repaired);
+        }
         let mut cursor = capture.ledger.tables.chunked().map(|(_, cursor)| cursor).unwrap_or_default();
         chunk.emit(&mut cursor, &mut capture.output, capture.ledger.log.lsn, time);
         capture.ledger.tables.set_chunked(TableState::ReadInChunks(cursor));

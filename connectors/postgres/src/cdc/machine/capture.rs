@@ -5,6 +5,7 @@ use super::{
     ledger::Ledger,
     output::{Delivery, Due, Output},
     planner::Planner,
+    repair::REPAIRED,
     start_plan::StartPlan,
     table_schemas::TableSchemas,
 };
@@ -147,8 +148,11 @@ impl Capture {
     /// Takes the batch, with the position after it, if any. `None` if there is nothing to deliver.
     pub(super) fn take_delivery(&mut self, position: Option<Position>) -> Option<Delivery> {
         let batch = std::mem::take(&mut self.output.batch);
-        let (offset, table_schemas) =
+        let (mut offset, table_schemas) =
             (position.map(|position| position.to_offset()), self.table_schemas.take_unstored());
+        if let Some((offset, id)) = offset.as_mut().zip(self.ledger.repaired.as_deref()) {
+            offset.insert(REPAIRED.to_owned(), id.into());
+        }
         let is_empty = batch.records.is_empty() && offset.is_none() && table_schemas.is_empty();
         (!is_empty).then_some(Delivery { records: batch.records, table_schemas, offset, bytes: batch.bytes })
     }

@@ -4,7 +4,12 @@
 //! change that the chunk reflects has been streamed. A row that changes in the stream meanwhile is removed from the
 //! chunk, because its change is at least as new. This needs no writes to the database.
 
-use super::{now::WallTime, output::Output, tables::KeyCursor};
+use super::{
+    now::WallTime,
+    output::Output,
+    repair::{emit_repair, take_absence},
+    tables::KeyCursor,
+};
 use crate::{
     error::Result,
     event::{Moment, SnapshotMark},
@@ -24,6 +29,8 @@ pub(crate) struct ChunkRequest {
     /// Whether this is the request's first chunk, so that the shell has to check the condition and estimate the row
     /// count.
     pub is_first: bool,
+    /// The keys of a repair, which replace the cursor. Each yields one line, whose last field says whether the row is absent.
+    pub keys: Vec<Vec<String>>,
 }
 
 /// The result of reading a chunk.
@@ -66,6 +73,10 @@ pub(super) struct HeldChunk {
     /// The index of each key in `rows`.
     places: HashMap<String, usize>,
     last_key: Vec<String>,
+    /// In a repair: for each of `rows`, whether the table lacks it. Empty otherwise.
+    absent: Vec<bool>,
+    /// The number of keys that a repair has read.
+    pub repaired_keys: Option<usize>,
 }
 
 /// Identifies a key by its values alone, because its schema may change while the chunk is held.
@@ -78,22 +89,25 @@ fn identity(key: &Value) -> String {
 
 impl HeldChunk {
     /// Decodes the lines; `None` when there are none.
-    pub(super) fn decode(read: ChunkRows, output: &mut Output) -> Result<Option<Self>> {
+    pub(super) fn decode(read: ChunkRows, is_repair: bool, output: &mut Output) -> Result<Option<Self>> {
         let ChunkRows { table, key, lines, log_end, .. } = read;
         let Some(last) = lines.last() else { return Ok(None) };
         let key_places = key.iter().filter_map(|name| table.column_names().iter().position(|column| column == name));
         let last_key = key_places.map(|place| line_field(last, place).unwrap_or_default()).collect();
         let (mut rows, mut places) = (Vec::new(), HashMap::new());
-        for line in lines {
+        let (mut absent, repaired_keys) = (Vec::new(), is_repair.then_some(lines.len()));
+        for mut line in lines {
+            let is_absent = is_repair.then(|| take_absence(&mut line));
             match table.decode_line(&line) {
                 Ok(row) => {
                     places.insert(identity(&table.key_of(&row)), rows.len());
+                    absent.extend(is_absent);
                     rows.push(Some((row, line.len())));
                 }
                 Err(error) => output.bad_row(&error)?,
             }
         }
-        Ok(Some(Self { log_end, table, rows, places, last_key }))
+        Ok(Some(Self { log_end, table, rows, places, last_key, absent, repaired_keys }))
     }
 
     /// Removes a row that has changed in the stream.
@@ -129,7 +143,13 @@ impl HeldChunk {
             origin: None,
             mark: SnapshotMark::Incremental,
         };
-        for (row, bytes) in self.rows.into_iter().flatten() {
+        for (place, row) in self.rows.into_iter().enumerate() {
+            let Some((row, bytes)) = row else { continue };
+            if let Some(is_absent) = self.absent.get(place) {
+                output.batch.grow(bytes + 2048);
+                emit_repair(&self.table, row, *is_absent, &moment, output);
+                continue;
+            }
             let record = output.emitter.read(&self.table, row, &moment);
             output.batch.grow(bytes + 2048);
             output.batch.records.push(record);

@@ -23,6 +23,8 @@ pub(crate) struct Ledger {
     pub covered: Option<Covered>,
     /// The next offset in each partition of the signal topic.
     pub signals: BTreeMap<i32, i64>,
+    /// The id of the last repair whose events are all in the output.
+    pub repaired: Option<String>,
     /// Whether the first snapshot is complete. `None` before it begins, and once the stream runs.
     snapshot: Option<bool>,
     /// The stored count of a transaction's events, until the stream takes it over.
@@ -39,6 +41,7 @@ impl Ledger {
             log: stored.log,
             covered: stored.covered,
             signals: stored.signals,
+            repaired: None,
             snapshot: stored.snapshot,
             stored_count: stored.transaction,
             server: Some(server),

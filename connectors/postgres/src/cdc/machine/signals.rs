@@ -128,6 +128,7 @@ impl Signals {
                         backfill.held = None;
                     }
                 }
+                Signal::Repair(repair) => backfill.repairs.push(id, repair),
                 Signal::Pause => tables.set_paused(true),
                 Signal::Resume => tables.set_paused(false),
                 Signal::Log(text) => capture.output.inform(format!("signal: {text}")),

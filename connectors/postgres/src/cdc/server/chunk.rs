@@ -4,7 +4,7 @@ use super::{conditions::check_condition, database::Database, snapshot::estimate}
 use crate::{
     catalog::TableInfo,
     cdc::machine::{ChunkOutcome, ChunkRequest, ChunkRows, DatabaseSnapshot, Planner},
-    error::Result,
+    error::{Error, Result},
     net::{Sql, identifier, literal},
     table::Table,
 };
@@ -59,12 +59,19 @@ async fn read_rows(database: &Database<'_>, planner: &mut Planner, request: &Chu
     }
     let key = planner.key_of(&info).to_vec();
     let filter = info.published.and(requested.filter.as_deref());
-    let greatest = match &request.cursor.greatest {
-        Some(greatest) => Some(greatest.clone()),
-        None => greatest_key(sql, &info, &key, filter.as_deref()).await?,
+    let (statement, greatest) = if request.keys.is_empty() {
+        let greatest = match &request.cursor.greatest {
+            Some(greatest) => Some(greatest.clone()),
+            None => greatest_key(sql, &info, &key, filter.as_deref()).await?,
+        };
+        let Some(greatest) = greatest else { return Ok(ChunkOutcome::Empty) };
+        let copy = statement(&table, &key, request, filter.as_deref(), &greatest, database.config.snapshot.chunk_size);
+        (copy, greatest)
+    } else {
+        // A row that a policy hides would be deleted from the targets.
+        sql.execute("row security can't be turned off", "SET LOCAL row_security = off").await?;
+        (repair_statement(&info, &table, &key, &request.keys)?, Vec::new())
     };
-    let Some(greatest) = greatest else { return Ok(ChunkOutcome::Empty) };
-    let statement = statement(&table, &key, request, filter.as_deref(), &greatest, database.config.snapshot.chunk_size);
     let (mut lines, mut bytes) = (Vec::new(), 0);
     let take = async |line: Bytes| {
         if bytes < CHUNK_BYTES {
@@ -75,6 +82,42 @@ async fn read_rows(database: &Database<'_>, planner: &mut Planner, request: &Chu
     };
     sql.copy_out(&format!("a chunk of table {} can't be read", requested.table), &statement, take).await?;
     Ok(ChunkOutcome::Rows(Box::new(ChunkRows { table, key, lines, greatest, estimate, log_end: 0 })))
+}
+
+/// The query for a repair: one line for each key, in order. An absent row has only its key, and `t` in an additional field.
+pub(crate) fn repair_statement(
+    info: &TableInfo,
+    table: &Table,
+    key: &[String],
+    keys: &[Vec<String>],
+) -> Result<String> {
+    let type_of =
+        |name: &String| info.columns.iter().find(|column| column.name == *name).map(|column| &column.type_text);
+    let types: Vec<_> = key.iter().filter_map(type_of).collect();
+    let Some(first) = key.first().filter(|_| keys.iter().all(|values| values.len() == types.len())) else {
+        return Err(Error::Setup(format!("the keys do not match the key of table {}", info.id)));
+    };
+    let row = |(number, values): (usize, &Vec<String>)| {
+        let values = values.iter().zip(&types).map(|(value, kind)| format!("CAST({} AS {kind})", literal(value)));
+        format!("({number}, {})", values.collect::<Vec<_>>().join(", "))
+    };
+    let rows = keys.iter().enumerate().map(row).collect::<Vec<_>>().join(", ");
+    let column = |name: &String| match key.iter().position(|part| part == name) {
+        Some(part) => format!("coalesce(t.{}, v.column{})", identifier(name), part + 2),
+        None => format!("t.{}", identifier(name)),
+    };
+    let list = |each: &dyn Fn(&String) -> String| table.column_names().iter().map(each).collect::<Vec<_>>().join(", ");
+    let equal = key.iter().zip(2..).map(|(name, place)| format!("t.{} = v.column{place}", identifier(name)));
+    Ok(format!(
+        "COPY (SELECT {}, t.{} IS NULL FROM (VALUES {rows}) v LEFT JOIN (SELECT {} FROM {} WHERE ({})) t ON {} \
+         ORDER BY v.column1) TO STDOUT",
+        list(&column),
+        identifier(first),
+        list(&|name| identifier(name)),
+        info.id.quoted(),
+        info.published.rows.as_deref().unwrap_or("true"),
+        equal.collect::<Vec<_>>().join(" AND ")
+    ))
 }
 
 async fn greatest_key(

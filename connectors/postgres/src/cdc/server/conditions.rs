@@ -21,7 +21,7 @@ pub(super) async fn check_condition(sql: &Sql, table: &TableId, condition: &str)
 }
 
 /// A query without its terminator.
-pub(super) fn bare(query: &str) -> &str {
+pub(crate) fn bare(query: &str) -> &str {
     query.trim_end_matches(|end: char| end == ';' || end.is_whitespace())
 }
 

@@ -8,8 +8,8 @@ mod published;
 mod reselect;
 mod snapshot;
 
-pub(crate) use chunk::{abandon_chunk, begin_chunk, read_chunk};
-pub(crate) use conditions::check_plan;
+pub(crate) use chunk::{abandon_chunk, begin_chunk, read_chunk, repair_statement};
+pub(crate) use conditions::{bare, check_plan};
 pub(crate) use database::{Database, set_replica_identities};
 pub(super) use inspect::inspect_server;
 pub(crate) use inspect::{publish, timeline_history};

@@ -9,6 +9,7 @@ import { form } from "./config.js";
 import { configHistory } from "./config-history.js";
 import { withCode } from "./setting.js";
 import { snapshotCard, startSnapshot } from "./snapshot.js";
+import { verificationCard } from "./verification.js";
 
 const TABS = { "": "Overview", config: "Configuration", history: "History", offsets: "Offsets", letters: "Dead letters", log: "Log" };
 
@@ -73,7 +74,8 @@ function overview(place, context) {
   const { at } = context;
   const trouble = h("div"), charts = h("div.cards"), tasks = h("tbody"), events = h("tbody"), figures = h("dl.figures");
   const snapshot = snapshotCard(context.name, context.refresh);
-  fill(place, trouble, snapshot.element, figures, charts,
+  const verification = verificationCard(context.name, context.refresh);
+  fill(place, trouble, snapshot.element, figures, verification.element, charts,
     h("section.card", {}, h("header", {}, h("h2", {}, "Tasks")), table("Tasks", [["Task"], ["State"], ["Activity"], ["Lag", "num"], ["Node"]], tasks)),
     h("section.card.gap", {}, h("header", {}, h("h2", {}, "Events")), table("Events", [["Time"], ["Event"], ["Message"]], events)));
   let shown = "";
@@ -98,6 +100,7 @@ function overview(place, context) {
       phase && figure("Phase", phase.phase),
       phase?.lag_ms != null && figure("Replication lag", short(phase.lag_ms), "ms"));
     snapshot.update(now.progress ? progress.tasks.map(task => task.progress) : []);
+    verification.update(context.info.type === "sink" && /jdbc|postgres|iceberg/i.test(context.info.config["connector.class"]));
     fill(charts, chart("Records per second", metrics.timestamps, metrics.records_per_second, rate),
       metrics.lag.some(lag => lag !== null) && chart("Lag in records", metrics.timestamps, metrics.lag, short),
       metrics.failed_records.some(failed => failed) && chart("Failed records", metrics.timestamps, metrics.failed_records, short, "warn"));

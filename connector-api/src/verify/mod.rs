@@ -1,0 +1,28 @@
+//! The optional calls with which `levada verify` compares a sink's target with its source.
+//!
+//! A CDC source provides a [`SourceCheck`], and a sink a [`TargetCheck`]. Both run beside the connector's tasks, on
+//! connections of their own, and only read. The calls block, and exist only for connectors that are compiled into the node.
+
+mod row;
+mod source;
+mod target;
+
+pub use row::{Cell, Column, Kind, Row};
+pub use source::{REPAIR_HEADER, SourceCheck, SourceTable, StoredOffsets};
+pub use target::{Effect, Layout, TargetCheck};
+
+/// A kind of difference, for which a connector can name the settings that cause it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Symptom {
+    /// The target lacks rows.
+    Missing,
+    /// The target has rows that the source lacks.
+    Extra,
+    /// Rows have other values.
+    Different,
+    /// A null of the source arrives as a value.
+    NullReplaced,
+    /// A source value of this kind arrives as another value.
+    ValueChanged(Kind),
+}

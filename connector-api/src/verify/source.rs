@@ -1,0 +1,75 @@
+//! What a verification needs from a CDC source.
+
+use super::{Column, Row, Symptom};
+use crate::{Result, SourceOffset, SourcePartition, SourceRecord};
+use serde_json::Value as Json;
+
+/// The header of the events that a repair produces.
+pub const REPAIR_HEADER: &str = "__levada.repair";
+
+/// All committed offsets of a source connector.
+pub type StoredOffsets = [(SourcePartition, SourceOffset)];
+
+/// A captured table.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SourceTable {
+    /// Its qualified name.
+    pub name: String,
+    /// The columns of the rows that [`SourceCheck::scan`] returns.
+    pub columns: Vec<Column>,
+    /// For each column, its field in an event's `after`. `None` if the source masks or excludes the value.
+    pub fields: Vec<Option<String>>,
+    /// The indexes of the columns that identify a row in a repair. Empty if the table cannot be repaired.
+    pub key: Vec<usize>,
+    /// Columns that the configuration selects, but that events lack.
+    pub omitted: Vec<String>,
+    /// The estimated row count.
+    pub estimated_rows: u64,
+    /// A value that changes when the table is altered or replaced.
+    pub version: String,
+    /// Why the table cannot be verified, if it cannot.
+    pub obstacle: Option<String>,
+}
+
+/// Reads the database of a CDC source whose events have Debezium's envelope. A key is the text of each column of
+/// [`SourceTable::key`].
+pub trait SourceCheck: Send {
+    /// The captured tables as they are now. The other calls use the descriptions of the latest call.
+    fn tables(&mut self) -> Result<Vec<SourceTable>>;
+
+    /// The current position of the database's log. Every change that is visible now lies before it.
+    fn barrier(&mut self) -> Result<Json>;
+
+    /// Whether `offsets` cover all changes before `barrier`, with no snapshot in progress.
+    fn has_reached(&self, barrier: &Json, offsets: &StoredOffsets) -> bool;
+
+    /// Passes each row of a table to `each`, as a snapshot event and as the database's own text. Reads about `page_rows` rows
+    /// in each transaction, if the table has a key. A row that changes meanwhile may be omitted, but no key is passed twice.
+    /// Ends with the first error of `each`.
+    fn scan(
+        &mut self,
+        table: &str,
+        page_rows: usize,
+        each: &mut dyn FnMut(SourceRecord, Row) -> Result<()>,
+    ) -> Result<()>;
+
+    /// The snapshot event of an invented row, which shows where the rows of an empty table would go.
+    fn example(&mut self, table: &str) -> Result<SourceRecord>;
+
+    /// For each key, the events that a repair would produce now. Nothing is sent.
+    fn reread(&mut self, table: &str, keys: &[Vec<String>]) -> Result<Vec<Vec<SourceRecord>>>;
+
+    /// The [signal](crate::TaskSignal::text) that makes the task read these keys again, in order with its stream. An existing
+    /// row becomes a snapshot event, and an absent one a delete event. Both have the header [`REPAIR_HEADER`]. The signal may
+    /// be lost or repeated.
+    fn repair_signal(&self, id: &str, table: &str, keys: &[Vec<String>]) -> String;
+
+    /// Whether `offsets` cover the events of the repair signal `id`, which is the latest one.
+    fn has_repaired(&self, id: &str, offsets: &StoredOffsets) -> bool;
+
+    /// The settings of this source that can cause `symptom`, each in a sentence with its fix.
+    fn causes(&self, _symptom: &Symptom) -> Vec<String> {
+        Vec::new()
+    }
+}

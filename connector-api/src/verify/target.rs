@@ -1,0 +1,58 @@
+//! What a verification needs from a sink.
+
+use super::{Column, Row, Symptom};
+use crate::{Result, SinkRecord};
+use std::sync::Arc;
+
+/// A target table, and the columns that some records write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Layout {
+    /// The table's name.
+    pub table: String,
+    /// The columns, key columns first. They include those that the table does not have yet.
+    pub columns: Vec<Column>,
+    /// How many columns form the key; 0 if rows are only appended.
+    pub key_columns: usize,
+}
+
+impl Layout {
+    /// Creates a layout.
+    pub fn new(table: impl Into<String>, columns: Vec<Column>, key_columns: usize) -> Self {
+        Self { table: table.into(), columns, key_columns }
+    }
+}
+
+/// What a record does to a target table. Records with the same schemas should share their [`Layout`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Effect {
+    /// Writes this row. Its values are those that the target would return, after any rounding.
+    Write(Arc<Layout>, Row),
+    /// Deletes the row with this key.
+    Delete(Arc<Layout>, Row),
+    /// Deletes all rows of the table with this name.
+    Truncate(String),
+    /// The sink would reject the record for this reason. The layout is given if it is known.
+    Rejected(Option<Arc<Layout>>, String),
+    /// The table with this name is not a copy of its source, for this reason. A change log is an example.
+    NotVerifiable(String, String),
+}
+
+/// Reads the target of a sink. It keeps each table's description from its first use.
+pub trait TargetCheck: Send {
+    /// The effects of `records`, in order and each with the index of its record. Nothing is written. A record that the sink
+    /// skips has none.
+    fn project(&mut self, records: &[SinkRecord]) -> Result<Vec<(usize, Effect)>>;
+
+    /// Passes the columns `layout` of each row to `each`, in any order, reading about `page_rows` rows in each transaction if
+    /// that is possible. The rows reflect at least the offsets that the sink has committed to its group. A missing table has
+    /// no rows, and a missing column is null. Fails if the table has changed since its description was read. Ends with the
+    /// first error of `each`.
+    fn scan(&mut self, layout: &Layout, page_rows: usize, each: &mut dyn FnMut(&Row) -> Result<()>) -> Result<()>;
+
+    /// The settings of this sink that can cause `symptom`, each in a sentence with its fix.
+    fn causes(&self, _symptom: &Symptom) -> Vec<String> {
+        Vec::new()
+    }
+}

@@ -1,0 +1,272 @@
+//! The sink's side of a verification: the rows that records would leave in their tables, and the rows of the current snapshot.
+
+use crate::{
+    config::Settings,
+    error::{Failure, Rejection},
+    event::{Action, Event},
+    route::Router,
+    row::{self, Mapper, codec, schema},
+};
+use levada_connector_api::{
+    ConnectorError, Result, SinkRecord, Value,
+    verify::{Cell, Column, Effect, Kind, Layout, Row, TargetCheck},
+};
+use levada_iceberg::{
+    Field, Schema, Table, Type,
+    catalog::{Catalog, CatalogError, LoadedTable, TableIdent},
+};
+use levada_java::calendar::civil;
+use std::{collections::HashMap, io::Write as _, sync::Arc};
+
+const DAY_MICROS: i64 = 86_400_000_000;
+
+/// A table as it was at its first use.
+struct Known {
+    mapper: Mapper,
+    /// The table's schema; `None` if the table does not exist.
+    stored: Option<Schema>,
+    /// The layouts so far, by the indexes of their columns.
+    layouts: HashMap<Vec<usize>, Arc<Layout>>,
+}
+
+pub(crate) struct Verifier {
+    settings: Settings,
+    catalog: Arc<dyn Catalog>,
+    tables: HashMap<Arc<str>, Known>,
+    text: Vec<u8>,
+}
+
+impl Verifier {
+    pub(crate) fn new(settings: Settings) -> Result<Self> {
+        Ok(Self { catalog: settings.catalog.open(Arc::new(()))?, settings, tables: HashMap::new(), text: Vec::new() })
+    }
+
+    fn load(&self, name: &str) -> Result<Option<LoadedTable>, Failure> {
+        match self.catalog.load_table(&TableIdent::parse(name).map_err(Rejection::new)?) {
+            Err(CatalogError::NotFound(_)) => Ok(None),
+            loaded => Ok(Some(loaded?)),
+        }
+    }
+
+    fn effect(&mut self, name: &Arc<str>, event: &Event<'_>) -> Result<Option<Effect>, Failure> {
+        if !self.tables.contains_key(name) {
+            let (keys, table) = (&self.settings.keys, self.settings.table(name));
+            let stored = self.load(name)?.map(|loaded| loaded.metadata.schema().cloned()).transpose()?;
+            let schema = match &stored {
+                Some(schema) => schema.clone(),
+                None if event.has_row() => schema::create(event, keys, table)?.0,
+                None => return Ok(None),
+            };
+            let mapper = Mapper::new(schema, "", &table.id_columns, keys);
+            self.tables.insert(Arc::clone(name), Known { mapper, stored, layouts: HashMap::new() });
+        }
+        let (Some(Known { mapper, layouts, .. }), keys) = (self.tables.get_mut(name), &self.settings.keys) else {
+            return Ok(None);
+        };
+        let has_column = |name: &str| mapper.schema().fields.iter().any(|field| field.name == name);
+        if has_column("op") && has_column("after") && event.row.member("op").is_none() {
+            return Ok(Some(Effect::NotVerifiable(
+                name.to_string(),
+                "it stores whole change events, as a change log".to_owned(),
+            )));
+        }
+        let mut effect = mapper.map(event, keys)?;
+        if mapper.unknown_fields().is_some() {
+            // The table lacks a column, which then differs from the value that the sink would add.
+            let last_id = mapper.schema().highest_field_id();
+            if let Some(evolved) = schema::evolve(mapper.schema(), last_id, event.row, keys)? {
+                mapper.set_schema(&evolved);
+                layouts.clear();
+                effect = mapper.map(event, keys)?;
+            }
+        }
+        let (ids, unavailable) = match &effect {
+            row::Effect::Truncate => return Ok(Some(Effect::Truncate(name.to_string()))),
+            row::Effect::Append => (&[][..], &[][..]),
+            row::Effect::Upsert { unavailable, .. } => (mapper.id_columns(), &unavailable[..]),
+            row::Effect::Delete { .. } => (mapper.id_columns(), &[][..]),
+        };
+        let (fields, mut columns) = (&mapper.schema().fields, ids.to_vec());
+        if event.has_row() {
+            let find = |(name, _)| crate::datum::find_column(fields, name, keys.case_insensitive);
+            columns.extend(event.row.members().filter_map(find).filter(|column| !ids.contains(column)));
+        }
+        let deleted = if event.has_row() { Vec::new() } else { mapper.deleted_ids(event, keys)? };
+        let mut row = Row::with_capacity(columns.len(), 16 * columns.len());
+        for (place, column) in columns.iter().enumerate() {
+            let value = if event.has_row() { mapper.row().get(*column) } else { deleted.get(place) };
+            if unavailable.contains(&fields[*column].id) {
+                row.push(Cell::Unchanged);
+            } else {
+                push(&fields[*column].kind, value.unwrap_or(&Value::Null), &mut self.text, &mut row);
+            }
+        }
+        let layout = layouts.entry(columns).or_insert_with_key(|columns| {
+            let columns = columns.iter().map(|column| Column::new(&fields[*column].name, kind(&fields[*column].kind)));
+            Arc::new(Layout::new(&**name, columns.collect(), ids.len()))
+        });
+        Ok(Some(if event.has_row() {
+            Effect::Write(Arc::clone(layout), row)
+        } else {
+            Effect::Delete(Arc::clone(layout), row)
+        }))
+    }
+
+    /// Reads the head of the commit branch. If its files are deleted meanwhile, the read fails.
+    fn read(&self, layout: &Layout, each: &mut dyn FnMut(&Row) -> Result<()>) -> Result<(), Failure> {
+        let (loaded, known) = (self.load(&layout.table)?, self.tables.get(&*layout.table));
+        let schema = loaded.as_ref().map(|loaded| loaded.metadata.schema()).transpose()?;
+        if schema != known.and_then(|known| known.stored.as_ref()) {
+            return Err(ConnectorError::retriable("it was created or altered during the run").into());
+        }
+        let Some((loaded, schema)) = loaded.as_ref().zip(schema) else { return Ok(()) };
+        let table = Table::new(
+            Arc::clone(&loaded.metadata),
+            Arc::clone(&loaded.storage),
+            self.settings.write_properties.clone(),
+        )?;
+        let files = table.live_files(&self.settings.table(&layout.table).branch)?;
+        if files.has_equality_deletes() {
+            return Err(
+                ConnectorError::config("another engine has written equality deletes; compact the table first").into()
+            );
+        }
+        let is_wanted = |field: &&Field| layout.columns.iter().any(|column| column.name == field.name);
+        let fields: Vec<Field> = schema.fields.iter().filter(is_wanted).cloned().collect();
+        let places: Vec<_> =
+            layout.columns.iter().map(|column| fields.iter().position(|field| field.name == column.name)).collect();
+        let (mut row, mut text) = (Row::default(), Vec::new());
+        for file in &files.data {
+            let (deleted, mut reader) = (table.deleted_positions(file)?, table.read(&file.file, &fields)?);
+            while let Some((position, values)) = reader.next_row()? {
+                if deleted.contains(position) {
+                    continue;
+                }
+                row.clear();
+                for place in &places {
+                    match place {
+                        Some(place) => push(&fields[*place].kind, &values[*place], &mut text, &mut row),
+                        None => row.push(Cell::Null),
+                    }
+                }
+                each(&row)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl TargetCheck for Verifier {
+    fn project(&mut self, records: &[SinkRecord]) -> Result<Vec<(usize, Effect)>> {
+        let (mut effects, mut router) = (Vec::with_capacity(records.len()), Router::default());
+        for (index, record) in records.iter().enumerate() {
+            let routed = Event::of(record, &self.settings.keys).and_then(|event| match event.action {
+                Action::Skip => Ok((event, Vec::new())),
+                _ => Ok((event, router.route(&self.settings.routing, &event)?.to_vec())),
+            });
+            let (event, names) = match routed {
+                Ok(routed) => routed,
+                Err(reason) => {
+                    effects.push((index, Effect::Rejected(None, reason.to_string())));
+                    continue;
+                }
+            };
+            for name in &names {
+                match self.effect(name, &event) {
+                    Ok(effect) => effects.extend(effect.map(|effect| (index, effect))),
+                    Err(Failure::Record(reason)) => {
+                        effects.push((index, Effect::Rejected(None, format!("table {name}: {reason}"))));
+                    }
+                    Err(failure) => return Err(failure.of_table(name)),
+                }
+            }
+        }
+        Ok(effects)
+    }
+
+    fn scan(&mut self, layout: &Layout, _page_rows: usize, each: &mut dyn FnMut(&Row) -> Result<()>) -> Result<()> {
+        self.read(layout, each).map_err(|failure| failure.of_table(&layout.table))
+    }
+}
+
+fn kind(kind: &Type) -> Kind {
+    match kind {
+        Type::Boolean => Kind::Boolean,
+        Type::Int | Type::Long | Type::Decimal { .. } => Kind::Number,
+        Type::Float => Kind::Float32,
+        Type::Double => Kind::Float64,
+        Type::Date | Type::Timestamp | Type::Timestamptz => Kind::Timestamp,
+        Type::Time => Kind::Time,
+        Type::String | Type::Uuid => Kind::Text,
+        Type::Fixed(_) | Type::Binary => Kind::Bytes,
+        _ => Kind::Other("nested".to_owned()),
+    }
+}
+
+fn push(kind: &Type, value: &Value, text: &mut Vec<u8>, row: &mut Row) {
+    fn date(days: i64, text: &mut Vec<u8>) -> std::io::Result<()> {
+        let (year, month, day) = civil(days);
+        write!(text, "{:04}-{month:02}-{day:02}", if year > 0 { year } else { 1 - year })
+    }
+    fn clock(micros: i64, text: &mut Vec<u8>) -> std::io::Result<()> {
+        let seconds = micros / 1_000_000;
+        write!(text, "{:02}:{:02}:{:02}.{:06}", seconds / 3600, seconds / 60 % 60, seconds % 60, micros % 1_000_000)
+    }
+    let era = |days: i64, text: &mut Vec<u8>| text.write_all(if civil(days).0 > 0 { b"" } else { b" BC" });
+    let hex = |bytes: &[u8], text: &mut Vec<u8>| {
+        text.write_all(b"\\x").and(bytes.iter().try_for_each(|byte| write!(text, "{byte:02x}")))
+    };
+    text.clear();
+    // Writing to memory cannot fail.
+    let _ = match (kind, value) {
+        (_, Value::Null) => return row.push(Cell::Null),
+        (_, Value::String(string)) => return row.push(Cell::Text(string.as_bytes())),
+        (Type::Date, Value::Int32(days)) => date((*days).into(), text).and(era((*days).into(), text)),
+        (Type::Time, Value::Int64(micros)) => clock(*micros, text),
+        (Type::Timestamp | Type::Timestamptz, Value::Int64(micros)) => {
+            let days = micros.div_euclid(DAY_MICROS);
+            date(days, text)
+                .and(text.write_all(b" "))
+                .and(clock(micros.rem_euclid(DAY_MICROS), text))
+                .and(era(days, text))
+        }
+        (Type::Decimal { scale, .. }, Value::Bytes(unscaled)) => {
+            levada_java::decimal::write_plain(unscaled, *scale as i32, text);
+            Ok(())
+        }
+        (Type::Uuid, Value::Bytes(bytes)) => write!(text, "{}", uuid::Uuid::from_slice(bytes).unwrap_or_default()),
+        (_, Value::Bytes(bytes)) => hex(bytes, text),
+        (_, Value::Boolean(value)) => write!(text, "{value}"),
+        (_, Value::Int32(number)) => write!(text, "{number}"),
+        (_, Value::Int64(number)) => write!(text, "{number}"),
+        (_, Value::Float32(number)) => write!(text, "{number:e}"),
+        (_, Value::Float64(number)) => write!(text, "{number:e}"),
+        _ => {
+            let mut encoded = Vec::new();
+            codec::encode(&[normalized(kind, value)], &mut encoded);
+            hex(&encoded, text)
+        }
+    };
+    row.push(Cell::Text(text));
+}
+
+/// A nested value whose decimals are text, because a file pads their bytes.
+fn normalized(kind: &Type, value: &Value) -> Value {
+    match (kind, value) {
+        (Type::Decimal { scale, .. }, Value::Bytes(unscaled)) => {
+            let mut text = Vec::new();
+            levada_java::decimal::write_plain(unscaled, *scale as i32, &mut text);
+            Value::Bytes(text.into())
+        }
+        (Type::Struct(fields), Value::Struct(value)) => Value::Array(
+            fields.iter().zip(&value.values).map(|(field, value)| normalized(&field.kind, value)).collect(),
+        ),
+        (Type::List(element), Value::Array(items)) => {
+            Value::Array(items.iter().map(|item| normalized(&element.kind, item)).collect())
+        }
+        (Type::Map(key, item), Value::Map(entries)) => Value::Map(
+            entries.iter().map(|(one, other)| (normalized(&key.kind, one), normalized(&item.kind, other))).collect(),
+        ),
+        _ => value.clone(),
+    }
+}

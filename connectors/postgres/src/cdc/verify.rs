@@ -1,0 +1,209 @@
+//! The source's side of a verification: barriers, and the captured rows as events. It uses neither the slot nor the task.
+
+use super::{
+    machine::{Capture, REPAIRED, emit_repair, take_absence},
+    server::{self, Database},
+    shell::wall_time,
+};
+use crate::{
+    catalog::{self, TableInfo},
+    config::SourceConfig,
+    datatype,
+    error::{Error, Result},
+    event::{Moment, SnapshotMark},
+    offset::{self, Position},
+    paged_read::{PagedRead, READ_ONLY, kind_of, split_line},
+    quoting::identifier,
+    table::Table,
+};
+use levada_connector_api::{
+    self as api, Bytes, Config, ConnectorConfig, ConnectorError, SourceOffset, SourceRecord,
+    verify::{Column, Kind, Row, SourceCheck, SourceTable, StoredOffsets, Symptom},
+};
+use serde_json::{Value as Json, json};
+use std::collections::HashMap;
+use tokio::runtime::Runtime;
+
+/// Opens a session for each call, because minutes may pass between two calls.
+pub(crate) struct Verifier {
+    config: SourceConfig,
+    capture: Capture,
+    tables: HashMap<String, (TableInfo, Table)>,
+    runtime: Runtime,
+}
+
+impl Verifier {
+    pub(crate) fn new(raw: &Config) -> api::Result<Self> {
+        let config = SourceConfig::parse(raw)?;
+        let capture = Capture::new(&config, raw, 0, &uuid::Uuid::new_v4().to_string());
+        Ok(Self { config, capture, tables: HashMap::new(), runtime: levada_connector_kit::jdbc::runtime()? })
+    }
+
+    fn offset<'a>(&self, offsets: &'a StoredOffsets) -> Option<&'a SourceOffset> {
+        let own = offset::partition(&self.config.capture.topic_prefix);
+        offsets.iter().find(|(partition, _)| *partition == own).map(|(_, offset)| offset)
+    }
+}
+
+async fn open(config: &SourceConfig) -> Result<Database<'_>> {
+    let database = Database::open(config).await?;
+    database.sql.execute("the session can't be prepared", READ_ONLY).await?;
+    Ok(database)
+}
+
+fn find<'a>(tables: &'a HashMap<String, (TableInfo, Table)>, name: &str) -> Result<&'a (TableInfo, Table)> {
+    tables.get(name).ok_or_else(|| Error::Setup(format!("table {name} is not captured any more")))
+}
+
+/// Sets the time of the next events, and returns their position.
+fn moment(capture: &mut Capture) -> Moment {
+    let time = wall_time();
+    capture.output.emitter.set_time(time.0);
+    let mark = SnapshotMark::Snapshot;
+    Moment { micros: time.micros(), tx_id: None, lsn: 0, last_commit: None, xmin: None, origin: None, mark }
+}
+
+fn describe(capture: &Capture, info: &TableInfo, table: &Table) -> SourceTable {
+    let (planner, names, id) = (&capture.planner, table.column_names(), &info.id);
+    let column = |name: &String| {
+        let known = info.columns.iter().find(|column| column.name == *name);
+        let kind = match known.and_then(|column| planner.types.root(column.type_oid, column.modifier)) {
+            Some((root, ..)) if !matches!(root.kind, datatype::Kind::Enum(_)) => kind_of(&root.name),
+            _ => Kind::Text,
+        };
+        Column::new(name, kind)
+    };
+    let is_omitted = |name: &&String| {
+        let is_listed = info.published.columns.as_ref().is_none_or(|listed| listed.contains(name));
+        let is_sent = (0..table.value_schema.fields.len()).any(|field| table.field_column(field) == *name);
+        is_listed && !is_sent && planner.filters().column(&id.schema, &id.name, name)
+    };
+    let mut described = SourceTable::default();
+    described.name = id.to_string();
+    described.columns = names.iter().map(column).collect();
+    described.fields = (0..names.len()).map(|place| table.unmasked_field(place).map(str::to_owned)).collect();
+    if planner.has_order(info, table) {
+        described.key =
+            planner.key_of(info).iter().filter_map(|key| names.iter().position(|name| name == key)).collect();
+    }
+    described.omitted = info.columns.iter().map(|column| &column.name).filter(is_omitted).cloned().collect();
+    described.estimated_rows = info.rows as u64;
+    described.version = format!("{} {} {:?} {:?} {:?}", info.oid, info.file, info.key(), info.columns, info.published);
+    described.obstacle = info.has_children.then(|| {
+        "other tables inherit from it, and its snapshot has their rows while its stream lacks their changes".to_owned()
+    });
+    described
+}
+
+impl SourceCheck for Verifier {
+    fn tables(&mut self) -> api::Result<Vec<SourceTable>> {
+        let (config, planner) = (&self.config, &mut self.capture.planner);
+        let planned = self.runtime.block_on(Box::pin(async {
+            let mut database = open(config).await?;
+            catalog::load_types(&database.sql, &mut planner.types).await?;
+            database.publication.inspect(&database.sql, database.version).await?;
+            planner.publishes_generated = database.publication.shows_stored();
+            let (mut captured, signals) = (database.captured(planner.filters()).await?, config.snapshot.source_table());
+            captured.retain(|(_, id)| signals.as_ref() != Some(id));
+            database.plan_all(&captured.iter().map(|(oid, _)| *oid).collect::<Vec<_>>(), planner).await
+        }))?;
+        let described = planned.iter().map(|(info, table)| describe(&self.capture, info, table)).collect();
+        self.tables = planned.into_iter().map(|planned| (planned.0.id.to_string(), planned)).collect();
+        Ok(described)
+    }
+
+    fn barrier(&mut self) -> api::Result<Json> {
+        let end = self.runtime.block_on(Box::pin(async { open(&self.config).await?.end_of_log().await }))?;
+        Ok(end.0.into())
+    }
+
+    fn has_reached(&self, barrier: &Json, offsets: &StoredOffsets) -> bool {
+        let position = self.offset(offsets).and_then(|offset| Position::from_offset(offset).ok());
+        position.zip(barrier.as_u64()).is_some_and(|(position, lsn)| {
+            let is_reading = position.in_snapshot() || position.progress.is_some() || position.incremental.is_some();
+            !is_reading && position.resume().from >= lsn
+        })
+    }
+
+    fn scan(
+        &mut self,
+        name: &str,
+        page_rows: usize,
+        each: &mut dyn FnMut(SourceRecord, Row) -> api::Result<()>,
+    ) -> api::Result<()> {
+        let (moment, (info, table)) = (moment(&mut self.capture), find(&self.tables, name)?);
+        let (Capture { planner, output, .. }, names) = (&mut self.capture, table.column_names());
+        let (mut from, mut key) = (info.id.quoted(), Vec::new());
+        if let Some(query) = planner.override_of(&info.id) {
+            from = format!("({}) levada_override", server::bare(query));
+        } else if planner.has_order(info, table) {
+            let place = |key: &String| names.iter().position(|name| name == key);
+            key = planner.key_of(info).iter().filter_map(|key| Some((key.as_str(), place(key)?))).collect();
+        }
+        let columns = names.iter().map(|name| identifier(name)).collect::<Vec<_>>().join(", ");
+        let read = PagedRead { columns, from: &from, condition: info.published.rows.as_deref(), key, page_rows };
+        let mut failure = None;
+        let take = |line: &Bytes| {
+            let decoded = table.decode_line(line).map_err(|error| Error::Data(error.to_string()))?;
+            let mut row = Row::with_capacity(names.len(), line.len());
+            split_line(line, &mut row);
+            each(output.emitter.read(table, decoded, &moment), row).map_err(|error| {
+                failure = Some(error);
+                Error::Stopped
+            })
+        };
+        let config = &self.config;
+        let outcome = self.runtime.block_on(Box::pin(async { read.run(&open(config).await?.sql, take).await }));
+        failure.map_or(outcome.map_err(ConnectorError::from), Err)
+    }
+
+    fn example(&mut self, name: &str) -> api::Result<SourceRecord> {
+        let (moment, (_, table)) = (moment(&mut self.capture), find(&self.tables, name)?);
+        Ok(self.capture.output.emitter.read(table, table.blank_row(), &moment))
+    }
+
+    fn reread(&mut self, name: &str, keys: &[Vec<String>]) -> api::Result<Vec<Vec<SourceRecord>>> {
+        let (moment, (info, table)) = (moment(&mut self.capture), find(&self.tables, name)?);
+        let statement = server::repair_statement(info, table, self.capture.planner.key_of(info), keys)?;
+        let (config, output, mut events) = (&self.config, &mut self.capture.output, Vec::new());
+        let take = async |mut line: Bytes| {
+            let is_absent = take_absence(&mut line);
+            let row = table.decode_line(&line).map_err(|error| Error::Data(error.to_string()))?;
+            emit_repair(table, row, is_absent, &moment, output);
+            events.push(std::mem::take(&mut output.batch).records);
+            Ok(())
+        };
+        let read = async { open(config).await?.sql.copy_out("rows can't be read again", &statement, take).await };
+        self.runtime.block_on(Box::pin(read))?;
+        Ok(events)
+    }
+
+    fn repair_signal(&self, id: &str, table: &str, keys: &[Vec<String>]) -> String {
+        json!({ "id": id, "type": "repair", "data": { "data-collection": table, "keys": keys } }).to_string()
+    }
+
+    fn has_repaired(&self, id: &str, offsets: &StoredOffsets) -> bool {
+        self.offset(offsets).and_then(|offset| offset.get(REPAIRED)).is_some_and(|repaired| repaired == id)
+    }
+
+    fn causes(&self, symptom: &Symptom) -> Vec<String> {
+        let skips = |operation: &str| self.capture.output.emitter.skips(operation);
+        let cause = match symptom {
+            Symptom::Missing if skips("c") => "the source skips inserts (skipped.operations)",
+            Symptom::Different if skips("u") => "the source skips updates (skipped.operations)",
+            Symptom::Extra if skips("d") => "the source skips deletes (skipped.operations)",
+            Symptom::Extra if skips("t") => {
+                "if the source table was truncated: the source skips that (skipped.operations)"
+            }
+            Symptom::ValueChanged(Kind::Number) => "decimal.handling.mode=double of the source rounds decimals",
+            Symptom::ValueChanged(Kind::Timestamp | Kind::Time) => {
+                "time.precision.mode=connect of the source drops microseconds"
+            }
+            Symptom::ValueChanged(Kind::Interval) => {
+                "interval.handling.mode=numeric of the source turns months into hours; set it to string"
+            }
+            _ => return Vec::new(),
+        };
+        vec![cause.to_owned()]
+    }
+}

@@ -1,0 +1,96 @@
+//! Reads a table for a verification, in short statements by its key, and names the forms of its values.
+
+use crate::{
+    error::{Error, Result},
+    net::{Sql, identifier, literal},
+    table::{line_field, unescaped},
+};
+use levada_connector_api::{
+    Bytes,
+    verify::{Cell, Kind, Row},
+};
+
+/// Makes a session read-only. A row security policy then causes an error instead of hiding rows.
+pub(crate) const READ_ONLY: &str =
+    "SET default_transaction_read_only = on; SET row_security = off; SET lock_timeout = '30s'";
+
+/// A query in pages.
+pub(crate) struct PagedRead<'a> {
+    /// The select list, in SQL.
+    pub columns: String,
+    /// The table, in SQL.
+    pub from: &'a str,
+    /// The condition on its rows.
+    pub condition: Option<&'a str>,
+    /// The name and the place in `columns` of each column of a unique key without nulls. Without any, there is one page.
+    pub key: Vec<(&'a str, usize)>,
+    /// The rows of a page.
+    pub page_rows: usize,
+}
+
+impl PagedRead<'_> {
+    /// Passes each line to `each`. It ends at the key that was the greatest at its start, however fast rows are added.
+    pub(crate) async fn run(&self, sql: &Sql, mut each: impl FnMut(&Bytes) -> Result<()>) -> Result<()> {
+        let Self { columns, from, page_rows, .. } = self;
+        let (action, condition) = ("the table can't be read", self.condition.unwrap_or("true"));
+        if self.key.is_empty() {
+            let copy = format!("COPY (SELECT {columns} FROM {from} WHERE ({condition})) TO STDOUT");
+            return sql.copy_out(action, &copy, async |line: Bytes| each(&line)).await;
+        }
+        let names: Vec<_> = self.key.iter().map(|(name, _)| identifier(name)).collect();
+        let (key, descending) = (names.join(", "), names.join(" DESC, "));
+        let query = format!("SELECT {key} FROM {from} WHERE ({condition}) ORDER BY {descending} DESC LIMIT 1");
+        let Some(row) = sql.row(action, &query).await? else { return Ok(()) };
+        let greatest: Vec<_> = (0..names.len()).map(|index| literal(row.get(index).unwrap_or_default())).collect();
+        let (greatest, mut after) = (greatest.join(", "), String::new());
+        loop {
+            let copy = format!(
+                "COPY (SELECT {columns} FROM {from} WHERE ({condition}) AND ({key}) <= ({greatest}){after} \
+                 ORDER BY {key} LIMIT {page_rows}) TO STDOUT"
+            );
+            let (mut rows, mut last) = (0, Bytes::new());
+            let take = async |line: Bytes| {
+                each(&line)?;
+                (rows, last) = (rows + 1, line);
+                Ok::<(), Error>(())
+            };
+            sql.copy_out(action, &copy, take).await?;
+            if rows < *page_rows {
+                return Ok(());
+            }
+            let value = |(_, place): &(&str, usize)| literal(&line_field(&last, *place).unwrap_or_default());
+            after = format!(" AND ({key}) > ({})", self.key.iter().map(value).collect::<Vec<_>>().join(", "));
+        }
+    }
+}
+
+/// Appends the fields of a line of COPY's text format.
+pub(crate) fn split_line(line: &[u8], row: &mut Row) {
+    let (mut start, has_escapes) = (0, memchr::memchr(b'\\', line).is_some());
+    for end in memchr::memchr_iter(b'\t', line).chain([line.len()]) {
+        match line.get(start..end).unwrap_or_default() {
+            b"\\N" => row.push(Cell::Null),
+            field if has_escapes && field.contains(&b'\\') => row.push(Cell::Text(&unescaped(field))),
+            field => row.push(Cell::Text(field)),
+        }
+        start = end + 1;
+    }
+}
+
+/// The form of the values of a base type.
+pub(crate) fn kind_of(name: &str) -> Kind {
+    match name {
+        "text" | "varchar" | "name" | "citext" | "uuid" => Kind::Text,
+        "bpchar" => Kind::PaddedText,
+        "int2" | "int4" | "int8" | "oid" | "numeric" => Kind::Number,
+        "float4" => Kind::Float32,
+        "float8" => Kind::Float64,
+        "bool" => Kind::Boolean,
+        "bytea" => Kind::Bytes,
+        "date" | "timestamp" | "timestamptz" => Kind::Timestamp,
+        "time" => Kind::Time,
+        "interval" => Kind::Interval,
+        "json" | "jsonb" => Kind::Json,
+        other => Kind::Other(other.to_owned()),
+    }
+}

@@ -1,0 +1,70 @@
+//! The last verification of a sink: how a run updates it, and what it means for the sink's health. Pure.
+
+use crate::{
+    health::{CauseKind, Health, HealthState},
+    store::LastVerification,
+};
+use levada_verify::{Report, Verdict};
+
+/// The tables that a message names.
+const NAMED_TABLES: usize = 5;
+
+/// The result after a run. Only a comparison that finds a table equal clears its difference.
+pub(super) fn updated(before: Option<LastVerification>, report: &Report, is_partial: bool) -> LastVerification {
+    let mut tables = before.unwrap_or_default().tables;
+    let is_listed = |name: &String| report.reason.is_some() || report.tables.iter().any(|table| table.table == *name);
+    tables.retain(|name, verdict| is_partial || (*verdict == Verdict::Different && is_listed(name)));
+    for table in &report.tables {
+        let verdict = tables.entry(table.table.clone()).or_insert(table.verdict);
+        if *verdict != Verdict::Different || table.verdict == Verdict::Equal {
+            *verdict = table.verdict;
+        }
+    }
+    LastVerification { finished_ms: report.finished_ms.unwrap_or_default(), reason: report.reason.clone(), tables }
+}
+
+/// Adds a sink's last verification to its health (invariant 11).
+pub(super) fn report(sink: &str, last: &LastVerification, health: &mut Health) {
+    let names = |verdict: Verdict| {
+        let all: Vec<_> =
+            last.tables.iter().filter(|(_, own)| **own == verdict).map(|(name, _)| name.as_str()).collect();
+        let more =
+            if all.len() > NAMED_TABLES { format!(" and {} more", all.len() - NAMED_TABLES) } else { String::new() };
+        (!all.is_empty()).then(|| all[..all.len().min(NAMED_TABLES)].join(", ") + &more)
+    };
+    if let Some(tables) = names(Verdict::Different) {
+        health.causes.push(CauseKind::TargetDiffers.with(format!(
+            "the last verification found that the target differs from its source in {tables}; `levada verify {sink}` lists the \
+             rows, and --repair corrects them"
+        )));
+        if health.state == HealthState::Healthy {
+            health.state = HealthState::Degraded;
+        }
+    }
+    for verdict in [Verdict::Inconclusive, Verdict::NotVerifiable] {
+        let line =
+            |tables| format!("{} in the last verification: {tables}; `levada verify {sink}` shows why", verdict.name());
+        health.findings.extend(names(verdict).map(line));
+    }
+    health
+        .findings
+        .extend(last.reason.iter().map(|reason| format!("the last verification compared no table: {reason}")));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_verify::TableReport;
+
+    #[test]
+    fn only_an_equal_result_clears_a_difference() {
+        let run = |before, table: &str, verdict, is_partial| {
+            let tables = vec![TableReport { table: table.to_owned(), verdict, ..TableReport::default() }];
+            Some(updated(before, &Report { tables, ..Report::default() }, is_partial))
+        };
+        let last = run(None, "a", Verdict::Different, false);
+        let last = run(run(last, "a", Verdict::Inconclusive, false), "b", Verdict::Equal, true);
+        assert_eq!(last.clone().unwrap().tables["a"], Verdict::Different);
+        assert_eq!(run(last, "a", Verdict::Equal, false).unwrap().tables, [("a".to_owned(), Verdict::Equal)].into());
+    }
+}

@@ -1,0 +1,192 @@
+//! Starts, follows and schedules verifications. Each runs on a thread of its own on the worker that owns the sink, so a failed
+//! or hung one affects no connector (invariant 10).
+
+use super::{
+    error::HerderError,
+    handle::HerderHandle,
+    verdicts,
+    verify_host::{Services, deliver},
+    view::View,
+};
+use crate::store::{StatusKey, TargetState};
+use levada_connector_api::{ConnectorError, ErrorKind};
+use levada_converters::BuiltinRegistry;
+use levada_env::{
+    Clock, RealClock, Rng, SystemRng,
+    blocking::block_on,
+    time::{self, Duration},
+};
+use levada_telemetry::secrets;
+use levada_verify::{Control, Report, Request, State, TableReport, Verdict};
+use std::{
+    collections::BTreeMap,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
+use tokio::sync::broadcast::error::RecvError;
+
+/// The sink's key that schedules runs.
+const INTERVAL_KEY: &str = "verify.interval.ms";
+/// The runs of one worker at a time, including those that hang (invariant 9).
+const MAX_RUNS: usize = 4;
+/// The interval at which the schedules are checked.
+const TICK: Duration = Duration::from_secs(3);
+
+/// Why a run was not started.
+#[derive(Debug, thiserror::Error)]
+pub enum VerifyError {
+    /// The request is invalid.
+    #[error(transparent)]
+    Rejected(#[from] HerderError),
+    /// Other runs have to end first.
+    #[error("{0}")]
+    Busy(String),
+}
+
+impl HerderHandle {
+    /// Starts a verification of a sink. [`Control::report`] has its progress, and then its result.
+    pub fn verify(&self, sink: &str, request: Request, schemas: BuiltinRegistry) -> Result<Arc<Control>, VerifyError> {
+        let invalid = |text: String| Err(HerderError::BadRequest(text).into());
+        for (name, kind) in [(sink, "sink")].into_iter().chain(request.source.as_deref().map(|name| (name, "source"))) {
+            if self.view.kind(&self.view.config_of(name)?) != kind {
+                return invalid(format!("Connector {name} is not a {kind}"));
+            }
+        }
+        if request.rows_per_second == Some(0) || request.timeout_ms == Some(0) {
+            return invalid("rows_per_second and timeout_ms must be at least 1".to_owned());
+        }
+        let mut runs = self.view.verifications.lock();
+        let is_running = |run: &&Arc<Control>| run.report().state == State::Running;
+        if runs.get(sink).as_ref().is_some_and(is_running) {
+            return Err(VerifyError::Busy(format!("A verification of {sink} is running; wait for it, or cancel it")));
+        }
+        if runs.values().filter(is_running).count() >= MAX_RUNS {
+            return Err(VerifyError::Busy(format!(
+                "{MAX_RUNS} verifications are running on this worker; try again later"
+            )));
+        }
+        let (id, name) = (format!("{:016x}", SystemRng.next_u64()), sink.to_owned());
+        let report = Report {
+            id,
+            connector: name.clone(),
+            phase: "starting".to_owned(),
+            started_ms: RealClock.wall_ms(),
+            ..Report::default()
+        };
+        let (view, bus, offsets) = (Arc::clone(&self.view), Arc::clone(&self.bus), Arc::clone(&self.offset_store));
+        let services = Services { view, bus, offsets, options: Arc::clone(&self.options), schemas };
+        let control = Arc::new(Control::new(request, report));
+        let run = Arc::clone(&control);
+        let body = move || {
+            let outcome = catch_unwind(AssertUnwindSafe(|| services.verify(&name, &run)));
+            finish(&services, &run, outcome.unwrap_or_else(|_| Err(ConnectorError::fatal("the run panicked"))));
+        };
+        levada_env::thread::spawn("verify", body)
+            .map_err(|error| VerifyError::Busy(format!("No thread can be started: {error}")))?;
+        runs.insert(sink.to_owned(), Arc::clone(&control));
+        Ok(control)
+    }
+
+    /// The latest run of a sink on this worker.
+    pub fn verification(&self, sink: &str) -> Option<Arc<Control>> {
+        self.view.verifications.lock().get(sink).cloned()
+    }
+
+    /// Cancels the run of a deleted sink, and removes its result.
+    pub(super) async fn forget_verifications(&self, sink: &str) {
+        let (run, statuses) = (self.view.verifications.lock().remove(sink), &self.view.statuses);
+        run.inspect(|run| run.cancel());
+        if statuses.notes.result(sink).is_some()
+            && let Err(error) = statuses.write_notes(vec![statuses.notes.set_result(sink, None)]).await
+        {
+            tracing::warn!(connector = sink, %error, "the result of the last verification could not be removed");
+        }
+    }
+
+    /// Starts the runs that `verify.interval.ms` schedules for the sinks of this worker. They never repair.
+    pub fn schedule_verifications(&self, schemas: BuiltinRegistry) {
+        let herder = self.clone();
+        tokio::spawn(async move {
+            let (view, mut first_seen) = (&herder.view, BTreeMap::new());
+            while !herder.has_stopped() {
+                time::sleep(TICK).await;
+                let now = RealClock.wall_ms();
+                first_seen.retain(|name: &String, _| view.contains(name));
+                for name in view.names() {
+                    let interval = view.setting(&name, INTERVAL_KEY).and_then(|text| text.trim().parse::<i64>().ok());
+                    let Some(interval) = interval.filter(|interval| *interval > 0) else { continue };
+                    let cancelled = herder.verification(&name).and_then(|run| run.report().finished_ms);
+                    let last = view.statuses.notes.result(&name).map(|last| last.finished_ms).max(cancelled);
+                    let is_due = now - last.unwrap_or(*first_seen.entry(name.clone()).or_insert(now)) >= interval;
+                    if is_due
+                        && view.target_state(&name) == Some(TargetState::Started)
+                        && view.workload().owns(&StatusKey::Connector(name.clone()))
+                        && let Err(error) = herder.verify(&name, Request::default(), schemas.clone())
+                    {
+                        tracing::debug!(connector = name, %error, "a scheduled verification waits");
+                    }
+                }
+            }
+        });
+    }
+}
+
+/// Stores the outcome of a run, and then publishes it, so that the health already shows what a client reads.
+fn finish(services: &Services, control: &Control, outcome: Result<Vec<TableReport>, ConnectorError>) {
+    let mut report = Report {
+        state: State::Finished,
+        phase: String::new(),
+        finished_ms: Some(RealClock.wall_ms()),
+        ..control.report()
+    };
+    // Messages of connectors and drivers may quote secrets (invariant 12).
+    let mask = |text: &mut Option<String>| *text = text.as_deref().map(|text| secrets::masked(text).into_owned());
+    let is_compared = outcome.is_ok();
+    let verdict = match outcome {
+        Ok(tables) => {
+            report.reason = tables.is_empty().then(|| "no captured table reaches this sink".to_owned());
+            report.tables = tables;
+            report.tables.iter().map(|table| table.verdict).max().unwrap_or(Verdict::NotVerifiable)
+        }
+        Err(error) => {
+            report.reason = Some(error.message);
+            if error.kind == ErrorKind::Config { Verdict::NotVerifiable } else { Verdict::Inconclusive }
+        }
+    };
+    report.verdict = Some(verdict);
+    mask(&mut report.reason);
+    for table in &mut report.tables {
+        let reasons = table
+            .rows
+            .iter_mut()
+            .map(|row| &mut row.reason)
+            .chain(table.repair.as_mut().map(|repair| &mut repair.reason));
+        reasons.chain([&mut table.reason]).for_each(mask);
+    }
+    let (sink, statuses, request) = (&report.connector, &services.view.statuses, &control.request);
+    let is_partial = !request.tables.is_empty() || !request.ignore_columns.is_empty();
+    if control.is_cancelled() {
+        report.state = State::Cancelled;
+    } else if is_compared || !is_partial {
+        let last = verdicts::updated(statuses.notes.result(sink), &report, is_partial);
+        let stored = statuses.write_notes(vec![statuses.notes.set_result(sink, Some(last))]);
+        if let Err(error) = block_on(&services.schemas.runtime, stored) {
+            tracing::warn!(connector = sink, %error, "the result of a verification could not be stored");
+        }
+        tracing::info!(connector = sink, verdict = verdict.name(), "a verification has ended");
+        services.view.events.add(sink, "verification", None, verdict.name());
+    }
+    control.update(|published| *published = report);
+}
+
+/// Passes the requests of other workers' verifications to the tasks here, until the future is dropped.
+pub(super) async fn serve_requests(view: Arc<View>) {
+    let mut requests = view.statuses.notes.requests.subscribe();
+    loop {
+        match requests.recv().await {
+            Ok(request) => _ = deliver(&view, &request),
+            Err(RecvError::Lagged(_)) => {}
+            Err(RecvError::Closed) => return,
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! Gives a verification the connectors, their stages and the log. Everything here blocks.
+
+use super::view::View;
+use crate::{
+    health::HealthState,
+    plugin::{Factory, Lifetime, Plugin, Registry},
+    sink_task::SinkTaskOptions,
+    stages::{PluginStages, with_password_keys},
+    store::{OffsetStore, TaskRequest},
+    worker::{WorkerOptions, converter_of},
+};
+use levada_bus::{Bus, ConsumerOptions, GroupPosition, PartitionRecords};
+use levada_connector_api::{
+    Config, ConnectorError, NodeSettings, Result, SourceOffset, SourcePartition, TaskSignal, TopicPartition,
+    verify::TargetCheck,
+};
+use levada_converters::{BuiltinRegistry, Converter, HeaderConverter, RecordPart, Unregistered};
+use levada_env::{Disk, DiskFile, OpenOptions, RealDisk, Rng, SystemRng, blocking::block_on};
+use levada_telemetry::secrets;
+use levada_transforms::Chained;
+use levada_verify::{Control, Host, Obstacle, Source, Stages, TableReport};
+use std::sync::Arc;
+
+/// The parts of the worker that a verification uses.
+pub(super) struct Services {
+    pub view: Arc<View>,
+    pub bus: Arc<dyn Bus>,
+    pub offsets: Arc<OffsetStore>,
+    pub options: Arc<WorkerOptions>,
+    pub schemas: BuiltinRegistry,
+}
+
+/// A connector as it was when the run began.
+struct Connector {
+    name: String,
+    stored: Config,
+    config: Config,
+    plugin: Arc<Plugin>,
+}
+
+fn unusable(error: impl std::fmt::Display) -> ConnectorError {
+    ConnectorError::config(error.to_string())
+}
+
+impl Connector {
+    fn not_verifiable(&self) -> ConnectorError {
+        unusable(format!(
+            "connector {} ({}) does not support verification in its placement. The built-in PostgreSQL CDC source and the built-in \
+             JDBC and Iceberg sinks do, with plugin.placement=static",
+            self.name, self.plugin.info.class
+        ))
+    }
+}
+
+impl Services {
+    /// Verifies a sink against the sources that have written its topics.
+    pub(super) fn verify(&self, name: &str, control: &Arc<Control>) -> Result<Vec<TableReport>> {
+        let (registry, unregistered) = (self.view.registry(), Unregistered::default());
+        let (plugins, sink) = (PluginStages::for_request(&registry), self.connector(name, &registry)?);
+        let options =
+            SinkTaskOptions::from_config(name, &sink.config, self.options.times, "connector-verify".to_owned());
+        let mut consumer = options.map_err(unusable)?.consumer;
+        consumer.excluded_topics = self.options.policy.restrictions.reserved_topics();
+        let bus = self.bus.for_connector(&sink.config).unwrap_or_else(|| Arc::clone(&self.bus));
+        let mut host = Worker { services: self, bus, consumer, sink, sources: Vec::new() };
+        host.open_target()?;
+        let of_kind = |kind: &str| {
+            let is_of_kind =
+                |other: &String| other != name && self.view.describe(other).is_some_and(|found| found.kind == kind);
+            let shares_topic = |other: &String| self.view.topics(other).iter().any(|topic| host.subscribes(topic));
+            self.view.names().into_iter().filter(is_of_kind).filter(shares_topic).collect::<Vec<_>>()
+        };
+        let (names, other_sinks) =
+            (control.request.source.clone().map_or_else(|| of_kind("source"), |one| vec![one]), of_kind("sink"));
+        let (mut sources, mut rejection) = (Vec::new(), None);
+        for name in names {
+            let connector = self.connector(&name, &registry)?;
+            let Factory::Source(create) = &connector.plugin.factory else {
+                return Err(unusable(format!("{name} is not a source")));
+            };
+            let Some(check) = create()?.verifier(&connector.config)? else {
+                rejection = Some(connector.not_verifiable());
+                continue;
+            };
+            let stages = self.stages(&connector.config, &plugins, &unregistered)?;
+            sources.push(Source { topics: self.view.topics(&name), name, check, stages });
+            host.sources.push(connector);
+        }
+        if sources.is_empty() {
+            return Err(rejection.unwrap_or_else(|| {
+                unusable("no source connector has written the sink's topics; name one with --source")
+            }));
+        }
+        control.update(|report| {
+            (report.sources, report.other_sinks) =
+                (sources.iter().map(|source| source.name.clone()).collect(), other_sinks);
+        });
+        levada_verify::run(&host, sources, self.stages(&host.sink.config, &plugins, &unregistered)?, control)
+    }
+
+    /// Resolves and checks a connector's configuration, as the start of a task does.
+    fn connector(&self, name: &str, registry: &Registry) -> Result<Connector> {
+        let stored = self.view.config_of(name).map_err(unusable)?;
+        let plugin = registry.placed(&stored, Lifetime::Request).map_err(unusable)?;
+        let config = self.options.providers.resolve(&stored).map_err(unusable)?.config;
+        secrets::add_config(&with_password_keys(&plugin.info.config_def, registry, &config), &config);
+        if let Some(violation) = self.options.policy.restrictions.violations(&plugin, &config).into_iter().next() {
+            return Err(unusable(violation.message));
+        }
+        Ok(Connector { name: name.to_owned(), stored, config: self.options.clients.under(config), plugin })
+    }
+
+    fn stages<R: Chained>(
+        &self,
+        config: &Config,
+        plugins: &PluginStages<'_>,
+        schemas: &Unregistered,
+    ) -> Result<Stages<R>> {
+        let converter = |key: &str, part: RecordPart, default| -> Result<Arc<dyn Converter>> {
+            let (class, own) = converter_of(config, key, default);
+            match plugins.converter(config, part, &class, &own) {
+                Some(converter) => Ok(converter),
+                None => schemas.create(&class, part == RecordPart::Key, &own, &self.schemas).map_err(unusable),
+            }
+        };
+        let (class, own) = converter_of(config, "header.converter", &self.options.header_converter);
+        let header: Arc<dyn HeaderConverter> = match plugins.converter(config, RecordPart::Headers, &class, &own) {
+            Some(converter) => converter,
+            None => levada_converters::create_header(&class, &own).map_err(unusable)?,
+        };
+        let key = converter("key.converter", RecordPart::Key, &self.options.key_converter)?;
+        let value = converter("value.converter", RecordPart::Value, &self.options.value_converter)?;
+        Ok(Stages::new(key, value, header, plugins.chain(config)?))
+    }
+}
+
+/// Passes a request to the connector's tasks on this worker. Returns how many there are.
+pub(super) fn deliver(view: &View, request: &TaskRequest) -> usize {
+    let mut tasks = view.running_tasks();
+    tasks.retain(|(id, _)| *id.connector == *request.connector);
+    for (id, task) in &tasks {
+        let Some((name, text)) = request.signal.clone() else {
+            task.demand_commit();
+            continue;
+        };
+        if let Err(error) = task.signal(TaskSignal { id: name, text, next: None }) {
+            tracing::debug!(task = %id, %error, "a repair could not be passed to the task");
+        }
+    }
+    tasks.len()
+}
+
+struct Worker<'a> {
+    services: &'a Services,
+    /// The log with the sink's credentials.
+    bus: Arc<dyn Bus>,
+    consumer: ConsumerOptions,
+    sink: Connector,
+    sources: Vec<Connector>,
+}
+
+impl Worker<'_> {
+    fn call<T>(&self, call: impl Future<Output = levada_bus::Result<T>>) -> Result<T> {
+        block_on(&self.services.schemas.runtime, call).map_err(|error| {
+            if error.is_retriable() {
+                ConnectorError::retriable(error.to_string())
+            } else {
+                ConnectorError::fatal(error.to_string())
+            }
+        })
+    }
+
+    /// Tasks on other workers get the request through the status topic.
+    fn request(&self, connector: &str, signal: Option<(String, String)>) {
+        let (view, request) = (&self.services.view, TaskRequest { connector: connector.to_owned(), signal });
+        let is_elsewhere = deliver(view, &request) < view.describe(connector).map_or(0, |found| found.tasks);
+        if is_elsewhere
+            && !view.workload().is_alone()
+            && let Err(error) = self.call(view.statuses.write_notes(request.records()))
+        {
+            tracing::debug!(connector, %error, "a request to tasks on other workers could not be written");
+        }
+    }
+}
+
+impl Host for Worker<'_> {
+    fn sink(&self) -> &str {
+        &self.sink.name
+    }
+
+    fn open_target(&self) -> Result<Box<dyn TargetCheck>> {
+        let Factory::Sink(create) = &self.sink.plugin.factory else { return Err(self.sink.not_verifiable()) };
+        create()?.verifier(&self.sink.config)?.ok_or_else(|| self.sink.not_verifiable())
+    }
+
+    fn subscribes(&self, topic: &str) -> bool {
+        let ConsumerOptions { topics, topics_regex, .. } = &self.consumer;
+        topics.iter().any(|own| own == topic)
+            || topics_regex.as_ref().is_some_and(|regex| regex.matches(topic).unwrap_or(false))
+    }
+
+    fn positions(&self) -> Result<Vec<GroupPosition>> {
+        Ok(self.call(self.bus.group_positions(&self.consumer))?.partitions)
+    }
+
+    fn fetch(&self, partition: &TopicPartition, offset: i64) -> Result<PartitionRecords> {
+        self.call(self.bus.peek(&self.consumer, partition, offset))
+    }
+
+    fn source_offsets(&self, source: &str) -> Result<Vec<(SourcePartition, SourceOffset)>> {
+        self.call(self.services.offsets.all(source))
+    }
+
+    fn signal(&self, source: &str, signal: TaskSignal) {
+        self.request(source, Some((signal.id, signal.text)));
+    }
+
+    fn demand_commit(&self, connector: &str) {
+        self.request(connector, None);
+    }
+
+    fn obstacle(&self, connector: &str) -> Option<Obstacle> {
+        let view = &self.services.view;
+        let (_, health) = view.health(connector, view.status(connector).as_ref(), &view.running_tasks());
+        let is_lasting = matches!(health.state, HealthState::Paused | HealthState::Stopped);
+        let cause = health.causes.first().filter(|_| !is_lasting).map(|cause| format!(": {}", cause.message));
+        let text = format!("it is {}{}", health.state.name(), cause.unwrap_or_default());
+        (is_lasting || matches!(health.state, HealthState::Failed | HealthState::Stalled))
+            .then_some(Obstacle { text, is_lasting })
+    }
+
+    fn check_unchanged(&self) -> Result<()> {
+        let is_changed = |one: &&Connector| self.services.view.config_of(&one.name).ok().as_ref() != Some(&one.stored);
+        match self.sources.iter().chain([&self.sink]).find(is_changed) {
+            Some(changed) => {
+                Err(ConnectorError::retriable(format!("connector {} was changed during the run", changed.name)))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn spill_file(&self) -> Result<Arc<dyn DiskFile>> {
+        let (disk, node) = (RealDisk::new(), NodeSettings::installed());
+        let directory = node.and_then(|node| node.data_directory.clone()).filter(|directory| disk.exists(directory));
+        let path =
+            directory.unwrap_or_else(std::env::temp_dir).join(format!("levada-verify-{:016x}", SystemRng.next_u64()));
+        let file = disk.open(&path, OpenOptions { create_new: true, ..OpenOptions::WRITE });
+        file.and_then(|file| disk.remove_file(&path).map(|()| file)).map_err(|error| {
+            ConnectorError::retriable(format!("the spill file {} cannot be created: {error}", path.display()))
+        })
+    }
+}

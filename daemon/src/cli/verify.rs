@@ -1,0 +1,201 @@
+//! `levada verify`: starts a verification on the node, shows its progress, and prints its report.
+
+use super::{
+    CliError, complete,
+    output::{self, Output, Table, clean, painted},
+    remote::{Access, Rest, block_on, decode},
+};
+use clap::Args;
+use clap_complete::ArgValueCandidates;
+use levada_env::time::{self, Duration};
+use levada_verify::{Counts, Report, Request, RowReport, State, TableReport, Verdict};
+use reqwest::Method;
+use serde_json::{Value as Json, json};
+use std::io::{IsTerminal, stderr, stdin};
+
+const POLL: Duration = Duration::from_millis(200);
+const BAR_WIDTH: u64 = 24;
+
+/// `levada verify`.
+#[derive(Args, Clone, Debug)]
+#[command(after_help = "Examples:
+  levada verify orders-sink
+  levada verify orders-sink --table public.orders --repair
+
+The exit code is 0 if all tables are equal, 4 if rows differ, and 1 if a table could not be compared.")]
+pub(super) struct VerifyArgs {
+    /// Sink connector
+    #[arg(add = ArgValueCandidates::new(complete::connectors))]
+    pub sink: String,
+    /// Source or target table to compare; repeatable [default: all]
+    #[arg(long = "table", value_name = "TABLE")]
+    pub tables: Vec<String>,
+    /// Source connector [default: those that have written the sink's topics]
+    #[arg(long, value_name = "NAME")]
+    pub source: Option<String>,
+    /// Target column to leave out; repeatable
+    #[arg(long = "ignore-column", value_name = "COLUMN")]
+    pub ignore_columns: Vec<String>,
+    /// Send the differing rows through the pipeline again, and delete extra rows
+    #[arg(long)]
+    pub repair: bool,
+    /// Most rows that a repair may delete from a table [default: 1 % of its rows]
+    #[arg(long, value_name = "ROWS", requires = "repair")]
+    pub max_deletes: Option<u64>,
+    /// Repair without asking
+    #[arg(long, short, requires = "repair")]
+    pub yes: bool,
+    /// Show the values of differing columns, unless they are masked
+    #[arg(long)]
+    pub show_values: bool,
+    /// Most rows to read from a database in a second
+    #[arg(long, value_name = "ROWS", value_parser = clap::value_parser!(u64).range(1..))]
+    pub rows_per_second: Option<u64>,
+    /// Time limit, such as 90s or 2h
+    #[arg(long, value_name = "DURATION", value_parser = parse_millis)]
+    pub timeout: Option<u64>,
+    /// Cancel the running verification
+    #[arg(long, conflicts_with = "repair")]
+    pub cancel: bool,
+    #[command(flatten)]
+    pub access: Access,
+}
+
+fn parse_millis(text: &str) -> Result<u64, std::io::Error> {
+    let text = if text.bytes().all(|byte| byte.is_ascii_digit()) { format!("{text}s") } else { text.to_owned() };
+    let millis = text.parse::<jiff::SignedDuration>().ok().and_then(|time| u64::try_from(time.as_millis()).ok());
+    millis.filter(|millis| *millis > 0).ok_or_else(|| std::io::Error::other("write a duration such as 90s, 10m or 2h"))
+}
+
+/// Runs `levada verify`.
+pub(super) fn run(arguments: &VerifyArgs) -> Result<(), CliError> {
+    let (rest, path) =
+        (Rest::new(&arguments.access.target()?)?, ["v1", "connectors", &arguments.sink, "verifications"]);
+    if arguments.cancel {
+        return block_on(async { Ok(rest.call(Method::DELETE, &path, &[], None).await.map(drop)?) });
+    }
+    let asks = arguments.repair && !arguments.yes && stdin().is_terminal() && stderr().is_terminal();
+    let request = Request {
+        tables: arguments.tables.clone(),
+        source: arguments.source.clone(),
+        ignore_columns: arguments.ignore_columns.clone(),
+        repair: arguments.repair && !asks,
+        max_deletes: arguments.max_deletes,
+        show_values: arguments.show_values,
+        rows_per_second: arguments.rows_per_second,
+        timeout_ms: arguments.timeout,
+    };
+    let (mut data, mut report) = block_on(follow(&rest, &path, &request))?;
+    if asks && report.verdict == Some(Verdict::Different) {
+        report.tables.iter().flat_map(details).for_each(|line| output::say(&line));
+        let others = if report.other_sinks.is_empty() {
+            String::new()
+        } else {
+            format!(", including {}", report.other_sinks.join(", "))
+        };
+        if output::confirm(&format!("Every consumer of the topics receives the repair's events{others}. Repair?"))? {
+            (data, report) = block_on(follow(&rest, &path, &Request { repair: true, ..request }))?;
+        }
+    }
+    let names =
+        report.tables.iter().filter(|table| table.verdict != Verdict::Equal).map(|table| table.table.clone()).collect();
+    Output { data, names, text: text(&report) }.print(arguments.access.output)?;
+    match (report.verdict.unwrap_or_default(), report.reason) {
+        _ if report.state == State::Cancelled => Err(CliError::runtime("the verification was cancelled")),
+        (Verdict::Equal, _) => Ok(()),
+        (Verdict::Different, _) if arguments.repair => Err(CliError::drift("the target still differs from its source")),
+        (Verdict::Different, _) => {
+            Err(CliError::drift("the target differs from its source; --repair sends the rows again"))
+        }
+        (verdict, Some(reason)) => Err(CliError::runtime(format!("{}: {reason}", verdict.name()))),
+        (verdict, None) => Err(CliError::runtime(format!("not every table was compared: {}", verdict.name()))),
+    }
+}
+
+/// Starts a run, and waits for its report. An interrupt cancels it.
+async fn follow(rest: &Rest, path: &[&str], request: &Request) -> Result<(Json, Report), CliError> {
+    let mut stop = levada_env::signal::StopSignal::install()
+        .map_err(|cause| CliError::environment(format!("signals: {cause}")))?;
+    let mut data = rest.call(Method::POST, path, &[], Some(&json!(request))).await?;
+    let id = data["id"].clone();
+    loop {
+        let report: Report = decode(&data)?;
+        if stderr().is_terminal() {
+            let done = (report.rows_read * BAR_WIDTH / report.rows_total.max(1)).min(BAR_WIDTH) as usize;
+            let bar = format!("[{}{}]", "#".repeat(done), " ".repeat(BAR_WIDTH as usize - done));
+            let line = format!("{bar} {} rows, {:.40}", report.rows_read, clean(&report.phase));
+            eprint!("\r{}\u{1b}[K", if report.state == State::Running { &line } else { "" });
+        }
+        if data["id"] != id {
+            return Err(CliError::runtime("another verification has replaced this one"));
+        }
+        if report.state != State::Running {
+            return Ok((data, report));
+        }
+        if time::timeout(POLL, stop.recv()).await.is_ok() {
+            rest.call(Method::DELETE, path, &[], None).await?;
+            return Err(CliError::runtime("the verification was cancelled"));
+        }
+        data = rest.get(path).await?;
+    }
+}
+
+fn text(report: &Report) -> String {
+    if report.tables.is_empty() {
+        return String::new();
+    }
+    let mut table = Table::new(["TABLE", "RESULT", "SOURCE ROWS", "TARGET ROWS", "DIFFERENCES"]);
+    for one in &report.tables {
+        let (source, target) = (one.source_rows.to_string(), one.target_rows.to_string());
+        table.row(
+            [one.table.clone(), one.verdict.name().to_owned(), source, target, counts(&one.differences)]
+                .map(Into::into),
+        );
+    }
+    let mut lines: Vec<_> = report.tables.iter().flat_map(details).collect();
+    if !report.other_sinks.is_empty() && report.tables.iter().any(|table| table.repair.is_some()) {
+        lines.push(format!("These sinks receive the repair's events too: {}", report.other_sinks.join(", ")));
+    }
+    lines.iter().fold(table.render(painted()), |text, line| text + &clean(line) + "\n")
+}
+
+fn counts(counts: &Counts) -> String {
+    counts.iter().map(|(kind, count)| format!("{count} {}", kind.name())).collect::<Vec<_>>().join(", ")
+}
+
+/// The lines about one table, below a heading.
+fn details(table: &TableReport) -> Vec<String> {
+    let mut lines = Vec::from_iter(table.reason.clone());
+    if let Some(repair) = &table.repair {
+        lines.push(match &repair.reason {
+            Some(reason) => format!("not repaired: {reason}"),
+            None => format!(
+                "repair of {}: {} sent again, {} not repairable",
+                counts(&repair.found),
+                repair.sent,
+                repair.not_repairable
+            ),
+        });
+    }
+    lines.extend(table.rows.iter().map(row_line));
+    lines.extend(table.causes.iter().map(|cause| format!("possible cause: {cause}")));
+    lines.extend(
+        table
+            .ignored_columns
+            .iter()
+            .map(|ignored| format!("column {} was not compared: {}", ignored.column, ignored.reason)),
+    );
+    let heading = if lines.is_empty() { Vec::new() } else { vec![String::new(), format!("{}:", table.table)] };
+    heading.into_iter().chain(lines.into_iter().map(|line| format!("  {line}"))).collect()
+}
+
+fn row_line(row: &RowReport) -> String {
+    let key = row.key.iter().map(|(name, value)| format!("{name}={}", value.as_deref().unwrap_or("NULL")));
+    let column = |name: &String| match row.values.get(name) {
+        Some(values) => format!("{name} is {}, not {}", json!(values.actual), json!(values.expected)),
+        None => name.clone(),
+    };
+    let about = row.columns.iter().map(column).chain(row.reason.clone()).collect::<Vec<_>>().join(", ");
+    let line = format!("{} {}", row.kind.name(), key.collect::<Vec<_>>().join(", "));
+    if about.is_empty() { line } else { format!("{line}: {about}") }
+}

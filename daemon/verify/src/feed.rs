@@ -1,0 +1,98 @@
+//! The two ends of a pipeline, and the source tables that feed the target.
+
+use crate::{
+    host::{Host, Source},
+    pipeline::{Stages, Wire},
+};
+use levada_connector_api::{
+    ConnectorError, ErrorKind, Result, SinkRecord, SourceRecord,
+    verify::{Effect, Layout, SourceTable, TargetCheck},
+};
+use parking_lot::Mutex;
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
+
+/// A source connector. A scan uses it on a second thread.
+pub(crate) type SharedSource = Arc<Mutex<Source>>;
+
+/// A source table, and what its rows become.
+pub(crate) struct Feed {
+    pub source: SharedSource,
+    pub table: SourceTable,
+    /// By the lower-case name of a field that reaches the sink: the source column whose value it has unchanged.
+    pub value_origins: HashMap<String, usize>,
+    /// The same for all fields of the key. A key that is a single value has the empty name.
+    pub key_origins: HashMap<String, Option<usize>>,
+    /// The target columns that depend on an event's metadata.
+    pub volatile: BTreeSet<String>,
+}
+
+impl Feed {
+    /// The source column that arrives unchanged in a column of `layout`.
+    pub(crate) fn origin(&self, layout: &Layout, column: usize) -> Option<usize> {
+        let name = layout.columns.get(column)?.name.to_lowercase();
+        let of_key =
+            self.key_origins.get(&name).or_else(|| self.key_origins.get("").filter(|_| layout.key_columns == 1));
+        match of_key.filter(|_| column < layout.key_columns) {
+            Some(origin) => *origin,
+            None => self.value_origins.get(&name).copied(),
+        }
+    }
+}
+
+/// The sink's end.
+pub(crate) struct Sink<'a> {
+    pub host: &'a dyn Host,
+    pub stages: &'a mut Stages<SinkRecord>,
+    pub target: Box<dyn TargetCheck>,
+}
+
+impl Sink<'_> {
+    /// The effects of serialized records, each with the index of its record. Fails only if a stage is unavailable.
+    pub(crate) fn effects(
+        &mut self,
+        wires: impl Iterator<Item = Result<Option<Wire>>>,
+    ) -> Result<Vec<(usize, Effect)>> {
+        let (mut records, mut indexes, mut rejected) = (Vec::new(), Vec::new(), Vec::new());
+        let mut subscribed: Option<Arc<str>> = None;
+        for (index, wire) in wires.enumerate() {
+            let received = wire.and_then(|wire| {
+                let Some((from, raw)) = wire else { return Ok(None) };
+                if subscribed.as_ref() != Some(&from.topic) {
+                    if !self.host.subscribes(&from.topic) {
+                        return Ok(None);
+                    }
+                    subscribed = Some(Arc::clone(&from.topic));
+                }
+                self.stages.receive(&from, raw)
+            });
+            match received {
+                Ok(Some(record)) => {
+                    records.push(record);
+                    indexes.push(index);
+                }
+                Ok(None) => {}
+                Err(error @ ConnectorError { kind: ErrorKind::Retriable, .. }) => return Err(error),
+                Err(error) => rejected.push((index, Effect::Rejected(None, error.message))),
+            }
+        }
+        let mut effects = self.target.project(&records)?;
+        for (index, _) in &mut effects {
+            *index = indexes[*index];
+        }
+        effects.extend(rejected);
+        Ok(effects)
+    }
+
+    /// The effects of a source's events.
+    pub(crate) fn effects_of(
+        &mut self,
+        stages: &mut Stages<SourceRecord>,
+        events: Vec<SourceRecord>,
+    ) -> Result<Vec<Effect>> {
+        let effects = self.effects(events.into_iter().map(|event| stages.send(event)))?;
+        Ok(effects.into_iter().map(|(_, effect)| effect).collect())
+    }
+}

@@ -1,0 +1,67 @@
+//! What a run needs from the worker.
+
+use crate::pipeline::Stages;
+use levada_bus::{GroupPosition, PartitionRecords};
+use levada_connector_api::{
+    Result, SourceOffset, SourcePartition, SourceRecord, TaskSignal, TopicPartition,
+    verify::{SourceCheck, TargetCheck},
+};
+use levada_env::DiskFile;
+use std::sync::Arc;
+
+/// A source connector, prepared for a run.
+pub struct Source {
+    /// The connector's name.
+    pub name: String,
+    /// The topics that it has written.
+    pub topics: Vec<String>,
+    /// Reads its database.
+    pub check: Box<dyn SourceCheck>,
+    /// Its transforms and converters.
+    pub stages: Stages<SourceRecord>,
+}
+
+/// Why a connector makes no progress.
+#[derive(Clone, Debug)]
+pub struct Obstacle {
+    /// Its state and the cause.
+    pub text: String,
+    /// Whether it lasts until a user acts, as a pause does.
+    pub is_lasting: bool,
+}
+
+/// The worker that runs a verification. The connectors' tasks may run on other workers. All calls block.
+pub trait Host {
+    /// The name of the sink connector.
+    fn sink(&self) -> &str;
+
+    /// Connects to the sink's target.
+    fn open_target(&self) -> Result<Box<dyn TargetCheck>>;
+
+    /// Whether the sink consumes a topic.
+    fn subscribes(&self, topic: &str) -> bool;
+
+    /// The position of the sink's group in each partition of its topics.
+    fn positions(&self) -> Result<Vec<GroupPosition>>;
+
+    /// The records from `offset` on, as the sink would receive them.
+    fn fetch(&self, partition: &TopicPartition, offset: i64) -> Result<PartitionRecords>;
+
+    /// The committed offsets of a source.
+    fn source_offsets(&self, source: &str) -> Result<Vec<(SourcePartition, SourceOffset)>>;
+
+    /// Sends a signal to a source's tasks. It may be lost.
+    fn signal(&self, source: &str, signal: TaskSignal);
+
+    /// Asks a connector's tasks to commit soon. The request may be lost.
+    fn demand_commit(&self, connector: &str);
+
+    /// Why a connector makes no progress, if that is known.
+    fn obstacle(&self, connector: &str) -> Option<Obstacle>;
+
+    /// Fails if the configuration of the sink or of a source has changed since the run began.
+    fn check_unchanged(&self) -> Result<()>;
+
+    /// A file that is deleted when it is dropped.
+    fn spill_file(&self) -> Result<Arc<dyn DiskFile>>;
+}

@@ -1,0 +1,32 @@
+//! Compares a sink's target with its source while writes continue, and repairs it.
+//!
+//! The method needs no lock, because the topics show which keys changed during a run. `round` has its steps, `judge` decides
+//! about one key, and `repair` sends the differing keys to the source task. Nothing here depends on a database: connectors
+//! provide the calls of [`levada_connector_api::verify`], and the worker provides a [`Host`].
+//!
+//! [`run`] blocks, and belongs on a thread of its own.
+
+mod control;
+mod entry;
+mod feed;
+mod host;
+mod json;
+mod judge;
+mod log;
+mod meaning;
+mod pipeline;
+mod probe;
+mod repair;
+mod report;
+mod round;
+mod run;
+mod spill;
+mod tables;
+
+pub use control::Control;
+pub use host::{Host, Obstacle, Source};
+pub use pipeline::Stages;
+pub use report::{
+    Counts, Difference, IgnoredColumn, RepairReport, Report, Request, RowReport, State, TableReport, Values, Verdict,
+};
+pub use run::run;

@@ -1,0 +1,135 @@
+//! Barriers, and reads of the sink's topics between them.
+
+use crate::{control::Control, feed::SharedSource, host::Host};
+use levada_bus::{GroupPosition, PartitionRecords};
+use levada_connector_api::{ConnectorError, ErrorKind, Result, TopicPartition};
+use levada_env::{Instant, time::Duration};
+use std::collections::BTreeMap;
+
+/// The longest wait for a connector in a run without a timeout.
+const MAX_WAIT: Duration = Duration::from_secs(600);
+/// How long a connector may be failed or stalled during a wait, so that a restart does not end the run.
+const GRACE: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(50);
+
+/// An offset in each partition. A partition that is not listed did not exist yet.
+pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// The sink's topics.
+#[derive(Clone, Copy)]
+pub(crate) struct Log<'a> {
+    pub host: &'a dyn Host,
+    pub control: &'a Control,
+}
+
+impl Log<'_> {
+    /// Waits until `is_done`. Calls `prompt` at growing intervals, because a request to a task may be lost.
+    pub(crate) fn wait(
+        &self,
+        connector: &str,
+        prompt: impl Fn(),
+        mut is_done: impl FnMut() -> Result<bool>,
+    ) -> Result<()> {
+        let (started, mut prompt_at, mut blocked) = (Instant::now(), Duration::ZERO, None);
+        loop {
+            let last_error = match is_done() {
+                Ok(true) => return Ok(()),
+                Ok(false) => None,
+                Err(error) if error.kind == ErrorKind::Retriable => Some(error.message),
+                Err(error) => return Err(error),
+            };
+            self.host.check_unchanged()?;
+            let (waited, obstacle) = (started.elapsed(), self.host.obstacle(connector));
+            let is_lasting = obstacle.as_ref().is_some_and(|obstacle| obstacle.is_lasting);
+            if let Some(text) = obstacle.map(|obstacle| obstacle.text).or(last_error) {
+                if is_lasting || waited > *blocked.get_or_insert(waited) + GRACE {
+                    return Err(ConnectorError::retriable(format!("connector {connector} does not catch up: {text}")));
+                }
+            } else {
+                blocked = None;
+            }
+            if waited > MAX_WAIT && self.control.request.timeout_ms.is_none() {
+                return Err(ConnectorError::retriable(format!(
+                    "connector {connector} has not caught up within ten minutes; a snapshot may be running. Set a timeout to wait longer"
+                )));
+            }
+            if waited >= prompt_at {
+                prompt();
+                prompt_at = waited + (waited / 2).clamp(Duration::from_millis(500), Duration::from_secs(20));
+            }
+            self.control.sleep((waited / 10).clamp(POLL, 10 * POLL))?;
+        }
+    }
+
+    /// Waits until the sources have committed every change that is visible now, and the sink has committed their records.
+    /// Returns the offsets after these records.
+    pub(crate) fn barrier(&self, sources: &[SharedSource]) -> Result<Offsets> {
+        let host = self.host;
+        for source in sources {
+            let mut source = source.lock();
+            self.control.set_phase(format!("waiting for {}", source.name));
+            let barrier = source.check.barrier()?;
+            let has_reached = || Ok(source.check.has_reached(&barrier, &host.source_offsets(&source.name)?));
+            self.wait(&source.name, || host.demand_commit(&source.name), has_reached)?;
+        }
+        self.control.set_phase(format!("waiting for {}", host.sink()));
+        let ends = self.ends()?;
+        self.wait(host.sink(), || host.demand_commit(host.sink()), || self.has_committed(&ends))?;
+        Ok(ends)
+    }
+
+    /// The high watermarks. The markers of a committed transaction may not be written yet, so the last stable offsets could
+    /// lie before its records.
+    pub(crate) fn ends(&self) -> Result<Offsets> {
+        Ok(self.host.positions()?.into_iter().map(|position| (position.partition, position.high_watermark)).collect())
+    }
+
+    /// Whether the sink has committed all records before `ends`. Transaction markers may follow its last record.
+    pub(crate) fn has_committed(&self, ends: &Offsets) -> Result<bool> {
+        for GroupPosition { partition, committed, start, .. } in self.host.positions()? {
+            let (mut offset, end) = (committed.unwrap_or(start).max(start), ends.get(&partition).copied().unwrap_or(0));
+            while offset < end {
+                let fetched = self.host.fetch(&partition, offset)?;
+                if fetched.next_offset <= offset || fetched.records.iter().any(|record| record.offset < end) {
+                    return Ok(false);
+                }
+                offset = fetched.next_offset;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Passes the records between two sets of offsets to `each`.
+    pub(crate) fn read(
+        &self,
+        from: &Offsets,
+        to: &Offsets,
+        mut each: impl FnMut(PartitionRecords) -> Result<()>,
+    ) -> Result<()> {
+        for (partition, end) in to {
+            let mut offset = from.get(partition).copied().unwrap_or(0);
+            while offset < *end {
+                self.control.check()?;
+                let mut fetched = None;
+                let fetch = || {
+                    fetched = Some(self.host.fetch(partition, offset)?).filter(|fetched| fetched.next_offset > offset);
+                    Ok(fetched.is_some())
+                };
+                // An open transaction holds the read back.
+                self.wait(self.host.sink(), || {}, fetch)?;
+                let Some(mut fetched) = fetched else { continue };
+                fetched.records.retain(|record| (offset..*end).contains(&record.offset));
+                offset = fetched.next_offset;
+                each(fetched)?;
+            }
+        }
+        for GroupPosition { partition, start, high_watermark, .. } in self.host.positions()? {
+            let (first, end) = (from.get(&partition).copied().unwrap_or(0), to.get(&partition).copied().unwrap_or(0));
+            if (start > first && end > first) || high_watermark < first {
+                let topic = &partition.topic;
+                return Err(ConnectorError::retriable(format!("records of topic {topic} were deleted during the run")));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,178 @@
+//! Compares values by their meaning: each has one normal form, however its database prints it. There is no tolerance.
+
+use crate::json;
+use levada_connector_api::{java_text::days_from_civil, verify::Kind};
+use std::io::Write as _;
+
+const DAY_NANOS: i128 = 86_400_000_000_000;
+
+/// The normal form of `text`. Text that does not have the form of its kind stays as it is.
+#[inline]
+pub(crate) fn normal<'a>(kind: &Kind, text: &'a [u8], out: &'a mut Vec<u8>) -> &'a [u8] {
+    match kind {
+        Kind::Text | Kind::Bytes | Kind::Other(_) => text,
+        Kind::PaddedText => &text[..text.iter().rposition(|byte| *byte != b' ').map_or(0, |last| last + 1)],
+        _ => {
+            // No database prints this byte first, so a normal form never equals unparsed text.
+            out.clear();
+            out.push(0xff);
+            if parse(kind, text, out).is_some() { out } else { text }
+        }
+    }
+}
+
+fn parse(kind: &Kind, bytes: &[u8], out: &mut Vec<u8>) -> Option<()> {
+    let text = || std::str::from_utf8(bytes).ok();
+    let mut float = |number: f64| out.extend(if number.is_nan() { f64::NAN } else { number }.to_le_bytes());
+    match kind {
+        Kind::Float32 => float(text()?.parse::<f32>().ok()?.into()),
+        Kind::Float64 => float(text()?.parse().ok()?),
+        Kind::Number => json::number(bytes, out)?,
+        Kind::Boolean => out.push(match bytes {
+            b"t" | b"true" | b"1" => 1,
+            b"f" | b"false" | b"0" => 0,
+            _ => return None,
+        }),
+        Kind::Timestamp | Kind::LocalTimestamp => out.extend(timestamp(text()?)?.to_le_bytes()),
+        Kind::Time => out.extend(clock(text()?)?.to_le_bytes()),
+        Kind::Interval => interval(text()?, out)?,
+        Kind::Json => json::document(bytes, out)?,
+        _ => return None,
+    }
+    Some(())
+}
+
+/// The nanoseconds of `[-]H[:MM[:SS[.F]]]`.
+fn clock(text: &str) -> Option<i128> {
+    let (sign, text) = text.strip_prefix('-').map_or((1, text.trim_start_matches('+')), |rest| (-1, rest));
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
+    let mut nanos = i128::from(fraction.parse::<u32>().ok()?) * 10_i128.pow(9_u32.checked_sub(fraction.len() as u32)?);
+    let mut parts = whole.split(':');
+    for (seconds, part) in [3600, 60, 1].into_iter().zip(&mut parts) {
+        nanos += i128::from(part.parse::<u64>().ok()?) * seconds * 1_000_000_000;
+    }
+    parts.next().is_none().then_some(sign * nanos)
+}
+
+/// Nanoseconds since 1970 in UTC.
+fn timestamp(text: &str) -> Option<i128> {
+    let (text, is_bc) = text.strip_suffix(" BC").map_or((text, false), |rest| (rest, true));
+    let text = text.strip_suffix('Z').unwrap_or(text);
+    let (date, time) = text.split_once([' ', 'T']).unwrap_or((text, "0"));
+    let mut parts = date.rsplitn(3, '-').map(|part| part.parse::<i32>().ok().map(i64::from));
+    let (day, month, year) = (parts.next()??, parts.next()??, parts.next()??);
+    if !(1..=12).contains(&month) || !(1..=31).contains(&day) {
+        return None;
+    }
+    let (time, offset) = time.find(['+', '-']).map_or((time, "0"), |at| time.split_at(at));
+    let days = days_from_civil(if is_bc { 1 - year } else { year }, month, day);
+    Some(i128::from(days) * DAY_NANOS + clock(time)? - clock(offset)?)
+}
+
+/// Months, and the rest in nanoseconds.
+fn interval(text: &str, out: &mut Vec<u8>) -> Option<()> {
+    let (mut months, mut nanos, mut words) = (0, 0, text.split(' '));
+    while let Some(word) = words.next() {
+        if word.contains(':') {
+            nanos += clock(word)?;
+            continue;
+        }
+        let count = i128::from(word.parse::<i64>().ok()?);
+        match words.next()?.trim_end_matches('s') {
+            "year" => months += 12 * count,
+            "mon" => months += count,
+            "day" => nanos += count * DAY_NANOS,
+            _ => return None,
+        }
+    }
+    write!(out, "{months} {nanos}").ok()
+}
+
+/// Compares a source's value with what becomes of it in the target.
+#[derive(Default)]
+pub(crate) struct Comparer(Vec<u8>, Vec<u8>);
+
+impl Comparer {
+    /// Whether the target's value means something else. False if the two types cannot be compared, like a date and a number.
+    #[inline]
+    pub(crate) fn is_altered(&mut self, from: &Kind, source: &[u8], to: &Kind, target: &[u8]) -> bool {
+        use Kind::{
+            Boolean, Bytes, Float32, Float64, Interval, Json, Number, Other, PaddedText, Text, Time, Timestamp,
+        };
+        if source == target && (from == to || !matches!(to, Float32 | Float64)) {
+            return false;
+        }
+        let shortest = match (from, to, std::str::from_utf8(target)) {
+            (Float32, ..) => None,
+            (_, Float32, Ok(text)) => {
+                text.parse::<f32>().ok().filter(|number| number.is_finite()).map(|number| format!("{number:e}"))
+            }
+            (_, Float64, Ok(text)) => {
+                text.parse::<f64>().ok().filter(|number| number.is_finite()).map(|number| format!("{number:e}"))
+            }
+            _ => None,
+        };
+        let target = shortest.as_ref().map_or(target, String::as_bytes);
+        let kind = match (from, to) {
+            (Number | Float32 | Float64, Number | Float32 | Float64 | Text)
+            | (Boolean, Boolean | Number | Text)
+            | (Timestamp, Timestamp)
+            | (Time, Time | Text)
+            | (Interval, Interval)
+            | (Json, Json | Text)
+            | (PaddedText, PaddedText | Text)
+            | (Bytes, Bytes) => from,
+            (Text, Text | PaddedText | Number) => to,
+            (Other(one), Other(other)) if one == other => from,
+            _ => return false,
+        };
+        normal(kind, source, &mut self.0) != normal(kind, target, &mut self.1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_equal_exactly_if_they_mean_the_same() {
+        let cases = [
+            (Kind::Number, "1.50", "15e-1", "1.51"),
+            (Kind::Number, "100", "100.0", "10"),
+            (Kind::Number, "-0.0", "0", "0.01"),
+            (Kind::Number, "12345678901234567890.1", "12345678901234567890.10", "12345678901234567890.2"),
+            (Kind::Float32, "1.1", "1.100000023841858", "1.1000001"),
+            (Kind::Float64, "NaN", "-NaN", "Infinity"),
+            (Kind::Boolean, "t", "1", "f"),
+            (Kind::PaddedText, "a  ", "a", " a"),
+            (Kind::Timestamp, "2024-03-01T00:30:00.500Z", "2024-02-29 19:00:00.5-05:30", "2024-03-01 00:30:00.500001"),
+            (Kind::Timestamp, "0001-01-01 BC", "0000-01-01T00:00:00Z", "0001-01-01"),
+            (Kind::Time, "10:00:00", "10:00:00.000", "-10:00:00"),
+            (Kind::Interval, "1 year 1 day", "12 mons 24:00:00", "1 year -1 days"),
+            (
+                Kind::Json,
+                r#"{"b":[1.0,null],"a":"\u00e9"}"#,
+                r#"{"a": "é", "b": [1, null]}"#,
+                r#"{"a":"é","b":["1",null]}"#,
+            ),
+            (Kind::Json, "[12345678901234567890]", "[ 12345678901234567890 ]", "[12345678901234567891]"),
+        ];
+        for (kind, one, same, other) in cases {
+            let form = |text: &str| normal(&kind, text.as_bytes(), &mut Vec::new()).to_vec();
+            assert_eq!(form(one), form(same), "{one}");
+            assert_ne!(form(one), form(other), "{one}");
+        }
+    }
+
+    #[test]
+    fn rounding_counts_as_altered_and_a_wider_type_does_not() {
+        let altered = |from, source: &str, to, target: &str| {
+            Comparer::default().is_altered(&from, source.as_bytes(), &to, target.as_bytes())
+        };
+        assert!(altered(Kind::Number, "1.005", Kind::Number, "1.01"));
+        assert!(altered(Kind::Number, "0.12345678901234567891", Kind::Float64, "0.12345678901234567891"));
+        assert!(!altered(Kind::Number, "1.10", Kind::Float64, "1.1"));
+        assert!(!altered(Kind::Float32, "1.1", Kind::Float64, "1.100000023841858"));
+        assert!(!altered(Kind::Timestamp, "1970-01-02", Kind::Number, "1"));
+    }
+}

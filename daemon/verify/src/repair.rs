@@ -1,0 +1,141 @@
+//! Sends the differing keys to the source task, which reads them again. Nothing is written to the target directly, so a repair
+//! is ordered with the stream, passes the transforms, and keeps the sink's delivery guarantee.
+
+use crate::{
+    entry::{Detail, Origin},
+    feed::{Feed, Sink},
+    host::Source,
+    log::Log,
+    report::{Difference, RepairReport},
+    round::Comparison,
+    tables::{Table, Tables},
+};
+use levada_connector_api::{ErrorKind, Result, TaskSignal, verify::Effect};
+use levada_env::{Instant, Rng, SystemRng, time::Duration};
+use std::{
+    cell::Cell,
+    collections::{BTreeMap, HashMap},
+};
+
+/// The limits of one signal.
+const SIGNAL_KEYS: usize = 4096;
+const SIGNAL_BYTES: usize = 128 << 10;
+/// The time after which a signal is sent again, because its task may have restarted.
+const RESEND: Duration = Duration::from_secs(10);
+
+/// The keys of one source table that wait to be sent.
+#[derive(Default)]
+struct Keys {
+    /// Keys that the scan of the source has seen.
+    seen: Vec<Vec<String>>,
+    /// Keys that were derived from a target's key, each with the hash of that key.
+    derived: Vec<(Vec<String>, u128)>,
+    bytes: usize,
+}
+
+/// Repairs the tables that differ. Returns what was done for each.
+pub(crate) fn repair(run: &mut Comparison<'_>) -> Result<BTreeMap<usize, RepairReport>> {
+    let Comparison { control, sink, feeds, tables, repairs, .. } = run;
+    let log = Log { host: sink.host, control };
+    let differing = tables.all.iter().enumerate().filter(|(_, table)| !table.report.differences.is_empty());
+    let mut reports: BTreeMap<_, _> =
+        differing.map(|(index, table)| (index, plan(table, control.request.max_deletes))).collect();
+    let mut waiting: HashMap<(usize, usize), Keys> = HashMap::new();
+    control.set_phase("repairing".to_owned());
+    repairs.groups(|entries| {
+        let entry = entries[0];
+        let Some(report) = reports.get_mut(&entry.table).filter(|report| report.reason.is_none()) else {
+            return Ok(());
+        };
+        let (Detail { cells, source }, table) = (entry.detail(), &tables.all[entry.table]);
+        let derive = |feed: &usize| Some((*feed, source_key(&feeds[*feed], table, &cells)?));
+        let is_seen = source.is_some();
+        // With several source tables, a delete through one of them could remove a row that another has just written.
+        let only_feed = table.feeds.first().filter(|_| table.feeds.len() == 1);
+        let Some((feed, key)) = source.or_else(|| only_feed.and_then(derive)) else { return Ok(()) };
+        let keys = waiting.entry((entry.table, feed)).or_default();
+        keys.bytes += key.iter().map(String::len).sum::<usize>();
+        if is_seen {
+            keys.seen.push(key);
+        } else {
+            keys.derived.push((key, entry.hash));
+        }
+        if keys.seen.len() + keys.derived.len() >= SIGNAL_KEYS || keys.bytes >= SIGNAL_BYTES {
+            report.sent += send(&feeds[feed], std::mem::take(keys), sink, tables, log)?;
+        }
+        Ok(())
+    })?;
+    for ((table, feed), keys) in waiting {
+        reports.entry(table).or_default().sent += send(&feeds[feed], keys, sink, tables, log)?;
+    }
+    for report in reports.values_mut().filter(|report| report.reason.is_none()) {
+        report.not_repairable = report.found.values().sum::<u64>().saturating_sub(report.sent);
+    }
+    Ok(reports)
+}
+
+/// The report before a repair. It has a reason if the table must not be repaired.
+fn plan(table: &Table, max_deletes: Option<u64>) -> RepairReport {
+    let (found, rows) = (table.report.differences.clone(), table.report.target_rows);
+    let (deletes, limit) = (found.get(&Difference::Extra).copied().unwrap_or(0), max_deletes.unwrap_or(rows / 100));
+    let reason = if table.layout.key_columns == 0 {
+        Some("the table has no key".to_owned())
+    } else if deletes > limit {
+        Some(format!(
+            "it would delete {deletes} of {rows} rows, and the limit is {limit}. Check that this is the right database, then \
+             pass --max-deletes {deletes}"
+        ))
+    } else {
+        table.report.reason.clone()
+    };
+    RepairReport { found, reason, ..RepairReport::default() }
+}
+
+/// The source's key for a target's key, if each of its columns arrives unchanged.
+fn source_key(feed: &Feed, table: &Table, cells: &[Option<String>]) -> Option<Vec<String>> {
+    let value = |column: &usize| {
+        let place = (0..table.layout.key_columns).find(|place| feed.origin(&table.layout, *place) == Some(*column))?;
+        cells.get(place)?.clone()
+    };
+    feed.table.key.iter().map(value).collect::<Option<Vec<_>>>().filter(|key| !key.is_empty())
+}
+
+/// Sends keys, and waits until their events are committed. Returns how many were sent.
+fn send(feed: &Feed, keys: Keys, sink: &mut Sink<'_>, tables: &mut Tables, log: Log<'_>) -> Result<u64> {
+    let (source, name, mut all) = (&mut *feed.source.lock(), &feed.table.name, keys.seen);
+    let mut untested: Vec<_> = keys.derived.chunks(256).collect();
+    while let Some(group) = untested.pop() {
+        log.control.check()?;
+        match source.check.reread(name, &group.iter().map(|(key, _)| key.clone()).collect::<Vec<_>>()) {
+            Ok(events) => {
+                for ((key, hash), events) in group.iter().zip(events) {
+                    // The events must reach exactly the row from whose key they were derived.
+                    let effects = sink.effects_of(&mut source.stages, events)?;
+                    let is_that_row = |effect: &Effect| {
+                        let (Effect::Write(layout, row) | Effect::Delete(layout, row)) = effect else { return false };
+                        let binding = tables.bind(layout);
+                        tables.entry(&binding, row, true, Origin::Source).hash == *hash
+                    };
+                    all.extend((!effects.is_empty() && effects.iter().all(is_that_row)).then(|| key.clone()));
+                }
+            }
+            Err(error) if error.kind == ErrorKind::Retriable => return Err(error),
+            // A key is not a value of the source's type.
+            Err(_) => untested.extend(group.chunks(group.len().div_ceil(2)).filter(|_| group.len() > 1)),
+        }
+    }
+    if all.is_empty() {
+        return Ok(0);
+    }
+    let (Source { name: connector, check, .. }, id) = (&*source, format!("repair-{:016x}", SystemRng.next_u64()));
+    let (text, sent_at) = (check.repair_signal(&id, name, &all), Cell::new(None::<Instant>));
+    let prompt = || {
+        if sent_at.get().is_none_or(|sent_at| sent_at.elapsed() >= RESEND) {
+            sent_at.set(Some(Instant::now()));
+            log.host.signal(connector, TaskSignal { id: id.clone(), text: text.clone(), next: None });
+        }
+        log.host.demand_commit(connector);
+    };
+    log.wait(connector, prompt, || Ok(check.has_repaired(&id, &log.host.source_offsets(connector)?)))?;
+    Ok(all.len() as u64)
+}

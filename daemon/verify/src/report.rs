@@ -1,0 +1,215 @@
+//! What a verification is asked to do, and what it has found. These types are the bodies of the REST API.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The options of a run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Request {
+    /// Names of source or target tables. An empty list selects all.
+    pub tables: Vec<String>,
+    /// The source connector, instead of all that have written the sink's topics.
+    pub source: Option<String>,
+    /// Target columns that are not compared.
+    pub ignore_columns: Vec<String>,
+    /// Whether differing rows are repaired.
+    pub repair: bool,
+    /// The most rows that a repair may delete from a table, instead of 1 % of them.
+    pub max_deletes: Option<u64>,
+    /// Whether the report has the values of differing columns.
+    pub show_values: bool,
+    /// The most rows that are read from a database in a second.
+    pub rows_per_second: Option<u64>,
+    /// The time limit of the run.
+    pub timeout_ms: Option<u64>,
+}
+
+/// The result for a table or a run. A run has the greatest verdict of its tables.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// The target has exactly the source's rows.
+    Equal,
+    /// The pipeline does not allow a comparison.
+    NotVerifiable,
+    /// This run could not decide, and another one may.
+    #[default]
+    Inconclusive,
+    /// Rows differ.
+    Different,
+}
+
+impl Verdict {
+    /// The name in messages.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Equal => "equal",
+            Self::NotVerifiable => "not verifiable",
+            Self::Inconclusive => "inconclusive",
+            Self::Different => "different",
+        }
+    }
+}
+
+/// Whether a run has ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum State {
+    /// It is running.
+    #[default]
+    Running,
+    /// It has a verdict.
+    Finished,
+    /// It was cancelled.
+    Cancelled,
+}
+
+/// The progress or the result of a run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// The run's id.
+    pub id: String,
+    /// The sink.
+    pub connector: String,
+    /// Whether it has ended.
+    pub state: State,
+    /// The overall result, once it has ended.
+    pub verdict: Option<Verdict>,
+    /// Why no table could be compared.
+    pub reason: Option<String>,
+    /// What it is doing.
+    pub phase: String,
+    /// The rows read from both databases.
+    pub rows_read: u64,
+    /// An estimate of the rows that it has to read.
+    pub rows_total: u64,
+    /// Its start, in milliseconds since the epoch.
+    pub started_ms: i64,
+    /// Its end.
+    pub finished_ms: Option<i64>,
+    /// The source connectors.
+    pub sources: Vec<String>,
+    /// The other sinks of the same topics, which receive the events of a repair too.
+    pub other_sinks: Vec<String>,
+    /// The result for each table.
+    pub tables: Vec<TableReport>,
+}
+
+/// The result for one target table.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TableReport {
+    /// The target table; or the source table or topic, if its target is not known.
+    pub table: String,
+    /// The tables whose rows it receives.
+    pub source_tables: Vec<String>,
+    /// The result.
+    pub verdict: Verdict,
+    /// Why it is inconclusive or not verifiable.
+    pub reason: Option<String>,
+    /// The source's rows that belong in it.
+    pub source_rows: u64,
+    /// Its rows.
+    pub target_rows: u64,
+    /// The number of rows with each kind of difference.
+    pub differences: Counts,
+    /// The first 100 of these rows.
+    pub rows: Vec<RowReport>,
+    /// Settings that can cause these differences.
+    pub causes: Vec<String>,
+    /// Columns that were not compared.
+    pub ignored_columns: Vec<IgnoredColumn>,
+    /// The repair that preceded this result.
+    pub repair: Option<RepairReport>,
+}
+
+/// How a row differs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Difference {
+    /// The target lacks it.
+    Missing,
+    /// Only the target has it.
+    Extra,
+    /// It has other values.
+    #[default]
+    Different,
+    /// The target has it more than once.
+    Duplicated,
+    /// Several source rows have its key in the target.
+    Merged,
+    /// A converter, a transform or the sink rejects it.
+    Rejected,
+    /// A column that the transforms leave unchanged arrives with another value.
+    Altered,
+}
+
+impl Difference {
+    /// The name in messages.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Missing => "missing",
+            Self::Extra => "extra",
+            Self::Different => "different",
+            Self::Duplicated => "duplicated",
+            Self::Merged => "merged",
+            Self::Rejected => "rejected",
+            Self::Altered => "altered by the pipeline",
+        }
+    }
+}
+
+/// The number of rows with each kind of difference that occurs.
+pub type Counts = BTreeMap<Difference, u64>;
+
+/// A differing row.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RowReport {
+    /// How it differs.
+    pub kind: Difference,
+    /// The values of its key columns.
+    pub key: BTreeMap<String, Option<String>>,
+    /// The differing columns.
+    pub columns: Vec<String>,
+    /// Their values, if they were requested.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub values: BTreeMap<String, Values>,
+    /// Why it is rejected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+/// The two values of a differing column.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Values {
+    /// The value that the target should have.
+    pub expected: Option<String>,
+    /// The value that it has.
+    pub actual: Option<String>,
+}
+
+/// A column that was not compared.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IgnoredColumn {
+    /// Its name.
+    pub column: String,
+    /// Why.
+    pub reason: String,
+}
+
+/// The repair of a table.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RepairReport {
+    /// The differences before it.
+    pub found: Counts,
+    /// The keys that the source task has read again.
+    pub sent: u64,
+    /// The differing rows that no event can correct.
+    pub not_repairable: u64,
+    /// Why it was not done or not completed.
+    pub reason: Option<String>,
+}

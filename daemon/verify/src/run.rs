@@ -1,0 +1,290 @@
+//! A whole run: finds the tables, compares them in rounds, and repairs and compares them again on request.
+
+use crate::{
+    control::Control,
+    feed::{SharedSource, Sink},
+    host::{Host, Source},
+    log::Log,
+    pipeline::Stages,
+    probe::{Probed, probe},
+    repair::repair,
+    report::{IgnoredColumn, RepairReport, TableReport, Verdict},
+    round::{Comparison, Round},
+    spill::Spill,
+    tables::{Table, Tables},
+};
+use levada_connector_api::{
+    ConnectorError, Result, SinkRecord,
+    verify::{Effect, Symptom},
+};
+use levada_env::{Rng, SystemRng};
+use parking_lot::Mutex;
+use std::{collections::BTreeSet, sync::Arc};
+
+/// The rounds after which a key that is still undecided makes its table inconclusive.
+const MAX_ROUNDS: usize = 4;
+
+/// Verifies the tables of [`Control::request`], and repairs them if it says so. A configuration error means that the sink is not
+/// verifiable, and any other error that the run is inconclusive.
+pub fn run(
+    host: &dyn Host,
+    sources: Vec<Source>,
+    mut stages: Stages<SinkRecord>,
+    control: &Arc<Control>,
+) -> Result<Vec<TableReport>> {
+    if stages.is_outbox() || sources.iter().any(|source| source.stages.is_outbox()) {
+        return Err(ConnectorError::config("the pipeline routes an outbox, so its target is not a copy of a table"));
+    }
+    let sources: Vec<_> = sources.into_iter().map(|source| Arc::new(Mutex::new(source))).collect();
+    let mut first = compare(host, &sources, &mut stages, control, &control.request.tables)?;
+    let mut reports = reports_of(&first);
+    if !control.request.repair {
+        return Ok(reports);
+    }
+    let repaired = repair(&mut first).map(|repairs| {
+        let named = |(table, repair): (usize, RepairReport)| (first.tables.all[table].layout.table.clone(), repair);
+        repairs.into_iter().map(named).collect::<Vec<_>>()
+    });
+    drop(first);
+    let outcome = repaired.and_then(|repairs| {
+        let changed: Vec<_> =
+            repairs.iter().filter(|(_, repair)| repair.sent > 0).map(|(name, _)| name.clone()).collect();
+        let again = if changed.is_empty() {
+            Vec::new()
+        } else {
+            reports_of(&compare(host, &sources, &mut stages, control, &changed)?)
+        };
+        for (name, repair) in repairs {
+            let Some(report) = reports.iter_mut().find(|report| report.table == name) else { continue };
+            if let Some(new) = again.iter().find(|new| new.table == name) {
+                report.clone_from(new);
+            }
+            report.repair = Some(repair);
+        }
+        Ok(())
+    });
+    if let Err(error) = outcome {
+        for report in reports.iter_mut().filter(|report| report.verdict == Verdict::Different) {
+            let (found, reason) = (report.differences.clone(), Some(error.message.clone()));
+            report.repair = Some(RepairReport { found, reason, ..RepairReport::default() });
+        }
+    }
+    Ok(reports)
+}
+
+fn compare<'a>(
+    host: &'a dyn Host,
+    sources: &'a [SharedSource],
+    stages: &'a mut Stages<SinkRecord>,
+    control: &'a Arc<Control>,
+    chosen: &[String],
+) -> Result<Comparison<'a>> {
+    // A sink creates its tables when it has caught up, so they are described after the barrier.
+    let mut barrier = Log { host, control }.barrier(sources)?;
+    let mut run = Comparison {
+        control,
+        sources,
+        sink: Sink { host, stages, target: host.open_target()? },
+        feeds: Vec::new(),
+        tables: Tables::new(SystemRng.next_u64()),
+        repairs: Spill::new(host.spill_file()?),
+    };
+    control.set_phase("finding the tables".to_owned());
+    discover(&mut run)?;
+    select(&mut run, chosen)?;
+    let mut round = Round::first(Spill::new(host.spill_file()?), control.request.show_values);
+    for _ in 0..MAX_ROUNDS {
+        if run.tables.all.iter().any(|table| table.is_open) {
+            round = round.run(&mut run, &mut barrier)?;
+        }
+    }
+    for table in run.tables.all.iter_mut().filter(|table| table.is_open) {
+        table.give_up(Verdict::Inconclusive, "some rows kept changing in events that omit their large values");
+    }
+    for source in sources {
+        let current = source.lock().check.tables()?;
+        for (index, feed) in run.feeds.iter().enumerate().filter(|(_, feed)| Arc::ptr_eq(&feed.source, source)) {
+            if !current.iter().any(|table| (&table.name, &table.version) == (&feed.table.name, &feed.table.version)) {
+                let reason = format!("source table {} was altered or truncated during the run", feed.table.name);
+                for table in run.tables.all.iter_mut().filter(|table| table.feeds.contains(&index)) {
+                    table.give_up(Verdict::Inconclusive, &reason);
+                    table.report.differences.clear();
+                    table.report.rows.clear();
+                }
+            }
+        }
+    }
+    Ok(run)
+}
+
+/// Finds the target tables of all source tables. A topic whose records no source table explains is never left out silently.
+fn discover(run: &mut Comparison<'_>) -> Result<()> {
+    let (host, mut explained) = (run.sink.host, BTreeSet::new());
+    for shared in run.sources {
+        let (tables, topics) = {
+            let mut source = shared.lock();
+            (source.check.tables()?, source.topics.clone())
+        };
+        let mut others = tables;
+        for is_thorough in [false, true] {
+            let is_unexplained = |topic: &String| host.subscribes(topic) && !explained.contains(topic.as_str());
+            if is_thorough && !topics.iter().any(is_unexplained) {
+                break;
+            }
+            for table in std::mem::take(&mut others) {
+                let (name, probed) =
+                    (table.name.clone(), probe(shared, table, is_thorough, &mut run.sink, run.control));
+                run.control.check()?;
+                match probed {
+                    Ok(probed)
+                        if probed.effects.is_empty()
+                            && !probed.topics.is_empty()
+                            && !probed.topics.iter().any(|topic| host.subscribes(topic)) =>
+                    {
+                        others.push(probed.feed.table);
+                    }
+                    Ok(probed) => {
+                        explained.extend(probed.topics.iter().cloned());
+                        add_feed(run, probed);
+                    }
+                    Err(error) => {
+                        let table = run.tables.named(&name);
+                        run.tables.all[table].give_up(Verdict::Inconclusive, &error.message);
+                    }
+                }
+            }
+        }
+    }
+    let is_routed = run.sources.iter().any(|source| source.lock().stages.has_transforms());
+    let is_own = |topic: &str| run.sources.iter().any(|source| source.lock().topics.iter().any(|own| own == topic));
+    for position in host.positions()?.into_iter().filter(|position| position.start < position.end) {
+        let topic = &position.partition.topic;
+        if explained.contains(topic) {
+            continue;
+        }
+        let records = host.fetch(&position.partition, position.start)?.records.into_iter().take(10);
+        for (_, effect) in run.sink.effects(records.map(|raw| Ok(Some((position.partition.clone(), raw)))))? {
+            let name = table_of(&effect).unwrap_or(topic);
+            let table = run.tables.named(name);
+            let table = &mut run.tables.all[table];
+            if is_routed && is_own(topic) {
+                // The scan may find the rows that are routed there.
+                table.report.source_tables.push(format!("topic {topic}"));
+            } else if table.feeds.is_empty() {
+                table.give_up(
+                    Verdict::NotVerifiable,
+                    &format!("no captured table produces the records of topic {topic}"),
+                );
+            } else {
+                table.is_shared = true;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn table_of(effect: &Effect) -> Option<&str> {
+    match effect {
+        Effect::Write(layout, _) | Effect::Delete(layout, _) | Effect::Rejected(Some(layout), _) => Some(&layout.table),
+        Effect::Truncate(table) | Effect::NotVerifiable(table, _) => Some(table),
+        _ => None,
+    }
+}
+
+fn add_feed(run: &mut Comparison<'_>, probed: Probed) {
+    let (index, name, obstacle) = (run.feeds.len(), probed.feed.table.name.clone(), probed.feed.table.obstacle.clone());
+    let unstable =
+        "its key, its table or a filter depends on an event's operation, time or position, as in a change log";
+    let obstacle = obstacle.or_else(|| probed.is_unstable.then(|| unstable.to_owned()));
+    run.feeds.push(probed.feed);
+    let none =
+        [Effect::Rejected(None, "none of its rows reaches the target, so its table there is not known".to_owned())];
+    for effect in if probed.effects.is_empty() { &none[..] } else { &probed.effects } {
+        let table = run.tables.named(table_of(effect).unwrap_or(&name));
+        let mut obstacle = obstacle.as_ref();
+        match effect {
+            Effect::Write(layout, _) | Effect::Delete(layout, _) | Effect::Rejected(Some(layout), _) => {
+                let binding = run.tables.bind(layout);
+                run.connect(index, &binding);
+            }
+            Effect::NotVerifiable(_, reason) | Effect::Rejected(None, reason) => obstacle = Some(reason),
+            _ => {}
+        }
+        let table = &mut run.tables.all[table];
+        table.feeds.insert(index);
+        table.is_open = table.report.reason.is_none();
+        if let Some(reason) = obstacle {
+            table.give_up(Verdict::NotVerifiable, reason);
+        }
+    }
+}
+
+/// Removes the tables that were not chosen from the comparison and from the report.
+fn select(run: &mut Comparison<'_>, chosen: &[String]) -> Result<()> {
+    let feeds = &run.feeds;
+    let is_called = |table: &Table, wanted: &String| {
+        let matches = |name: &String| name == wanted || name.split_once('.').is_some_and(|(_, short)| short == wanted);
+        matches(&table.layout.table) || table.feeds.iter().any(|feed| matches(&feeds[*feed].table.name))
+    };
+    if let Some(unknown) = chosen.iter().find(|wanted| !run.tables.all.iter().any(|table| is_called(table, wanted))) {
+        let known: Vec<_> = run.tables.all.iter().take(20).map(|table| table.layout.table.as_str()).collect();
+        return Err(ConnectorError::config(format!("the sink has no table {unknown}; it has: {}", known.join(", "))));
+    }
+    for table in &mut run.tables.all {
+        if !chosen.is_empty() && !chosen.iter().any(|wanted| is_called(table, wanted)) {
+            table.give_up(Verdict::Inconclusive, "it was not chosen");
+            table.report.table.clear();
+        }
+    }
+    let open = run.tables.all.iter().filter(|table| table.is_open).flat_map(|table| &table.feeds);
+    let rows: u64 = open.map(|feed| feeds[*feed].table.estimated_rows).sum();
+    run.control.update(|report| report.rows_total += 2 * rows);
+    Ok(())
+}
+
+fn reports_of(run: &Comparison<'_>) -> Vec<TableReport> {
+    let is_listed = |table: &&Table| {
+        let TableReport { table: name, source_tables, reason, .. } = &table.report;
+        !name.is_empty() && (!table.feeds.is_empty() || !source_tables.is_empty() || reason.is_some())
+    };
+    let report = |table: &Table| {
+        let (mut report, feeds) = (table.report.clone(), || table.feeds.iter().map(|feed| &run.feeds[*feed]));
+        report.source_tables = feeds().map(|feed| feed.table.name.clone()).collect();
+        if !report.differences.is_empty() {
+            report.verdict = Verdict::Different;
+        } else if table.feeds.is_empty() && report.reason.is_none() {
+            report.verdict = Verdict::NotVerifiable;
+            report.reason = Some("no row of a captured table is routed to it".to_owned());
+        }
+        report.rows.sort_by(|one, other| (one.kind, &one.key).cmp(&(other.kind, &other.key)));
+        let omitted = |column: &String| IgnoredColumn {
+            column: column.clone(),
+            reason: "the source's events lack it".to_owned(),
+        };
+        report.ignored_columns.extend(feeds().flat_map(|feed| &feed.table.omitted).map(omitted));
+        let is_filtered =
+            run.sink.stages.has_transforms() || feeds().any(|feed| feed.source.lock().stages.has_transforms());
+        for symptom in &table.symptoms {
+            let own = match symptom {
+                Symptom::NullReplaced => Some(
+                    "a converter or transform replaces nulls by defaults; set value.converter.replace.null.with.default=false \
+                     in both connectors, and replace.null.with.default=false in their transforms",
+                ),
+                Symptom::Extra if is_filtered => {
+                    Some("a row stays in the target when it stops matching a filter or route")
+                }
+                _ => None,
+            };
+            let of_sources = feeds().flat_map(|feed| feed.source.lock().check.causes(symptom));
+            for cause in own.map(str::to_owned).into_iter().chain(run.sink.target.causes(symptom)).chain(of_sources) {
+                if !report.causes.contains(&cause) {
+                    report.causes.push(cause);
+                }
+            }
+        }
+        report
+    };
+    let mut reports: Vec<_> = run.tables.all.iter().filter(is_listed).map(report).collect();
+    reports.sort_by(|one, other| one.table.cmp(&other.table));
+    reports
+}

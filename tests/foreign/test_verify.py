@@ -1,0 +1,276 @@
+"""`levada verify` on real databases. psql, the MariaDB client, SQLite and DuckDB are the independent readers."""
+import contextlib
+import json
+import sqlite3
+import subprocess
+import time
+
+import pytest
+import requests
+
+import connect
+import iceberg_readers
+import levada
+import mariadb
+import postgres
+
+LARGE = "(SELECT string_agg(md5(random()::text), '') FROM generate_series(1, 200))"
+ITEMS = f"""CREATE TABLE items (id int PRIMARY KEY, name text, price numeric(10, 2), seen timestamptz, day date, ok bool, ratio float8,
+              raw bytea, doc jsonb, big text);
+            INSERT INTO items SELECT n, 'it''s \\ ' || n, n / 8.0, now(), current_date - n, n % 2 = 0, n / 7.0, decode(md5(n::text), 'hex'),
+              jsonb_build_object('n', n), CASE WHEN n <= 20 THEN {LARGE} END FROM generate_series(1, 300) n"""
+# Row 1 changes every millisecond and has a TOAST value. Rows from 100 to 199 are never changed.
+LOAD = """\\set n random(200, 290)
+UPDATE items SET ratio = ratio + 1 WHERE id = 1;
+\\if :n < 206
+UPDATE items SET id = -id WHERE abs(id) = :n + 50;
+DELETE FROM items WHERE id = :n;
+INSERT INTO items (id, name) VALUES (:n + 1, 'new') ON CONFLICT DO NOTHING;
+\\endif
+"""
+DAMAGE = "UPDATE {0} SET name = 'wrong' WHERE id = 110; DELETE FROM {0} WHERE id = 120; INSERT INTO {0} (id) VALUES (1000)"
+DAMAGED = [("missing", "120", []), ("extra", "1000", []), ("different", "110", ["name"])]
+
+
+@pytest.fixture(scope="module")
+def server():
+    with postgres.temporary_server(fsync="off", max_replication_slots=30) as server:
+        yield server
+
+
+class Pipeline:
+    """A source database, a target database, and the connectors `source` and `sink` between them."""
+
+    def __init__(self, server, node, name):
+        self.server, self.node, self.name, self.rest = server, node, name, connect.Connect(node.rest_url)
+        server.sql(f"CREATE DATABASE {name}")
+        server.sql(f"CREATE DATABASE {name}_copy")
+
+    def source(self, text):
+        return self.server.sql(text, self.name)
+
+    def target(self, text):
+        return self.server.sql(text, f"{self.name}_copy")
+
+    def create(self, name, config):
+        response = self.rest.put(f"/connectors/{name}/config", {"key.converter": connect.JSON, "value.converter": connect.JSON, **config})
+        assert response.status in (200, 201), response
+        self.rest.wait_for_states(name, "RUNNING", "RUNNING")
+
+    def capture(self, **more):
+        self.create("source", {"connector.class": "PostgresSource", "topic.prefix": "shop", "plugin.name": "pgoutput", "slot.name": self.name,
+                               "database.hostname": "127.0.0.1", "database.port": str(self.server.port), "database.user": "postgres",
+                               "database.dbname": self.name, **more})
+        levada.wait_for(lambda: self.rest.get("/connectors/source/topics").body["source"]["topics"], 60, "the source writes")
+
+    def copy(self, name="sink", **more):
+        self.create(name, {"connector.class": "PostgresSink", "topics.regex": r"shop\.public\..*", "connection.username": "postgres",
+                           "connection.url": f"jdbc:postgresql://127.0.0.1:{self.server.port}/{self.name}_copy",
+                           "collection.name.format": "${source.table}", "insert.mode": "upsert", "primary.key.mode": "record_key",
+                           "delete.enabled": "true", "schema.evolution": "basic", **more})
+
+    def metrics(self):
+        return requests.get(f"{self.node.rest_url}/metrics", timeout=60).text
+
+    def cli(self, *words):
+        return subprocess.run([levada.BINARY, *words, "--url", self.node.rest_url], capture_output=True, text=True, timeout=200, check=False)
+
+    def verify(self, code, *flags, sink="sink"):
+        """The tables of a run that must end with `code`, by their names."""
+        done = self.cli("verify", sink, "-o", "json", "--timeout", "150s", *flags)
+        assert done.returncode == code, done.stdout + done.stderr
+        return {table["table"]: table for table in json.loads(done.stdout)["tables"]}
+
+    def assert_same(self, table):
+        query = f"SELECT md5(string_agg(t::text, '' ORDER BY id)) FROM {table} t"
+        assert self.source(query) == self.target(query)
+
+    @contextlib.contextmanager
+    def load(self, directory):
+        (directory / "load.sql").write_text(LOAD)
+        command = [f"{postgres.BIN}/pgbench", "-n", "-h127.0.0.1", f"-p{self.server.port}", "-Upostgres", "-R1000", "-T600",
+                   "-f", str(directory / "load.sql"), self.name]
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
+            try:
+                yield
+                assert process.poll() is None
+            finally:
+                process.kill()
+
+
+@pytest.fixture
+def pipe(server, daemons, unique):
+    return Pipeline(server, daemons(), unique("db").replace("-", "_").lower())
+
+
+def rows(table, key="id"):
+    return [(row["kind"], row["key"][key], row["columns"]) for row in table["rows"]]
+
+
+def test_under_writes_it_finds_exactly_the_damaged_rows_and_repairs_them(pipe, tmp_path):
+    pipe.source(ITEMS)
+    pipe.capture()
+    pipe.copy()
+    with pipe.load(tmp_path):
+        assert pipe.verify(0)["items"]["verdict"] == "equal"
+        pipe.target(DAMAGE.format("items"))
+        items = pipe.verify(4, "--show-values")["items"]
+        assert rows(items) == DAMAGED
+        assert items["rows"][2]["values"] == {"name": {"expected": "it's \\ 110", "actual": "wrong"}}
+        assert "differs from its source in items" in pipe.cli("why", "sink").stdout
+        assert pipe.verify(0, "--repair")["items"]["repair"]["sent"] == 3
+    pipe.verify(0)
+    pipe.assert_same("items")
+    assert pipe.rest.get("/v1/connectors/sink/health").body["health"] == "HEALTHY"
+    pipe.target(f"UPDATE items SET big = {LARGE} WHERE id = 1")
+    assert "different id=1: big" in pipe.cli("verify", "sink").stdout
+    pipe.node.restart()
+    levada.wait_for(lambda: "target_differs" in pipe.rest.get("/v1/connectors/sink/health").text, 60, "the result survives a restart")
+    assert 'levada_connect_verification_tables{connector="sink",verdict="different"} 1' in pipe.metrics()
+
+
+def test_types_keys_and_tables_that_are_not_plain(pipe):
+    pipe.source("""CREATE TABLE typed (id uuid PRIMARY KEY, a int[], t time, z timetz, r int4range, c char(5), n numeric, f real, i inet,
+                     s timestamp(3), v interval, j json);
+                   INSERT INTO typed VALUES (gen_random_uuid(), '{1,NULL}', '10:00:00.5', '10:00+00', '[1,5)', 'ab', 1.500, 1.1, '10.0.0.1',
+                     '0044-03-15 10:00:00.25 BC', '1 day 2 hours', '{"b": 1,  "a": 2}');
+                   CREATE TABLE words (id text COLLATE "und-x-icu" PRIMARY KEY);
+                   INSERT INTO words VALUES ('a'), ('B'), ('é'), ('Z'), (''), (E'x\\ty');
+                   CREATE TABLE defaults (id int PRIMARY KEY, n int DEFAULT 7); INSERT INTO defaults VALUES (1, NULL), (2, 2);
+                   CREATE TABLE rounded (id int PRIMARY KEY, n numeric); INSERT INTO rounded VALUES (1, 1.005), (2, 2.5);
+                   CREATE TABLE twice (id int PRIMARY KEY); INSERT INTO twice VALUES (1), (2);
+                   CREATE TABLE empty (id int PRIMARY KEY)""")
+    pipe.target("CREATE TABLE rounded (id int PRIMARY KEY, n numeric(5, 2), own text DEFAULT 'x'); CREATE TABLE empty (id int PRIMARY KEY)")
+    pipe.capture()
+    pipe.copy(**{"rounding.allowed": "true"})
+    assert pipe.verify(0, "--table", "words", "--rows-per-second", "4")["words"]["target_rows"] == 6
+    pipe.target("ALTER TABLE twice DROP CONSTRAINT twice_pkey; UPDATE twice SET id = 1; INSERT INTO empty VALUES (5)")
+    tables = pipe.verify(4)
+    assert {name: rows(table) for name, table in tables.items()} == {
+        "typed": [], "words": [], "defaults": [("altered", "1", ["n"])], "rounded": [("altered", "1", ["n"])],
+        "twice": [("missing", "2", []), ("duplicated", "1", [])], "empty": [("extra", "5", [])]}
+    assert "replace.null.with.default" in tables["defaults"]["causes"][0]
+    assert "rounding.allowed" in tables["rounded"]["causes"][0]
+    assert "--max-deletes 1" in pipe.verify(4, "--table", "empty", "--repair")["empty"]["repair"]["reason"]
+    pipe.verify(0, "--table", "empty", "--repair", "--max-deletes", "1")
+    assert pipe.target("SELECT count(*) FROM empty") == "0"
+    assert "has no table nothing" in pipe.cli("verify", "sink", "--table", "nothing").stderr
+
+
+def test_it_compares_through_transforms_and_avro_and_hides_masked_values(pipe):
+    pipe.source(f"{ITEMS}; CREATE TABLE empty (id int PRIMARY KEY)")
+    avro = dict.fromkeys(["key.converter", "value.converter"], "io.confluent.connect.avro.AvroConverter")
+    pipe.capture(**avro, **{"column.mask.with.3.chars": "public.items.big"})
+    apache = "org.apache.kafka.connect.transforms"
+    pipe.copy(**avro, **{
+        "collection.name.format": "${topic}", "transforms": "flat,rename,mask,route",
+        "transforms.flat.type": "io.debezium.transforms.ExtractNewRecordState", "transforms.flat.add.fields": "op,source.lsn",
+        "transforms.rename.type": f"{apache}.ReplaceField$Value", "transforms.rename.renames": "price:cost",
+        "transforms.mask.type": f"{apache}.MaskField$Value", "transforms.mask.fields": "name", "transforms.mask.replacement": "x",
+        "transforms.route.type": f"{apache}.RegexRouter", "transforms.route.regex": r".*\.(.*)", "transforms.route.replacement": "our_$1"})
+    tables = pipe.verify(0)
+    assert sorted(tables) == ["our_empty", "our_items"]
+    assert [ignored["column"] for ignored in tables["our_items"]["ignored_columns"]] == ["__op", "__source_lsn"]
+    pipe.target(DAMAGE.format("our_items"))
+    items = pipe.verify(4, "--show-values")["our_items"]
+    assert rows(items) == DAMAGED
+    assert items["rows"][2]["values"] == {"name": {"expected": "x", "actual": "(hidden)"}}
+    pipe.verify(0, "--repair")
+    assert pipe.target("SELECT count(*), min(name), max(name), sum(cost) FROM our_items") == "300|x|x|" + pipe.source("SELECT sum(price) FROM items")
+
+
+def test_a_repair_after_a_lost_slot_includes_the_deletes(pipe):
+    pipe.source(ITEMS)
+    pipe.capture(**{"offset.mismatch.strategy": "trust_slot"})
+    pipe.copy(**{"verify.interval.ms": "1000"})
+    levada.wait_for(lambda: 'verdict="equal"} 1' in pipe.metrics(), 60, "a scheduled run")
+    pipe.copy()
+    levada.wait_for(lambda: pipe.rest.get("/v1/connectors/sink/verifications").body["state"] != "running", 60, "the run ends")
+    pipe.rest.put("/connectors/source/stop")
+    drop = f"SELECT 1 FROM pg_drop_replication_slot('{pipe.name}')"
+    levada.wait_for(lambda: pipe.server.sql(drop, check=False), 60, "the slot is free")
+    pipe.source("DELETE FROM items WHERE id > 250; UPDATE items SET ok = NOT ok WHERE id < 50; INSERT INTO items (id) VALUES (999)")
+    assert "connector source does not catch up: it is STOPPED" in pipe.cli("verify", "sink").stderr
+    pipe.rest.put("/connectors/source/resume")
+    pipe.rest.wait_for_states("source", "RUNNING", "RUNNING")
+    assert pipe.verify(0, "--repair", "--max-deletes", "50")["items"]["repair"]["found"] == {"missing": 1, "extra": 50, "different": 49}
+    pipe.assert_same("items")
+
+
+def test_sqlite_and_mariadb_targets(pipe, tmp_path):
+    pipe.source(ITEMS)
+    pipe.capture()
+    maria = mariadb.Server(tmp_path / "maria")
+    try:
+        pipe.copy("maria", **{"connection.url": maria.url, "connection.username": "root"})
+        pipe.copy("lite", **{"connection.url": f"jdbc:sqlite:{tmp_path}/copy.db"})
+        pipe.verify(0, "--rows-per-second", "250", sink="maria")
+        pipe.verify(0, "--rows-per-second", "250", sink="lite")
+        maria.sql(DAMAGE.format("copy.items"))
+        with contextlib.closing(sqlite3.connect(tmp_path / "copy.db", timeout=30)) as lite:
+            lite.executescript(DAMAGE.format("items"))
+            assert rows(pipe.verify(4, sink="maria")["items"]) == rows(pipe.verify(4, sink="lite")["items"]) == DAMAGED
+            pipe.verify(0, "--repair", sink="maria")
+            pipe.verify(0, sink="lite")
+            assert lite.execute("SELECT sum(id), sum(name = 'wrong') FROM items").fetchone() == (45150, 0)
+        assert maria.sql("SELECT sum(id), sum(name = 'wrong') FROM copy.items") == "45150\t0"
+    finally:
+        maria.stop()
+
+
+def test_an_iceberg_target_is_committed_on_demand_and_repaired(pipe, tmp_path):
+    pipe.source(ITEMS)
+    pipe.capture()
+    warehouse = iceberg_readers.Warehouse(str(tmp_path / "lake"))
+    pipe.create("sink", {"connector.class": "IcebergSink", "topics": "shop.public.items", "iceberg.tables": "shop.items",
+                         "iceberg.tables.auto-create-enabled": "true", **warehouse.sink_keys()})
+    with pipe.load(tmp_path):
+        pipe.verify(0)
+    # Changes that the publication does not send.
+    pipe.source("ALTER PUBLICATION dbz_publication SET (publish = '')")
+    pipe.source("UPDATE items SET name = 'new' WHERE id = 110; INSERT INTO items (id) VALUES (1200); DELETE FROM items WHERE id = 130")
+    assert rows(pipe.verify(4)["shop.items"]) == [("missing", "1200", []), ("extra", "130", []), ("different", "110", ["name"])]
+    pipe.verify(0, "--repair")
+    copied = iceberg_readers.duckdb_query(warehouse, "shop.items", "SELECT id FROM {table}").to_pylist()
+    assert ",".join(str(id_) for id_ in sorted(row["id"] for row in copied)) == pipe.source("SELECT string_agg(id::text, ',' ORDER BY id) FROM items")
+
+
+@pytest.mark.long
+def test_restarts_and_crashes_cause_no_false_alarm_and_a_run_can_be_cancelled(pipe, tmp_path):
+    pipe.source(ITEMS)
+    pipe.capture()
+    pipe.copy()
+    path = "/v1/connectors/sink/verifications"
+    with pipe.load(tmp_path):
+        for victim in ("source", "sink"):
+            assert pipe.rest.call("POST", path, {"rows_per_second": 200}).status == 202
+            assert pipe.rest.call("POST", path, {}).status == 409
+            time.sleep(2)
+            pipe.rest.call("POST", f"/connectors/{victim}/tasks/0/restart")
+            levada.wait_for(lambda: pipe.rest.get(path).body["state"] != "running", 150, "the run ends")
+            assert pipe.rest.get(path).body["verdict"] == "equal", pipe.rest.get(path)
+        pipe.node.kill9()
+        pipe.node.start()
+        pipe.verify(0)
+        pipe.rest.call("POST", path, {"rows_per_second": 1})
+        pipe.rest.call("DELETE", path)
+        levada.wait_for(lambda: pipe.rest.get(path).body["state"] == "cancelled", 60, "the run is cancelled")
+    pipe.verify(0)
+    pipe.assert_same("items")
+
+
+@pytest.mark.long
+def test_the_source_task_may_run_on_another_worker(server, broker, workers, unique):
+    nodes = [workers(broker.bootstrap) for _ in range(2)]
+    for node in nodes:
+        node.start()
+    pipe = Pipeline(server, nodes[0], unique("db").replace("-", "_").lower())
+    pipe.source(ITEMS)
+    pipe.capture()
+    pipe.copy()
+    owners = {pipe.rest.get(f"/connectors/{name}/status").body["tasks"][0]["worker_id"] for name in ("source", "sink")}
+    assert len(owners) == 2
+    pipe.verify(0)
+    pipe.target(DAMAGE.format("items"))
+    assert pipe.verify(0, "--repair")["items"]["repair"]["sent"] == 3
+    pipe.assert_same("items")
