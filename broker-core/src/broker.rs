@@ -150,7 +150,7 @@ impl Broker {
             if markers.is_founder() {
                 cluster.found_now().await.map_err(|error| StartError::Founding(Box::new(error)))?;
             }
-            cluster.ready().await;
+            tokio::join!(cluster.ready(), cluster.report_catch_up(&progress));
             if let Some(size) = initial_nodes {
                 progress.send_replace(format!("this node waits until {size} nodes have joined the new cluster"));
                 cluster.reach_size(size).await;
@@ -323,6 +323,7 @@ async fn open_as(
     }
     let secret = JoinSecret::open(&env, &config)?;
     let links = Links::new("levada-node", secret.login());
+    links.timing().set_bounds(config.election_timeout_min, config.election_timeout_max);
     let node_tls = node_tls(&env, &config).map_err(StartError::Conflict)?;
     links.set_tls(node_tls.as_ref().map(|tls| tls.client()));
     let identity = find_place(&env, &mut config, &links, &secret, &mut advertised, incarnation).await?;
@@ -346,7 +347,11 @@ async fn open_as(
             }
             let start = Start { broker_id: config.node_id, incarnation };
             let dir = config.log_dir.join(RAFT_DIR);
-            let options = RaftOptions { start: Some(start), ..RaftOptions::new(identity.place.raft_id, dir) };
+            let options = RaftOptions {
+                start: Some(start),
+                timing: links.timing().clone(),
+                ..RaftOptions::new(identity.place.raft_id, dir)
+            };
             let first = MetadataImage::default();
             QuorumHandle::cluster(RaftQuorum::open(&env, options, first, Arc::new(links.clone())).await?)
         }
@@ -571,12 +576,12 @@ async fn open_quorum(
     Ok(SingleNodeQuorum::open(env, log, options).await?)
 }
 
-/// The metadata log is never truncated, because it is the source of truth. It grows by one record per start and per
-/// change.
+/// Retention never applies to the metadata log. Its segments are small, because only a snapshot deletes them.
 fn metadata_log_config() -> LogConfig {
     LogConfig {
         retention_ms: -1,
         retention_bytes: -1,
+        segment_bytes: 1 << 20,
         segment_ms: i64::MAX,
         max_message_bytes: 64 << 20,
         timestamp_after_max_ms: i64::MAX,

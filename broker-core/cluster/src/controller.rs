@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use super::calls::{NodeRequest, NodeResponse};
 use super::lease::Lease;
 use super::lifecycle::Lifecycle;
-use super::links::{Lane, is_port_closed};
+use super::links::Lane;
 use super::liveness::Liveness;
 use super::local_node::LocalNode;
 use super::voters::{MemberChange, next_change};
@@ -23,7 +23,8 @@ use levada_broker_quorum::cluster::{
 };
 use levada_broker_quorum::raft::{RaftError, RaftQuorum};
 use levada_broker_quorum::{
-    BoxFuture, BrokerState, ImageListener, MetadataImage, MetadataQuorum, MetadataRecord, QuorumError, change,
+    BoxFuture, BrokerState, ImageListener, MetadataImage, MetadataQuorum, MetadataRecord, Priority, QuorumError, Turn,
+    change,
 };
 
 /// Time between two liveness checks.
@@ -64,6 +65,7 @@ enum ControllerError {
 
 /// The controller's state while this node is the Raft leader.
 struct LeaderState {
+    term: u64,
     since: Instant,
     watchers: BTreeMap<i32, JoinHandle<()>>,
     /// The epoch and state of each broker at the last check, and when they last changed.
@@ -130,12 +132,15 @@ impl Controller {
                 leading = None;
                 continue;
             }
-            if now.saturating_duration_since(before) > PAUSED {
+            // Another node may have been the controller during a slow round, and may have granted leases.
+            let term = raft.term();
+            if now.saturating_duration_since(before) > PAUSED || leading.as_ref().is_some_and(|it| it.term != term) {
                 leading = None;
             }
             let current = leading.get_or_insert_with(|| {
                 self.liveness.forget();
                 LeaderState {
+                    term,
                     since: now,
                     watchers: BTreeMap::new(),
                     states: BTreeMap::new(),
@@ -149,15 +154,14 @@ impl Controller {
         }
     }
 
-    /// While this node is the Raft leader, keeps confirming that with a majority. Its own lease and those that it grants depend on it.
+    /// Renews this node's lease whenever a majority confirms it as the Raft leader. The leases that it grants depend on that too.
     pub(super) async fn keep_lease(self: Arc<Self>) {
         self.lifecycle.until_member().await;
-        while let Some(raft) = self.node.quorum.raft() {
-            let before = self.node.now();
-            if raft.is_leader() && matches!(timeout(WATCH, raft.confirm_leadership()).await, Ok(true)) {
-                self.lease.confirm(before);
+        let Some(mut confirmations) = self.node.quorum.raft().map(|raft| raft.confirmations()) else { return };
+        while confirmations.changed().await.is_ok() {
+            if let Some(at) = *confirmations.borrow_and_update() {
+                self.lease.confirm(at);
             }
-            sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -239,21 +243,25 @@ impl Controller {
             // A lease needs a timestamp from the node, so the first response must not be delayed.
             let stamp = heard.take();
             let fenced_at = self.fenced_at(broker);
-            let lease = stamp.and_then(|stamp| self.lease.grant(stamp, fenced_at.unwrap_or(0), self.node.now()));
+            let valid_from = self.liveness.fencing_settled_at(broker).max(fenced_at.unwrap_or(0));
+            let lease = stamp.and_then(|stamp| self.lease.grant(stamp, valid_from, self.node.now()));
+            let timing = self.node.links.timing();
             let hold = match (stamp, lease) {
                 (None, _) => Duration::ZERO,
-                (Some(_), Some(_)) if fenced_at.is_none() => WATCH,
+                // The round trips use up a part of the lease, so a distant node is polled without delay.
+                (Some(_), Some(_)) if fenced_at.is_none() => WATCH.saturating_sub(timing.round_trip()),
                 (Some(_), _) => CHECK_INTERVAL,
             };
             let request = NodeRequest::Watch { to: Some(broker), hold_millis: hold.as_millis() as u64, lease };
-            match self.node.links.call_on(Lane::Watch, &address, request, WATCH + Duration::from_secs(1)).await {
+            let limit = WATCH + Duration::from_secs(1) + timing.network_slack();
+            match self.node.links.call_on(Lane::Watch, &address, request, limit).await {
                 Ok(NodeResponse::Watched(stamp)) => {
                     heard = Some(stamp);
                     self.liveness.heard(broker, self.node.now());
                 }
                 Ok(_) => sleep(WATCH).await,
                 Err(_) => {
-                    if is_port_closed(&address).await {
+                    if self.node.links.is_port_closed(&address).await {
                         self.liveness.closed(broker);
                     }
                     sleep(CHECK_INTERVAL).await;
@@ -271,10 +279,15 @@ impl Controller {
         now: Instant,
     ) -> Result<(), QuorumError> {
         let me = self.node.id();
-        let is_gone = |id: i32| id != me && self.liveness.is_gone(id, leading.since, now);
+        let is_gone = |image: &MetadataImage, id: i32, now: Instant| {
+            let slack = self.node.links.timing().network_slack();
+            id != me
+                && raft.term() == leading.term
+                && self.liveness.condemn(id, image.offset, leading.since, slack, now)
+        };
         let watched = image.brokers.values().filter(|broker| broker.state != BrokerState::Fenced);
         let gone: BTreeMap<i32, (i64, BrokerState)> = watched
-            .filter(|broker| is_gone(broker.id))
+            .filter(|broker| is_gone(image, broker.id, now))
             .map(|broker| (broker.id, (broker.epoch, BrokerState::Fenced)))
             .collect();
         if gone.is_empty() {
@@ -285,9 +298,7 @@ impl Controller {
             // Skip a node that has restarted or responded in the meantime.
             let same = |id: &i32, epoch: i64| image.brokers.get(id).is_some_and(|broker| broker.epoch == epoch);
             let now = self.node.now();
-            let states = gone
-                .iter()
-                .filter(|(id, (epoch, _))| same(id, *epoch) && self.liveness.is_gone(**id, leading.since, now));
+            let states = gone.iter().filter(|(id, (epoch, _))| same(id, *epoch) && is_gone(image, **id, now));
             let states = states.map(|(id, (_, state))| (*id, *state));
             Ok((change_states(image, &states.collect()), ()))
         };
@@ -362,6 +373,10 @@ impl MetadataQuorum for LeaderOnly {
         let submitted = self.0.submit_as_leader(based_on, &records);
         let raft = self.0.clone();
         Box::pin(async move { submitted.await.map(|_| raft.committed_image()) })
+    }
+
+    fn turn(&self, priority: Priority) -> BoxFuture<'static, Turn> {
+        self.0.turn(priority)
     }
 
     fn subscribe(&self, listener: Arc<dyn ImageListener>) {

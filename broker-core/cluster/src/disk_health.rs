@@ -18,6 +18,9 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// process may have been paused.
 const HUNG_AFTER: u32 = 6;
 
+/// While other logs complete their syncs, one log may wait this many times longer. On a slow disk it may only be queued.
+const BUSY_FACTOR: u32 = 5;
+
 /// The health of this node's log directories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum DiskHealth {
@@ -30,19 +33,27 @@ pub(super) enum DiskHealth {
     Failed,
 }
 
-/// For each log with records that wait for a sync: its durable end offset, and for how many checks that has not moved.
+/// Counts the checks in which syncs have made no progress.
 #[derive(Debug, Default)]
-struct Stalls(BTreeMap<TopicPartition, (i64, u32)>);
+struct Stalls {
+    /// For each log with records that wait for a sync: its durable end offset, and for how many checks that has not moved.
+    logs: BTreeMap<TopicPartition, (i64, u32)>,
+    /// The checks since any log completed a sync.
+    all: u32,
+}
 
 impl Stalls {
     /// Takes the durable end offsets of the logs with a pending sync. Returns the longest stall, as a number of checks.
     fn check(&mut self, waiting: impl Iterator<Item = (TopicPartition, i64)>) -> u32 {
         let count = |(name, end): (TopicPartition, i64)| {
-            let checks = self.0.get(&name).filter(|(before, _)| *before == end).map_or(0, |(_, checks)| checks + 1);
+            let checks = self.logs.get(&name).filter(|(before, _)| *before == end).map_or(0, |(_, checks)| checks + 1);
             (name, (end, checks))
         };
-        self.0 = waiting.map(count).collect();
-        self.0.values().map(|(_, checks)| *checks).max().unwrap_or(0)
+        let logs: BTreeMap<_, _> = waiting.map(count).collect();
+        let stalled = logs.values().filter(|(_, checks)| *checks > 0).count();
+        self.all = if stalled > 0 && stalled == self.logs.len() { self.all + 1 } else { 0 };
+        self.logs = logs;
+        self.logs.values().map(|(_, checks)| checks / BUSY_FACTOR).fold(self.all, u32::max)
     }
 }
 
@@ -172,6 +183,15 @@ mod tests {
             await_probe(sleep(3 * HUNG_AFTER * INTERVAL), finished_jobs, || reported.set(true)).await;
             assert_eq!(reported.get(), is_hung);
         }
+    }
+
+    #[test]
+    fn a_log_that_waits_behind_others_on_a_slow_disk_hangs_only_much_later() {
+        let mut stalls = Stalls::default();
+        let mut check = |end| {
+            stalls.check([(0, 5), (1, end)].into_iter().map(|(index, end)| (TopicPartition::new("t", index), end)))
+        };
+        assert_eq!((0..100).find(|end| check(*end) >= HUNG_AFTER), Some(i64::from(BUSY_FACTOR * HUNG_AFTER)));
     }
 
     #[test]

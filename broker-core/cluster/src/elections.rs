@@ -115,7 +115,8 @@ impl Elections {
             return Some(self.positions(&request).await);
         }
         let address = self.node.links.address_of(request.to)?;
-        match self.node.links.ask(&address, NodeRequest::LogPositions(request.clone()), REPORT_TIMEOUT).await.ok()? {
+        let limit = REPORT_TIMEOUT + self.node.links.timing().network_slack();
+        match self.node.links.ask(&address, NodeRequest::LogPositions(request.clone()), limit).await.ok()? {
             NodeResponse::LogPositions(response) => Some(response),
             NodeResponse::Rejected { kind: RejectionKind::OtherRelease, .. } => {
                 let positions = request_log_ends(&self.node.links, &address, request).await?;
@@ -178,7 +179,7 @@ impl Elections {
     fn electable(&self, raft: &RaftQuorum, image: &MetadataImage) -> Vec<TopicPartition> {
         let is_controller = raft.is_leader();
         let mut names = Vec::new();
-        for topic in image.topics() {
+        for topic in image.topics_lacking_leaders() {
             for (partition, index) in topic.partitions.iter().zip(0..) {
                 let is_mine = is_controller || partition.replicas.contains(&self.node.id());
                 if is_mine && may_be_electable(image, &self.node.rules, topic, partition) {
@@ -197,12 +198,13 @@ impl Elections {
         waiting: &BTreeMap<TopicPartition, Instant>,
     ) -> Result<(), QuorumError> {
         let survey = self.survey(image, &waiting.keys().cloned().collect::<Vec<_>>()).await;
-        let now = self.node.now();
+        // A starting node needs two changes to become active.
+        let (now, grace) = (self.node.now(), GRACE + 2 * self.node.links.timing().commit_slack());
         let decide = |image: &MetadataImage| {
             let (mut records, mut unclean) = (Vec::new(), Vec::new());
             for (name, since) in waiting {
                 let mode =
-                    if now < *since + GRACE { ElectionMode::AwaitReplicas } else { ElectionMode::ActiveReplicas };
+                    if now < *since + grace { ElectionMode::AwaitReplicas } else { ElectionMode::ActiveReplicas };
                 let Ok(record) = survey.elect(image, &self.node.rules, name, mode) else { continue };
                 if matches!(&record, MetadataRecord::PartitionState { partition, .. } if partition.recovering) {
                     unclean.push(name.clone());

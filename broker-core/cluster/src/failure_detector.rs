@@ -22,7 +22,7 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use super::calls::{NodeRequest, NodeResponse};
 use super::lifecycle::Lifecycle;
-use super::links::{Lane, is_port_closed};
+use super::links::Lane;
 use super::liveness::Liveness;
 use super::local_node::LocalNode;
 use levada_broker_quorum::BrokerState;
@@ -186,9 +186,12 @@ impl FailureDetector {
     async fn ask(&self, broker: i32, hold: Duration) -> bool {
         let Some(address) = self.node.links.address_of(broker) else { return false };
         let request = NodeRequest::Watch { to: Some(broker), hold_millis: hold.as_millis() as u64, lease: None };
-        let response = self.node.links.call_on(Lane::FailureDetector, &address, request, hold + LATE).await;
+        let (timing, sent) = (self.node.links.timing(), self.node.now());
+        let limit = hold + LATE + timing.network_slack();
+        let response = self.node.links.call_on(Lane::FailureDetector, &address, request, limit).await;
         let has_responded = matches!(response, Ok(NodeResponse::Watched(_)));
         if has_responded {
+            timing.note_round_trip(broker, self.node.now().saturating_duration_since(sent + hold));
             self.last_responses.note(broker, self.node.now());
         }
         has_responded
@@ -197,7 +200,7 @@ impl FailureDetector {
     /// If the node's port is closed, notifies the local controller loop and Raft.
     async fn probe(&self, raft: &RaftQuorum, broker: i32) {
         if let Some(address) = self.node.links.address_of(broker)
-            && is_port_closed(&address).await
+            && self.node.links.is_port_closed(&address).await
         {
             self.liveness.closed(broker);
             raft.replace_leader(broker).await;

@@ -65,7 +65,8 @@ impl Founder {
         Identity::clear(&self.node.env, log_dir).await?;
         let level = MetadataRecord::FeatureLevel { name: METADATA_FEATURE.to_owned(), level: CLUSTER_LEVEL };
         let first = image.apply(&[level]);
-        let options = RaftOptions::new(FIRST, log_dir.join(RAFT_DIR));
+        let options =
+            RaftOptions { timing: self.node.links.timing().clone(), ..RaftOptions::new(FIRST, log_dir.join(RAFT_DIR)) };
         let raft = RaftQuorum::open(&self.node.env, options, first, Arc::new(self.node.links.clone())).await?;
         let founded = async {
             let endpoint = self.node.advertised.first().ok_or(FoundingError::NoListener)?;

@@ -5,7 +5,10 @@
 //! lease expires before the controller may fence the node.
 //!
 //! - The controller confirms its leadership with the other voters. A successor can start monitoring only after that,
-//!   and must also wait for [`SESSION_TIMEOUT`](super::liveness::SILENCE).
+//!   and must also wait for at least [`SESSION_TIMEOUT`]. The length of a lease is the same on every node and in every
+//!   release; on a slow network only the wait before fencing grows.
+//! - Once the controller has decided to fence a node, its grants to that node are valid only after that decision, however
+//!   long the decision takes to commit.
 //! - Each response of a node has a timestamp from the node's own clock, and the controller echoes the latest one. So
 //!   the node knows the earliest time at which the lease can have been granted, however late the message arrives, and
 //!   no two clocks are compared.

@@ -12,6 +12,7 @@
 mod admission;
 mod bootstrap;
 mod calls;
+mod catch_up;
 mod controller;
 mod discovery;
 mod disk_health;

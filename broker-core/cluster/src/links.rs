@@ -1,7 +1,7 @@
 //! Connections to other nodes.
 //!
-//! Each node has up to four connections to each other node: for Raft, whose messages must not queue behind others, for
-//! the controller's watch, for the failure detector, and for all other requests. Replica fetchers have their own.
+//! A node serves the requests of one connection in order. So each kind of request that must not queue behind others
+//! has its own connection, a [`Lane`], which is opened on first use. Replica fetchers have their own too.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::ErrorKind;
@@ -20,18 +20,25 @@ use tokio::sync::Notify;
 
 use super::calls::{NodeCall, NodeRequest, NodeResponse};
 use super::generation::Generation;
-use levada_broker_quorum::raft::{Member, PeerError, PeerRequest, Peers, RaftResponse};
-use levada_broker_quorum::{BoxFuture, ImageListener, MetadataImage};
+use levada_broker_quorum::raft::{Member, PeerError, PeerRequest, Peers, RaftResponse, RequestClass, Timing};
+use levada_broker_quorum::{BoxFuture, ImageListener, MetadataImage, Priority};
 use levada_broker_replica::LinkError;
 
 /// How long to wait for a connection refused error from another machine.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
 
+/// The timeout for opening a connection, with TLS and authentication. That takes up to six round trips.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// What a connection is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Lane {
-    /// Heartbeats and votes.
+    /// The Raft leader's heartbeats.
+    Heartbeats,
+    /// Raft's entries and votes.
     Consensus,
+    /// Metadata changes, which wait for their turn at the controller.
+    Changes(Priority),
     /// The controller's liveness polls and leases.
     Watch,
     /// The failure detector's liveness polls.
@@ -44,9 +51,15 @@ impl Lane {
     /// The connection is closed after this long without a response, and the next request reconnects.
     fn request_timeout(self) -> Duration {
         match self {
-            Self::Consensus | Self::Watch | Self::FailureDetector => Duration::from_secs(2),
+            Self::Heartbeats | Self::Watch | Self::FailureDetector => Duration::from_secs(2),
             Self::Requests => Duration::from_secs(30),
+            Self::Consensus | Self::Changes(_) => Duration::from_secs(3600),
         }
+    }
+
+    /// Whether the connection is closed as soon as a call times out. These calls have timeouts that follow the latency.
+    fn closes_on_timeout(self) -> bool {
+        matches!(self, Self::Consensus | Self::Changes(_))
     }
 }
 
@@ -64,6 +77,7 @@ struct Inner {
     /// The addresses that nodes have announced since their last registration: see [`super::discovery`].
     announced: Mutex<BTreeMap<i32, String>>,
     open: Mutex<HashMap<(String, Lane), Arc<TcpTransport>>>,
+    timing: Arc<Timing>,
 }
 
 /// The connections to other nodes. Cheap to clone.
@@ -83,8 +97,20 @@ impl Links {
             addresses: Mutex::default(),
             announced: Mutex::default(),
             open: Mutex::default(),
+            timing: Arc::default(),
         };
         Self(Arc::new(inner))
+    }
+
+    /// This node's latency measurements, and the timeouts that follow them.
+    pub fn timing(&self) -> &Arc<Timing> {
+        &self.0.timing
+    }
+
+    /// Whether connecting to `address` fails with connection refused.
+    pub(super) async fn is_port_closed(&self, address: &str) -> bool {
+        let connected = timeout(PROBE_TIMEOUT + self.0.timing.round_trip(), TcpStream::connect(address)).await;
+        matches!(connected, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
     }
 
     /// Sets the cluster that this node belongs to.
@@ -182,7 +208,12 @@ impl Links {
                 self.close(address, lane, &transport);
                 return Err(failed(cause(&error)));
             }
-            Err(_) => return Err(failed(format!("no response within {} ms", limit.as_millis()))),
+            Err(_) => {
+                if lane.closes_on_timeout() {
+                    self.close(address, lane, &transport);
+                }
+                return Err(failed(format!("no response within {} ms", limit.as_millis())));
+            }
         };
         if let Some(code) = ErrorCode::from_code(reply.error_code).filter(|code| *code != ErrorCode::None) {
             return Err(failed(code.message().to_owned()));
@@ -206,7 +237,7 @@ impl Links {
     fn options(&self, request_timeout: Duration) -> TcpOptions {
         TcpOptions {
             client_id: self.0.client_id.clone(),
-            connect_timeout: Duration::from_secs(1),
+            connect_timeout: CONNECT_TIMEOUT,
             request_timeout,
             reconnect_backoff: Duration::from_millis(20),
             login: self.0.login.lock().clone(),
@@ -241,12 +272,6 @@ impl Links {
     }
 }
 
-/// Whether connecting to `address` fails with connection refused.
-pub(super) async fn is_port_closed(address: &str) -> bool {
-    let connected = timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await;
-    matches!(connected, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
-}
-
 fn cause(error: &TransportError) -> String {
     match error {
         // The enclosing error already names the address.
@@ -275,9 +300,11 @@ impl Peers for Links {
         let links = self.clone();
         // If the node has moved, its latest registration has the right address.
         let address = self.address_of(to.broker_id).unwrap_or_else(|| to.address.clone());
-        let lane = match request {
-            PeerRequest::Append(_) | PeerRequest::Vote(_) => Lane::Consensus,
-            PeerRequest::Snapshot(_) | PeerRequest::Submit(_) => Lane::Requests,
+        let lane = match request.class() {
+            RequestClass::Heartbeat => Lane::Heartbeats,
+            RequestClass::Consensus => Lane::Consensus,
+            RequestClass::Snapshot => Lane::Requests,
+            RequestClass::Change(priority) => Lane::Changes(priority),
         };
         let to = to.id;
         Box::pin(async move {

@@ -7,7 +7,7 @@ use levada_env::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// A node that does not respond for this long is considered offline.
+/// A node that does not respond for this long is considered offline. A slow network adds to it.
 pub(super) const SESSION_TIMEOUT: Duration = Duration::from_millis(1500);
 
 #[derive(Debug, Clone, Copy)]
@@ -21,6 +21,8 @@ struct Signal {
 #[derive(Debug, Default)]
 pub(super) struct Liveness {
     signals: Mutex<BTreeMap<i32, Signal>>,
+    /// For each node, the metadata offset on which its latest fencing was decided.
+    fencings: Mutex<BTreeMap<i32, i64>>,
     /// Notified when a node's port is found closed.
     pub changed: Notify,
 }
@@ -51,11 +53,24 @@ impl Liveness {
         heard.is_some_and(|heard| now.saturating_duration_since(heard) <= within)
     }
 
-    /// Whether the node is offline. `since` is when this node started monitoring.
-    pub(super) fn is_gone(&self, broker: i32, since: Instant, now: Instant) -> bool {
-        let signal = self.signals.lock().get(&broker).copied();
+    /// Whether to fence the node in the image at `offset`, because it is offline or that was already decided. `since` is
+    /// when this node started monitoring, and `slack` extends the timeout.
+    pub(super) fn condemn(&self, broker: i32, offset: i64, since: Instant, slack: Duration, now: Instant) -> bool {
+        // The lock is held until the decision is recorded. So a later response gets no lease that ignores it.
+        let signals = self.signals.lock();
+        let signal = signals.get(&broker);
         let heard = signal.and_then(|signal| signal.heard).map_or(since, |heard| heard.max(since));
-        signal.is_some_and(|signal| signal.closed) || now.saturating_duration_since(heard) > SESSION_TIMEOUT
+        let is_silent = now.saturating_duration_since(heard) > SESSION_TIMEOUT + slack;
+        let mut fencings = self.fencings.lock();
+        if is_silent || signal.is_some_and(|signal| signal.closed) {
+            fencings.insert(broker, offset);
+        }
+        fencings.get(&broker) == Some(&offset)
+    }
+
+    /// The metadata offset from which on the latest decision to fence the node is either committed or void.
+    pub(super) fn fencing_settled_at(&self, broker: i32) -> i64 {
+        self.fencings.lock().get(&broker).map_or(0, |offset| offset + 1)
     }
 }
 
@@ -67,13 +82,26 @@ mod tests {
     async fn a_closed_port_counts_at_once_and_silence_after_a_while() {
         let liveness = Liveness::default();
         let start = Instant::now();
-        assert!(!liveness.is_gone(1, start, start));
+        let condemn = |offset, since, now| liveness.condemn(1, offset, since, Duration::ZERO, now);
+        assert!(!condemn(1, start, start));
         liveness.closed(1);
-        assert!(liveness.is_gone(1, start, start));
+        assert!(condemn(2, start, start));
         liveness.heard(1, start);
-        assert!(!liveness.is_gone(1, start, start + SESSION_TIMEOUT));
+        assert!(!condemn(3, start, start + SESSION_TIMEOUT));
         let later = start + SESSION_TIMEOUT + Duration::from_millis(1);
-        assert!(liveness.is_gone(1, start, later));
-        assert!(!liveness.is_gone(1, later, later), "who has just begun to watch has heard nobody yet");
+        assert!(!liveness.condemn(1, 3, start, Duration::from_millis(1), later), "a slow network extends the timeout");
+        assert!(condemn(4, start, later));
+        assert!(!condemn(5, later, later), "who has just begun to watch has heard nobody yet");
+    }
+
+    #[test]
+    fn a_response_does_not_undo_a_fencing_that_may_still_commit() {
+        let (liveness, now) = (Liveness::default(), Instant::now());
+        liveness.closed(1);
+        assert!(liveness.condemn(1, 7, now, Duration::ZERO, now));
+        liveness.heard(1, now);
+        assert_eq!(liveness.fencing_settled_at(1), 8);
+        assert!(liveness.condemn(1, 7, now, Duration::ZERO, now));
+        assert!(!liveness.condemn(1, 8, now, Duration::ZERO, now));
     }
 }

@@ -13,7 +13,7 @@ use levada_broker_config::BrokerConfig;
 use levada_broker_config::listeners::Endpoint;
 use levada_broker_quorum::raft::RaftQuorum;
 use levada_broker_quorum::{
-    BoxFuture, BrokerImage, MetadataImage, MetadataQuorum, MetadataRecord, QuorumError, QuorumHandle,
+    BoxFuture, BrokerImage, MetadataImage, MetadataQuorum, MetadataRecord, Priority, QuorumError, QuorumHandle, Turn,
 };
 
 /// This node's identity and configuration, and its handles to the metadata and to other nodes.
@@ -72,6 +72,10 @@ impl MetadataQuorum for Committed {
         let submitted = self.0.submit(based_on, records);
         let raft = self.0.clone();
         Box::pin(async move { submitted.await.map(|_| raft.committed_image()) })
+    }
+
+    fn turn(&self, priority: Priority) -> BoxFuture<'static, Turn> {
+        self.0.turn(priority)
     }
 
     fn subscribe(&self, listener: Arc<dyn levada_broker_quorum::ImageListener>) {

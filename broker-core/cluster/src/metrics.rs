@@ -4,11 +4,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use levada_env::time::Duration;
+
 use super::lifecycle::Lifecycle;
 use super::local_node::LocalNode;
 use super::reporter::StatusReporter;
 use super::status::QuorumMember;
 use levada_broker_quorum::cluster::TopicRules;
+use levada_broker_quorum::raft::CatchUp;
 use levada_broker_quorum::{BrokerState, ImageListener, MetadataImage, MetadataQuorum};
 
 /// Replication and the metadata quorum, as one node sees them.
@@ -36,6 +39,10 @@ pub struct ClusterMetrics {
     pub quorum_high_watermark: i64,
     /// `log-end-offset` of this node's metadata log.
     pub quorum_end_offset: i64,
+    /// Set while this node has not applied all committed metadata.
+    pub catch_up: Option<CatchUp>,
+    /// The election timeout that results from the measured latency.
+    pub election_timeout: Duration,
     /// The counter underlying `IsrShrinksPerSec`, for partitions that this node leads.
     pub isr_shrinks: u64,
     /// The counter underlying `IsrExpandsPerSec`, for partitions that this node leads.
@@ -60,8 +67,8 @@ impl ImageListener for ChangeCounters {
             return;
         }
         let count = |counter: &AtomicU64, has_happened: bool| counter.fetch_add(has_happened.into(), Ordering::Relaxed);
-        for topic in new.topics() {
-            let Some(before) = old.topic_by_id(topic.id).filter(|before| !Arc::ptr_eq(before, topic)) else { continue };
+        for topic in old.changed_topics(new) {
+            let Some(before) = old.topic_by_id(topic.id) else { continue };
             for (old, new) in before.partitions.iter().zip(&topic.partitions).filter(|(_, new)| new.leader == self.me) {
                 count(&self.isr_shrinks, new.isr.len() < old.isr.len());
                 count(&self.isr_expands, new.isr.len() > old.isr.len());
@@ -89,6 +96,8 @@ impl ChangeCounters {
             quorum_epoch: view.epoch,
             quorum_high_watermark: view.high_watermark,
             quorum_end_offset,
+            catch_up: node.quorum.raft().and_then(|raft| raft.catch_up()),
+            election_timeout: node.links.timing().election_timeout(),
             is_active_controller: view.leader == me && reporter.quorum_problem().is_none(),
             fenced_brokers: image.brokers.values().filter(|broker| broker.state == BrokerState::Fenced).count(),
             voters: view.members.into_iter().filter(|member| member.votes).collect(),

@@ -17,6 +17,7 @@ use uuid::Uuid;
 use self::handler::RequestHandler;
 use self::replica_link::ReplicaLink;
 use super::admission::Admission;
+use super::catch_up;
 use super::controller::Controller;
 use super::discovery::Discovery;
 use super::disk_health::DiskMonitor;
@@ -42,6 +43,7 @@ use levada_broker_config::BrokerConfig;
 use levada_broker_config::listeners::Endpoint;
 use levada_broker_log::{LogManager, TopicPartition};
 use levada_broker_quorum::cluster::TopicRules;
+use levada_broker_quorum::raft::CatchUp;
 use levada_broker_quorum::{MetadataImage, MetadataQuorum, QuorumHandle, TopicImage};
 use levada_broker_replica::ClusterLink;
 
@@ -152,6 +154,7 @@ impl Cluster {
         tokio::spawn(controller.clone().run(stop.clone()));
         spawn_until(stop, controller.clone().keep_lease());
         spawn_until(stop, discovery.clone().run(lifecycle()));
+        spawn_until(stop, catch_up::log_progress(self.node.clone(), lifecycle()));
         spawn_until(stop, disk.clone().run(lifecycle()));
         spawn_until(stop, self.elections.clone().run(lifecycle()));
         spawn_until(stop, self.detector.clone().run(lifecycle()));
@@ -177,6 +180,18 @@ impl Cluster {
     /// Waits until [`Self::has_caught_up`].
     pub async fn caught_up(&self) {
         self.lifecycle.until_caught_up().await;
+    }
+
+    /// This node's progress while it has not applied all committed metadata. It displays as a message for the operator.
+    pub fn metadata_catch_up(&self) -> Option<CatchUp> {
+        self.node.quorum.raft()?.catch_up()
+    }
+
+    /// Keeps [`Self::wait_reason`] up to date in `progress` until this node has caught up.
+    pub async fn report_catch_up(&self, progress: &watch::Sender<String>) {
+        while levada_env::time::timeout(Duration::from_millis(500), self.caught_up()).await.is_err() {
+            progress.send_replace(self.wait_reason());
+        }
     }
 
     /// Waits until a new cluster has `size` active nodes and their voters, so that its first topics get all their replicas.
@@ -268,6 +283,9 @@ impl Cluster {
 
     /// Why [`Self::ready`] may be waiting, and what to do.
     pub fn wait_reason(&self) -> String {
+        if let Some(progress) = self.metadata_catch_up() {
+            return progress.to_string();
+        }
         let advice = if self.secret.is_changed() {
             "node.join.secret has changed, so they must accept the new value"
         } else {

@@ -157,6 +157,11 @@ impl Registrar {
         change(&Committed(raft.clone()), decide).await.map(drop)
     }
 
+    /// Extends `limit` by the time that this many metadata changes take on slow disks or links.
+    fn with_slack(&self, limit: Duration, changes: u32) -> Duration {
+        limit + changes * self.node.links.timing().commit_slack()
+    }
+
     async fn step_down(&self, raft: &Arc<RaftQuorum>) -> Result<(), QuorumError> {
         self.set_state(raft, BrokerState::Stopping).await?;
         // Wait until the other leaders have dropped this node from their eligible replicas. They need the quorum for
@@ -164,7 +169,7 @@ impl Registrar {
         let mut progress = raft.progress();
         let released =
             async { while self.holds_up_commits(&raft.committed_image()) && progress.changed().await.is_ok() {} };
-        let _ = timeout(RELEASE, released).await;
+        let _ = timeout(self.with_slack(RELEASE, 1), released).await;
         Ok(())
     }
 
@@ -173,14 +178,14 @@ impl Registrar {
         let Some(raft) = self.current_quorum() else { return };
         let decide =
             |image: &MetadataImage| Ok::<_, QuorumError>((transfer_leadership(image, topic, self.node.id()), ()));
-        let _ = timeout(TRANSFER, change(&Committed(raft), decide)).await;
+        let _ = timeout(self.with_slack(TRANSFER, 1), change(&Committed(raft), decide)).await;
     }
 
     /// Transfers the leadership of all partitions. If that fails, [`Self::leave`] retries and reports it.
     pub(super) async fn hand_over(&self) {
         let Some(raft) = &self.current_quorum() else { return };
         self.leaving.store(true, Ordering::Release);
-        let _ = timeout(HAND_OVER, self.step_down(raft)).await;
+        let _ = timeout(self.with_slack(HAND_OVER, 2), self.step_down(raft)).await;
     }
 
     /// Transfers the leadership of all partitions, then fences this node.
@@ -191,7 +196,7 @@ impl Registrar {
             self.step_down(raft).await?;
             self.set_state(raft, BrokerState::Fenced).await
         };
-        match timeout(HAND_OVER, steps).await {
+        match timeout(self.with_slack(HAND_OVER, 3), steps).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
                 tracing::warn!(%error, "this node stops without handing over; the others take over once they miss it");

@@ -73,6 +73,10 @@ pub struct BrokerConfig {
     pub retention_check_interval: Duration,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration: Duration,
+    /// `quorum.election.timeout.min.ms`.
+    pub election_timeout_min: Duration,
+    /// `quorum.election.timeout.max.ms`.
+    pub election_timeout_max: Duration,
     /// How long a follower may be behind its leader and count as in sync.
     pub replica_lag_time: Duration,
     /// The maximum replication rate of out-of-sync partitions, in bytes per second.
@@ -153,6 +157,7 @@ impl BrokerConfig {
         let mut protocols = Vec::new();
         if errors.is_empty() {
             protocols = check_listeners(values, &listeners, &advertised, &mut errors);
+            errors.extend(check_election_timeouts(&Values(values)));
         }
         let security = SecurityConfig::read(values, &protocols, &mut errors);
         if errors.is_empty() { Ok(Self::build(log_dir, values, listeners, advertised, security)) } else { Err(errors) }
@@ -194,6 +199,8 @@ impl BrokerConfig {
             syncfs_min_files: v.size("log.syncfs.min.files"),
             retention_check_interval: v.millis("log.retention.check.interval.ms"),
             producer_id_expiration: v.millis("producer.id.expiration.ms"),
+            election_timeout_min: v.millis("quorum.election.timeout.min.ms"),
+            election_timeout_max: v.millis("quorum.election.timeout.max.ms"),
             replica_lag_time: v.millis("replica.lag.time.max.ms"),
             catch_up_rate: v.int("replica.catch.up.bytes.per.second") as u64,
             full_record_validation: get_or_default(values, "record.validation") == "full",
@@ -248,6 +255,15 @@ fn check_all(values: &BTreeMap<String, String>) -> Vec<ValueError> {
         }
     }
     errors
+}
+
+fn check_election_timeouts(values: &Values<'_>) -> Option<ValueError> {
+    let (min, max) = (values.int("quorum.election.timeout.min.ms"), values.int("quorum.election.timeout.max.ms"));
+    (min > max).then(|| ValueError::Conflict {
+        text: format!(
+            "quorum.election.timeout.min.ms is {min}, above quorum.election.timeout.max.ms ({max}); raise the maximum"
+        ),
+    })
 }
 
 fn keep<T: Default>(errors: &mut Vec<ValueError>, result: Result<T, ValueError>) -> T {

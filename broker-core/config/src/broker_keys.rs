@@ -498,6 +498,20 @@ const LOG_KEYS: &[KeyDef] = &[
         "How produced batches are validated: full decompresses each batch that clients send and validates its records against its header; structural trusts the header.",
     ),
     fixed(
+        "quorum.election.timeout.max.ms",
+        KeyType::Int,
+        Some("5000"),
+        Allowed::Range(1000, 600_000),
+        "Upper bound of the metadata quorum's election timeout, which follows the measured disk and network latency. A controller whose metadata write takes longer is replaced.",
+    ),
+    fixed(
+        "quorum.election.timeout.min.ms",
+        KeyType::Int,
+        Some("150"),
+        Allowed::Range(50, 600_000),
+        "Lower bound of the metadata quorum's election timeout. A voter replaces a silent controller after 300 ms plus one to two times the timeout.",
+    ),
+    fixed(
         "replica.catch.up.bytes.per.second",
         KeyType::Long,
         Some("104857600"),

@@ -10,7 +10,10 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
 use super::raft::RaftQuorum;
-use super::{BoxFuture, ImageListener, MetadataImage, MetadataQuorum, MetadataRecord, QuorumError, SingleNodeQuorum};
+use super::{
+    BoxFuture, ImageListener, MetadataImage, MetadataQuorum, MetadataRecord, Priority, QuorumError, SingleNodeQuorum,
+    Turn,
+};
 
 /// Where the metadata is stored.
 #[derive(Clone)]
@@ -110,6 +113,10 @@ impl MetadataQuorum for QuorumHandle {
             let side = inner.side.load_full();
             side.quorum().submit(based_on, records).await
         })
+    }
+
+    fn turn(&self, priority: Priority) -> BoxFuture<'static, Turn> {
+        self.0.side.load().quorum().turn(priority)
     }
 
     fn subscribe(&self, listener: Arc<dyn ImageListener>) {

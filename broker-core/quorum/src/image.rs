@@ -1,6 +1,6 @@
 //! The read model: the state that results from replaying the metadata log.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_client::scram::{ScramCredential, ScramMechanism};
@@ -10,7 +10,9 @@ use super::METADATA_TOPIC;
 use super::acl::AclSet;
 use super::client_quota::ClientQuotas;
 use super::entities::{BrokerState, ConfigResource, PartitionImage};
+use super::image_index::{BrokerLoad, Delta, PartitionCounts};
 use super::record::MetadataRecord;
+use super::shared_map::SharedMap;
 use super::topic_name::metric_name;
 use levada_broker_config::listeners::Endpoint;
 
@@ -94,15 +96,16 @@ pub struct MetadataImage {
     pub next_producer_id: i64,
     /// Quotas of users and client ids.
     pub client_quotas: Arc<ClientQuotas>,
-    topics: BTreeMap<Arc<str>, Arc<TopicImage>>,
-    names: HashMap<Uuid, Arc<str>>,
+    topics: SharedMap<Arc<str>, Arc<TopicImage>>,
+    names: SharedMap<Uuid, Arc<str>>,
     /// Topics that have a `.` or `_` in their name, by their name in metrics.
-    metric_names: HashMap<String, Arc<str>>,
-    partition_count: usize,
-    configs: BTreeMap<ConfigResource, Arc<BTreeMap<String, String>>>,
+    metric_names: SharedMap<Arc<str>, Arc<str>>,
+    counts: PartitionCounts,
+    delta: Delta,
+    configs: SharedMap<ConfigResource, Arc<BTreeMap<String, String>>>,
     /// Topics with an explicit replication factor. It does not grow automatically, except back to its value before a
     /// drain.
-    chosen_replication: BTreeMap<Uuid, Option<i16>>,
+    chosen_replication: SharedMap<Uuid, Option<i16>>,
     scram: Arc<BTreeMap<String, BTreeMap<ScramMechanism, ScramCredential>>>,
     acls: Arc<AclSet>,
 }
@@ -122,7 +125,7 @@ impl MetadataImage {
 
     /// A topic whose name differs from `name` only in `.` and `_`, so that their metric names would collide.
     pub(crate) fn colliding_topic(&self, name: &str) -> Option<&Arc<str>> {
-        self.metric_names.get(&metric_name(name)?).filter(|existing| &***existing != name)
+        self.metric_names.get(metric_name(name)?.as_str()).filter(|existing| &***existing != name)
     }
 
     /// Whether the log may have records of several nodes. The first join raises the feature level to allow that.
@@ -139,7 +142,7 @@ impl MetadataImage {
 
     /// Whether the topic's replication factor was set explicitly. Otherwise it grows with the number of nodes.
     pub fn has_chosen_replication(&self, topic: Uuid) -> bool {
-        self.chosen_replication.contains_key(&topic)
+        self.chosen_replication.get(&topic).is_some()
     }
 
     /// The chosen replication factor of a topic, if a drain has lowered it since.
@@ -165,17 +168,27 @@ impl MetadataImage {
 
     /// Partitions of all topics.
     pub fn partition_count(&self) -> usize {
-        self.partition_count
+        self.counts.total
+    }
+
+    /// The partitions that are assigned to a broker.
+    pub fn load_of(&self, broker: i32) -> BrokerLoad {
+        self.counts.by_broker.get(&broker).copied().unwrap_or_default()
+    }
+
+    /// The topics that have a partition without a leader.
+    pub fn topics_lacking_leaders(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
+        self.counts.leaderless.into_iter().filter_map(|(id, _)| self.topic_by_id(*id))
     }
 
     /// All topics in the order of their names.
     pub fn topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
-        self.topics.values()
+        self.topics.into_iter().map(|(_, topic)| topic)
     }
 
     /// Topics whose names come at or after `first`.
     pub fn topics_from(&self, first: &str) -> impl Iterator<Item = &Arc<TopicImage>> {
-        self.topics.range::<str, _>((std::ops::Bound::Included(first), std::ops::Bound::Unbounded)).map(|(_, t)| t)
+        self.topics.range(Arc::<str>::from(first)..).map(|(_, topic)| topic)
     }
 
     /// Dynamic configuration of a resource, if it has any.
@@ -195,6 +208,7 @@ impl MetadataImage {
     #[must_use]
     pub fn apply(&self, records: &[MetadataRecord]) -> Self {
         let mut next = self.clone();
+        next.delta = Delta::starting_at(self.offset);
         next.apply_all(records);
         next
     }
@@ -225,6 +239,8 @@ impl MetadataImage {
                     draining: self.brokers.get(broker_id).is_some_and(|former| former.draining),
                 };
                 self.brokers.insert(*broker_id, broker);
+                // A registration also decides whether the broker may act on its leaderships.
+                self.delta = Delta::default();
                 self.bump_leader_epochs(*broker_id);
             }
             // Earlier builds let clients create a topic with the metadata log's name, which took over the log's
@@ -233,11 +249,12 @@ impl MetadataImage {
             MetadataRecord::Topic { name, id } => {
                 let name: Arc<str> = name.as_str().into();
                 let topic = TopicImage { name: name.clone(), id: *id, partitions: Vec::new() };
-                self.names.insert(*id, name.clone());
+                self.delta.note_topic(*id);
+                self.names.insert_cow(*id, name.clone());
                 if let Some(metric_name) = metric_name(&name) {
-                    self.metric_names.insert(metric_name, name.clone());
+                    self.metric_names.insert_cow(metric_name.into(), name.clone());
                 }
-                self.topics.insert(name, Arc::new(topic));
+                self.topics.insert_cow(name, Arc::new(topic));
             }
             MetadataRecord::Partition { topic_id, index, replicas, isr, leader, leader_epoch } => {
                 let partition = PartitionImage {
@@ -264,10 +281,11 @@ impl MetadataImage {
             }
             MetadataRecord::RemoveBroker { broker_id } => {
                 self.brokers.remove(broker_id);
-                self.configs.remove(&ConfigResource::Broker(Some(*broker_id)));
+                self.configs.remove_cow(&ConfigResource::Broker(Some(*broker_id)));
+                self.delta = Delta::default();
             }
             MetadataRecord::ChosenReplication { topic_id, restore_to } => {
-                self.chosen_replication.insert(*topic_id, *restore_to);
+                self.chosen_replication.insert_cow(*topic_id, *restore_to);
             }
             MetadataRecord::ScramCredential { user, credential } => {
                 let own = Arc::make_mut(&mut self.scram).entry(user.clone()).or_default();
@@ -285,59 +303,65 @@ impl MetadataImage {
             MetadataRecord::ClientQuota(change) => Arc::make_mut(&mut self.client_quotas).apply(change),
             MetadataRecord::Acl { binding } => Arc::make_mut(&mut self.acls).insert(binding.clone()),
             MetadataRecord::RemoveAcl { binding } => Arc::make_mut(&mut self.acls).remove(binding),
-            MetadataRecord::RemoveTopic { id } => {
-                self.chosen_replication.remove(id);
-                if let Some(name) = self.names.remove(id) {
-                    let removed = self.topics.remove(&name);
-                    self.partition_count -= removed.map_or(0, |topic| topic.partitions.len());
-                    if let Some(metric_name) = metric_name(&name) {
-                        self.metric_names.remove(&metric_name);
-                    }
-                    self.configs.remove(&ConfigResource::Topic(name));
-                }
-            }
+            MetadataRecord::RemoveTopic { id } => self.remove_topic(*id),
             MetadataRecord::Config { resource, key, value } => self.set_config(resource, key, value.as_ref()),
             MetadataRecord::ProducerIds { next, .. } => self.next_producer_id = *next,
         }
     }
 
-    /// This image with no leader for the partitions that `broker` leads.
-    #[must_use]
-    pub(super) fn without_leader(&self, broker: i32) -> Self {
-        let mut image = self.clone();
-        for topic in image.topics.values_mut() {
-            if topic.partitions.iter().any(|partition| partition.leader == broker) {
-                let led = Arc::make_mut(topic).partitions.iter_mut().filter(|partition| partition.leader == broker);
-                led.for_each(|partition| partition.leader = -1);
-            }
+    fn remove_topic(&mut self, id: Uuid) {
+        self.chosen_replication.remove_cow(&id);
+        let Some(name) = self.names.remove_cow(&id) else { return };
+        self.delta.note_topic(id);
+        if let Some(topic) = self.topics.remove_cow(&name) {
+            topic.partitions.iter().for_each(|partition| self.counts.count(topic.id, partition, -1));
         }
-        image
+        if let Some(metric_name) = metric_name(&name) {
+            self.metric_names.remove_cow(&Arc::<str>::from(metric_name));
+        }
+        let resource = ConfigResource::Topic(name);
+        self.delta.note_config(&resource);
+        self.configs.remove_cow(&resource);
+    }
+
+    /// This image with no leader for the partitions that `broker` leads. If the image at the offset `done_at` had none
+    /// of those, only the topics that have changed since are examined.
+    #[must_use]
+    pub(super) fn without_leader(mut self, broker: i32, done_at: Option<i64>) -> Self {
+        let topics = self.topics_changed_since(done_at).into_iter().cloned().collect();
+        self.change_led(topics, broker, |partition| partition.leader = -1);
+        self
     }
 
     /// Raises the leader epoch of every partition that the broker leads, because a restart counts as an election
     /// (design section 5).
     fn bump_leader_epochs(&mut self, broker_id: i32) {
-        for topic in self.topics.values_mut() {
-            if topic.partitions.iter().any(|partition| partition.leader == broker_id) {
-                let led = Arc::make_mut(topic).partitions.iter_mut().filter(|partition| partition.leader == broker_id);
-                led.for_each(|partition| {
-                    partition.leader_epoch += 1;
-                    partition.partition_epoch += 1;
-                });
+        self.change_led(self.topics().cloned().collect(), broker_id, |partition| {
+            partition.leader_epoch += 1;
+            partition.partition_epoch += 1;
+        });
+    }
+
+    fn change_led(&mut self, topics: Vec<Arc<TopicImage>>, leader: i32, change: impl Fn(&mut PartitionImage)) {
+        for topic in topics {
+            for (partition, index) in topic.partitions.iter().zip(0..).filter(|(led, _)| led.leader == leader) {
+                let mut partition = partition.clone();
+                change(&mut partition);
+                self.set_partition(topic.id, index, partition);
             }
         }
     }
 
     fn set_partition(&mut self, topic_id: Uuid, index: i32, partition: PartitionImage) {
-        let Some(topic) = self.names.get(&topic_id).and_then(|name| self.topics.get_mut(name)) else { return };
-        let Ok(index) = usize::try_from(index) else { return };
+        let Some(topic) = self.names.get(&topic_id).and_then(|name| self.topics.get_mut_cow(name)) else { return };
+        // Partition records of a topic come in order.
+        let Some(index) = usize::try_from(index).ok().filter(|index| *index <= topic.partitions.len()) else { return };
+        self.delta.note_topic(topic_id);
+        self.counts.count(topic_id, &partition, 1);
         let partitions = &mut Arc::make_mut(topic).partitions;
-        if let Some(slot) = partitions.get_mut(index) {
-            *slot = partition;
-        } else if index == partitions.len() {
-            // Partition records of a topic come in order.
-            partitions.push(partition);
-            self.partition_count += 1;
+        match partitions.get_mut(index) {
+            Some(slot) => self.counts.count(topic_id, &std::mem::replace(slot, partition), -1),
+            None => partitions.push(partition),
         }
     }
 
@@ -345,13 +369,14 @@ impl MetadataImage {
         if matches!(resource, ConfigResource::Topic(name) if **name == *METADATA_TOPIC) {
             return;
         }
-        let values = Arc::make_mut(self.configs.entry(resource.clone()).or_default());
+        self.delta.note_config(resource);
+        let values = Arc::make_mut(self.configs.get_or_insert_cow(resource.clone(), Arc::default));
         match value {
             Some(value) => values.insert(key.to_owned(), value.clone()),
             None => values.remove(key),
         };
         if values.is_empty() {
-            self.configs.remove(resource);
+            self.configs.remove_cow(resource);
         }
     }
 
@@ -381,7 +406,7 @@ impl MetadataImage {
             }
         }
         let mut rest = Vec::new();
-        for topic in self.topics.values() {
+        for topic in self.topics() {
             rest.push(MetadataRecord::Topic { name: topic.name.to_string(), id: topic.id });
             rest.extend(topic.partitions.iter().zip(0..).map(|(partition, index)| MetadataRecord::PartitionState {
                 topic_id: topic.id,
@@ -391,7 +416,7 @@ impl MetadataImage {
         }
         rest.extend(
             self.chosen_replication
-                .iter()
+                .into_iter()
                 .map(|(id, restore_to)| MetadataRecord::ChosenReplication { topic_id: *id, restore_to: *restore_to }),
         );
         rest.extend(self.scram_credentials().map(|(user, credential)| MetadataRecord::ScramCredential {
@@ -412,9 +437,34 @@ impl MetadataImage {
         all
     }
 
+    /// The ids of the topics that were created, changed or deleted since the image at `offset`. `None` if that is not
+    /// known, as after a snapshot.
+    pub fn topic_ids_changed_since(&self, offset: i64) -> Option<&BTreeSet<Uuid>> {
+        self.delta.since(offset).map(|delta| &delta.topics)
+    }
+
+    /// The topics that may differ from those of the image at `offset`.
+    fn topics_changed_since(&self, offset: Option<i64>) -> Vec<&Arc<TopicImage>> {
+        match offset.and_then(|offset| self.topic_ids_changed_since(offset)) {
+            Some(ids) => ids.iter().filter_map(|id| self.topic_by_id(*id)).collect(),
+            None => self.topics().collect(),
+        }
+    }
+
+    /// Topics of `new` that this image does not have, or has in another state.
+    pub fn changed_topics<'a>(&self, new: &'a Self) -> Vec<&'a Arc<TopicImage>> {
+        let mut topics = new.topics_changed_since(Some(self.offset));
+        topics.retain(|topic| self.topic_by_id(topic.id).is_none_or(|before| !Arc::ptr_eq(before, topic)));
+        topics
+    }
+
     /// Topics of this image that `new` does not have any more (by id).
     pub fn removed_topics<'a>(&'a self, new: &'a Self) -> impl Iterator<Item = &'a Arc<TopicImage>> {
-        self.topics.values().filter(|topic| !new.names.contains_key(&topic.id))
+        let candidates: Vec<_> = match new.topic_ids_changed_since(self.offset) {
+            Some(ids) => ids.iter().filter_map(|id| self.topic_by_id(*id)).collect(),
+            None => self.topics().collect(),
+        };
+        candidates.into_iter().filter(|topic| new.names.get(&topic.id).is_none())
     }
 
     /// Resources whose dynamic configuration differs between this image and `new`.
@@ -424,7 +474,10 @@ impl MetadataImage {
             (None, None) => false,
             _ => true,
         };
-        self.configs.keys().chain(new.configs.keys()).filter(differs).cloned().collect()
+        if let Some(delta) = new.delta.since(self.offset) {
+            return delta.configs.iter().filter(differs).cloned().collect();
+        }
+        self.configs.into_iter().chain(&new.configs).map(|(resource, _)| resource).filter(differs).cloned().collect()
     }
 }
 
@@ -461,6 +514,47 @@ mod tests {
         assert_eq!(image.topic("b").unwrap().partition(0).unwrap().leader_epoch, 0);
         assert_eq!(image.brokers[&1].epoch, 6);
         assert_eq!(image.offset, 7);
+    }
+
+    #[test]
+    fn deltas_and_counts_agree_with_a_scan_after_random_changes() {
+        use levada_env::{Rng, SeededRng};
+        let rng = SeededRng::new(1);
+        let (mut image, mut view) = (MetadataImage::default(), MetadataImage::default());
+        for step in 0..1500 {
+            let name = format!("t.{}", rng.below(150));
+            let broker = rng.below(4) as i32 - 1;
+            let records = match (image.topic(&name).map(|topic| topic.id), rng.below(4)) {
+                _ if step % 100 == 99 => vec![register(2)],
+                (None, _) => topic(&name, step, 2, broker),
+                (Some(id), 0) => vec![MetadataRecord::RemoveTopic { id }],
+                (Some(_), 1) => {
+                    let (resource, value) = (ConfigResource::Topic(name.into()), Some(broker.to_string()));
+                    vec![MetadataRecord::Config { resource, key: "k".into(), value }]
+                }
+                (Some(topic_id), _) => {
+                    let partition = PartitionImage { replicas: vec![broker, 3], leader: broker, ..Default::default() };
+                    vec![MetadataRecord::PartitionState { topic_id, index: rng.below(4) as i32, partition }]
+                }
+            };
+            let new = image.apply(&records);
+            view = view.apply(&records).without_leader(1, Some(image.offset));
+            let scanned = MetadataImage { delta: Delta::default(), ..new.clone() };
+            let id = |topic: &Arc<TopicImage>| topic.id;
+            let differences = |new: &MetadataImage| {
+                let changed: BTreeSet<_> = image.changed_topics(new).into_iter().map(id).collect();
+                (changed, image.removed_topics(new).map(id).collect::<Vec<_>>(), image.changed_configs(new))
+            };
+            assert_eq!(differences(&new), differences(&scanned));
+            image = new;
+        }
+        assert_eq!(view, image.clone().without_leader(1, None));
+        let mut rebuilt = PartitionCounts::default();
+        for topic in image.topics() {
+            topic.partitions.iter().for_each(|partition| rebuilt.count(topic.id, partition, 1));
+        }
+        assert_eq!(image.counts, rebuilt);
+        assert!(image.topics_lacking_leaders().count() > 0 && image.load_of(3).replicas > 0);
     }
 
     #[test]

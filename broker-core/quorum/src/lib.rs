@@ -5,18 +5,22 @@
 //! replicated quorum implements the same trait (`docs/adr/0001-metadata-quorum.md`).
 
 mod acl;
+mod change_queue;
 mod client_quota;
 pub mod cluster;
 mod codec;
 mod entities;
 mod handle;
 mod image;
+mod image_index;
+mod log_snapshot;
 mod metadata_copy;
 mod producer_ids;
 pub mod raft;
 mod record;
 mod replay;
 mod set_aside;
+mod shared_map;
 mod single_node;
 mod topic_name;
 pub mod topics;
@@ -31,14 +35,17 @@ use uuid::Uuid;
 use levada_broker_config::{BrokerConfig, ConfigLayers, TopicConfig};
 
 pub use acl::{AclBinding, AclSet};
+pub use change_queue::{Priority, Turn};
 pub use client_quota::{ClientQuotas, QuotaChange, QuotaEntity, QuotaName};
 pub use entities::{BrokerState, ConfigResource, PartitionImage};
 pub use handle::QuorumHandle;
 pub use image::{BrokerImage, CLUSTER_LEVEL, METADATA_FEATURE, MetadataImage, TopicImage, is_internal_topic};
+pub use image_index::BrokerLoad;
 pub use producer_ids::ProducerIdAllocator;
 pub use record::MetadataRecord;
 pub use replay::QuorumOpenError;
 pub use set_aside::restore_metadata_log;
+pub use shared_map::SharedMap;
 pub use single_node::{QuorumOptions, SingleNodeQuorum};
 pub use topic_name::{TopicNameError, check_topic_name};
 
@@ -47,6 +54,12 @@ pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// The id Kafka reserves for the metadata topic.
 pub const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
+
+// TEMPORARY
+pub(crate) fn reverted(point: &str) -> bool {
+    static POINT: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| std::env::var("LEVADA_REVERT").unwrap_or_default());
+    *POINT == point
+}
 
 /// A boxed future.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -79,6 +92,13 @@ pub trait MetadataQuorum: Send + Sync {
         records: Vec<MetadataRecord>,
     ) -> BoxFuture<'static, Result<Arc<MetadataImage>, QuorumError>>;
 
+    /// Waits until this node's earlier changes of the same priority have ended. [`change`] holds the turn across its
+    /// attempts.
+    fn turn(&self, priority: Priority) -> BoxFuture<'static, Turn> {
+        let _ = priority;
+        Box::pin(std::future::ready(Turn::default()))
+    }
+
     /// Calls `listener` with every later image, in order.
     fn subscribe(&self, listener: Arc<dyn ImageListener>);
 
@@ -103,7 +123,8 @@ pub trait ImageListener: Send + Sync {
     fn on_image(&self, old: &MetadataImage, new: &Arc<MetadataImage>);
 }
 
-/// Runs `decide` on the latest image and commits its records. Retries if another change was committed in between.
+/// Runs `decide` on the latest image and commits its records in their turn. If other changes are committed before
+/// that, `decide` runs again.
 pub async fn change<T, E>(
     quorum: &dyn MetadataQuorum,
     mut decide: impl FnMut(&MetadataImage) -> Result<(Vec<MetadataRecord>, T), E>,
@@ -111,11 +132,18 @@ pub async fn change<T, E>(
 where
     E: From<QuorumError>,
 {
+    let mut turn = None;
     loop {
         let image = quorum.image();
         let (records, value) = decide(&image)?;
         if records.is_empty() {
             return Ok((value, image));
+        }
+        if turn.is_none() && !reverted("6") {
+            turn = Some(quorum.turn(Priority::of(&records)).await);
+            if quorum.image().offset != image.offset {
+                continue;
+            }
         }
         match quorum.submit(image.offset, records).await {
             Ok(image) => return Ok((value, image)),

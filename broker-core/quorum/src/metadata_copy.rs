@@ -5,6 +5,7 @@
 //! the log lacks records.
 
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 
 use bytes::Bytes;
@@ -12,11 +13,17 @@ use levada_env::disk::run;
 use levada_env::{Env, IoClass, OpenOptions};
 use levada_wire::records::{Batch, BatchIter};
 
-use levada_broker_log::PartitionLog;
+use levada_broker_log::{PartitionLog, ReadLimits};
 
 const FILE: &str = "cluster-metadata-copy";
 /// A larger metadata log is not backed up.
 const LIMIT: u64 = 256 << 20;
+
+async fn read_batches(log: &PartitionLog, offsets: Range<i64>) -> Option<Vec<u8>> {
+    let limits = ReadLimits { max_bytes: usize::MAX >> 1, end_offset: offsets.end, at_least_one: true };
+    let read = log.read(offsets.start, limits).await.ok()?;
+    Some(log.materialise(read.data).await.ok()?.concat())
+}
 
 /// The backup file of one metadata log.
 pub(super) struct MetadataBackup {
@@ -65,18 +72,22 @@ impl MetadataBackup {
     }
 
     /// Adds the batches that were just written to the log.
-    pub(super) async fn add(&mut self, log: &PartitionLog, from: i64, end: i64) {
+    pub(super) async fn add(&mut self, log: &PartitionLog, offsets: Range<i64>) {
         let Some(at) = self.len else { return };
-        let limits = levada_broker_log::ReadLimits { max_bytes: usize::MAX >> 1, end_offset: end, at_least_one: true };
-        let read = async { log.materialise(log.read(from, limits).await?.data).await };
-        let Ok(chunks) = read.await else {
+        let Some(bytes) = read_batches(log, offsets).await else {
             self.len = None;
             return;
         };
-        let bytes = chunks.concat();
         self.len = Some(at + bytes.len() as u64);
         let (disk, path) = (self.env.disk.clone(), self.path.clone());
         self.write(move || disk.open(&path, OpenOptions::CREATE)?.write_all_at(&bytes, at)).await;
+    }
+
+    /// Drops everything before the snapshot at `offsets`, which is the end of the log.
+    pub(super) async fn restart_at(&mut self, log: &PartitionLog, offsets: Range<i64>) {
+        if let Some(snapshot) = read_batches(log, offsets).await {
+            self.replace(&Bytes::new(), snapshot).await;
+        }
     }
 
     async fn write(&mut self, work: impl FnOnce() -> io::Result<()> + Send + 'static) {

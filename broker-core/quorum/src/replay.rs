@@ -7,6 +7,7 @@ use levada_wire::records::{Batch, BatchIter, RecordBatchBuilder};
 
 use super::QuorumError;
 use super::image::{METADATA_FEATURE, MetadataImage};
+use super::log_snapshot::{MARKER, SnapshotPlan};
 use super::metadata_copy::MetadataBackup;
 use super::record::MetadataRecord;
 use levada_broker_log::{LogError, PartitionLog, ReadLimits};
@@ -59,6 +60,8 @@ pub(super) struct Replayed {
     pub(super) lost: Vec<Range<i64>>,
     /// The backup, updated to match the log.
     pub(super) copy: MetadataBackup,
+    /// The state of the log since its last snapshot.
+    pub(super) snapshots: SnapshotPlan,
 }
 
 /// Builds the image from all records, and calls `seen` with each. The log verifies the checksum of every batch that it
@@ -76,6 +79,8 @@ pub(super) async fn replay(log: &PartitionLog, seen: impl FnMut(&MetadataRecord)
         content: Vec::new(),
         copied: MetadataBackup::whole(&copied),
         lost: Vec::new(),
+        gaps: Vec::new(),
+        snapshots: SnapshotPlan::default(),
     };
     let mut at = log.log_start_offset();
     while at < end {
@@ -87,7 +92,9 @@ pub(super) async fn replay(log: &PartitionLog, seen: impl FnMut(&MetadataRecord)
             at = batch.header.next_offset();
             // An empty batch is a placeholder for lost records.
             if batch.header.records_count > 0 {
-                replay.fill(batch.header.base_offset)?;
+                if !is_snapshot(&batch) {
+                    replay.fill(batch.header.base_offset)?;
+                }
                 replay.apply(&batch)?;
             }
         }
@@ -96,9 +103,31 @@ pub(super) async fn replay(log: &PartitionLog, seen: impl FnMut(&MetadataRecord)
         }
     }
     replay.fill(end)?;
-    let Replay { image, content, lost, .. } = replay;
+    let Replay { image, content, lost, gaps, snapshots, .. } = replay;
+    for Range { start: from, end: to } in gaps {
+        if lost.iter().any(|range| from <= range.start && range.end <= to) {
+            tracing::error!(
+                from,
+                to,
+                "records of the metadata log are damaged or gone, and its copy does not have them: topics, or \
+                 settings of topics, may be missing. Until the next start retention deletes nothing. Check the \
+                 topics and their settings, or restore the data directory from a backup, before you start again"
+            );
+        } else {
+            tracing::error!(
+                from,
+                to,
+                "records of the metadata log are damaged or gone; they were restored from its copy"
+            );
+        }
+    }
     copy.replace(&copied, content).await;
-    Ok(Replayed { image, lost, copy })
+    Ok(Replayed { image, lost, copy, snapshots })
+}
+
+fn is_snapshot(batch: &Batch) -> bool {
+    let first = batch.records(MAX_DECOMPRESSED_BYTES).ok().and_then(|mut records| records.next()?.ok());
+    first.is_some_and(|record| record.value.as_deref() == Some(MARKER))
 }
 
 fn damaged(offset: i64, error: &dyn std::fmt::Display) -> QuorumOpenError {
@@ -113,23 +142,45 @@ struct Replay<F> {
     /// The content of the backup, up to its first damaged batch.
     copied: Bytes,
     lost: Vec<Range<i64>>,
+    /// The offsets that the log lacks, whether or not the backup has them.
+    gaps: Vec<Range<i64>>,
+    snapshots: SnapshotPlan,
 }
 
 impl<F: FnMut(&MetadataRecord)> Replay<F> {
     fn apply(&mut self, batch: &Batch) -> Result<(), QuorumOpenError> {
-        for record in
-            batch.records(MAX_DECOMPRESSED_BYTES).map_err(|error| damaged(batch.header.base_offset, &error))?
-        {
-            let record = record.map_err(|error| damaged(self.image.offset, &error))?;
-            self.image.offset = record.offset;
-            let value = record.value.unwrap_or_default();
-            let record = MetadataRecord::decode(value).map_err(|error| damaged(self.image.offset, &error))?;
+        let (base_offset, is_snapshot) = (batch.header.base_offset, is_snapshot(batch));
+        if is_snapshot {
+            self.restart_at(batch);
+        } else {
+            self.snapshots.note_batch(batch.header.size());
+        }
+        let records = batch.records(MAX_DECOMPRESSED_BYTES).map_err(|error| damaged(base_offset, &error))?;
+        for record in records.skip(usize::from(is_snapshot)) {
+            let record = record.map_err(|error| damaged(base_offset, &error))?;
+            let applies_at = record.key.as_deref().and_then(|key| <[u8; 8]>::try_from(key).ok());
+            self.image.offset = applies_at.filter(|_| is_snapshot).map_or(record.offset, i64::from_be_bytes);
+            let decoded = MetadataRecord::decode(record.value.unwrap_or_default());
+            let record = decoded.map_err(|error| damaged(record.offset, &error))?;
             (self.seen)(&record);
+            self.snapshots.note_record(&record);
             self.image.apply_one(&record);
         }
         self.image.offset = batch.header.next_offset();
         self.content.extend_from_slice(&batch.to_bytes());
         Ok(())
+    }
+
+    /// Discards everything before a snapshot, gaps included.
+    fn restart_at(&mut self, snapshot: &Batch) {
+        (self.image, self.snapshots) = (MetadataImage::default(), SnapshotPlan::default());
+        self.snapshots.note_snapshot(snapshot.header.size());
+        self.content.clear();
+        self.lost.clear();
+        self.gaps.clear();
+        let copied = BatchIter::new(self.copied.clone()).map_while(Result::ok);
+        let earlier = copied.take_while(|batch| batch.header.base_offset < snapshot.header.base_offset);
+        self.copied = self.copied.slice(earlier.map(|batch| batch.header.size()).sum::<usize>()..);
     }
 
     /// Reads the records that the log lacks before `to` from the backup.
@@ -145,39 +196,23 @@ impl<F: FnMut(&MetadataRecord)> Replay<F> {
             self.image.offset = to;
             return Ok(());
         }
-        let mut lost = Vec::new();
         for batch in BatchIter::new(self.copied.clone()).map_while(Result::ok) {
             if batch.header.base_offset < self.image.offset || batch.header.next_offset() > to {
                 continue;
             }
-            lost.extend(self.skip_to(batch.header.base_offset));
+            self.skip_to(batch.header.base_offset);
             self.apply(&batch)?;
         }
-        lost.extend(self.skip_to(to));
-        if lost.is_empty() {
-            tracing::error!(
-                from,
-                to,
-                "records of the metadata log are damaged or gone; they were restored from its copy"
-            );
-        } else {
-            tracing::error!(
-                from,
-                to,
-                "records of the metadata log are damaged or gone, and its copy does not have them: topics, or \
-                 settings of topics, may be missing. Until the next start retention deletes nothing. Check the \
-                 topics and their settings, or restore the data directory from a backup, before you start again"
-            );
-        }
-        self.lost.extend(lost);
+        self.skip_to(to);
+        self.gaps.push(from..to);
         Ok(())
     }
 
     /// Skips to `to`. The backup gets an empty batch for the gap, so that the next start knows about it.
-    fn skip_to(&mut self, to: i64) -> Option<Range<i64>> {
+    fn skip_to(&mut self, to: i64) {
         let from = self.image.offset;
         if from >= to {
-            return None;
+            return;
         }
         let mut at = from;
         while at < to {
@@ -189,6 +224,6 @@ impl<F: FnMut(&MetadataRecord)> Replay<F> {
             at = next;
         }
         self.image.offset = to;
-        Some(from..to)
+        self.lost.push(from..to);
     }
 }

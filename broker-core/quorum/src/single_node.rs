@@ -1,23 +1,27 @@
 //! A quorum of one: the metadata log on this node's disk. Every change is synced before it takes effect.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use levada_env::Env;
+use levada_env::time::Duration;
 use levada_wire::records::RecordBatchBuilder;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use uuid::Uuid;
 
+use super::change_queue::{ChangeQueue, Priority, Turn};
 use super::image::{CLUSTER_LEVEL, METADATA_FEATURE, MetadataImage};
+use super::log_snapshot::{KeyValue, SnapshotPlan};
 use super::metadata_copy::MetadataBackup;
 use super::record::MetadataRecord;
 use super::replay::{METADATA_LEVEL, QuorumOpenError, Replayed, replay};
 use super::{BoxFuture, ImageListener, MetadataQuorum, QuorumError};
 use levada_broker_config::listeners::Endpoint;
-use levada_broker_log::{AppendOrigin, AppendRequest, PartitionLog, ValidationRules};
+use levada_broker_log::{AppendOrigin, AppendRequest, LogConfig, PartitionLog, ValidationRules};
 
 /// An upper bound on the producer ids that one record allocates.
 const PRODUCER_IDS_PER_RECORD: i64 = 1 << 20;
@@ -83,13 +87,14 @@ pub struct SingleNodeQuorum {
     /// The number of records that are missing from both the log and its backup.
     lost: i64,
     submissions: mpsc::Sender<Work>,
+    turns: Arc<ChangeQueue>,
 }
 
 impl SingleNodeQuorum {
     /// Replay `log`, then register this node, which gives every partition it leads the next leader epoch.
     pub async fn open(env: &Env, log: PartitionLog, options: QuorumOptions) -> Result<Arc<Self>, QuorumOpenError> {
         let mut removed = BTreeSet::new();
-        let Replayed { image, lost, copy } = replay(&log, |record| match record {
+        let Replayed { image, lost, copy, snapshots } = replay(&log, |record| match record {
             MetadataRecord::RemoveTopic { id } if options.on_disk.contains(id) => drop(removed.insert(*id)),
             _ => {}
         })
@@ -108,9 +113,9 @@ impl SingleNodeQuorum {
         let lost: i64 = lost.iter().map(|range| range.end - range.start).sum();
         let shared = Arc::new(Shared { image: ArcSwap::from_pointee(image), listeners: Mutex::default() });
         let (submissions, queue) = mpsc::channel(QUEUE);
-        let worker = Worker { shared: shared.clone(), log, leader_epoch, env: env.clone(), copy };
+        let worker = Worker { shared: shared.clone(), log, leader_epoch, env: env.clone(), copy, snapshots };
         tokio::spawn(worker.run(queue));
-        let quorum = Arc::new(Self { shared, removed, lost, submissions });
+        let quorum = Arc::new(Self { shared, removed, lost, submissions, turns: Arc::default() });
         quorum.register(env, options).await?;
         Ok(quorum)
     }
@@ -165,6 +170,11 @@ impl MetadataQuorum for SingleNodeQuorum {
         })
     }
 
+    fn turn(&self, priority: Priority) -> BoxFuture<'static, Turn> {
+        let turns = self.turns.clone();
+        Box::pin(async move { turns.turn(priority, Duration::ZERO).await })
+    }
+
     fn subscribe(&self, listener: Arc<dyn ImageListener>) {
         self.shared.listeners.lock().push(listener);
     }
@@ -185,6 +195,7 @@ struct Worker {
     leader_epoch: i32,
     env: Env,
     copy: MetadataBackup,
+    snapshots: SnapshotPlan,
 }
 
 impl Worker {
@@ -207,6 +218,12 @@ impl Worker {
             }
             // The change is committed even if the caller was cancelled.
             let _ = submission.response.send(outcome);
+            if self.snapshots.is_due()
+                && let Err(error) = self.write_snapshot().await
+            {
+                tracing::warn!(%error, "cannot write a snapshot of the metadata log");
+                self.snapshots.postpone();
+            }
         }
     }
 
@@ -228,32 +245,65 @@ impl Worker {
             return Ok(old);
         }
         self.write(records).await?;
-        let new = Arc::new(old.apply(records));
+        Ok(self.show(&old, old.apply(records)))
+    }
+
+    fn show(&self, old: &MetadataImage, new: MetadataImage) -> Arc<MetadataImage> {
+        let new = Arc::new(new);
         self.shared.image.store(new.clone());
         let listeners = self.shared.listeners.lock().clone();
         for listener in listeners {
-            listener.on_image(&old, &new);
+            listener.on_image(old, &new);
         }
-        Ok(new)
+        new
+    }
+
+    /// Appends a snapshot, and then drops what precedes it from the log and from its backup.
+    async fn write_snapshot(&mut self) -> Result<(), QuorumError> {
+        let old = self.shared.image.load_full();
+        let (offsets, bytes) = self.append(self.snapshots.records(&old)).await?;
+        self.snapshots.note_snapshot(bytes);
+        let mut new = old.apply(&[]);
+        new.offset = offsets.end;
+        self.show(&old, new);
+        // This also checkpoints the end of the log, up to which a lost log is restored from the backup.
+        self.log.delete_records_before(offsets.start).await.map_err(|error| QuorumError::Log(error.to_string()))?;
+        self.copy.restart_at(&self.log, offsets).await;
+        Ok(())
     }
 
     async fn write(&mut self, records: &[MetadataRecord]) -> Result<(), QuorumError> {
+        let (_, bytes) = self.append(records.iter().map(|record| (None, record.encode())).collect()).await?;
+        self.snapshots.note_batch(bytes);
+        for record in records {
+            self.snapshots.note_record(record);
+        }
+        Ok(())
+    }
+
+    /// Appends one batch durably, and returns its offsets and its size.
+    async fn append(&mut self, records: Vec<KeyValue>) -> Result<(Range<i64>, usize), QuorumError> {
         let failed = |error: &dyn std::fmt::Display| QuorumError::Log(error.to_string());
         let now_ms = self.env.clock.wall_ms();
         let mut builder = RecordBatchBuilder::new(Vec::new());
-        for record in records {
-            builder.append(now_ms, None, Some(&record.encode()), []).map_err(|error| failed(&error))?;
+        for (key, value) in &records {
+            builder
+                .append(now_ms, key.as_ref().map(<[u8; 8]>::as_slice), Some(value), [])
+                .map_err(|error| failed(&error))?;
         }
-        let config = self.log.config();
+        // Segments are small, so that a snapshot frees them. A larger batch gets a segment of its own.
+        let config = LogConfig { segment_bytes: u64::MAX, ..LogConfig::clone(&self.log.config()) };
         let rules = ValidationRules::new(&config, now_ms, AppendOrigin::Coordinator);
         let batches = self.log.validate(Bytes::from(builder.finish()), &rules).await.map_err(|error| failed(&error))?;
         let batches = batches.map_err(|error| failed(&error))?;
-        let permit = self.log.reserve(batches.size()).await.map_err(|error| failed(&error))?;
+        let bytes = batches.size();
+        let permit = self.log.reserve(bytes).await.map_err(|error| failed(&error))?;
         let append = self.log.append(AppendRequest::coordinator(batches, self.leader_epoch), permit);
         let info = append.await.map_err(|error| failed(&error))?;
         self.log.wait_durable(info.last_offset + 1).await.map_err(|error| failed(&error))?;
         self.log.set_high_watermark(info.last_offset + 1);
-        self.copy.add(&self.log, info.base_offset, info.last_offset + 1).await;
-        Ok(())
+        let offsets = info.base_offset..info.last_offset + 1;
+        self.copy.add(&self.log, offsets.clone()).await;
+        Ok((offsets, bytes))
     }
 }

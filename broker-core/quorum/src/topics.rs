@@ -238,14 +238,7 @@ fn place(image: &MetadataImage, first: i32, count: i32, factor: i16) -> Result<V
 
 /// The index in `brokers` of the one that is the preferred leader of the fewest partitions.
 fn least_first(image: &MetadataImage, brokers: &[i32]) -> usize {
-    let mut firsts = vec![0_usize; brokers.len()];
-    for partition in image.topics().flat_map(|topic| &topic.partitions) {
-        let at = partition.replicas.first().and_then(|first| brokers.iter().position(|id| id == first));
-        if let Some(count) = at.and_then(|at| firsts.get_mut(at)) {
-            *count += 1;
-        }
-    }
-    firsts.iter().zip(0..).min().map_or(0, |(_, at)| at)
+    brokers.iter().map(|id| image.load_of(*id).preferred_leaders).zip(0..).min().map_or(0, |(_, at)| at)
 }
 
 /// Checks that `count` partitions may be added.

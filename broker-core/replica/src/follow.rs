@@ -23,11 +23,8 @@ impl ReplicaManager {
         // A leader must not wait for a stopped follower, even if the partition itself is unchanged.
         let all = old.brokers != new.brokers;
         let tables = self.topics.snapshot();
-        for topic in new.topics() {
+        for topic in if all { new.topics().collect() } else { old.changed_topics(new) } {
             let before = old.topic_by_id(topic.id);
-            if !all && before.is_some_and(|before| Arc::ptr_eq(before, topic)) {
-                continue;
-            }
             let Some(known) = tables.by_id.get(&topic.id) else { continue };
             for (index, partition) in (0..).zip(&topic.partitions) {
                 if all || before.and_then(|before| before.partition(index)) != Some(partition) {

@@ -347,11 +347,16 @@ impl ReplicaManager {
             self.remove(topic);
         }
         self.topics.apply_image(new, |topic| self.resolve(new, topic));
-        let changed = old.changed_configs(new);
-        let all = changed.iter().any(|resource| matches!(resource, ConfigResource::Broker(_)));
-        for topic in self.topics.snapshot().by_name.values() {
-            if all || changed.contains(&ConfigResource::Topic(topic.name.clone())) {
-                self.reconfigure(new, topic);
+        let (changed, tables) = (old.changed_configs(new), self.topics.snapshot());
+        if changed.iter().any(|resource| matches!(resource, ConfigResource::Broker(_))) {
+            tables.by_name.into_iter().for_each(|(_, topic)| self.reconfigure(new, topic));
+        } else {
+            for resource in &changed {
+                if let ConfigResource::Topic(name) = resource
+                    && let Some(topic) = tables.by_name.get(name)
+                {
+                    self.reconfigure(new, topic);
+                }
             }
         }
         self.follow_partitions(old, new);

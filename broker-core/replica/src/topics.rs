@@ -1,11 +1,10 @@
 //! The topics that this broker knows, by name and by id, with their loaded partitions.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use levada_broker_config::TopicConfig;
-use levada_broker_quorum::{MetadataImage, TopicImage};
+use levada_broker_quorum::{MetadataImage, SharedMap, TopicImage};
 use parking_lot::{Mutex, RwLock};
 use uuid::Uuid;
 
@@ -40,16 +39,17 @@ impl Topic {
     }
 }
 
+#[derive(Clone)]
 pub(super) struct Tables {
     /// The offset of the image that the tables were built from, or -1 before the first.
     offset: i64,
-    pub(super) by_name: HashMap<Arc<str>, Arc<Topic>>,
-    pub(super) by_id: HashMap<Uuid, Arc<Topic>>,
+    pub(super) by_name: SharedMap<Arc<str>, Arc<Topic>>,
+    pub(super) by_id: SharedMap<Uuid, Arc<Topic>>,
 }
 
 impl Tables {
     fn new(offset: i64) -> Self {
-        Self { offset, by_name: HashMap::new(), by_id: HashMap::new() }
+        Self { offset, by_name: SharedMap::new(), by_id: SharedMap::new() }
     }
 }
 
@@ -88,14 +88,14 @@ impl Topics {
         let tables = self.tables.load();
         let mut all: Vec<Arc<Partition>> = tables
             .by_id
-            .values()
-            .flat_map(|topic| topic.partitions.read().iter().flatten().cloned().collect::<Vec<_>>())
+            .into_iter()
+            .flat_map(|(_, topic)| topic.partitions.read().iter().flatten().cloned().collect::<Vec<_>>())
             .collect();
         all.sort_by(|a, b| (a.topic(), a.index()).cmp(&(b.topic(), b.index())));
         all
     }
 
-    /// Rebuilds the tables from `image`, unless they reflect a later one.
+    /// Updates the tables from `image`, unless they reflect a later one.
     pub(super) fn apply_image(&self, image: &MetadataImage, resolve: impl Fn(&TopicImage) -> TopicConfig) {
         let _changing = self.changing.lock();
         let old = self.tables.load();
@@ -106,8 +106,19 @@ impl Topics {
 }
 
 fn tables_of(image: &MetadataImage, old: &Tables, resolve: impl Fn(&TopicImage) -> TopicConfig) -> Tables {
-    let mut tables = Tables::new(image.offset);
-    for topic_image in image.topics() {
+    let (mut tables, changed): (_, Vec<_>) = match image.topic_ids_changed_since(old.offset) {
+        Some(ids) => {
+            let mut tables = Tables { offset: image.offset, ..old.clone() };
+            for id in ids.iter().filter(|id| image.topic_by_id(**id).is_none()) {
+                if let Some(deleted) = tables.by_id.remove_cow(id) {
+                    tables.by_name.remove_cow(&deleted.name);
+                }
+            }
+            (tables, ids.iter().filter_map(|id| image.topic_by_id(*id)).collect())
+        }
+        None => (Tables::new(image.offset), image.topics().collect()),
+    };
+    for topic_image in changed {
         let topic = match old.by_id.get(&topic_image.id) {
             Some(topic) => topic.clone(),
             None => Arc::new(Topic {
@@ -119,8 +130,8 @@ fn tables_of(image: &MetadataImage, old: &Tables, resolve: impl Fn(&TopicImage) 
             }),
         };
         topic.partitions.write().resize(topic_image.partitions.len(), None);
-        tables.by_name.insert(topic.name.clone(), topic.clone());
-        tables.by_id.insert(topic.id, topic);
+        tables.by_name.insert_cow(topic.name.clone(), topic.clone());
+        tables.by_id.insert_cow(topic.id, topic);
     }
     tables
 }

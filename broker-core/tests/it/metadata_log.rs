@@ -1,4 +1,4 @@
-//! Clients cannot access the metadata log, and one that was set aside is restored.
+//! Clients cannot access the metadata log, snapshots keep it short, and one that was set aside is restored.
 
 use std::path::Path;
 
@@ -68,6 +68,57 @@ async fn no_client_api_touches_the_metadata_log() {
 
     let t = t.restart(&[]).await;
     assert_eq!(read_all(&*t.transport, id, 0).await, [(0, "kept".into())]);
+    t.broker.shutdown().await;
+}
+
+/// The segment files of the metadata log, oldest first.
+fn segments(dir: &Path) -> Vec<std::path::PathBuf> {
+    let paths = std::fs::read_dir(dir.join(DIR)).unwrap().map(|entry| entry.unwrap().path());
+    let mut segments: Vec<_> = paths.filter(|path| path.extension().is_some_and(|end| end == "log")).collect();
+    segments.sort();
+    segments
+}
+
+#[tokio::test]
+async fn snapshots_bound_the_metadata_log_and_survive_its_damage_or_loss() {
+    const COPY: &str = "cluster-metadata-copy";
+    let damages: [fn(&Path); 4] = [
+        |_| {},
+        |dir| std::fs::remove_file(dir.join(COPY)).unwrap(),
+        |dir| std::fs::remove_dir_all(dir.join(DIR)).unwrap(),
+        |dir| {
+            for path in segments(dir) {
+                let length = std::fs::metadata(&path).unwrap().len();
+                std::fs::write(path, vec![0xff; length as usize]).unwrap();
+            }
+        },
+    ];
+    let mut t = TestBroker::start().await;
+    let id = t.create("t", 1, &[("retention.ms", "12345678")]).await;
+    produce(&*t.transport, id, 0, batch(&["kept"])).await;
+    let padded = format!("-1{}", " ".repeat(32_000));
+    for (round, damage) in damages.into_iter().enumerate() {
+        // 1.3 MB of changes.
+        for _ in 0..20 {
+            let topic_id = t.create("large", 1, &[("retention.ms", &padded), ("retention.bytes", &padded)]).await;
+            let topics = vec![DeleteTopicState { name: None, topic_id }];
+            let request = DeleteTopicsRequest { topics, timeout_ms: 30_000, ..DeleteTopicsRequest::default() };
+            assert_eq!(t.ask(request).await.responses[0].error_code, 0);
+        }
+        let last = t.create(&format!("last-{round}"), 1, &[]).await;
+        let before = t.broker.image();
+        let dir = stop(t).await;
+        let size = |path: &Path| std::fs::metadata(path).unwrap().len();
+        let log_bytes: u64 = segments(dir.path()).iter().map(|path| size(path)).sum();
+        assert!(log_bytes < 5 << 19 && size(&dir.path().join(COPY)) < 5 << 18, "round {round}: {log_bytes}");
+        damage(dir.path());
+        t = TestBroker::on(dir, &[]).await;
+        let image = t.broker.image();
+        assert!(image.topic_by_id(last).is_some() && image.topics().count() == round + 2, "round {round}");
+        assert!(before.changed_configs(&image).is_empty() && image.cluster_id == before.cluster_id);
+        assert_eq!(image.topic("t").unwrap().partitions[0].leader_epoch, round as i32 + 1);
+        assert_eq!(read_all(&*t.transport, id, 0).await, [(0, "kept".into())]);
+    }
     t.broker.shutdown().await;
 }
 

@@ -1,5 +1,7 @@
 //! Carries out a schedule. During each fault the healthy majority must serve; after it every replica must be complete again.
 
+mod quorum_load;
+
 use std::net::IpAddr;
 
 use levada_env::Rng;
@@ -221,6 +223,10 @@ impl World {
                 self.endure(disturbance);
                 self.node(victim).disk.faults(|faults| faults.stall_all = false);
             }
+            Fault::SlowDisks => self.slow_disks(victim, disturbance),
+            Fault::LongLinks => self.long_links(disturbance),
+            Fault::MetadataChurn => self.metadata_churn(victim, disturbance),
+            Fault::MetadataBacklog => self.metadata_backlog(victim, disturbance),
             Fault::ReplacedNode => self.replace(victim, disturbance),
             Fault::DeleteRecordsFailover => {
                 self.disturb(disturbance);

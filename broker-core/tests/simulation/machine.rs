@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use crate::logging;
+use crate::slow_disk::SlowDisk;
 
 const DATA_DIR: &str = "/data";
 
@@ -94,6 +95,8 @@ pub(crate) struct Machine {
     /// `--join`.
     pub join: Option<SocketAddr>,
     pub is_frozen: bool,
+    /// What a sync takes in addition.
+    pub sync_time: Arc<Mutex<Duration>>,
     network: SimNetwork,
     rng: SeededRng,
     running: Option<BrokerProcess>,
@@ -105,7 +108,18 @@ impl Machine {
     pub(crate) fn new(id: i32, address: SocketAddr, network: SimNetwork, seed: u64) -> Self {
         let rng = SeededRng::new(seed);
         let disk = Arc::new(SimDisk::new(rng.next_u64()));
-        Self { id, disk, address, join: None, is_frozen: false, network, rng, running: None, start_at: None }
+        Self {
+            id,
+            disk,
+            address,
+            join: None,
+            is_frozen: false,
+            sync_time: Arc::default(),
+            network,
+            rng,
+            running: None,
+            start_at: None,
+        }
     }
 
     fn config(&self) -> BrokerConfig {
@@ -115,6 +129,7 @@ impl Machine {
             ("offsets.topic.num.partitions", "1".to_owned()),
             ("transaction.state.log.num.partitions", "1".to_owned()),
             ("replica.lag.time.max.ms", "5000".to_owned()),
+            ("socket.request.max.bytes", "1048576".to_owned()),
             ("log.cleaner.dedupe.buffer.size", "1048576".to_owned()),
         ];
         let values = pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
@@ -129,7 +144,8 @@ impl Machine {
         let process = Process::new(self.network.power_on(self.address.ip()), now);
         let (broker, terminate) = (Arc::<Mutex<Option<Broker>>>::default(), Arc::<Notify>::default());
         let clock = Arc::new(process.runtime.block_on(async { SimClock::new(wall_ms(now)) }));
-        let env = Env { clock, rng: Arc::new(SeededRng::new(self.rng.next_u64())), disk: self.disk.clone() };
+        let disk = Arc::new(SlowDisk { disk: self.disk.clone(), sync_time: self.sync_time.clone() });
+        let env = Env { clock, rng: Arc::new(SeededRng::new(self.rng.next_u64())), disk };
         let main = process.spawn(serve(env, self.config(), broker.clone(), terminate.clone()));
         BrokerProcess { process, main, broker, terminate }
     }

@@ -18,6 +18,7 @@ mod machine;
 mod monitor;
 mod router;
 mod schedule;
+mod slow_disk;
 mod workload;
 mod world;
 

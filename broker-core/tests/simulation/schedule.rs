@@ -28,6 +28,14 @@ pub(crate) enum Fault {
     AllNewAddresses,
     FullDisk,
     HungDisk,
+    /// All disks, or all but the victim's, take 500 ms for each sync, and the controller fails.
+    SlowDisks,
+    /// A round trip takes 200 ms on average, and the controller fails.
+    LongLinks,
+    /// The victim is killed and restarted while clients create and delete topics without a pause.
+    MetadataChurn,
+    /// The victim is off while the metadata log grows by megabytes.
+    MetadataBacklog,
     /// The victim returns with an empty disk, and another node fails as soon as it is ready.
     ReplacedNode,
     /// A leader loses power as soon as it has acknowledged DeleteRecords.
@@ -41,7 +49,7 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 19] = [
         Self::PowerCut,
         Self::RestoredBackup,
         Self::RestoredSnapshot,
@@ -52,6 +60,10 @@ impl Fault {
         Self::AllNewAddresses,
         Self::FullDisk,
         Self::HungDisk,
+        Self::SlowDisks,
+        Self::LongLinks,
+        Self::MetadataChurn,
+        Self::MetadataBacklog,
         Self::ReplacedNode,
         Self::DeleteRecordsFailover,
         Self::InboundPartition,

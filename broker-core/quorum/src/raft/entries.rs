@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::runtime::Runtime;
 use super::snapshot::StoredImage;
+use crate::change_queue::Priority;
 use crate::record::MetadataRecord;
 
 /// A Raft member id, which is tied to one disk. A node that lost its disk gets a new id, so that it cannot vote twice
@@ -37,6 +38,9 @@ pub enum Change {
         /// The records.
         #[serde(with = "as_base64")]
         records: Vec<Bytes>,
+        /// Set on the way to the leader, and not in the log. Earlier releases neither send nor read it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        claim: Option<Claim>,
     },
     /// The metadata that the first member had as a standalone node. It goes through the log, so that every later member
     /// starts from it.
@@ -44,9 +48,27 @@ pub enum Change {
 }
 
 impl Change {
-    pub(super) fn new(based_on: i64, records: &[MetadataRecord]) -> Self {
-        Self::Records { based_on, records: records.iter().map(MetadataRecord::encode).collect() }
+    pub(super) fn new(based_on: i64, records: &[MetadataRecord], claim: Option<Claim>) -> Self {
+        Self::Records { based_on, records: records.iter().map(MetadataRecord::encode).collect(), claim }
     }
+
+    /// The approximate size when it is sent.
+    pub(super) fn size(&self) -> usize {
+        match self {
+            Self::Records { records, .. } => records.iter().map(|record| record.len() * 4 / 3).sum(),
+            Self::Import(image) => image.size(),
+        }
+    }
+}
+
+/// A node's request for a turn in the leader's order of changes. With no records and a negative offset, it releases a
+/// reserved turn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claim {
+    pub(super) node: NodeId,
+    pub(super) priority: Priority,
+    /// How long the node may need to decide again.
+    pub(super) reservation_ms: u64,
 }
 
 /// The result of a change.
@@ -56,6 +78,9 @@ pub enum Outcome {
     Applied(i64),
     /// The metadata had changed in the meantime, so nothing was applied.
     Conflict,
+    /// Like `Conflict`, and the leader waits for a change that is based on this offset. Only a change with a [`Claim`]
+    /// has this outcome.
+    Outdated(i64),
     /// The entry was internal to Raft.
     Nothing,
 }

@@ -1,27 +1,47 @@
 //! The Raft log store: the entries that are not in a snapshot yet, and this node's vote.
 //!
 //! There are two files: `vote`, which is replaced atomically, and `log`, to which entries are appended. Everything is
-//! synced before it is acknowledged. All entries are also in memory. There are at most a few thousand, because older
+//! synced before it is acknowledged. All entries are also in memory. They take a few megabytes, because older
 //! ones are purged once a snapshot has them.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
-use std::ops::RangeBounds;
+use std::ops::{Range, RangeBounds};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use levada_env::{Disk, DiskFile, Env, OpenOptions};
+use levada_env::{Disk, DiskFile, Env, Instant, OpenOptions};
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{
     Entry, ErrorSubject, ErrorVerb, LogId, LogState, OptionalSend, RaftLogId, RaftLogReader, StorageError, Vote,
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 
 use super::entries::{NodeId, Types, on_disk};
 use super::frames::{self, Found};
 use super::history::History;
+use super::timing::Timing;
+
+/// The most bytes of entries in one append, unless a single entry is larger.
+const APPEND_BYTES: u64 = 512 << 10;
+
+/// The size of a run of entries.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Extent {
+    pub entries: u64,
+    pub bytes: u64,
+}
+
+/// An entry in memory.
+#[derive(Debug)]
+struct Stored {
+    entry: Entry<Types>,
+    /// Its position among the encoded entries. Only differences between positions have a meaning.
+    bytes: Range<u64>,
+}
 
 /// A frame of the log file.
 #[derive(Debug, Serialize, Deserialize)]
@@ -40,10 +60,24 @@ struct Inner {
     /// End of the file.
     end: u64,
     /// By index.
-    entries: BTreeMap<u64, Entry<Types>>,
+    entries: BTreeMap<u64, Stored>,
     purged: Option<LogId<NodeId>>,
     committed: Option<LogId<NodeId>>,
     vote: Option<Vote<NodeId>>,
+    /// The start of the write in progress.
+    writing_since: Option<Instant>,
+}
+
+impl Inner {
+    fn insert(&mut self, entry: Entry<Types>, size: usize) {
+        let index = entry.get_log_id().index;
+        let start = self.entries.range(..index).next_back().map_or(0, |(_, before)| before.bytes.end);
+        self.entries.insert(index, Stored { entry, bytes: start..start + size as u64 });
+    }
+
+    fn last_log_id(&self) -> Option<LogId<NodeId>> {
+        self.entries.values().next_back().map(|last| last.entry.log_id).or(self.purged)
+    }
 }
 
 /// The log and vote of one member. Cheap to clone.
@@ -55,6 +89,9 @@ pub(super) struct LogStore {
     /// Held during each change of the files. A frame is valid only if all earlier ones are on disk: after a crash the
     /// log ends at the first missing one.
     writing: Arc<tokio::sync::Mutex<()>>,
+    /// When the vote last changed, or the log was opened.
+    voted: watch::Sender<Instant>,
+    timing: Arc<Timing>,
 }
 
 fn failed(subject: ErrorSubject<NodeId>, verb: ErrorVerb) -> impl FnOnce(io::Error) -> StorageError<NodeId> {
@@ -68,7 +105,66 @@ impl LogStore {
         let path = dir.to_owned();
         let inner = on_disk(env, move |disk| load(disk, &path)).await?;
         let (dir, inner) = (Arc::new(dir.to_owned()), Arc::new(Mutex::new(inner)));
-        Ok(Self { env: env.clone(), dir, inner, writing: Arc::default() })
+        let voted = watch::Sender::new(Instant::now());
+        Ok(Self { env: env.clone(), dir, inner, writing: Arc::default(), voted, timing: Arc::default() })
+    }
+
+    /// Reports the duration of each write to `timing`.
+    pub(super) fn measured_by(self, timing: Arc<Timing>) -> Self {
+        Self { timing, ..self }
+    }
+
+    /// The stored vote, and when it last changed. Raft acts on a new vote only after it is returned here.
+    pub(super) fn vote(&self) -> (Option<Vote<NodeId>>, Instant) {
+        let vote = self.inner.lock().vote;
+        (vote, *self.voted.borrow())
+    }
+
+    /// Subscribes to changes of the vote.
+    pub(super) fn votes(&self) -> watch::Receiver<Instant> {
+        self.voted.subscribe()
+    }
+
+    /// The start of the write in progress. Raft handles no message until it ends.
+    pub(super) fn writing_since(&self) -> Option<Instant> {
+        self.inner.lock().writing_since
+    }
+
+    pub(super) fn last_log_id(&self) -> Option<LogId<NodeId>> {
+        self.inner.lock().last_log_id()
+    }
+
+    /// The size of the entries with these indexes.
+    pub(super) fn extent(&self, indexes: Range<u64>) -> Extent {
+        let inner = self.inner.lock();
+        let entries = inner.entries.range(indexes.start..indexes.end.max(indexes.start));
+        let Some(((first, start), (last, end))) = entries.clone().next().zip(entries.clone().next_back()) else {
+            return Extent::default();
+        };
+        Extent { entries: last + 1 - first, bytes: end.bytes.end.saturating_sub(start.bytes.start) }
+    }
+
+    /// The index of the last entry to purge, so that at most `kept` remains up to the entry `last_index`.
+    pub(super) fn last_beyond(&self, kept: Extent, last_index: u64) -> Option<u64> {
+        let inner = self.inner.lock();
+        let end = inner.entries.get(&last_index)?.bytes.end;
+        let is_beyond = |(index, stored): &(&u64, &Stored)| {
+            last_index - **index >= kept.entries || end.saturating_sub(stored.bytes.start) > kept.bytes
+        };
+        inner.entries.range(..=last_index).rfind(is_beyond).map(|(index, _)| *index)
+    }
+
+    /// Runs and measures a durable write.
+    async fn measured<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&dyn Disk) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let started = Instant::now();
+        self.inner.lock().writing_since = Some(started);
+        let result = on_disk(&self.env, work).await;
+        self.inner.lock().writing_since = None;
+        self.timing.note_write(started.elapsed());
+        result
     }
 
     /// Keeps the member `id` from resuming its term as the leader, which `openraft` does without an election. If this
@@ -88,7 +184,7 @@ impl LogStore {
     /// The history of the entries up to `last_index`.
     pub(super) fn history(&self, last_index: u64) -> History {
         let inner = self.inner.lock();
-        let ids = inner.purged.into_iter().chain(inner.entries.values().map(|entry| entry.log_id));
+        let ids = inner.purged.into_iter().chain(inner.entries.values().map(|stored| stored.entry.log_id));
         History::of(ids.take_while(|id| id.index <= last_index))
     }
 
@@ -97,7 +193,7 @@ impl LogStore {
         let inner = self.inner.lock();
         ids.any(|id| {
             inner.committed.is_some_and(|committed| id.index <= committed.index)
-                && inner.entries.get(&id.index).is_some_and(|entry| entry.log_id != id)
+                && inner.entries.get(&id.index).is_some_and(|stored| stored.entry.log_id != id)
         })
     }
 
@@ -108,7 +204,7 @@ impl LogStore {
             let mut inner = self.inner.lock();
             inner.entries.retain(|have, _| *have < index);
             if inner.committed.is_some_and(|committed| committed.index >= index) {
-                inner.committed = inner.entries.values().next_back().map(|entry| entry.log_id).or(inner.purged);
+                inner.committed = inner.last_log_id();
             }
         }
         self.rewrite().await
@@ -122,7 +218,7 @@ impl LogStore {
             inner.end += bytes.len() as u64;
             (inner.file.clone(), offset)
         };
-        on_disk(&self.env, move |_| {
+        self.measured(move |_| {
             file.write_all_at(&bytes, offset)?;
             file.sync_data()
         })
@@ -135,18 +231,19 @@ impl LogStore {
             let inner = self.inner.lock();
             let mut bytes = Vec::new();
             frames::put(&mut bytes, &Piece::Purged(inner.purged))?;
-            for entry in inner.entries.values() {
-                frames::put(&mut bytes, &Piece::Entry(entry.clone()))?;
+            for stored in inner.entries.values() {
+                frames::put(&mut bytes, &Piece::Entry(stored.entry.clone()))?;
             }
             frames::put(&mut bytes, &Piece::Committed(inner.committed))?;
             bytes
         };
         let (path, end) = (self.dir.join("log"), bytes.len() as u64);
-        let file = on_disk(&self.env, move |disk| {
-            disk.write_file_atomic(&path, &bytes)?;
-            disk.open(&path, OpenOptions::WRITE)
-        })
-        .await?;
+        let file = self
+            .measured(move |disk| {
+                disk.write_file_atomic(&path, &bytes)?;
+                disk.open(&path, OpenOptions::WRITE)
+            })
+            .await?;
         let mut inner = self.inner.lock();
         (inner.file, inner.end) = (file, end);
         Ok(())
@@ -175,13 +272,14 @@ fn load(disk: &dyn Disk, dir: &Path) -> io::Result<Inner> {
     }
     let bytes = disk.read_file(&path, u64::MAX)?;
     let file = disk.open(&path, OpenOptions::WRITE)?;
-    let mut inner = Inner { file, end: 0, entries: BTreeMap::new(), purged: None, committed: None, vote };
+    let mut inner =
+        Inner { file, end: 0, entries: BTreeMap::new(), purged: None, committed: None, vote, writing_since: None };
     let mut at = 0;
     while let Found::Piece(piece, length) = frames::take(bytes.get(at..).unwrap_or_default())? {
         match piece {
             Piece::Purged(purged) => inner.purged = purged,
             Piece::Committed(committed) => inner.committed = committed,
-            Piece::Entry(entry) => drop(inner.entries.insert(entry.get_log_id().index, entry)),
+            Piece::Entry(entry) => inner.insert(entry, length),
         }
         at += length;
     }
@@ -216,7 +314,19 @@ impl RaftLogReader<Types> for LogStore {
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry<Types>>, StorageError<NodeId>> {
-        Ok(self.inner.lock().entries.range(range).map(|(_, entry)| entry.clone()).collect())
+        Ok(self.inner.lock().entries.range(range).map(|(_, stored)| stored.entry.clone()).collect())
+    }
+
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry<Types>>, StorageError<NodeId>> {
+        let inner = self.inner.lock();
+        let mut entries = inner.entries.range(start..end).map(|(_, stored)| stored);
+        let Some(first) = entries.next() else { return Ok(Vec::new()) };
+        let rest = entries.take_while(|stored| crate::reverted("5") || stored.bytes.end <= first.bytes.start + APPEND_BYTES);
+        Ok(std::iter::once(first).chain(rest).map(|stored| stored.entry.clone()).collect())
     }
 }
 
@@ -225,8 +335,7 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, StorageError<NodeId>> {
         let inner = self.inner.lock();
-        let last = inner.entries.last_key_value().map(|(_, entry)| *entry.get_log_id());
-        Ok(LogState { last_purged_log_id: inner.purged, last_log_id: last.or(inner.purged) })
+        Ok(LogState { last_purged_log_id: inner.purged, last_log_id: inner.last_log_id() })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -235,13 +344,18 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote<NodeId>) -> Result<(), StorageError<NodeId>> {
         let (path, vote) = (self.dir.join("vote"), *vote);
-        let written = on_disk(&self.env, move |disk| {
-            let mut bytes = Vec::new();
-            frames::put(&mut bytes, &vote)?;
-            disk.write_file_atomic(&path, &bytes)
-        });
-        written.await.map_err(failed(ErrorSubject::Vote, ErrorVerb::Write))?;
+        // Only the term and the candidate must be durable. A restarted member learns again whether that one has won.
+        let only_wins = vote.committed && self.vote().0.is_some_and(|stored| stored.leader_id == vote.leader_id);
+        if !only_wins {
+            let written = self.measured(move |disk| {
+                let mut bytes = Vec::new();
+                frames::put(&mut bytes, &vote)?;
+                disk.write_file_atomic(&path, &bytes)
+            });
+            written.await.map_err(failed(ErrorSubject::Vote, ErrorVerb::Write))?;
+        }
         self.inner.lock().vote = Some(vote);
+        self.voted.send_replace(Instant::now());
         Ok(())
     }
 
@@ -272,9 +386,10 @@ impl RaftLogStorage<Types> for LogStore {
         {
             let mut inner = self.inner.lock();
             for entry in entries {
+                let start = bytes.len();
                 let put = frames::put(&mut bytes, &Piece::Entry(entry.clone()));
                 put.map_err(failed(ErrorSubject::Logs, ErrorVerb::Write))?;
-                inner.entries.insert(entry.get_log_id().index, entry);
+                inner.insert(entry, bytes.len() - start);
             }
         }
         let written = self.write(bytes).await;

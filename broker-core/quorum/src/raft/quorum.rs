@@ -5,32 +5,27 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use levada_env::time::{Duration, sleep, sleep_until, timeout};
 use levada_env::{Env, Instant};
-use openraft::error::{ClientWriteError, RaftError as Consensus};
 use openraft::raft::AppendEntriesRequest;
 use openraft::{ChangeMembers, Config, Raft, ServerState, SnapshotPolicy};
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
-use super::entries::{Change, Member, NodeId, Outcome, Types};
+use super::catch_up::{CatchUp, CatchUpTracker};
+use super::compaction;
+use super::entries::{Change, Member, NodeId, Types};
 use super::error::{RaftError, to_raft_error};
 use super::history::History;
-use super::log_store::LogStore;
+use super::leadership::Leadership;
+use super::log_store::{Extent, LogStore};
 use super::peers::{Connections, PeerRequest, Peers, RaftResponse};
 use super::snapshot::StoredImage;
 use super::state_machine::{Applied, Start, StateMachine};
+use super::submission::{Committer, Submitter};
+use super::timing::{Timing, VOTE_LEASE};
 use crate::image::MetadataImage;
 use crate::record::MetadataRecord;
-use crate::{BoxFuture, ImageListener, MetadataQuorum, QuorumError};
-
-/// How long a change waits for a leader before it fails.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Time between two checks for a leader.
-const PAUSE: Duration = Duration::from_millis(20);
-
-/// Voters that know that their leader is dead start elections in turn, at this interval.
-const TURN: Duration = Duration::from_millis(30);
+use crate::{BoxFuture, ImageListener, MetadataQuorum, Priority, QuorumError, Turn};
 
 /// Bytes of a snapshot that are sent at a time.
 const SNAPSHOT_CHUNK: u64 = 256 << 10;
@@ -42,22 +37,20 @@ pub struct RaftOptions {
     pub id: NodeId,
     /// Directory of its log, vote and snapshot.
     pub dir: PathBuf,
-    /// Time between two heartbeats of the leader.
-    pub heartbeat: Duration,
-    /// The base election timeout. A voter rejects vote requests for twice this time after a message from its leader. It
-    /// starts an election after a further random delay of one to two times this value.
-    pub election: Duration,
+    /// The node's latency measurements and timeouts.
+    pub timing: Arc<Timing>,
     /// Entries after which a snapshot is written.
     pub snapshot_after: u64,
+    /// Bytes of entries after which a snapshot is written, unless the last snapshot was larger.
+    pub snapshot_after_bytes: u64,
     /// Set if this start must not resume the leaderships of an earlier one: see [`Start`].
     pub start: Option<Start>,
 }
 
 impl RaftOptions {
-    /// The default timings, which elect a new leader well within a second.
+    /// The default settings.
     pub fn new(id: NodeId, dir: PathBuf) -> Self {
-        let (heartbeat, election) = (Duration::from_millis(75), Duration::from_millis(150));
-        Self { id, dir, heartbeat, election, snapshot_after: 5000, start: None }
+        Self { id, dir, timing: Arc::default(), snapshot_after: 5000, snapshot_after_bytes: 4 << 20, start: None }
     }
 }
 
@@ -74,15 +67,6 @@ pub struct MemberState {
     pub last_entry: Option<u64>,
 }
 
-/// Which node may commit a change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Committer {
-    /// The leader, wherever it is.
-    Leader,
-    /// This node, if it is the leader.
-    Me,
-}
-
 /// A member of the metadata quorum.
 pub struct RaftQuorum {
     raft: Raft<Types>,
@@ -90,9 +74,17 @@ pub struct RaftQuorum {
     /// A leader has sent entries that contradict committed ones: see [`super::history`].
     is_forked: AtomicBool,
     applied: Arc<Applied>,
-    peers: Arc<dyn Peers>,
-    /// How long a voter rejects vote requests after a message from its leader.
-    vote_lease: Duration,
+    leadership: Arc<Leadership>,
+    submitter: Arc<Submitter>,
+    catch_up: CatchUpTracker,
+    /// The timers of leadership and of compaction.
+    tasks: [JoinHandle<()>; 2],
+}
+
+impl Drop for RaftQuorum {
+    fn drop(&mut self) {
+        self.tasks.iter().for_each(JoinHandle::abort);
+    }
 }
 
 impl RaftQuorum {
@@ -104,34 +96,43 @@ impl RaftQuorum {
         first: MetadataImage,
         peers: Arc<dyn Peers>,
     ) -> Result<Arc<Self>, RaftError> {
-        let log = LogStore::open(env, &options.dir).await?;
+        let log = LogStore::open(env, &options.dir).await?.measured_by(options.timing.clone());
         log.forget_leadership(options.id);
         let machine = StateMachine::open(env, &options.dir, first, options.start).await?;
         let applied = machine.applied();
+        let vote_lease_ms = VOTE_LEASE.as_millis() as u64;
         let config = Config {
             cluster_name: "levada".to_owned(),
-            heartbeat_interval: options.heartbeat.as_millis() as u64,
-            election_timeout_min: options.election.as_millis() as u64,
-            election_timeout_max: 2 * options.election.as_millis() as u64,
-            snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_after),
-            max_in_snapshot_log_to_keep: options.snapshot_after / 5,
-            // Applies to each chunk. The response to the last one waits until the whole snapshot is parsed and on disk.
-            install_snapshot_timeout: LEADER_TIMEOUT.as_millis() as u64,
+            // `Leadership` starts the elections. Of these timeouts only the maximum has an effect, as the vote lease.
+            enable_elect: crate::reverted("4"),
+            election_timeout_min: vote_lease_ms / 2,
+            election_timeout_max: vote_lease_ms,
+            heartbeat_interval: vote_lease_ms / 4,
+            // `compaction` triggers snapshots and purges.
+            snapshot_policy: SnapshotPolicy::Never,
+            max_in_snapshot_log_to_keep: u64::MAX,
             snapshot_max_chunk_size: SNAPSHOT_CHUNK,
             ..Config::default()
         };
         let config = Arc::new(config.validate().map_err(to_raft_error)?);
-        let raft = Raft::new(options.id, config, Connections(peers.clone()), log.clone(), machine)
-            .await
-            .map_err(to_raft_error)?;
-        Ok(Arc::new(Self { raft, log, is_forked: false.into(), applied, peers, vote_lease: 2 * options.election }))
+        let connections = Connections(peers.clone(), options.timing.clone());
+        let raft = Raft::new(options.id, config, connections, log.clone(), machine).await.map_err(to_raft_error)?;
+        let leadership = Leadership::new(raft.clone(), log.clone(), peers.clone(), options.timing.clone());
+        let submitter = Submitter::new(raft.clone(), applied.clone(), peers, options.timing);
+        let limit = Extent { entries: options.snapshot_after, bytes: options.snapshot_after_bytes };
+        let tasks = [
+            tokio::spawn(leadership.clone().run(env.rng.clone())),
+            tokio::spawn(compaction::run(raft.clone(), log.clone(), applied.clone(), limit)),
+        ];
+        let catch_up = CatchUpTracker::default();
+        Ok(Arc::new(Self { raft, log, is_forked: false.into(), applied, leadership, submitter, catch_up, tasks }))
     }
 
     /// Makes this node the first and only member, and its metadata that of the cluster.
     pub async fn found(&self, id: NodeId, member: Member) -> Result<(), RaftError> {
         self.raft.initialize(BTreeMap::from([(id, member)])).await.map_err(to_raft_error)?;
         let import = Change::Import(StoredImage::of(&self.applied.committed.load()));
-        self.decide(import, Committer::Leader).await.map(drop).map_err(to_raft_error)
+        self.submitter.send(import, Committer::Leader).await.map(drop).map_err(to_raft_error)
     }
 
     /// Adds an observer, and waits until it has caught up.
@@ -161,13 +162,10 @@ impl RaftQuorum {
 
     /// The member that leads, as far as this node knows.
     pub fn leader(&self) -> Option<(NodeId, Member)> {
-        let metrics = self.raft.metrics().borrow().clone();
-        let id = metrics.current_leader?;
-        let member = metrics.membership_config.membership().get_node(&id)?.clone();
-        Some((id, member))
+        self.submitter.leader()
     }
 
-    /// Whether this node is the Raft leader, as far as it knows: see [`Self::confirm_leadership`].
+    /// Whether this node is the Raft leader, as far as it knows: see [`Self::confirmations`].
     pub fn is_leader(&self) -> bool {
         self.raft.metrics().borrow().state == ServerState::Leader
     }
@@ -184,29 +182,20 @@ impl RaftQuorum {
     /// other voters accept vote requests, unless the leader responds first. An early election is safe: neither Raft's
     /// correctness nor any lease depends on when it starts.
     pub async fn replace_leader(&self, broker_id: i32) {
-        let Some((leader, _)) = self.leader().filter(|(_, member)| member.broker_id == broker_id) else { return };
-        let Some(heard) = self.vote_renewed().await else { return };
-        // Voters start in ascending order of id. Within a term a higher id outranks a lower one, so a later candidate
-        // can still win if an earlier one lacks entries.
-        let me = self.id();
-        let turn = self.members().iter().filter(|other| other.votes && other.id != leader && other.id <= me).count();
-        sleep_until(heard + self.vote_lease + TURN * turn as u32).await;
-        if self.vote_renewed().await == Some(heard)
-            && let Err(error) = self.raft.trigger().elect().await
-        {
-            tracing::debug!(%error, "cannot start an election");
+        if let Some((leader, _)) = self.leader().filter(|(_, member)| member.broker_id == broker_id) {
+            self.leadership.replace(leader).await;
         }
     }
 
-    /// When this member last voted or received a message from its leader.
-    async fn vote_renewed(&self) -> Option<Instant> {
-        self.raft.with_raft_state(|state| state.vote_last_modified()).await.ok().flatten()
+    /// Subscribes to the latest time at which this node was certainly the only leader, and had all committed metadata
+    /// of its predecessors. A majority confirms that with each heartbeat.
+    pub fn confirmations(&self) -> watch::Receiver<Option<Instant>> {
+        self.leadership.confirmations()
     }
 
-    /// Confirms with the other voters that this node is still the leader. True means that there was no other leader at
-    /// the time of the call.
-    pub async fn confirm_leadership(&self) -> bool {
-        self.raft.get_read_log_id().await.is_ok()
+    /// This node's progress while it has not applied all committed metadata. Also `None` before a leader has contacted it.
+    pub fn catch_up(&self) -> Option<CatchUp> {
+        self.catch_up.progress(self.last_applied().map_or(0, |index| index + 1))
     }
 
     /// This node's Raft id.
@@ -304,12 +293,20 @@ impl RaftQuorum {
 
     /// Responds to another member.
     pub async fn respond(&self, request: PeerRequest) -> RaftResponse {
+        if let PeerRequest::Append(append) = &request
+            && self.forks(append).await
+        {
+            return RaftResponse::Submit(None);
+        }
+        self.catch_up.note(&request);
+        if let Some(response) = self.leadership.respond_from_memory(&request).filter(|_| self.failure().is_none()) {
+            return response;
+        }
         match request {
-            PeerRequest::Append(request) if self.forks(&request).await => RaftResponse::Submit(None),
             PeerRequest::Append(request) => RaftResponse::Append(self.raft.append_entries(request).await),
             PeerRequest::Vote(request) => RaftResponse::Vote(self.raft.vote(request).await),
             PeerRequest::Snapshot(request) => RaftResponse::Snapshot(self.raft.install_snapshot(request).await),
-            PeerRequest::Submit(change) => RaftResponse::Submit(self.write(change).await.ok()),
+            PeerRequest::Submit(change) => RaftResponse::Submit(self.submitter.respond(change).await),
         }
     }
 
@@ -327,68 +324,19 @@ impl RaftQuorum {
 
     /// Stops Raft, and waits until its files are closed.
     pub async fn shutdown(&self) {
+        self.tasks.iter().for_each(JoinHandle::abort);
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(%error, "the metadata quorum did not shut down gracefully");
         }
     }
 
-    async fn write(&self, change: Change) -> Result<Outcome, Consensus<NodeId, ClientWriteError<NodeId, Member>>> {
-        self.raft.client_write(change).await.map(|written| written.data)
-    }
-
     /// Commits a change only if this node is the leader. A new leader must not act on its predecessor's observations.
     pub fn submit_as_leader(
-        self: &Arc<Self>,
+        &self,
         based_on: i64,
         records: &[MetadataRecord],
     ) -> BoxFuture<'static, Result<Arc<MetadataImage>, QuorumError>> {
-        let change = tokio::spawn(self.clone().submit_change(based_on, Change::new(based_on, records), Committer::Me));
-        Box::pin(async move { change.await.unwrap_or(Err(QuorumError::Closed)) })
-    }
-
-    /// Submits a change to the leader.
-    async fn decide(&self, change: Change, committer: Committer) -> Result<Outcome, QuorumError> {
-        loop {
-            let target = match self.write(change.clone()).await {
-                Ok(outcome) => return Ok(outcome),
-                Err(Consensus::APIError(ClientWriteError::ForwardToLeader(_))) if committer == Committer::Me => {
-                    return Err(QuorumError::Log("this node no longer leads the metadata quorum".to_owned()));
-                }
-                Err(Consensus::Fatal(error)) => return Err(QuorumError::Log(error.to_string())),
-                Err(Consensus::APIError(ClientWriteError::ForwardToLeader(forward))) => forward.leader_node,
-                Err(Consensus::APIError(error)) => return Err(QuorumError::Log(error.to_string())),
-            };
-            if let Some(leader) = target {
-                let response = self.peers.call(&leader, PeerRequest::Submit(change.clone()), LEADER_TIMEOUT / 2).await;
-                // Retry after a lost response. If the change was committed, the retry reports a conflict, and the
-                // caller decides again on an image that has it.
-                if let Ok(RaftResponse::Submit(Some(outcome))) = response {
-                    return Ok(outcome);
-                }
-            }
-            sleep(PAUSE).await;
-        }
-    }
-
-    async fn submit_change(
-        self: Arc<Self>,
-        based_on: i64,
-        change: Change,
-        committer: Committer,
-    ) -> Result<Arc<MetadataImage>, QuorumError> {
-        let none =
-            || QuorumError::Log("the metadata quorum has no leader: is the majority of its nodes running?".to_owned());
-        let outcome = timeout(LEADER_TIMEOUT, self.decide(change, committer)).await.map_err(|_| none())??;
-        // Wait until this node has applied the result, which may be slightly later than on the leader. After a
-        // conflict, the caller needs the newer image for its retry.
-        let wanted = if let Outcome::Applied(offset) = outcome { offset } else { based_on + 1 };
-        let mut seen = self.applied.offset.subscribe();
-        let seen = timeout(LEADER_TIMEOUT, seen.wait_for(|seen| *seen >= wanted)).await;
-        seen.map_err(|_| none())?.map_err(|_| QuorumError::Closed)?;
-        match outcome {
-            Outcome::Applied(_) => Ok(self.applied.image.load_full()),
-            Outcome::Conflict | Outcome::Nothing => Err(QuorumError::Conflict),
-        }
+        self.submitter.submit(based_on, records, Committer::Me)
     }
 }
 
@@ -403,10 +351,11 @@ impl MetadataQuorum for Arc<RaftQuorum> {
         based_on: i64,
         records: Vec<MetadataRecord>,
     ) -> BoxFuture<'static, Result<Arc<MetadataImage>, QuorumError>> {
-        // Spawned, so that a submitted change completes even if its caller is cancelled.
-        let change =
-            tokio::spawn(self.clone().submit_change(based_on, Change::new(based_on, &records), Committer::Leader));
-        Box::pin(async move { change.await.unwrap_or(Err(QuorumError::Closed)) })
+        self.submitter.submit(based_on, &records, Committer::Leader)
+    }
+
+    fn turn(&self, priority: Priority) -> BoxFuture<'static, Turn> {
+        Box::pin(self.submitter.clone().turn(priority))
     }
 
     fn subscribe(&self, listener: Arc<dyn ImageListener>) {

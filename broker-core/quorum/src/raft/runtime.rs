@@ -1,6 +1,6 @@
 //! The async runtime that `openraft` runs on: tokio's, with random numbers that a simulation can seed.
 //!
-//! Election time-outs are random. On a paused clock with seeded numbers a run is the same each time.
+//! On a paused clock with seeded numbers a run is the same each time.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -95,8 +95,10 @@ impl AsyncRuntime for Runtime {
         TokioRuntime::sleep_until(deadline)
     }
 
+    /// `openraft` limits its calls to one heartbeat interval. That limit is lifted here, because each call has its own,
+    /// which depends on its size and on the measured latency.
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(duration, future)
+        TokioRuntime::timeout(if crate::reverted("4") && duration != Duration::from_millis(200) { duration } else { duration.max(Duration::from_secs(3600)) }, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {

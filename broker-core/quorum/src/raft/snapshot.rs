@@ -37,6 +37,11 @@ impl StoredImage {
         Self { version: VERSION, offset: image.offset, records: image.records().into_iter().map(encode).collect() }
     }
 
+    /// The size of the encoded records.
+    pub(super) fn size(&self) -> usize {
+        self.records.iter().map(|(_, record)| record.len()).sum()
+    }
+
     pub(super) fn image(&self) -> Result<MetadataImage, SnapshotError> {
         if self.version > VERSION {
             return Err(SnapshotError::Newer(self.version));

@@ -6,6 +6,7 @@
 use std::io::{self, Cursor};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use levada_env::{Disk, Env};
@@ -36,14 +37,17 @@ pub struct Start {
 }
 
 impl Start {
-    /// The image that this incarnation may act on: without the node's leaderships, until it has registered.
-    fn view(self, image: &Arc<MetadataImage>) -> Arc<MetadataImage> {
+    /// The image that this incarnation may act on: without the node's leaderships, until it has registered. `step` has
+    /// the previous such image and the records since, which save a scan of all topics.
+    fn view(self, image: &Arc<MetadataImage>, step: Option<(&MetadataImage, &[MetadataRecord])>) -> Arc<MetadataImage> {
         let registered = image.brokers.get(&self.broker_id).map(|broker| broker.incarnation);
         if registered == Some(self.incarnation) {
-            image.clone()
-        } else {
-            Arc::new(image.without_leader(self.broker_id))
+            return image.clone();
         }
+        Arc::new(match step.filter(|(view, _)| image.topic_ids_changed_since(view.offset).is_some()) {
+            Some((view, records)) => view.apply(records).without_leader(self.broker_id, Some(view.offset)),
+            None => MetadataImage::clone(image).without_leader(self.broker_id, None),
+        })
     }
 }
 
@@ -57,24 +61,35 @@ pub(super) struct Applied {
     pub listeners: Mutex<Vec<Arc<dyn ImageListener>>>,
     /// Offset of the image, once its listeners have seen it.
     pub offset: watch::Sender<i64>,
+    /// The size of the last snapshot that this start has written or received.
+    pub snapshot_bytes: AtomicU64,
 }
 
 impl Applied {
     pub(super) fn new(image: MetadataImage, start: Option<Start>) -> Arc<Self> {
         let offset = watch::Sender::new(image.offset);
         let committed = Arc::new(image);
-        let image = start.map_or_else(|| committed.clone(), |start| start.view(&committed));
+        let image = start.map_or_else(|| committed.clone(), |start| start.view(&committed, None));
         let (committed, image) = (ArcSwap::new(committed), ArcSwap::new(image));
-        Arc::new(Self { committed, image, start, listeners: Mutex::default(), offset })
+        Arc::new(Self {
+            committed,
+            image,
+            start,
+            listeners: Mutex::default(),
+            offset,
+            snapshot_bytes: AtomicU64::new(0),
+        })
     }
 
-    fn show(&self, committed: Arc<MetadataImage>) {
+    /// Publishes an image. `records` made it from the previous one, unless it is from a snapshot.
+    fn show(&self, committed: Arc<MetadataImage>, records: Option<&[MetadataRecord]>) {
         self.committed.store(committed.clone());
         let old = self.image.load_full();
         if committed.offset == old.offset {
             return;
         }
-        let new = self.start.map_or_else(|| committed.clone(), |start| start.view(&committed));
+        let step = records.map(|records| (&*old, records));
+        let new = self.start.map_or_else(|| committed.clone(), |start| start.view(&committed, step));
         self.image.store(new.clone());
         let listeners = self.listeners.lock().clone();
         for listener in listeners {
@@ -84,10 +99,30 @@ impl Applied {
     }
 }
 
+/// The snapshot on disk.
+struct SnapshotFile {
+    env: Env,
+    path: PathBuf,
+    /// The last entry of the snapshot that this start wrote last. Locked during a write.
+    written: tokio::sync::Mutex<Option<LogId<NodeId>>>,
+}
+
+impl SnapshotFile {
+    /// Replaces the file, unless it has a later snapshot. One may arrive from the leader while another is being built.
+    async fn store(&self, last: Option<LogId<NodeId>>, bytes: Vec<u8>) -> io::Result<Vec<u8>> {
+        let mut written = self.written.lock().await;
+        if last < *written {
+            return Ok(bytes);
+        }
+        *written = last;
+        let path = self.path.clone();
+        on_disk(&self.env, move |disk| disk.write_file_atomic(&path, &bytes).map(|()| bytes)).await
+    }
+}
+
 /// The Raft state machine.
 pub(super) struct StateMachine {
-    env: Env,
-    path: Arc<PathBuf>,
+    file: Arc<SnapshotFile>,
     applied: Arc<Applied>,
     last: Option<LogId<NodeId>>,
     membership: StoredMembership<NodeId, Member>,
@@ -130,7 +165,8 @@ impl StateMachine {
             }
             None => (first, None, StoredMembership::default()),
         };
-        Ok(Self { env: env.clone(), path: Arc::new(path), applied: Applied::new(image, start), last, membership })
+        let file = Arc::new(SnapshotFile { env: env.clone(), path, written: tokio::sync::Mutex::default() });
+        Ok(Self { file, applied: Applied::new(image, start), last, membership })
     }
 
     pub(super) fn applied(&self) -> Arc<Applied> {
@@ -151,38 +187,40 @@ impl StateMachine {
 
     fn change(&self, change: Change) -> io::Result<Outcome> {
         let old = self.applied.committed.load_full();
-        let new = match change {
-            Change::Import(image) => image.image().map_err(invalid)?,
+        let (new, records) = match change {
+            Change::Import(image) => (image.image().map_err(invalid)?, None),
             Change::Records { based_on, .. } if based_on != old.offset => return Ok(Outcome::Conflict),
             Change::Records { records, .. } => {
                 let records: Result<Vec<_>, _> = records.into_iter().map(MetadataRecord::decode).collect();
-                old.apply(&records.map_err(invalid)?)
+                let records = records.map_err(invalid)?;
+                (old.apply(&records), Some(records))
             }
         };
         let offset = new.offset;
-        self.applied.show(Arc::new(new));
+        self.applied.show(Arc::new(new), records.as_deref());
         Ok(Outcome::Applied(offset))
     }
 }
 
 /// Writes a snapshot of one image.
 pub(super) struct SnapshotWriter {
-    env: Env,
-    path: Arc<PathBuf>,
+    file: Arc<SnapshotFile>,
+    applied: Arc<Applied>,
     image: Arc<MetadataImage>,
     meta: SnapshotMeta<NodeId, Member>,
 }
 
 impl RaftSnapshotBuilder<Types> for SnapshotWriter {
     async fn build_snapshot(&mut self) -> Result<openraft::Snapshot<Types>, StorageError<NodeId>> {
-        let (image, meta, path) = (self.image.clone(), self.meta.clone(), self.path.clone());
-        let written = on_disk(&self.env, move |disk| {
+        let (image, meta) = (self.image.clone(), self.meta.clone());
+        let encoded = on_disk(&self.file.env, move |_| {
             let mut bytes = Vec::new();
             frames::put(&mut bytes, &Snapshot { meta, image: StoredImage::of(&image) })?;
-            disk.write_file_atomic(&path, &bytes)?;
             Ok(bytes)
         });
-        let bytes = written.await.map_err(failed(ErrorVerb::Write))?;
+        let bytes = encoded.await.map_err(failed(ErrorVerb::Write))?;
+        let bytes = self.file.store(self.meta.last_log_id, bytes).await.map_err(failed(ErrorVerb::Write))?;
+        self.applied.snapshot_bytes.store(bytes.len() as u64, Ordering::Relaxed);
         Ok(openraft::Snapshot { meta: self.meta.clone(), snapshot: Box::new(Cursor::new(bytes)) })
     }
 }
@@ -213,8 +251,8 @@ impl RaftStateMachine<Types> for StateMachine {
         let id = self.last.map_or_else(|| "first".to_owned(), |last| format!("{}-{}", last.leader_id, last.index));
         let meta = SnapshotMeta { last_log_id: self.last, last_membership: self.membership.clone(), snapshot_id: id };
         SnapshotWriter {
-            env: self.env.clone(),
-            path: self.path.clone(),
+            file: self.file.clone(),
+            applied: self.applied.clone(),
             image: self.applied.committed.load_full(),
             meta,
         }
@@ -229,19 +267,19 @@ impl RaftStateMachine<Types> for StateMachine {
         meta: &SnapshotMeta<NodeId, Member>,
         snapshot: Box<Cursor<Vec<u8>>>,
     ) -> Result<(), StorageError<NodeId>> {
-        let (bytes, path) = (snapshot.into_inner(), self.path.clone());
-        let image = parse(&bytes).and_then(|snapshot| snapshot.image.image().map_err(invalid));
-        let image = image.map_err(failed(ErrorVerb::Read))?;
-        let written = on_disk(&self.env, move |disk| disk.write_file_atomic(&path, &bytes));
-        written.await.map_err(failed(ErrorVerb::Write))?;
+        let bytes = snapshot.into_inner();
+        let decoded = on_disk(&self.file.env, move |_| Ok((parse(&bytes)?.image.image().map_err(invalid)?, bytes)));
+        let (image, bytes) = decoded.await.map_err(failed(ErrorVerb::Read))?;
+        self.applied.snapshot_bytes.store(bytes.len() as u64, Ordering::Relaxed);
+        self.file.store(meta.last_log_id, bytes).await.map_err(failed(ErrorVerb::Write))?;
         (self.last, self.membership) = (meta.last_log_id, meta.last_membership.clone());
-        self.applied.show(Arc::new(image));
+        self.applied.show(Arc::new(image), None);
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<openraft::Snapshot<Types>>, StorageError<NodeId>> {
-        let path = self.path.clone();
-        let found = on_disk(&self.env, move |disk| {
+        let path = self.file.path.clone();
+        let found = on_disk(&self.file.env, move |disk| {
             if !disk.exists(&path) {
                 return Ok(None);
             }

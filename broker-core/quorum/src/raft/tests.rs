@@ -14,7 +14,7 @@ use openraft::testing::{StoreBuilder, Suite, blank_ent, log_id};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::entries::Types;
+use super::entries::{Change, Types};
 use super::log_store::LogStore;
 use super::snapshot::StoredImage;
 use super::state_machine::StateMachine;
@@ -83,6 +83,10 @@ struct Net {
     cut: Mutex<BTreeSet<String>>,
     delays: AtomicU64,
     snapshots: AtomicU64,
+    /// The most bytes that an append has had.
+    largest_append: AtomicU64,
+    /// Members that submit changes as earlier releases do, without a claim.
+    earlier_releases: Mutex<BTreeSet<String>>,
 }
 
 struct From(Arc<Net>, String);
@@ -91,10 +95,16 @@ impl Peers for From {
     fn call(
         &self,
         to: &Member,
-        request: PeerRequest,
+        mut request: PeerRequest,
         limit: Duration,
     ) -> crate::BoxFuture<'static, Result<RaftResponse, PeerError>> {
         let (net, from, to) = (self.0.clone(), self.1.clone(), to.address.clone());
+        if let PeerRequest::Submit(Change::Records { claim, .. }) = &mut request {
+            claim.take_if(|_| net.earlier_releases.lock().contains(&from));
+        }
+        if let PeerRequest::Append(append) = &request {
+            net.largest_append.fetch_max(serde_json::to_vec(append).unwrap().len() as u64, Ordering::Relaxed);
+        }
         Box::pin(async move {
             let error = |cause: &str| PeerError { address: to.clone(), cause: cause.to_owned() };
             sleep(Duration::from_micros(200 + net.delays.fetch_add(37, Ordering::Relaxed) % 700)).await;
@@ -122,7 +132,11 @@ fn member(id: NodeId) -> Member {
 }
 
 async fn start(net: &Arc<Net>, machine: &SimEnv, id: NodeId, first: MetadataImage) -> Arc<RaftQuorum> {
-    let options = RaftOptions { snapshot_after: 20, ..RaftOptions::new(id, Path::new("/data/raft").to_owned()) };
+    let options = RaftOptions {
+        snapshot_after: 20,
+        snapshot_after_bytes: 2 << 20,
+        ..RaftOptions::new(id, Path::new("/data/raft").to_owned())
+    };
     let peers = Arc::new(From(net.clone(), member(id).address));
     let quorum = RaftQuorum::open(&machine.env(), options, first, peers).await.unwrap();
     net.members.lock().insert(member(id).address, quorum.clone());
@@ -224,7 +238,11 @@ async fn a_late_member_gets_a_snapshot_and_restarts_from_it() {
 
 /// Three voters that have just received a heartbeat from their leader, which is the first.
 async fn three_voters(net: &Arc<Net>) -> [Arc<RaftQuorum>; 3] {
-    let first = start(net, &SimEnv::new(1), 1, MetadataImage::default()).await;
+    three_voters_with_leader_on(net, &SimEnv::new(1)).await
+}
+
+async fn three_voters_with_leader_on(net: &Arc<Net>, machine: &SimEnv) -> [Arc<RaftQuorum>; 3] {
+    let first = start(net, machine, 1, MetadataImage::default()).await;
     first.found(1, member(1)).await.unwrap();
     let second = start(net, &SimEnv::new(2), 2, MetadataImage::default()).await;
     let third = start(net, &SimEnv::new(3), 3, MetadataImage::default()).await;
@@ -233,7 +251,7 @@ async fn three_voters(net: &Arc<Net>) -> [Arc<RaftQuorum>; 3] {
     }
     first.set_voters([1, 2, 3].into()).await.unwrap();
     sleep(Duration::from_secs(1)).await;
-    assert!(first.confirm_leadership().await);
+    first.confirmations().changed().await.unwrap();
     [first, second, third]
 }
 
@@ -272,6 +290,105 @@ async fn a_responsive_leader_is_not_replaced() {
     sleep(Duration::from_secs(2)).await;
     assert!(first.is_leader());
     assert_eq!([second.term(), third.term()], [term; 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_that_was_cut_off_returns_without_an_election() {
+    let net = Arc::new(Net::default());
+    let [first, _second, third] = three_voters(&net).await;
+    let term = first.term();
+    net.cut.lock().insert(member(3).address);
+    sleep(Duration::from_secs(5)).await;
+    net.cut.lock().clear();
+    add(&third, "back").await.unwrap();
+    assert_eq!((first.is_leader(), third.term()), (true, term));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_without_a_majority_is_not_confirmed() {
+    let net = Arc::new(Net::default());
+    let [first, _second, _third] = three_voters(&net).await;
+    let cut_at = levada_env::Instant::now();
+    net.cut.lock().insert(member(1).address);
+    sleep(Duration::from_secs(5)).await;
+    assert!(first.is_leader() && first.confirmations().borrow().unwrap() <= cut_at);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_stays_confirmed_during_a_slow_write_and_is_replaced_if_its_disk_hangs() {
+    let (net, machine) = (Arc::new(Net::default()), SimEnv::new(1));
+    let [first, second, third] = three_voters_with_leader_on(&net, &machine).await;
+    machine.disk.faults(|faults| faults.stall_all = true);
+    let stalled_at = levada_env::Instant::now();
+    assert!(timeout(Duration::from_secs(3), add(&first, "slow")).await.is_err());
+    assert!(first.confirmations().borrow().unwrap() > stalled_at + Duration::from_secs(2));
+    assert!(!second.is_leader() && !third.is_leader());
+    sleep(Duration::from_secs(4)).await;
+    assert!(second.is_leader() || third.is_leader());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_of_any_release_commits_while_the_leader_never_pauses() {
+    for is_earlier_release in [false, true] {
+        let net = Arc::new(Net::default());
+        let [first, second, third] = three_voters(&net).await;
+        net.earlier_releases.lock().extend(is_earlier_release.then(|| member(2).address));
+        let churn = async |client: u32| {
+            for number in 0..40 {
+                add(&first, &format!("churn-{client}-{number}")).await.unwrap();
+            }
+        };
+        let follower = async {
+            sleep(Duration::from_millis(20)).await;
+            let before = first.image().offset;
+            let after = add(&second, "follower").await.unwrap();
+            assert!(after - before < 6, "{before}..{after}");
+        };
+        tokio::join!(churn(1), churn(2), follower);
+        for quorum in [first, second, third] {
+            quorum.shutdown().await;
+        }
+    }
+}
+
+#[test]
+fn earlier_releases_decode_a_change_with_a_claim_and_the_log_format_is_unchanged() {
+    /// As release 525a1e41 declares it.
+    #[derive(Debug, PartialEq, serde::Deserialize)]
+    enum EarlierChange {
+        Records { based_on: i64, records: Vec<String> },
+    }
+    let claim = super::entries::Claim { node: 1, priority: crate::Priority::Urgent, reservation_ms: 250 };
+    let json = |claim| serde_json::to_string(&Change::new(7, &[], claim)).unwrap();
+    let decoded: EarlierChange = serde_json::from_str(&json(Some(claim))).unwrap();
+    assert_eq!(decoded, EarlierChange::Records { based_on: 7, records: Vec::new() });
+    assert_eq!(json(None), r#"{"Records":{"based_on":7,"records":[]}}"#);
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_entries_travel_in_bounded_appends_and_lead_to_a_snapshot_whose_progress_shows() {
+    let net = Arc::new(Net::default());
+    let [first, _second, third] = three_voters(&net).await;
+    // Fewer entries than `snapshot_after`, of 200 KB each.
+    for (entries, needs_snapshot) in [(5, false), (6, true)] {
+        net.cut.lock().insert(member(3).address);
+        for _ in 0..entries {
+            let (resource, value) = (ConfigResource::Broker(None), Some("x".repeat(150_000)));
+            let record = MetadataRecord::Config { resource, key: "k".to_owned(), value };
+            first.submit(first.image().offset, vec![record]).await.unwrap();
+        }
+        sleep(Duration::from_secs(1)).await;
+        net.cut.lock().clear();
+        let mut snapshot_bytes = 0;
+        while third.image() != first.image() {
+            snapshot_bytes = snapshot_bytes.max(third.catch_up().map_or(0, |progress| progress.snapshot_bytes));
+            sleep(Duration::from_millis(1)).await;
+        }
+        assert_eq!((net.snapshots.load(Ordering::Relaxed) > 0, snapshot_bytes > 0), (needs_snapshot, needs_snapshot));
+    }
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(third.catch_up(), None);
+    assert!((400_000..600_000).contains(&net.largest_append.load(Ordering::Relaxed)));
 }
 
 /// A log with the entries 0 to 3, of which 0 to 2 are committed.

@@ -48,6 +48,12 @@ levada_telemetry::metrics! {
     HIGH_WATERMARK = Gauge "kafka_server_raftmetrics_high_watermark" [];
     /// End offset of this node's metadata log.
     END_OFFSET = Gauge "kafka_server_raftmetrics_log_end_offset" [];
+    /// Committed metadata records that this node has not applied yet.
+    CATCH_UP_LAG = Gauge "levada_quorum_catch_up_lag_records" [];
+    /// Bytes that have arrived of the metadata snapshot that this node is receiving.
+    CATCH_UP_SNAPSHOT = Gauge "levada_quorum_catch_up_snapshot_bytes" [];
+    /// This node's election timeout, which follows the measured disk and network latency.
+    ELECTION_TIMEOUT = Gauge "levada_quorum_election_timeout_seconds" [];
     /// Metadata records that a voter lacks. The controller reports it.
     VOTER_LAG = Gauge "levada_quorum_voter_lag_records" ["node"];
 }
@@ -74,6 +80,10 @@ pub(super) fn write(cluster: &ClusterMetrics, image: &MetadataImage, node_id: i3
     page.add(&EPOCH, [], cluster.quorum_epoch);
     page.add(&HIGH_WATERMARK, [], cluster.quorum_high_watermark);
     page.add(&END_OFFSET, [], cluster.quorum_end_offset);
+    let catch_up = cluster.catch_up.unwrap_or_default();
+    page.add(&CATCH_UP_LAG, [], catch_up.committed_entries - catch_up.applied_entries);
+    page.add(&CATCH_UP_SNAPSHOT, [], catch_up.snapshot_bytes);
+    page.add(&ELECTION_TIMEOUT, [], cluster.election_timeout.as_secs_f64());
     if !cluster.is_active_controller {
         return;
     }
