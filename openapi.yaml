@@ -644,6 +644,15 @@ paths:
         "200": {$ref: "#/components/responses/Findings"}
         "404": {$ref: "#/components/responses/NotFound"}
 
+  /v1/connectors/{connector}/lost-records:
+    parameters: [{$ref: "#/components/parameters/connector"}]
+    delete:
+      operationId: acknowledgeLostRecords
+      summary: Acknowledge the lost records that a sink has skipped, so that they no longer affect its health
+      responses:
+        "204": {description: Acknowledged}
+        "404": {$ref: "#/components/responses/NotFound"}
+
   /v1/connectors/{connector}/progress:
     parameters: [{$ref: "#/components/parameters/connector"}]
     get:

@@ -8,6 +8,7 @@ import time
 import pytest
 
 import levada
+from cluster import Cluster
 from drivers.registry import DRIVERS
 from workers import ApacheKafka, Worker
 
@@ -77,6 +78,16 @@ def daemons(external, tmp_path):
     for daemon in made:
         if daemon.process is not None:
             daemon.kill9()
+
+
+@pytest.fixture
+def cluster(external, tmp_path):
+    """Three running nodes."""
+    if external:
+        pytest.skip("starts Levada's own nodes")
+    started = Cluster.of_three(tmp_path)
+    yield started
+    started.end()
 
 
 @pytest.fixture(scope="module")

@@ -9,21 +9,12 @@ import pytest
 
 import admin
 import levada
-from cluster import Cluster, Group, Load
+from cluster import Group, Load
 from drivers import records
 from drivers.registry import DRIVERS
 
 # Seconds without an acknowledgement that a killed leader may cost on a busy machine; the aim is below one.
 LONGEST_GAP = 15.0
-
-
-@pytest.fixture
-def cluster(external, tmp_path):
-    if external:
-        pytest.skip("needs nodes of its own to kill")
-    made = Cluster.of_three(tmp_path)
-    yield made
-    made.end()
 
 
 @pytest.mark.timeout(900)

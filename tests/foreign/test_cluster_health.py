@@ -1,22 +1,11 @@
 """Metrics and the readiness probe report what a cluster has lost."""
-import pytest
 import requests
 
 import levada
-from cluster import Cluster
 
 CONTROLLERS = "kafka_controller_kafkacontroller_activecontrollercount"
 UNDER_REPLICATED = "kafka_server_replicamanager_underreplicatedpartitions"
 FENCED = "kafka_controller_kafkacontroller_fencedbrokercount"
-
-
-@pytest.fixture
-def cluster(external, tmp_path):
-    if external:
-        pytest.skip("starts Levada's own nodes")
-    started = Cluster.of_three(tmp_path)
-    yield started
-    started.end()
 
 
 def total(nodes, metric):

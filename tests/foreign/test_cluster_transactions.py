@@ -6,16 +6,6 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 import levada
-from cluster import Cluster
-
-
-@pytest.fixture
-def cluster(external, tmp_path):
-    if external:
-        pytest.skip("starts Levada's own nodes")
-    started = Cluster.of_three(tmp_path)
-    yield started
-    started.end()
 
 
 def commit_with_one_retry(producer, value):

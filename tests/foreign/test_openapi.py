@@ -119,6 +119,8 @@ def test_the_server_answers_as_documented_and_the_document_says_no_more(broker, 
     assert worker.call("POST", f"/v1{base}/compare", {"topic": topic, "file": "other"}).body == {"equal": ["topic"]}
     assert worker.call("POST", f"/v1{base}/compare", {"topic": []}).status == 400
     assert worker.call("POST", "/v1/connectors/absent/compare", {}).status == 404
+    assert worker.call("DELETE", f"/v1{base}/lost-records").status == 204
+    assert worker.call("DELETE", "/v1/connectors/absent/lost-records").status == 404
     assert worker.get("/v1/diagnostics").status == 200
     other = unique("openapi")
     assert worker.put(f"/connectors/{other}/config", config).status == 201

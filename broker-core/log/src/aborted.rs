@@ -16,7 +16,7 @@ use levada_env::{Disk, OpenOptions};
 const ENTRY_LEN: usize = 34;
 const VERSION: [u8; 2] = [0, 0];
 /// The maximum size of a file that is read.
-const FILE_LIMIT: u64 = 1 << 30;
+pub(super) const FILE_LIMIT: u64 = 1 << 30;
 
 /// A transaction that wrote to this partition and was aborted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,6 +103,11 @@ impl AbortedIndex {
     pub(super) fn remove(&mut self, markers: &[i64]) {
         self.entries.retain(|entry| markers.binary_search(&entry.last_offset).is_err());
         (self.written, self.is_stored) = (0, false);
+    }
+
+    /// The content of the index file.
+    pub(super) fn to_bytes(&self) -> Vec<u8> {
+        Self::encode(&self.entries)
     }
 
     pub(super) fn len(&self) -> usize {

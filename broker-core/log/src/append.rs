@@ -11,9 +11,11 @@ use levada_wire::records::{BatchHeader, HEADER_LEN};
 use crate::aborted::AbortedIndex;
 use crate::append_request::{AppendInfo, AppendRequest, Queued, Reply};
 use crate::append_write::{Chunk, ChunkWriter, Staged};
+use crate::contents::write_losses;
 use crate::epoch_cache::EpochCache;
 use crate::error::LogError;
 use crate::log_offsets::LogOffsets;
+use crate::losses::{Loss, LossKind};
 use crate::partition_context::PartitionContext;
 use crate::producer_state::{BatchMetadata, SequenceCheck};
 use crate::segment_list::SegmentList;
@@ -131,6 +133,9 @@ impl Appender {
         let mut rest = request.batches.bytes.clone();
         for header in headers {
             let mut records = rest.split_to(header.size().min(rest.len()));
+            if header.is_loss_marker() {
+                self.inherit_loss(&header);
+            }
             let marker = if header.is_control() { marker_of(&header, &records) } else { None };
             if marker.is_some() {
                 self.transactions.guards.void(header.producer_id);
@@ -154,6 +159,21 @@ impl Appender {
             log_start_offset: self.offsets.start(),
             duplicate: false,
         })
+    }
+
+    /// Records the loss that a replicated marker stands for. This precedes the write, so that no crash leaves a marker
+    /// unreported.
+    fn inherit_loss(&self, marker: &BatchHeader) {
+        let dir = &self.context.dir;
+        dir.losses().report(Loss {
+            partition: dir.name().clone(),
+            kind: LossKind::Inherited,
+            from: marker.base_offset,
+            to: marker.next_offset(),
+            path: dir.to_path_buf(),
+            cause: "no in-sync replica had the records".to_owned(),
+        });
+        write_losses(&*self.context.env.disk, dir);
     }
 
     /// The batch that this request duplicates, if any. Followers accept the leader's batches unchecked.

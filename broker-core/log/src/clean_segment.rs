@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use levada_env::{DiskFile, OpenOptions};
+use levada_env::{Disk, DiskFile, OpenOptions};
 use levada_wire::records::{
     Batch, BatchHeader, Compression, RecordBatchBuilder, RecordError, RecordRef, RecordRefIter, TimestampType,
 };
@@ -123,8 +123,7 @@ impl SegmentRewriter {
             if output.is_none() {
                 // The old and the new file coexist until the swap, so the disk needs space for both.
                 self.context.log_dir.admit_rewrite(size, self.context.config().internal)?;
-                let file = self.context.env.disk.open(path, OpenOptions::REPLACE).map_err(write_failed)?;
-                *output = Some(Output { file, buffer: Vec::new(), written: 0, passed: 0 });
+                *output = Some(Output::create(&*self.context.env.disk, path).map_err(write_failed)?);
             }
             if let Some(output) = output {
                 output.copy(segment, found.position).map_err(write_failed)?;
@@ -224,6 +223,9 @@ impl SegmentRewriter {
         now_ms: i64,
     ) -> io::Result<Option<Vec<u8>>> {
         let header = batch.header;
+        if header.is_loss_marker() {
+            return Ok(None);
+        }
         let block = batch.decompressed(DECOMPRESSED_LIMIT).map_err(damaged)?;
         let is_aborted = transactions.is_aborted(&header);
         let drops_tombstones = header.delete_horizon_ms().is_some_and(|horizon| self.has_expired(horizon, now_ms));
@@ -296,7 +298,7 @@ fn rebuild(header: &BatchHeader, block: &[u8], stays: &[bool], horizon: Option<i
 }
 
 /// The file being written.
-struct Output {
+pub(super) struct Output {
     file: Arc<dyn DiskFile>,
     buffer: Vec<u8>,
     written: u64,
@@ -305,7 +307,11 @@ struct Output {
 }
 
 impl Output {
-    fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub(super) fn create(disk: &dyn Disk, path: &Path) -> io::Result<Self> {
+        Ok(Self { file: disk.open(path, OpenOptions::REPLACE)?, buffer: Vec::new(), written: 0, passed: 0 })
+    }
+
+    pub(super) fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.buffer.extend_from_slice(bytes);
         if self.buffer.len() >= WRITE_BYTES { self.flush() } else { Ok(()) }
     }
@@ -333,9 +339,10 @@ impl Output {
         Ok(())
     }
 
-    fn finish(&mut self) -> io::Result<()> {
+    /// Makes the file durable, and returns its size.
+    pub(super) fn finish(&mut self) -> io::Result<u64> {
         self.flush()?;
-        self.file.sync_all()
+        self.file.sync_all().map(|()| self.written)
     }
 }
 

@@ -5,7 +5,7 @@
 //! `clean_segment` rewrites every segment below the map's end without the superseded records. Only what the recovery
 //! point checkpoint covers is compacted, since recovery treats gaps past it as losses. One log per directory is
 //! compacted at a time, so the map and one decompressed batch are all the memory needed. Keys that do not fit the map
-//! wait for the next pass.
+//! wait for the next pass. Afterwards `merge` reduces the number of segments.
 
 use std::io;
 use std::sync::Arc;
@@ -19,6 +19,7 @@ use crate::config::LogConfig;
 use crate::error::LogError;
 use crate::key_map::KeyMap;
 use crate::log_offsets::LogOffsets;
+use crate::merge::SegmentMerger;
 use crate::partition_context::PartitionContext;
 use crate::segment::{Segment, read_batch};
 use crate::segment_list::SegmentList;
@@ -42,7 +43,7 @@ const GROWN_WHEN_FULL: u64 = 64 << 10;
 pub(super) struct Cleaned {
     /// The number of segments rewritten.
     pub(super) segments: usize,
-    /// Not all keys fit the map, so another pass is due at once.
+    /// Not all keys fit the map, or merged segments may merge again, so another pass is due at once.
     pub(super) more: bool,
 }
 
@@ -66,6 +67,7 @@ pub(super) struct Cleaner {
     writer: Arc<Writer>,
     syncer: Arc<Syncer>,
     rewriter: SegmentRewriter,
+    merger: SegmentMerger,
     /// Exclusive end of the compacted part of the log.
     cleaned_to: AtomicI64,
 }
@@ -90,6 +92,7 @@ impl Cleaner {
             writer: Arc::clone(writer),
             syncer: Arc::clone(syncer),
             rewriter: SegmentRewriter::new(context, segments, offsets, writer, tail),
+            merger: SegmentMerger::new(context, segments, offsets, writer),
             cleaned_to: AtomicI64::new(cleaned_to),
         }
     }
@@ -116,7 +119,18 @@ impl Cleaner {
     pub(super) fn clean_if_due(&self) -> Result<Cleaned, LogError> {
         self.roll_overdue()?;
         self.roll_grown()?;
-        self.clean(self.context.config().min_cleanable_dirty_ratio, self.context.log_dir.cleaning.keys)
+        let cleaned = self.clean(self.context.config().min_cleanable_dirty_ratio, self.context.log_dir.cleaning.keys);
+        // Empty segments are removed even if the pass has failed, as it does on a full disk.
+        let merged = self.merge();
+        let (cleaned, has_merged) = (cleaned?, merged?);
+        Ok(Cleaned { more: cleaned.more || has_merged, ..cleaned })
+    }
+
+    /// Removes empty segments and merges small ones in the compacted part. Returns true if it merged any.
+    pub(super) fn merge(&self) -> Result<bool, LogError> {
+        let _one_at_a_time = self.context.log_dir.cleaning.busy.lock();
+        self.merger.remove_empty(self.cleaned_to())?;
+        self.merger.merge_small(self.cleaned_to())
     }
 
     /// Rolls the active segment when its first record is older than `max.compaction.lag.ms`, since no append may come
@@ -173,12 +187,11 @@ impl Cleaner {
     }
 
     /// Rolls the active segment of an internal topic that has grown, so that it is compacted before it uses up the
-    /// reserve. Also removes the segments that compaction emptied.
+    /// reserve.
     fn roll_grown(&self) -> Result<(), LogError> {
         if !self.context.config().internal {
             return Ok(());
         }
-        self.drop_empty()?;
         let has_grown = || {
             let segments = self.segments.all();
             let active = segments.last().map_or(0, |segment| segment.size());
@@ -192,35 +205,6 @@ impl Cleaner {
         self.context.check_usable()?;
         let mut writer = self.writer.lock();
         if has_grown() { self.writer.roll(&mut writer, self.offsets.end()) } else { Ok(()) }
-    }
-
-    /// Removes empty compacted segments, except the first, which defines the log start.
-    fn drop_empty(&self) -> Result<(), LogError> {
-        let cleaned_to = self.cleaned_to();
-        let is_empty = |segments: &[Arc<Segment>], i: usize| {
-            let next = segments.get(i + 1).map_or(i64::MAX, |next| next.base_offset);
-            i > 0 && next <= cleaned_to && segments.get(i).is_some_and(|segment| segment.size() == 0)
-        };
-        let before = self.segments.all();
-        if !(0..before.len()).any(|i| is_empty(&before, i)) {
-            return Ok(());
-        }
-        self.context.check_usable()?;
-        let writer = self.writer.lock();
-        let segments = self.segments.all();
-        let (mut kept, mut gone) = (Vec::with_capacity(segments.len()), Vec::new());
-        for (i, segment) in segments.iter().enumerate() {
-            let list = if is_empty(&segments, i) { &mut gone } else { &mut kept };
-            list.push(Arc::clone(segment));
-        }
-        self.segments.replace(kept);
-        drop(writer);
-        for segment in gone {
-            self.segments
-                .discard(&segment)
-                .map_err(|error| self.context.write_failed("removing an empty segment", &error))?;
-        }
-        Ok(())
     }
 
     fn plan(&self, config: &LogConfig, now_ms: i64) -> io::Result<Option<Plan>> {

@@ -5,7 +5,8 @@
 //! - `contents-checkpoint` in the log directory: each partition with its topic's id, its first offset and the end of what was synced.
 //! - `segments-checkpoint` in a partition's directory, from the second segment on: the segments with their sizes. It is
 //!   written before files are deleted, so that retention is never reported as a loss.
-//! - `losses-checkpoint` in a partition's directory, after a loss: the ranges that were found missing or damaged.
+//! - `losses-checkpoint` in a partition's directory, after a loss: the ranges that were found missing or damaged, and
+//!   those that the leader had lost.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -132,7 +133,8 @@ pub(super) fn read_losses(disk: &dyn Disk, dir: &PartitionDir) -> Vec<Loss> {
     let parse = |line: &String| {
         let mut words = line.splitn(5, ' ');
         let name = words.next()?;
-        let kind = [LossKind::Missing, LossKind::Damaged].into_iter().find(|kind| kind.name() == name)?;
+        let kind =
+            [LossKind::Missing, LossKind::Damaged, LossKind::Inherited].into_iter().find(|kind| kind.name() == name)?;
         let (from, to) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
         let (path, cause) = (dir.join(words.next()?), words.next()?.to_owned());
         Some(Loss { partition: dir.name().clone(), kind, from, to, path, cause })

@@ -13,7 +13,7 @@ use crate::checkpoint::{self, CLEANER_FILE, HIGH_WATERMARK_FILE, LOG_START_FILE,
 use crate::checkpointed::Checkpointed;
 use crate::contents::{self, CONTENTS_FILE, Contents, ExpectedRange};
 use crate::error::{LogError, OpenError};
-use crate::log_dir::LogDir;
+use crate::log_dir::{CheckpointScope, LogDir};
 use crate::partition_log::PartitionLog;
 use crate::partition_table::PartitionTable;
 use crate::topic_partition::TopicPartition;
@@ -175,13 +175,41 @@ impl Checkpointer {
         let contents = files.contains(&RECOVERY_POINT_FILE).then_some(CONTENTS_FILE);
         for file in files.iter().copied().chain(contents) {
             if let Err(error) = self.write(file) {
-                if LogError::is_full(&error) || is_out_of_descriptors(&error) {
-                    tracing::warn!(file, %error, "a checkpoint can't be written, keeping the old one");
-                } else {
-                    self.log_dir.fail("writing a checkpoint", &error);
-                }
+                self.write_failed(file, &error);
             }
         }
+    }
+
+    fn write_failed(&self, file: &str, error: &io::Error) {
+        if LogError::is_full(error) || is_out_of_descriptors(error) {
+            tracing::warn!(file, %error, "a checkpoint can't be written, keeping the old one");
+        } else {
+            self.log_dir.fail("writing a checkpoint", error);
+        }
+    }
+
+    /// Writes the checkpoints that `scope` needs. Runs on a disk thread.
+    ///
+    /// The files list every partition, and a failover truncates many. So a truncation rewrites them only if they refer to
+    /// the truncated records, which are usually too new for that.
+    pub(super) fn write_for(&self, scope: CheckpointScope<'_>) {
+        const FILES: [&str; 2] = [RECOVERY_POINT_FILE, LOG_START_FILE];
+        if let CheckpointScope::Truncated(partition, end) = scope {
+            // The locks wait for a checkpoint in progress, which may have read the offsets before the truncation.
+            let expects_more = self.contents.lock().get(partition).is_some_and(|held| held.end > end);
+            let written = self.written.lock();
+            let is_past_end = |file: &&str| written.get(*file).and_then(|offsets| offsets.get(partition)) > Some(&end);
+            let is_stale = expects_more || FILES.iter().any(is_past_end);
+            let flushed = self.partitions.get(partition).map_or(Ok(()), |log| log.parts.epochs.flush());
+            drop(written);
+            if let Err(error) = flushed {
+                self.write_failed(checkpoint::LEADER_EPOCH_FILE, &error);
+            }
+            if !is_stale {
+                return;
+            }
+        }
+        self.write_all(&FILES);
     }
 
     /// Writes the contents checkpoint if it changed.

@@ -117,6 +117,11 @@ impl<'a> Gaps<'a> {
                         self.bridge(segments, epochs, gap)?;
                     }
                 }
+            } else if loss.kind == LossKind::Inherited {
+                // A crash may have lost the marker, which is then replicated again.
+                if loss.to <= log_end && loss.to > log_start {
+                    self.context.dir.losses().report(loss.clone());
+                }
             } else if let Some(holder) = segments.iter().rfind(|segment| segment.base_offset <= loss.from)
                 && searched.replace(holder.base_offset) != Some(holder.base_offset)
                 && holder.find_damage().is_err()

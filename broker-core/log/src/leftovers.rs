@@ -2,8 +2,8 @@
 //! partition is opened.
 //!
 //! `.deleted` files were due for removal, and `.cleaned` files are incomplete copies of segments that still exist: both
-//! are removed. A `.swap` file, which only Kafka creates, is complete and durable, and some of the segments that it
-//! replaces may be gone already, so the replacement is completed.
+//! are removed. A `.log.swap` file, from a merge here or in Kafka, is complete and durable, and some of the segments that
+//! it replaces may be gone already, so the replacement is completed.
 
 use std::io;
 use std::path::Path;
@@ -11,8 +11,10 @@ use std::path::Path;
 use levada_env::disk::FileKind;
 use levada_env::{Disk, OpenOptions};
 
+use crate::aborted;
 use crate::segment::{
-    CLEANED_SUFFIX, DELETED_SUFFIX, HeaderScan, LOG_SUFFIX, SEGMENT_SUFFIXES, SWAP_SUFFIX, file_name, parse_file_name,
+    CLEANED_SUFFIX, DELETED_SUFFIX, HeaderScan, LOG_SUFFIX, SEGMENT_SUFFIXES, SWAP_SUFFIX, TXN_INDEX_SUFFIX, file_name,
+    ignore_missing, parse_file_name,
 };
 
 /// Left by a checkpoint that was being replaced.
@@ -68,17 +70,25 @@ fn complete(disk: &dyn Disk, dir: &Path, names: &[String], base: i64) -> io::Res
     let end = end.unwrap_or(base);
     tracing::warn!(path = %swap.display(), end, "completing an interrupted replacement of segments");
     let logs = names.iter().filter_map(|name| parse_file_name(name)).filter(|(_, suffix)| *suffix == LOG_SUFFIX);
-    let replaced = logs.map(|(other, _)| other).filter(|other| (base..end).contains(other));
-    for other in replaced.chain([base]) {
+    swap_in(disk, dir, base, logs.map(|(other, _)| other).filter(|other| (base..end).contains(other)))
+}
+
+/// Puts the swap files of `base` in place of the `replaced` segments. It is safe to repeat after a crash.
+pub(super) fn swap_in(disk: &dyn Disk, dir: &Path, base: i64, replaced: impl Iterator<Item = i64>) -> io::Result<()> {
+    let path = |base, suffix: &str| dir.join(file_name(base, suffix));
+    let swap = |suffix: &str| path(base, &format!("{suffix}{SWAP_SUFFIX}"));
+    for other in replaced.filter(|other| *other != base).chain([base]) {
         for suffix in SEGMENT_SUFFIXES.iter().filter(|suffix| other != base || **suffix != LOG_SUFFIX) {
-            match disk.remove_file(&path(other, suffix)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
+            ignore_missing(disk.remove_file(&path(other, suffix)))?;
         }
     }
-    disk.rename(&swap, &path(base, LOG_SUFFIX))?;
-    disk.sync_dir(dir)
+    // The index of aborted transactions is copied, not renamed, because a repetition needs it again (invariant 6).
+    let aborted = disk.read_file(&swap(TXN_INDEX_SUFFIX), aborted::FILE_LIMIT);
+    ignore_missing(aborted.and_then(|index| disk.write_file_atomic(&path(base, TXN_INDEX_SUFFIX), &index)))?;
+    disk.sync_dir(dir)?;
+    disk.rename(&swap(LOG_SUFFIX), &path(base, LOG_SUFFIX))?;
+    disk.sync_dir(dir)?;
+    ignore_missing(disk.remove_file(&swap(TXN_INDEX_SUFFIX)))
 }
 
 /// The offset after the last batch of a log file. Fails if the file is damaged or empty.

@@ -30,7 +30,7 @@
 //! | `Writer` | the writer lock, producer state, segment rolls |
 //! | `ChunkWriter`, `Appender`, `AppendQueue` | the append path: writing, staging, queueing |
 //! | `Validator`, `Reader`, `TimestampSearch`, `Scrubber`, `TailCopier` | no lock: they read published state |
-//! | `Retention`, `Cleaner`, `Truncator` | removal of records: oldest, superseded, newest |
+//! | `Retention`, `Cleaner`, `Truncator` | removal of records: oldest, superseded, newest. The `Cleaner` also merges segments. |
 //!
 //! # Rules
 //! - The writer lock is held over every change of the segment list, on disk threads only. Readers never take it: they
@@ -92,6 +92,7 @@ mod log_dir;
 mod log_offsets;
 mod losses;
 mod manager;
+mod merge;
 mod offset_index;
 mod open_files;
 mod options;

@@ -59,7 +59,16 @@ pub struct SyncCounts {
 /// Notifies the directory's partitions that it is offline, with the cause.
 type OfflineListener = Box<dyn Fn(&str) + Send + Sync>;
 /// Writes the directory's recovery points.
-type Checkpointer = Box<dyn Fn() + Send + Sync>;
+type Checkpointer = Box<dyn Fn(CheckpointScope<'_>) + Send + Sync>;
+
+/// What a checkpoint outside of the schedule must cover.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum CheckpointScope<'a> {
+    /// The current offsets of all partitions.
+    All,
+    /// This partition now ends at the given offset, so nothing on disk may refer to a later one.
+    Truncated(&'a TopicPartition, i64),
+}
 
 /// A log directory, shared by its partitions.
 pub struct LogDir {
@@ -339,8 +348,13 @@ impl LogDir {
     /// Writes the recovery points now, on the calling disk thread. Call it before deleting files that recovery would
     /// report as lost.
     pub(super) fn checkpoint_now(&self) {
+        self.checkpoint(CheckpointScope::All);
+    }
+
+    /// Writes the checkpoints that `scope` needs, on the calling disk thread.
+    pub(super) fn checkpoint(&self, scope: CheckpointScope<'_>) {
         if let Some(checkpointer) = self.checkpointer.get() {
-            checkpointer();
+            checkpointer(scope);
         }
     }
 

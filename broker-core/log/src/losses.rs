@@ -27,6 +27,8 @@ pub enum LossKind {
     Damaged,
     /// The file cannot be read, because of its owner, its mode, or the disk.
     Unreadable,
+    /// The leader had lost the records when this replica copied its log. The replica holds a loss marker in their place.
+    Inherited,
 }
 
 impl LossKind {
@@ -36,7 +38,13 @@ impl LossKind {
             Self::Missing => "missing",
             Self::Damaged => "damaged",
             Self::Unreadable => "unreadable",
+            Self::Inherited => "inherited",
         }
+    }
+
+    /// Whether the loss is a hole in this replica's own files, which another replica may be able to fill.
+    pub fn is_hole(self) -> bool {
+        matches!(self, Self::Missing | Self::Damaged)
     }
 }
 
@@ -99,6 +107,7 @@ impl Losses {
             LossKind::Missing => "records are missing; consumers skip them, and their offsets are not reused",
             LossKind::Damaged => "records are damaged; consumers skip them",
             LossKind::Unreadable => "records cannot be read; their consumers wait until the file is readable",
+            LossKind::Inherited => "the leader has lost records; consumers skip them",
         };
         tracing::error!(%partition, from, to, path = %path.display(), %cause, "{what}");
         if found.len() < MAX_LISTED || found.contains_key(&key) {
@@ -128,7 +137,15 @@ impl Losses {
         self.found.lock().retain(|(of, _), _| of != partition);
     }
 
-    /// The missing and damaged ranges of a partition, which persist across restarts.
+    /// Drops the inherited losses whose markers a truncation to `end` removes. Returns whether there were any.
+    pub(super) fn truncated(&self, partition: &TopicPartition, end: i64) -> bool {
+        let mut found = self.found.lock();
+        let before = found.len();
+        found.retain(|(of, _), (loss, _)| of != partition || loss.kind != LossKind::Inherited || loss.to <= end);
+        found.len() < before
+    }
+
+    /// The losses of a partition that persist across restarts: all but the unreadable ranges.
     pub(super) fn lasting(&self, partition: &TopicPartition) -> Vec<Loss> {
         if !self.has_any.load(Ordering::Acquire) {
             return Vec::new();

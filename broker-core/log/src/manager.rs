@@ -11,13 +11,13 @@ use uuid::Uuid;
 use crate::background::Background;
 use crate::buf_pool::BufPool;
 use crate::byte_budget::ByteBudget;
-use crate::checkpoint::{self, LOG_START_FILE, PARTITION_METADATA_FILE, RECOVERY_POINT_FILE, encode_uuid};
+use crate::checkpoint::{self, PARTITION_METADATA_FILE, encode_uuid};
 use crate::checkpointed::Checkpointed;
 use crate::config::LogConfig;
 use crate::contents::ExpectedRange;
 use crate::dir_identity::{OpenedDir, open_dir};
 use crate::error::{LogError, OpenError};
-use crate::load_dir::{ManagedDir, write_checkpoints};
+use crate::load_dir::ManagedDir;
 use crate::loader::load;
 use crate::log_dir::{DELETE_SUFFIX, LogDir, STRAY_SUFFIX};
 use crate::losses::{Loss, Losses};
@@ -81,9 +81,11 @@ impl LogManager {
         }
         for (index, dir) in dirs.iter().enumerate() {
             let weak = Arc::downgrade(&dirs);
-            dir.shared.log_dir.set_checkpointer(Box::new(move || {
-                if let Some(dirs) = weak.upgrade() {
-                    write_checkpoints(&dirs, &[RECOVERY_POINT_FILE, LOG_START_FILE]);
+            dir.shared.log_dir.set_checkpointer(Box::new(move |scope| {
+                if let Some(dirs) = weak.upgrade()
+                    && let Some(dir) = dirs.get(index)
+                {
+                    dir.checkpoints.write_for(scope);
                 }
             }));
             let weak = Arc::downgrade(&dirs);
@@ -313,7 +315,7 @@ impl LogManager {
     pub(crate) async fn checkpoint(self: &Arc<Self>) {
         let manager = Arc::clone(self);
         let write = move || {
-            write_checkpoints(&manager.dirs, &crate::dir_checkpoints::ALL);
+            crate::load_dir::write_checkpoints(&manager.dirs, &crate::dir_checkpoints::ALL);
         };
         let _ = levada_env::disk::run(&*self.env.disk, IoClass::Maintenance, write).await;
     }

@@ -24,7 +24,7 @@ impl Scrubber {
     pub(super) fn first_hole_after(&self, offset: i64) -> Option<std::ops::Range<i64>> {
         let offset = offset.max(self.offsets.start());
         let losses = self.context.dir.losses().lasting(self.context.name());
-        losses.into_iter().map(|loss| loss.from..loss.to).find(|hole| hole.end > offset)
+        losses.into_iter().find(|loss| loss.kind.is_hole() && loss.to > offset).map(|loss| loss.from..loss.to)
     }
 
     pub(super) fn distrust(&self, offset: i64) {

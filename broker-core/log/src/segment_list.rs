@@ -61,6 +61,11 @@ impl SegmentList {
         }
     }
 
+    /// Lists `segments` on disk without publishing them. Call this before the files of the omitted ones are removed.
+    pub(super) fn list_ahead(&self, segments: &[Arc<Segment>]) {
+        self.write_list(&list_of(segments), false);
+    }
+
     fn write_list(&self, list: &[(i64, u64)], grown: bool) {
         if let Err(error) = contents::write_segments(&*self.context.env.disk, &self.context.dir, list, grown)
             && !self.context.is_closed()

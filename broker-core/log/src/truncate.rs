@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use crate::cleaner::Cleaner;
+use crate::contents::write_losses;
 use crate::epoch_cache::EpochCache;
 use crate::error::LogError;
+use crate::log_dir::CheckpointScope;
 use crate::log_offsets::LogOffsets;
 use crate::partition_context::PartitionContext;
 use crate::segment::{Segment, read_failed};
@@ -102,14 +104,22 @@ impl Truncator {
             .disk
             .sync_dir(&self.context.dir)
             .map_err(|error| self.context.write_failed("fsync of the partition directory", &error))?;
-        self.finish_truncation(writer, offset)
+        self.finish_truncation(writer, offset)?;
+        // Recovery treats a log that starts past the recovery point as having lost its first segments.
+        if offset > 0 {
+            self.context.log_dir.checkpoint_now();
+        }
+        Ok(())
     }
 
     /// Lowers the checkpoints before the files are truncated. Otherwise the next start would report the records as
-    /// lost.
+    /// lost, and recovery would trust the next appends unverified.
     fn lower_checkpoints(&self, end: i64) {
         self.epochs.truncate_from_end(end);
-        self.context.log_dir.checkpoint_now();
+        self.context.log_dir.checkpoint(CheckpointScope::Truncated(self.context.name(), end));
+        if self.context.dir.losses().truncated(self.context.name(), end) {
+            write_losses(&*self.context.env.disk, &self.context.dir);
+        }
     }
 
     /// Publishes the lower end to readers and waiters, before any file changes.
@@ -133,10 +143,7 @@ impl Truncator {
             .file()
             .and_then(|file| file.sync_all())
             .and_then(|()| self.context.env.disk.sync_dir(&self.context.dir));
-        durable.map_err(|error| self.context.write_failed("fsync of a truncation", &error))?;
-        // With a recovery point above the new end, recovery would trust the next appends unverified.
-        self.context.log_dir.checkpoint_now();
-        Ok(())
+        durable.map_err(|error| self.context.write_failed("fsync of a truncation", &error))
     }
 }
 

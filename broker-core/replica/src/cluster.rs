@@ -28,9 +28,9 @@ pub trait ClusterLink: Send + Sync {
 
     /// Asks the controller to make this broker the leader, because the leader of `leader_epoch` lacks committed records
     /// that this broker has. `last_epoch` is the epoch of this broker's last record. The outcome arrives with the
-    /// metadata.
-    fn reclaim(&self, _partition: (Uuid, i32), _leader_epoch: i32, _last_epoch: i32) -> BoxFuture<'static, ()> {
-        Box::pin(std::future::ready(()))
+    /// metadata. Returns false if the request is undecided, so that it may still take effect later.
+    fn reclaim(&self, _partition: (Uuid, i32), _leader_epoch: i32, _last_epoch: i32) -> BoxFuture<'static, bool> {
+        Box::pin(std::future::ready(false))
     }
 
     /// Asks the controller to remove this broker's damaged replica from the ISR, and to elect another leader if

@@ -1,6 +1,7 @@
 //! One partition of a follower: applies the leader's fetch responses to the log.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use levada_env::Instant;
 use levada_wire::ErrorCode;
@@ -10,6 +11,7 @@ use uuid::Uuid;
 
 use super::Partition;
 use super::divergence::Resolution;
+use super::holes::trim_marker;
 use crate::ReplicaError;
 use levada_broker_log::{AppendOrigin, AppendRequest, LogError, ValidationRules};
 
@@ -96,7 +98,7 @@ impl FollowedPartition {
         if !records.is_empty() {
             let config = log.config();
             let rules = ValidationRules::new(&config, log.env().clock.wall_ms(), AppendOrigin::Replica);
-            let batches = log.validate(records, &rules).await??;
+            let batches = log.validate(trim_marker(records, log.log_end_offset()), &rules).await??;
             let permit = log.reserve(batches.size()).await?;
             let appended = log.append(AppendRequest::replica(batches, self.leader_epoch), permit).await?;
             // The next fetch offset must be durable, because the leader relies on that (invariant 1).
@@ -139,7 +141,14 @@ impl FollowedPartition {
         }
         let log = self.partition.log();
         let before = log.log_end_offset();
-        match self.partition.roles.divergence(offset, response).resolve() {
+        // An undecided request may still make this replica the leader. If it truncated its log meanwhile, it would lead
+        // with neither its own committed records nor the other leader's (invariant 1). So it asks until there is a decision.
+        let resolution = if self.partition.roles.undecided_reclaim.load(Ordering::Acquire) == self.leader_epoch {
+            Resolution::Reclaim
+        } else {
+            self.partition.roles.divergence(offset, response).resolve()
+        };
+        match resolution {
             Resolution::Truncate => {}
             Resolution::SetAside => self.set_aside(offset).await?,
             Resolution::Reclaim => {
@@ -178,7 +187,9 @@ impl FollowedPartition {
         }
         let (topic_id, index, leader_epoch) = self.key();
         let last_epoch = log.latest_epoch().map_or(-1, |latest| latest.epoch);
-        self.partition.roles.context.link.reclaim((topic_id, index), leader_epoch, last_epoch).await;
+        let roles = &self.partition.roles;
+        let is_decided = roles.context.link.reclaim((topic_id, index), leader_epoch, last_epoch).await;
+        roles.undecided_reclaim.store(if is_decided { -1 } else { leader_epoch }, Ordering::Release);
     }
 
     /// Restarts the log at the leader's log start offset, because the leader does not have the next offset.

@@ -14,6 +14,7 @@ mod fetch_signal;
 mod fetchers;
 mod follow;
 mod growth;
+mod holes;
 mod isr;
 mod manager;
 mod partition;

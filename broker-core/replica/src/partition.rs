@@ -14,6 +14,7 @@ use uuid::Uuid;
 use crate::context::ReplicaContext;
 use crate::error::ReplicaError;
 use crate::fetch_signal::{FetchSignal, GrowthMark, Watch, Watchers};
+use crate::holes;
 use crate::isr::FollowerId;
 use crate::roles::Roles;
 use crate::state::Limits;
@@ -367,7 +368,10 @@ impl Partition {
             let found_no_batch = read.data.is_empty() && !read.more;
             self.check_skippable(offset, if found_no_batch { end_offset - 1 } else { read.first_offset.max(offset) })?;
         }
-        Ok(Some(read))
+        if self.roles.log.first_hole_after(offset).is_none() {
+            return Ok(Some(read));
+        }
+        Ok(Some(Box::pin(holes::mark_skipped(&self.roles.log, read, offset..end_offset, options.from_files)).await?))
     }
 
     /// Fails if this log has lost records between the offsets `first` and `last` that another replica should still have
@@ -399,9 +403,9 @@ impl Partition {
     }
 
     /// Fails if a follower at `offset` would replicate across a hole of this log while another candidate may have the
-    /// records. The follower could not distinguish the hole from a gap that compaction left.
+    /// records.
     pub fn check_copyable(&self, offset: i64) -> Result<(), ReplicaError> {
-        self.roles.check_copyable(offset)
+        self.roles.check_skippable(offset, i64::MAX)
     }
 
     fn watchers_of(&self, reader: Reader) -> &Arc<Watchers> {

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use levada_broker_log::{LogManager, LossKind, PartitionLog, TopicPartition};
+use levada_broker_log::{LogManager, PartitionLog, TopicPartition};
 use levada_broker_quorum::cluster::LogPosition;
 use levada_env::IoClass;
 use levada_env::disk::run;
@@ -47,9 +47,9 @@ pub fn log_positions(logs: &LogManager, partitions: &[(TopicPartition, Uuid)]) -
 }
 
 /// The partitions in which missing or damaged records were found since startup. Unreadable files do not count, because
-/// their data is intact.
+/// their data is intact. Nor do inherited losses, which replication cannot undo.
 fn with_losses(logs: &LogManager) -> BTreeSet<TopicPartition> {
-    logs.losses().into_iter().filter(|loss| loss.kind != LossKind::Unreadable).map(|loss| loss.partition).collect()
+    logs.losses().into_iter().filter(|loss| loss.kind.is_hole()).map(|loss| loss.partition).collect()
 }
 
 fn is_marked(log: &PartitionLog) -> bool {

@@ -11,6 +11,7 @@ use std::sync::{Arc, Weak};
 
 use levada_broker_config::AckDurability;
 use levada_broker_log::{LogError, LogObserver, PartitionLog};
+use levada_broker_quorum::cluster::is_last_of_two;
 use levada_broker_quorum::{MetadataImage, PartitionImage};
 use levada_env::Instant;
 use levada_wire::messages::fetch::PartitionData;
@@ -59,9 +60,8 @@ pub(super) struct Roles {
     is_gone: AtomicBool,
     /// The log has lost records and must be replicated again: see `repair`.
     awaits_repair: AtomicBool,
-    /// Followers have replicated a hole of this log, since there was no better replica. Replicating it back would only
-    /// hide the loss.
-    has_spread_hole: AtomicBool,
+    /// The leader epoch in which this follower has asked to take over without learning the outcome, or -1: see `copy`.
+    pub(super) undecided_reclaim: AtomicI32,
     pub(super) replica: Mutex<Replica>,
     /// Serializes role changes and truncations.
     pub(super) role_change: tokio::sync::Mutex<()>,
@@ -90,7 +90,7 @@ impl Roles {
             has_followers: false.into(),
             is_gone: false.into(),
             awaits_repair: false.into(),
-            has_spread_hole: false.into(),
+            undecided_reclaim: (-1).into(),
             replica: Mutex::new(replica),
             role_change: tokio::sync::Mutex::default(),
             waiters: Waiters::new(log.appended_bytes()),
@@ -149,31 +149,14 @@ impl Roles {
         self.awaits_repair.store(true, Ordering::Release);
     }
 
-    /// Whether the log has a hole that another replica may be able to fill.
+    /// Whether the log has a hole. Replicating it again fills the hole with the records, or else with a loss marker.
     pub(super) fn needs_repair(&self) -> bool {
-        self.log.first_hole_after(0).is_some() && !self.has_spread_hole.load(Ordering::Acquire)
-    }
-
-    pub(super) fn check_copyable(&self, offset: i64) -> Result<(), ReplicaError> {
-        let Some(hole) = self.log.first_hole_after(offset) else { return Ok(()) };
-        if self.has_spread_hole.load(Ordering::Acquire) {
-            return Ok(());
-        }
-        if self.is_held_elsewhere(&hole) {
-            return Err(ReplicaError::NotLeader);
-        }
-        tracing::error!(
-            partition = %self.log.topic_partition(), from = hole.start, to = hole.end,
-            "no other replica is in sync, so followers replicate the partition without its lost records"
-        );
-        self.has_spread_hole.store(true, Ordering::Release);
-        Ok(())
+        self.log.first_hole_after(0).is_some()
     }
 
     pub(super) fn check_skippable(&self, first: i64, last: i64) -> Result<(), ReplicaError> {
         let hole = self.log.first_hole_after(first).filter(|hole| hole.start <= last);
-        let is_recoverable = |hole| !self.has_spread_hole.load(Ordering::Acquire) && self.is_held_elsewhere(&hole);
-        if hole.is_some_and(is_recoverable) { Err(ReplicaError::NotLeader) } else { Ok(()) }
+        if hole.is_some_and(|hole| self.is_held_elsewhere(&hole)) { Err(ReplicaError::NotLeader) } else { Ok(()) }
     }
 
     /// Whether another candidate for leadership should have the records that this log has lost.
@@ -206,6 +189,7 @@ impl Roles {
         let now = self.now();
         let mut replica = self.replica.lock();
         replica.state.set_inactive(inactive(new, image));
+        replica.state.set_stands_alone(self.stands_alone(image));
         self.log.retain_deletes(self.may_have_lagging_replica());
         if new.leader == self.context.me && new.leader_epoch > replica.state.image().leader_epoch {
             self.resign_leadership(new.leader_epoch);
@@ -226,6 +210,11 @@ impl Roles {
         drop(replica);
         self.notify_waiters(moved);
         RoleChange::None
+    }
+
+    /// Whether this replica may commit its inherited records alone. With a hole, the other replica must stay eligible.
+    fn stands_alone(&self, image: &MetadataImage) -> bool {
+        is_last_of_two(image, self.context.me) && !self.needs_repair()
     }
 
     /// Whether a replica may lack committed records, by the newest metadata. Before this start is registered, that may be as old as the
@@ -258,6 +247,7 @@ impl Roles {
         let latest = image.topic_by_id(self.topic_id).and_then(|topic| topic.partition(self.index));
         let new = latest.filter(|latest| latest.leader_epoch == new.leader_epoch).unwrap_or(new);
         replica.state.set_inactive(inactive(new, &image));
+        replica.state.set_stands_alone(self.stands_alone(&image));
         let taken = replica.state.apply_image(new, log_end, self.log.durable_end_offset(), now);
         if taken != Transition::Lead || self.is_gone.load(Ordering::Acquire) {
             return Ok(());

@@ -8,6 +8,9 @@
 //!   about to leave counts until the controller has agreed.
 //! - Invariant 1: nothing is committed while replicas outside the ISR are eligible to lead. A leader with enough
 //!   in-sync replicas first asks the controller to drop them.
+//! - Below `min.insync.replicas` nothing is committed, with one exception. A new leader cannot know which of the records
+//!   that it inherits were acknowledged. The last node of a two-node cluster therefore commits them all, once it has had
+//!   the other replica dropped from the eligible ones.
 //! - Invariant 3: metadata of an older partition epoch is ignored, and a follower's fetch counts for its own epoch only.
 
 #[cfg(test)]
@@ -120,6 +123,8 @@ pub(crate) struct ReplicaState {
     in_sync_end: i64,
     /// Brokers that are stopped or stopping, and cannot join the ISR.
     inactive: BTreeSet<i32>,
+    /// This is the last running node of a two-node cluster.
+    stands_alone: bool,
 }
 
 impl ReplicaState {
@@ -127,7 +132,8 @@ impl ReplicaState {
     /// end offset.
     pub(crate) fn new(me: i32, high_watermark: i64) -> Self {
         let image = PartitionImage { leader: -1, leader_epoch: -1, partition_epoch: -1, ..PartitionImage::default() };
-        Self { me, image, role: Role::Follower, high_watermark, in_sync_end: 0, inactive: BTreeSet::new() }
+        let inactive = BTreeSet::new();
+        Self { me, image, role: Role::Follower, high_watermark, in_sync_end: 0, inactive, stands_alone: false }
     }
 
     /// The high watermark. Consumers see only the records below it.
@@ -207,6 +213,16 @@ impl ReplicaState {
         self.inactive = inactive;
     }
 
+    /// Sets whether this is the last running node of a two-node cluster.
+    pub(crate) fn set_stands_alone(&mut self, stands_alone: bool) {
+        self.stands_alone = stands_alone;
+    }
+
+    /// Whether this leader must commit the records of earlier epochs without enough in-sync replicas.
+    fn commits_inherited(&self) -> bool {
+        self.stands_alone && matches!(self.role, Role::Leader { start, .. } if self.high_watermark < start)
+    }
+
     /// Records this broker's durable end offset.
     pub(crate) fn own_end(&mut self, end: i64) {
         if let Role::Leader { end: own, .. } = &mut self.role {
@@ -261,7 +277,7 @@ impl ReplicaState {
 
     /// Advances the high watermark as far as possible. Returns the new value if it moved.
     pub(crate) fn advance(&mut self, limits: Limits, now: Instant) -> Option<i64> {
-        let Role::Leader { end, followers, pending, .. } = &self.role else { return None };
+        let Role::Leader { start, end, followers, pending } = &self.role else { return None };
         let mut lowest = *end;
         for (id, follower) in followers {
             let counts = self.image.isr.contains(id)
@@ -277,9 +293,16 @@ impl ReplicaState {
             return None;
         }
         self.in_sync_end = self.in_sync_end.max(lowest);
-        (may_commit && lowest > self.high_watermark).then(|| {
-            self.high_watermark = lowest;
+        let committed = if may_commit {
             lowest
+        } else if self.commits_inherited() && self.image.eligible.is_empty() {
+            lowest.min(*start)
+        } else {
+            return None;
+        };
+        (committed > self.high_watermark).then(|| {
+            self.high_watermark = committed;
+            committed
         })
     }
 
@@ -319,7 +342,9 @@ impl ReplicaState {
     ) -> Option<IsrProposal> {
         let acknowledged = self.high_watermark.max(self.in_sync_end);
         // Any ISR change request that meets `min.insync.replicas` makes the controller drop the eligible replicas.
-        let drops_eligible = self.has_enough_in_sync(limits) && !self.image.eligible.is_empty();
+        // So does a request of the last node of two that changes nothing.
+        let drops_eligible =
+            (self.has_enough_in_sync(limits) || self.commits_inherited()) && !self.image.eligible.is_empty();
         let Role::Leader { start, end, followers, pending } = &mut self.role else { return None };
         if let Some(pending) = pending {
             return (!std::mem::replace(&mut pending.in_flight, true)).then(|| pending.proposal.clone());

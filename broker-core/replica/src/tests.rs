@@ -311,6 +311,43 @@ async fn a_new_leader_applies_the_changes_that_came_while_it_took_over() {
     assert_eq!(append(&partition).await.unwrap(), 0);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_follower_keeps_its_records_while_its_request_to_take_over_is_undecided() {
+    use levada_wire::messages::fetch::{EpochEndOffset, PartitionData};
+
+    let (_logs, quorum, replicas) = open(&SimEnv::new(13)).await;
+    let partition = replicas.partition(TopicRef::Id(ID), 0).await.unwrap();
+    for _ in 0..5 {
+        append(&partition).await.unwrap();
+    }
+    let epoch = partition.leader_epoch();
+    let follow = async |leader_epoch| {
+        let state = PartitionImage {
+            replicas: vec![config().node_id, 77],
+            isr: vec![77],
+            leader: 77,
+            leader_epoch,
+            partition_epoch: leader_epoch,
+            ..PartitionImage::default()
+        };
+        commit(&quorum, vec![MetadataRecord::PartitionState { topic_id: ID, index: 0, partition: state }]).await;
+        super::copy::FollowedPartition::new(&partition)
+    };
+    // The leader lacks the committed records from offset 2 on. Then it commits others in their place.
+    let diverging_epoch = EpochEndOffset { epoch, end_offset: 2 };
+    let response = |high_watermark| PartitionData {
+        high_watermark,
+        diverging_epoch: diverging_epoch.clone(),
+        ..Default::default()
+    };
+    let follower = follow(10).await;
+    follower.take(response(2)).await.unwrap_err();
+    follower.take(response(3)).await.unwrap_err();
+    assert_eq!(partition.log().log_end_offset(), 5);
+    follow(11).await.take(response(3)).await.unwrap();
+    assert_eq!(partition.log().log_end_offset(), 2, "a later epoch voids the request");
+}
+
 /// The cluster link of a standalone node.
 #[derive(Debug, Clone, Copy, Default)]
 struct Alone;

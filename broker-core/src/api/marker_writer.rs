@@ -55,7 +55,8 @@ impl PartitionMarkers {
         writes.join_all().await
     }
 
-    /// Groups partitions by leader. Leaderless ones are under -1, and deleted ones are omitted.
+    /// Groups partitions by leader. Leaderless ones are under -1, and deleted ones are omitted. An unknown
+    /// partition was deleted, because a transaction includes only partitions that its coordinator knew.
     fn by_leader(&self, partitions: Partitions) -> Vec<(i32, Partitions)> {
         let image = self.0.quorum.image();
         let mut leaders: std::collections::BTreeMap<i32, Partitions> = std::collections::BTreeMap::new();

@@ -224,14 +224,20 @@ impl Machines {
         machines
     }
 
-    /// Three running nodes that all vote.
-    pub(crate) async fn three() -> Self {
+    /// Running nodes that have joined the first one.
+    pub(crate) async fn joined(count: i32) -> Self {
         let mut machines = Self(BTreeMap::new());
-        for id in 1..=3 {
+        for id in 1..=count {
             let join = machines.0.get(&1).map(|first| first.address);
             machines.0.insert(id, Machine::new(join));
             machines.start(&[id]).await;
         }
+        machines
+    }
+
+    /// Three running nodes that all vote.
+    pub(crate) async fn three() -> Self {
+        let machines = Self::joined(3).await;
         eventually("three nodes vote", async || (machines.quorum(1).await[0].len() == 3).then_some(())).await;
         machines
     }

@@ -25,4 +25,5 @@ mod simulation;
 mod socket;
 mod support;
 mod transactional_client;
+mod two_nodes;
 mod waits;

@@ -2,6 +2,8 @@
 
 mod quorum_load;
 
+mod damaged_leader;
+
 use std::net::IpAddr;
 
 use levada_env::Rng;
@@ -180,6 +182,7 @@ impl World {
                 self.node(victim).start();
                 self.endure(disturbance);
             }
+            Fault::DamagedLeader => self.damaged_leader(disturbance),
             Fault::LongAbsence => {
                 self.under_load(|world| world.node(victim).power_off());
                 self.endure(disturbance);

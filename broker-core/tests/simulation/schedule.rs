@@ -19,6 +19,8 @@ pub(crate) enum Fault {
     RestoredSnapshot,
     /// A bit flips in one of the victim's segments.
     BitFlip,
+    /// A bit flips on the journal's preferred leader, and a consumer reads it there. This fault chooses its own victim.
+    DamagedLeader,
     /// The victim is off for longer than compaction keeps tombstones and transaction markers.
     LongAbsence,
     /// Each node in turn shuts down gracefully and starts again. This fault has no single victim.
@@ -49,11 +51,12 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    pub(crate) const ALL: [Self; 19] = [
+    pub(crate) const ALL: [Self; 20] = [
         Self::PowerCut,
         Self::RestoredBackup,
         Self::RestoredSnapshot,
         Self::BitFlip,
+        Self::DamagedLeader,
         Self::LongAbsence,
         Self::RollingRestart,
         Self::NewAddress,

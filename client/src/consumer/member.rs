@@ -372,6 +372,12 @@ impl Consumer {
         self.fetcher.take_lost()
     }
 
+    /// Takes the ranges that [`Self::take`] has skipped since the last call, because the broker's log has lost them and no
+    /// in-sync replica has them. Only Levada's broker reports such ranges.
+    pub fn take_unrecoverable(&mut self) -> Vec<Lost> {
+        self.fetcher.take_unrecoverable()
+    }
+
     /// Leaves the group.
     pub async fn close(&mut self) {
         self.pending = None;

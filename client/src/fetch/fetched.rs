@@ -5,7 +5,10 @@ use levada_wire::{
     messages::fetch::{AbortedTransaction, PartitionData},
     records::{Batch, BatchIter, Record, RecordError, RecordStream, TimestampType},
 };
-use std::collections::{HashSet, VecDeque};
+use std::{
+    collections::{HashSet, VecDeque},
+    ops::Range,
+};
 
 /// The size limit of one record of a compressed batch (invariant 9). A batch is never decompressed as a whole.
 const RECORD_LIMIT: usize = 64 * 1024 * 1024;
@@ -45,6 +48,8 @@ pub(crate) struct Fetched {
     aborting: HashSet<i64>,
     /// The next offset to deliver.
     pub(crate) position: i64,
+    /// The offsets that delivery has passed although the broker's log has lost their records.
+    pub(crate) unrecoverable: Vec<Range<i64>>,
 }
 
 impl Fetched {
@@ -63,6 +68,7 @@ impl Fetched {
             aborted: aborted.into(),
             aborting: HashSet::new(),
             position,
+            unrecoverable: Vec::new(),
         }
     }
 
@@ -111,6 +117,9 @@ impl Fetched {
                 continue;
             }
             batch.verify_crc().map_err(|error| self.corrupt(&error))?;
+            if batch.header.is_loss_marker() && next > self.position {
+                self.unrecoverable.push(batch.header.base_offset.max(self.position)..next);
+            }
             let records = RecordStream::new(&batch, RECORD_LIMIT).map_err(|error| self.corrupt(&error))?;
             self.current = Some((records, batch.header.timestamp_type(), next));
             return Ok(true);
@@ -208,6 +217,18 @@ mod tests {
         let mut fetched = fetched(bytes, 0, vec![AbortedTransaction { producer_id: 7, first_offset: 0 }]);
         assert_eq!(take(&mut fetched, 10), [(1, "good".to_owned()), (3, "later".to_owned())]);
         assert_eq!(fetched.position, 5);
+    }
+
+    #[test]
+    fn only_a_loss_marker_counts_as_lost_records() {
+        let mut bytes = levada_wire::records::BatchHeader::loss_marker(0..5, 0).to_bytes().to_vec();
+        bytes.extend(batch(5, &["m"], Some(7), true));
+        // Compaction leaves gaps and empty batches.
+        bytes.extend(batch(8, &[], None, false));
+        bytes.extend(batch(12, &["a"], None, false));
+        let mut fetched = fetched(bytes, 2, Vec::new());
+        assert_eq!(take(&mut fetched, 10), [(12, "a".to_owned())]);
+        assert_eq!(fetched.unrecoverable, vec![Range { start: 2, end: 5 }]);
     }
 
     /// A batch that expands a thousandfold is delivered in parts of bounded size.

@@ -61,12 +61,15 @@ pub(crate) struct Fetcher {
     next_first: usize,
     /// Offset ranges that were deleted before they were read, until the owner takes them.
     lost: Vec<Lost>,
+    /// Offset ranges that were skipped because the broker's log has lost them, until the owner takes them.
+    unrecoverable: Vec<Lost>,
 }
 
 impl Fetcher {
     pub(crate) fn new(transport: Arc<dyn Transport>, max_bytes: usize, read_committed: bool) -> Self {
         let (positions, flights, fetched) = (Vec::new(), Vec::new(), VecDeque::new());
-        Self { transport, max_bytes, read_committed, positions, flights, fetched, next_first: 0, lost: Vec::new() }
+        let (lost, unrecoverable) = (Vec::new(), Vec::new());
+        Self { transport, max_bytes, read_committed, positions, flights, fetched, next_first: 0, lost, unrecoverable }
     }
 
     /// Reads these partitions from now on.
@@ -133,6 +136,11 @@ impl Fetcher {
     /// Takes the ranges that were deleted before they were read.
     pub(crate) fn take_lost(&mut self) -> Vec<Lost> {
         std::mem::take(&mut self.lost)
+    }
+
+    /// Takes the ranges that were skipped because the broker's log has lost them.
+    pub(crate) fn take_unrecoverable(&mut self) -> Vec<Lost> {
+        std::mem::take(&mut self.unrecoverable)
     }
 
     /// Partitions without a position.
@@ -332,6 +340,13 @@ impl Fetcher {
             let (topic, partition) = (position.topic.name.clone(), position.partition);
             let exhausted = fetched.deliver(&mut left, &mut |kind, record| each(&topic, partition, kind, record))?;
             position.offset = Some(fetched.position);
+            for std::ops::Range { start: from, end: to } in fetched.unrecoverable.drain(..) {
+                tracing::warn!(%topic, partition, from, to, "skipping records that the broker's log has lost");
+                let lost = Lost { topic: topic.clone(), partition, from, to };
+                if !self.unrecoverable.contains(&lost) {
+                    self.unrecoverable.push(lost);
+                }
+            }
             taken.push(Taken { topic, partition, next_offset: fetched.position });
             if exhausted {
                 self.fetched.remove(place);

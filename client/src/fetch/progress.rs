@@ -5,7 +5,7 @@ use std::sync::Arc;
 /// Topic name and partition.
 pub type TopicPartition = (Arc<str>, i32);
 
-/// Records that were deleted, by retention or by request, before they were read.
+/// Records that were gone before they were read: deleted by retention or by request, or lost by the broker's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lost {
     /// Topic.

@@ -226,6 +226,12 @@ pub trait BusConsumer: Send {
         Vec::new()
     }
 
+    /// Takes the records that polls have skipped since the last call, because the log has lost them. librdkafka does not
+    /// reveal them.
+    fn take_unrecoverable(&mut self) -> Vec<LostRecords> {
+        Vec::new()
+    }
+
     /// Leaves the group.
     fn close(&mut self) -> BoxFuture<'_, Result<()>>;
 }

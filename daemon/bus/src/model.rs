@@ -183,7 +183,7 @@ pub enum ConsumerEvent {
     Records(Vec<PartitionRecords>),
 }
 
-/// Records that were deleted, by retention or by request, before a group read them.
+/// Records that were gone before a group read them: deleted by retention or by request, or lost by the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostRecords {
     /// Topic partition.

@@ -62,7 +62,7 @@ pub enum CauseKind {
     Reported,
     /// Most records fail and are skipped.
     SkippedRecords,
-    /// Records were deleted before the sink read them.
+    /// Records were deleted before the sink read them, or the log has lost them.
     LostRecords,
     /// An open transaction blocks the sink.
     OpenTransaction,

@@ -223,6 +223,12 @@ pub(crate) async fn reset_topics(State(rest): State<RestState>, params: Params) 
     Ok(StatusCode::ACCEPTED)
 }
 
+/// `DELETE /v1/connectors/{connector}/lost-records`.
+pub(crate) async fn acknowledge_lost_records(State(rest): State<RestState>, params: Params) -> Result<StatusCode> {
+    rest.herder.acknowledge_lost_records(params.get(0))?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
 /// `Connector X not found`.
 pub(super) fn not_found(name: &str) -> RestError {
     RestError::not_found(format!("Connector {name} not found"))

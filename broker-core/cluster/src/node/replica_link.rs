@@ -27,20 +27,19 @@ impl ReplicaLink {
     }
 
     /// Submits the record that `decide` returns for this node, if the current start is registered. The caller retries
-    /// after a failure.
+    /// after a failure. Returns false if the outcome is unknown.
     fn change_own_replica(
         &self,
         decide: impl Fn(&MetadataImage, i32) -> Option<MetadataRecord> + Send + Sync + 'static,
-    ) -> BoxFuture<'static, ()> {
+    ) -> BoxFuture<'static, bool> {
         let (quorum, me, incarnation) = (self.node.quorum.clone(), self.node.id(), self.node.incarnation);
         Box::pin(async move {
             let decide = |image: &MetadataImage| {
                 let is_registered = image.brokers.get(&me).is_some_and(|broker| broker.incarnation == incarnation);
                 Ok::<_, QuorumError>((decide(image, me).filter(|_| is_registered).into_iter().collect(), ()))
             };
-            if let Err(error) = change(&quorum, decide).await {
-                tracing::debug!(%error, "cannot change the partition yet");
-            }
+            let changed = change(&quorum, decide).await;
+            changed.inspect_err(|error| tracing::debug!(%error, "cannot change the partition yet")).is_ok()
         })
     }
 }
@@ -65,13 +64,16 @@ impl ClusterLink for ReplicaLink {
         Box::pin(self.isr_changes.alter(change))
     }
 
-    fn reclaim(&self, partition: (Uuid, i32), leader_epoch: i32, last_epoch: i32) -> BoxFuture<'static, ()> {
+    fn reclaim(&self, partition: (Uuid, i32), leader_epoch: i32, last_epoch: i32) -> BoxFuture<'static, bool> {
         self.change_own_replica(move |image, me| reclaim(image, partition, me, leader_epoch, last_epoch))
     }
 
     fn resign(&self, partition: (Uuid, i32)) -> BoxFuture<'static, ()> {
         let rules = self.node.rules.clone();
-        self.change_own_replica(move |image, me| resign(image, &rules, partition, me))
+        let resigned = self.change_own_replica(move |image, me| resign(image, &rules, partition, me));
+        Box::pin(async move {
+            resigned.await;
+        })
     }
 
     fn is_registered(&self) -> bool {

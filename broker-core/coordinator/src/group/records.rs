@@ -19,7 +19,8 @@ use crate::runtime::EncodedRecord;
 const GROUP_METADATA_VERSION: i16 = 3;
 /// Written for offsets: the first version with the topic id.
 const OFFSET_COMMIT_VERSION: i16 = 4;
-/// Written for offsets with an explicit expiry time: the only version with that field. It has no topic id.
+/// Written for offsets with an explicit expiry time: the only version with that field. It has none for the topic id, which
+/// therefore follows the value. Kafka and earlier releases ignore bytes after a value.
 const OFFSET_COMMIT_EXPIRING_VERSION: i16 = 1;
 
 /// A decoded record. A value of `None` is a tombstone.
@@ -54,7 +55,7 @@ pub(crate) fn encode_offset(
     let encode = |value: &OffsetAndMetadata| {
         let version =
             if value.expire_timestamp.is_some() { OFFSET_COMMIT_EXPIRING_VERSION } else { OFFSET_COMMIT_VERSION };
-        let value = OffsetCommitValue {
+        let stored = OffsetCommitValue {
             offset: value.offset,
             leader_epoch: value.leader_epoch,
             metadata: value.metadata.clone(),
@@ -62,7 +63,9 @@ pub(crate) fn encode_offset(
             expire_timestamp: value.expire_timestamp.unwrap_or(-1),
             topic_id: if version == OFFSET_COMMIT_VERSION { value.topic_id } else { Uuid::nil() },
         };
-        value.to_versioned_bytes(version)
+        let bytes = stored.to_versioned_bytes(version)?;
+        let appends_id = stored.topic_id != value.topic_id;
+        Ok::<_, EncodeError>(if appends_id { [&bytes[..], value.topic_id.as_bytes()].concat().into() } else { bytes })
     };
     Ok(EncodedRecord { key, value: value.map(encode).transpose()? })
 }
@@ -112,7 +115,7 @@ pub(super) fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<OffsetsR
         }
         OffsetCommitKey::RECORD_TYPE => {
             let key = OffsetCommitKey::from_key_bytes(key)?;
-            let value = value.map(OffsetCommitValue::from_versioned_bytes).transpose()?;
+            let value = value.map(decode_offset_value).transpose()?;
             offset_record(key.group, key.topic, key.partition, value)
         }
         GroupMetadataKey::RECORD_TYPE => {
@@ -123,6 +126,16 @@ pub(super) fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<OffsetsR
         _ => return Ok(None),
     };
     Ok(Some(record))
+}
+
+fn decode_offset_value(bytes: Bytes) -> Result<OffsetCommitValue, DecodeError> {
+    let Some(mut rest) =
+        bytes.strip_prefix(&OFFSET_COMMIT_EXPIRING_VERSION.to_be_bytes()).map(|rest| bytes.slice_ref(rest))
+    else {
+        return OffsetCommitValue::from_versioned_bytes(bytes);
+    };
+    let value = OffsetCommitValue::decode(&mut rest, OFFSET_COMMIT_EXPIRING_VERSION)?;
+    Ok(OffsetCommitValue { topic_id: Uuid::from_slice(&rest).unwrap_or_default(), ..value })
 }
 
 fn offset_record(group: String, topic: String, partition: i32, value: Option<OffsetCommitValue>) -> OffsetsRecord {
@@ -218,7 +231,11 @@ mod tests {
         );
         let expiring = OffsetAndMetadata { expire_timestamp: Some(9), ..offset() };
         let value = encode_offset("g", "t", 5, Some(&expiring)).unwrap().value.unwrap();
-        assert_eq!(&value[..], b"\0\x01\0\0\0\0\0\0\0\x2a\0\x01m\0\0\0\0\x01\x02\x03\x04\0\0\0\0\0\0\0\x09");
+        let (kafkas, topic_id) = value.split_at(value.len() - 16);
+        assert_eq!(kafkas, b"\0\x01\0\0\0\0\0\0\0\x2a\0\x01m\0\0\0\0\x01\x02\x03\x04\0\0\0\0\0\0\0\x09");
+        assert_eq!(topic_id, b"0123456789abcdef");
+        // Earlier releases decode the value in this way.
+        assert_eq!(OffsetCommitValue::from_versioned_bytes(value).unwrap().expire_timestamp, 9);
         let record = encode_group("g", Some(&GroupSnapshot { members: Vec::new(), leader: None, ..group() })).unwrap();
         assert_eq!(&record.key[..], b"\0\x02\0\x01g");
         let value = record.value.unwrap();
@@ -227,9 +244,9 @@ mod tests {
 
     #[test]
     fn records_round_trip() {
-        let expiring =
-            OffsetAndMetadata { expire_timestamp: Some(9), leader_epoch: -1, topic_id: Uuid::nil(), ..offset() };
-        for value in [Some(offset()), Some(expiring), None] {
+        let expiring = OffsetAndMetadata { expire_timestamp: Some(9), leader_epoch: -1, ..offset() };
+        let without_id = OffsetAndMetadata { topic_id: Uuid::nil(), ..expiring.clone() };
+        for value in [Some(offset()), Some(expiring), Some(without_id), None] {
             let record = encode_offset("g", "t", 5, value.as_ref()).unwrap();
             let expected = OffsetsRecord::Offset { group: "g".to_owned(), topic: "t".to_owned(), partition: 5, value };
             assert_eq!(decode(record.key, record.value).unwrap(), Some(expected));

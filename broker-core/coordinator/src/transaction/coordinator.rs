@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use levada_env::Env;
 
-use super::inner::Inner;
+use super::inner::{Entry, Inner};
 use super::machine::{NextTransaction, Partitions, Producer, Step, Transaction};
 use super::markers::MarkerWriter;
 use super::{TransactionError, TransactionOptions, expiry};
@@ -133,14 +133,12 @@ impl TransactionCoordinator {
         version: i16,
     ) -> Result<(), TransactionError> {
         check_id(id)?;
-        self.inner.with_entry(id, |entry| {
-            entry.next.requested(entry.completed.as_ref().unwrap_or(&entry.transaction), producer);
-        });
+        let arrived = |entry: &mut Entry| entry.next = entry.next.after_request(entry.current(), producer);
         let add = |transaction: &Transaction, next: &mut NextTransaction, now_ms| {
             let step = transaction.add(producer, partitions, version, now_ms)?;
             if *next == NextTransaction::Aborted { Err(TransactionError::Concurrent) } else { Ok(step) }
         };
-        self.inner.change(id, || Err(TransactionError::UnknownProducer), add).await
+        self.inner.change_after(id, arrived, || Err(TransactionError::UnknownProducer), add).await
     }
 
     /// Checks for each partition whether it is part of the producer's open transaction.

@@ -160,13 +160,30 @@ impl Inner {
         missing: impl Fn() -> Result<Transaction, TransactionError>,
         decide: impl Fn(&Transaction, &mut NextTransaction, i64) -> Result<Step<T>, TransactionError>,
     ) -> Result<T, TransactionError> {
+        self.change_after(id, |_| {}, missing, decide).await
+    }
+
+    /// Like [`Self::change`], and calls `arrived` once before the first decision, even if that has to wait for a write.
+    pub(super) async fn change_after<T>(
+        self: &Arc<Self>,
+        id: &str,
+        arrived: impl FnOnce(&mut Entry),
+        missing: impl Fn() -> Result<Transaction, TransactionError>,
+        decide: impl Fn(&Transaction, &mut NextTransaction, i64) -> Result<Step<T>, TransactionError>,
+    ) -> Result<T, TransactionError> {
         self.ready(id).await?;
+        let mut arrived = Some(arrived);
         let give_up = self.now() + self.options.completion_wait;
         loop {
             if !self.exists(id)? {
                 self.insert_new(id, missing()?)?;
             }
-            let outcome = self.with_entry(id, |entry| self.decide(entry, &decide));
+            let outcome = self.with_entry(id, |entry| {
+                if let Some(arrived) = arrived.take() {
+                    arrived(entry);
+                }
+                self.decide(entry, &decide)
+            });
             match outcome.unwrap_or(Err(TransactionError::NotCoordinator))? {
                 Outcome::Done(response) => return Ok(response),
                 Outcome::Written(done, response) => {

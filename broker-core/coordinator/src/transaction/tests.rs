@@ -113,3 +113,14 @@ async fn a_transaction_that_waits_for_the_previous_markers_can_be_aborted() {
     coordinator.end("a", producer, true, 1).await.unwrap();
     assert_eq!(abort().await, Err(TransactionError::InvalidState), "the next commit cannot be aborted either");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_that_was_requested_while_its_new_coordinator_loaded_can_be_aborted() {
+    let Fixture { coordinator, log, producer, markers: _markers, .. } = open_transaction().await;
+    coordinator.start();
+    coordinator.end("a", producer, true, 1).await.unwrap();
+    log.leader_epoch.store(4, Ordering::Relaxed);
+    coordinator.leadership_renewed(0);
+    assert_eq!(coordinator.add("a", producer, &partitions(), 1).await, Err(TransactionError::Concurrent));
+    assert_eq!(coordinator.end("a", producer, false, 1).await, Ok(producer));
+}

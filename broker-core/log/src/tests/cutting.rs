@@ -137,3 +137,29 @@ async fn a_tail_is_copied_aside_only_if_half_of_the_reserve_stays_free() {
     let files = sim.disk.read_dir(&dir).unwrap();
     assert_eq!(files.iter().map(|file| sim.disk.metadata(&dir.join(&file.name)).unwrap().len).sum::<u64>(), log.size());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_truncation_rewrites_the_checkpoints_of_its_directory_only_if_they_cover_its_records() {
+    let (sim, manager, log) = sim(16, LogConfig::default()).await;
+    for i in 0..20 {
+        append_under(&log, batch_of(&[value(i)], i), i as i32).await.unwrap();
+        log.wait_durable(i + 1).await.unwrap();
+        if i == 9 {
+            manager.checkpoint().await;
+        }
+    }
+    sim.disk.keep_trace();
+    for (end, expected) in [(15, 0), (10, 0), (5, 1)] {
+        log.truncate_to(end).await.unwrap();
+        let is_write = |line: &&String| line.starts_with("rename") && line.contains("recovery-point");
+        assert_eq!(sim.disk.take_trace().iter().filter(is_write).count(), expected, "truncated to {end}");
+    }
+    for i in 5..8 {
+        append_under(&log, batch_of(&[value(i)], i), 30).await.unwrap();
+    }
+    log.wait_durable(8).await.unwrap();
+    let manager = open(&sim.crash().env()).await;
+    let log = manager.get(&partition()).unwrap();
+    assert_values(&log, 0, 8).await;
+    assert_eq!((log.latest_epoch(), manager.losses()), (Some(EpochEntry { epoch: 30, start_offset: 5 }), vec![]));
+}

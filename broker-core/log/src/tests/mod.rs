@@ -9,6 +9,7 @@ mod damage;
 mod disk_faults;
 mod leftovers;
 mod losses;
+mod merging;
 mod model;
 mod queue;
 mod reads;

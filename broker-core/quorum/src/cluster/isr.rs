@@ -75,12 +75,23 @@ pub fn alter_isr(
     new.isr = change.isr.iter().map(|member| member.broker_id).collect();
     new.recovering &= !change.recovered;
     remember_eligible(&mut new, old, min_insync);
+    if new.isr == old.isr && is_last_of_two(image, change.leader) {
+        // The leader is about to commit the records that it has inherited, which the other replica may lack (invariant 1).
+        new.eligible.clear();
+    }
     complete(&mut new, min_insync, |id| standing(image, id));
     let partition = finish(old, new).unwrap_or_else(|| {
         // Nothing changes, but the leader waits for a partition epoch above its own.
         PartitionImage { partition_epoch: old.partition_epoch + 1, ..old.clone() }
     });
     Ok(MetadataRecord::PartitionState { topic_id: topic.id, index: change.index, partition })
+}
+
+/// Whether the cluster has two nodes, and the one besides `broker` is offline. `broker` is then the only voter, so the
+/// other node cannot be elected without it, and loses little by not being eligible.
+pub fn is_last_of_two(image: &MetadataImage, broker: i32) -> bool {
+    image.brokers.len() == 2
+        && image.brokers.keys().all(|id| (*id == broker) != (standing(image, *id) == Standing::Gone))
 }
 
 /// The record that removes the damaged replica of `broker` from the ISR and the eligible replicas, so that it can be

@@ -25,7 +25,7 @@ pub use brokers::{
 pub use draining::{UnknownBroker, drain, drain_broker};
 pub use elections::{ElectionError, elect_preferred, prefer_first_replicas};
 pub use growth::{Replication, SAFE_FACTOR, grow_replication};
-pub use isr::{InSyncReplica, IsrChange, IsrError, alter_isr, resign};
+pub use isr::{InSyncReplica, IsrChange, IsrError, alter_isr, is_last_of_two, resign};
 pub use log_election::{ElectionMode, LogPosition, ReplicaReport, Reports, elect_by_logs, may_be_electable, reclaim};
 pub use reassignment::{ReassignmentError, reassign};
 pub use takeover::{take_over_all, transfer_leadership};

@@ -104,3 +104,19 @@ async fn the_transaction_state_topic_cannot_be_deleted() {
     assert_eq!(reply.responses[0].error_code, ErrorCode::PolicyViolation.code());
     assert!(services.quorum.image().topic_by_id(topic_id).is_some());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_includes_no_partition_that_its_coordinator_does_not_know_yet() {
+    use super::transactions::admission::verify_partitions;
+
+    let config = BrokerConfig::from_map(Path::new("/data"), &std::collections::BTreeMap::new()).unwrap();
+    let services = crate::broker::open(SimEnv::new(1).env(), config, Vec::new()).await.unwrap();
+    let producer = services.transactions.init("a", 60_000, None).await.unwrap();
+    // This is the request of a leader with newer metadata.
+    let add = |index| verify_partitions(&services, "a", producer, [("new".to_owned(), [index].into())].into(), true);
+    assert_eq!(add(0).await, Err(ErrorCode::CoordinatorNotAvailable));
+    services.topics.ensure("new").await.unwrap();
+    assert_eq!(add(99).await, Err(ErrorCode::CoordinatorNotAvailable));
+    assert!(services.transactions.describe("a").await.unwrap().partitions.is_empty());
+    assert_eq!(add(0).await, Ok([].into()));
+}

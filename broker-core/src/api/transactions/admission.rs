@@ -18,6 +18,7 @@ use crate::api::context::RequestContext;
 use crate::api::error_map::ToErrorCode;
 use crate::api::find_coordinator::leader_for;
 use crate::api::services::Services;
+use levada_broker_coordinator::group::OFFSETS_TOPIC;
 use levada_broker_coordinator::transaction::{
     Partitions, Producer, TRANSACTIONS_TOPIC, machine::EPOCH_PER_TRANSACTION,
 };
@@ -193,6 +194,7 @@ pub(super) async fn verify_partitions_locally(
 ) -> Result<BTreeMap<(String, i32), ErrorCode>, ErrorCode> {
     let transactions = &services.transactions;
     if adds {
+        require_known(services, partitions).await?;
         let added = transactions.add(id, producer, partitions, EPOCH_PER_TRANSACTION).await;
         return added.map(|()| BTreeMap::new()).map_err(|error| error.error_code());
     }
@@ -200,4 +202,20 @@ pub(super) async fn verify_partitions_locally(
     let rejected =
         verdicts.into_iter().filter_map(|(partition, verdict)| Some((partition, verdict.err()?.error_code())));
     Ok(rejected.collect())
+}
+
+/// Fails with a retriable error unless this node's metadata has all `partitions`. Their leaders may have newer metadata.
+///
+/// The marker writer takes an unknown partition for deleted, and its transaction would stay open there (invariant 6). A
+/// later coordinator knows the partition too, because its election follows everything that this one has applied.
+pub(super) async fn require_known(services: &Services, partitions: &Partitions) -> Result<(), ErrorCode> {
+    if partitions.contains_key(OFFSETS_TOPIC) {
+        // This topic is created on first use.
+        services.topics.ensure(OFFSETS_TOPIC).await.map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
+    }
+    let image = services.quorum.image();
+    let is_known = partitions.iter().all(|(topic, indexes)| {
+        image.topic(topic).is_some_and(|topic| indexes.iter().all(|index| topic.partition(*index).is_some()))
+    });
+    if is_known { Ok(()) } else { Err(ErrorCode::CoordinatorNotAvailable) }
 }

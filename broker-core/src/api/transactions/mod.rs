@@ -150,7 +150,10 @@ pub(super) async fn add_offsets(
     } else {
         let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
         let partitions = offsets_partition(services, &request.group_id);
-        code_of(&services.transactions.add(id, producer, &partitions, 0).await)
+        match admission::require_known(services, &partitions).await {
+            Ok(()) => code_of(&services.transactions.add(id, producer, &partitions, 0).await),
+            Err(code) => code,
+        }
     };
     AddOffsetsToTxnResponse { error_code: known(code, ctx.api_version).code(), ..Default::default() }
 }

@@ -183,11 +183,11 @@ impl BusConsumer for NativeConsumer {
     }
 
     fn take_lost(&mut self) -> Vec<LostRecords> {
-        let lost = |consumer::Lost { topic, partition, from, to }| {
-            let partition = TopicPartition { topic, partition };
-            LostRecords { partition, from, to }
-        };
-        self.consumer.take_lost().into_iter().map(lost).collect()
+        self.consumer.take_lost().into_iter().map(lost_records).collect()
+    }
+
+    fn take_unrecoverable(&mut self) -> Vec<LostRecords> {
+        self.consumer.take_unrecoverable().into_iter().map(lost_records).collect()
     }
 
     fn topic_id(&self, topic: &str) -> Option<String> {
@@ -204,4 +204,8 @@ impl BusConsumer for NativeConsumer {
 
 fn topic_partition((topic, partition): (Arc<str>, i32)) -> TopicPartition {
     TopicPartition { topic, partition }
+}
+
+fn lost_records(consumer::Lost { topic, partition, from, to }: consumer::Lost) -> LostRecords {
+    LostRecords { partition: TopicPartition { topic, partition }, from, to }
 }

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     preview::{self, Preview, PreviewError},
-    store::{ConnectorStatus, OffsetStore, TargetState},
+    store::{ConnectorStatus, OffsetStore, StatusKey, TargetState},
     validate::{self, Converters, Policy, RawConfig, Validation},
     worker::{VALIDATION_LABEL, Worker, WorkerOptions},
 };
@@ -238,6 +238,18 @@ impl HerderHandle {
     /// Clears the set of topics that a connector has used.
     pub async fn reset_topics(&self, name: &str) -> Result<(), HerderError> {
         self.request(|reply| Command::ResetTopics { name: name.to_owned(), reply }).await
+    }
+
+    /// Ends the report of the lost records that a sink has skipped so far.
+    pub fn acknowledge_lost_records(&self, name: &str) -> Result<(), HerderError> {
+        self.view.config_of(name)?;
+        if self.view.workload().write_mode().has_ended() {
+            return Err(HerderError::Conflict);
+        }
+        for key in self.view.status_keys(|key| matches!(key, StatusKey::Lost { connector, .. } if connector == name)) {
+            self.view.statuses.remove(key);
+        }
+        Ok(())
     }
 
     /// Succeeds if the herder is responsive.

@@ -14,6 +14,7 @@ mod fencing;
 mod handle;
 mod health_monitor;
 mod launcher;
+mod lost_records;
 mod model;
 mod offsets;
 mod operation;

@@ -7,6 +7,7 @@ use crate::{
     store::{State, StatusKey, StatusStore},
     task::{TaskId, TaskStatus, TaskStatusListener},
 };
+use levada_bus::{BoxFuture, LostRecords};
 use levada_env::Clock;
 use levada_telemetry::secrets;
 use parking_lot::Mutex;
@@ -69,6 +70,13 @@ impl TaskStatusListener for TaskReports {
         }
         self.waiting.lock().insert(task.clone(), status);
         self.arrived.notify_one();
+    }
+
+    fn records_lost(&self, task: &TaskId, lost: &[LostRecords]) -> BoxFuture<'_, ()> {
+        for lost in lost {
+            self.statuses.put_lost(&task.connector, lost);
+        }
+        Box::pin(self.statuses.flush())
     }
 
     fn topic_active(&self, task: &TaskId, topic: &str) {

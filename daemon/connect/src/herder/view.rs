@@ -182,6 +182,7 @@ impl View {
         let tasks = running.iter().filter(|(id, _)| *id.connector == *name);
         let tasks: Vec<_> = tasks.map(|(id, task)| (id.task, task.health())).collect();
         let mut health = health::derive(status, &tasks, self.operation(name));
+        super::lost_records::report(&self.statuses.read(|all| all.lost(name)), &mut health);
         if let Some(positions) = self.positions(name) {
             health.findings.extend(positions.findings());
             positions.report_transaction(&mut health);

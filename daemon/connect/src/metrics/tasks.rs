@@ -46,7 +46,7 @@ levada_telemetry::metrics! {
     SINK_ACTIVE = Gauge "kafka_connect_sink_task_metrics_sink_record_active_count" ["connector", "task"] per Task;
     /// Records passed to the sink and not yet committed.
     STRIMZI_SINK_ACTIVE = Gauge "kafka_connect_sink_task_sink_record_active_count" ["connector", "task"] per Task;
-    /// Records that were deleted before the task read them.
+    /// Records that were deleted, or lost by the log, before the task read them.
     SINK_LOST = Counter "kafka_connect_sink_task_metrics_sink_record_lost_total" ["connector", "task"] per Task;
     /// Microseconds that the sink spent on writing batches.
     SINK_PUT_TIME = Counter "kafka_connect_sink_task_metrics_put_batch_time_micros_total" ["connector", "task"] per Task;

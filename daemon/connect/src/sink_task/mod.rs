@@ -13,6 +13,7 @@ mod outputs;
 mod record;
 mod requests;
 mod runner;
+mod unrecoverable;
 
 pub(crate) use options::DeadLetterOptions;
 pub use options::SinkTaskOptions;

@@ -9,6 +9,7 @@ use super::{
     dead_letters::DeadLetters,
     offsets::Offsets,
     record::{SharedDeadLetters, convert},
+    unrecoverable,
 };
 use crate::task::{
     BUS_RETRY, Body, CommitTimer, MIN_OVERLAP, MIN_RETRY_DELAY, Next, Overlapped, SharedTaskState, StartError,
@@ -365,6 +366,7 @@ impl Runner {
     }
 
     fn fetched(&mut self, fetched: Vec<PartitionRecords>) -> Result<(), TaskFailure> {
+        unrecoverable::report(&self.shared, &self.consumer.take_unrecoverable());
         let started = Instant::now();
         let (records, ends) = (std::mem::take(&mut self.spare), Vec::with_capacity(fetched.len()));
         let mut batch = Batch { records, ends, read: 0, attempts: 0 };

@@ -2,6 +2,8 @@
 
 use super::record::to_bytes;
 use bytes::Bytes;
+use levada_bus::LostRecords;
+use levada_connector_api::TopicPartition;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -85,6 +87,18 @@ pub enum StatusKey {
         /// The topic's name.
         topic: String,
     },
+    /// `status-lost-TOPIC:PARTITION:OFFSET:connector-NAME`: a sink has skipped records that the log had lost. Kafka
+    /// Connect and earlier releases ignore this key.
+    Lost {
+        /// The connector's name.
+        connector: String,
+        /// The topic's name.
+        topic: String,
+        /// The partition.
+        partition: i32,
+        /// The offset of the first lost record.
+        from: i64,
+    },
 }
 
 impl StatusKey {
@@ -98,6 +112,13 @@ impl StatusKey {
             let (name, number) = task.rsplit_once('-')?;
             return Some(Self::Task(name.to_owned(), number.parse().ok()?));
         }
+        if let Some(lost) = key.strip_prefix("status-lost-") {
+            let (topic, rest) = lost.split_once(':')?;
+            let (position, connector) = rest.split_once(":connector-")?;
+            let (partition, from) = position.split_once(':')?;
+            let (connector, topic) = (connector.to_owned(), topic.to_owned());
+            return Some(Self::Lost { connector, topic, partition: partition.parse().ok()?, from: from.parse().ok()? });
+        }
         // A topic's name holds no colon, so the first one ends it.
         let (topic, connector) = key.strip_prefix("status-topic-")?.split_once(":connector-")?;
         Some(Self::Topic { connector: connector.to_owned(), topic: topic.to_owned() })
@@ -109,13 +130,19 @@ impl StatusKey {
             Self::Connector(name) => format!("status-connector-{name}"),
             Self::Task(name, number) => format!("status-task-{name}-{number}"),
             Self::Topic { connector, topic } => format!("status-topic-{topic}:connector-{connector}"),
+            Self::Lost { connector, topic, partition, from } => {
+                format!("status-lost-{topic}:{partition}:{from}:connector-{connector}")
+            }
         })
     }
 
     /// The connector it belongs to.
     pub fn connector(&self) -> &str {
         match self {
-            Self::Connector(name) | Self::Task(name, _) | Self::Topic { connector: name, .. } => name,
+            Self::Connector(name)
+            | Self::Task(name, _)
+            | Self::Topic { connector: name, .. }
+            | Self::Lost { connector: name, .. } => name,
         }
     }
 }
@@ -131,6 +158,11 @@ pub enum StatusValue {
         task: usize,
         /// Milliseconds since the epoch.
         discovered: i64,
+    },
+    /// The end of a range of lost records.
+    Lost {
+        /// The offset after the last lost record.
+        to: i64,
     },
 }
 
@@ -153,6 +185,7 @@ pub(super) fn encode(key: &StatusKey, value: &StatusValue) -> Bytes {
                 "discoverTimestamp": discovered,
             } })
         }
+        StatusValue::Lost { to } => json!({ "end_offset": to }),
     })
 }
 
@@ -160,6 +193,9 @@ pub(super) fn encode(key: &StatusKey, value: &StatusValue) -> Bytes {
 pub(super) fn parse(key: &StatusKey, value: &[u8]) -> Option<StatusValue> {
     let value: Value = serde_json::from_slice(value).ok()?;
     let text = |name: &str| value.get(name).and_then(Value::as_str).map(str::to_owned);
+    if let StatusKey::Lost { .. } = key {
+        return Some(StatusValue::Lost { to: value.get("end_offset")?.as_i64()? });
+    }
     if let StatusKey::Topic { .. } = key {
         let topic = value.get("topic")?;
         let number = |name: &str| topic.get(name).and_then(Value::as_i64);
@@ -213,7 +249,7 @@ impl StatusState {
     pub fn connector(&self, name: &str) -> Option<&Status> {
         match self.entries.get(&StatusKey::Connector(name.to_owned()))? {
             StatusValue::Status(status) => Some(status),
-            StatusValue::Topic { .. } => None,
+            StatusValue::Topic { .. } | StatusValue::Lost { .. } => None,
         }
     }
 
@@ -230,6 +266,19 @@ impl StatusState {
     pub fn topics(&self, name: &str) -> Vec<String> {
         let of_connector = self.entries.keys().filter_map(|key| match key {
             StatusKey::Topic { connector, topic } if connector == name => Some(topic.clone()),
+            _ => None,
+        });
+        of_connector.collect()
+    }
+
+    /// The lost records that a sink has skipped, sorted by partition and offset.
+    pub fn lost(&self, name: &str) -> Vec<LostRecords> {
+        let first = StatusKey::Lost { connector: name.to_owned(), topic: String::new(), partition: i32::MIN, from: 0 };
+        let of_connector = self.entries.range(first..).map_while(|entry| match entry {
+            (StatusKey::Lost { connector, topic, partition, from }, StatusValue::Lost { to }) if connector == name => {
+                let partition = TopicPartition { topic: topic.as_str().into(), partition: *partition };
+                Some(LostRecords { partition, from: *from, to: *to })
+            }
             _ => None,
         });
         of_connector.collect()
@@ -268,6 +317,18 @@ mod tests {
         let bytes = encode(&key, &value);
         assert_eq!(bytes, r#"{"topic":{"name":"t","connector":"c:connector-d","task":2,"discoverTimestamp":5}}"#);
         assert_eq!(parse(&key, &bytes), Some(value));
+    }
+
+    #[test]
+    fn lost_records_are_replayed_for_their_connector_alone() {
+        let mut state = StatusState::default();
+        for (connector, from) in [("c:connector-d", 30), ("c:connector-d", 4), ("c", 1), ("d", 2)] {
+            let key = StatusKey::Lost { connector: connector.into(), topic: "connector-t".into(), partition: 3, from };
+            state.apply(&key.encode(), Some(&encode(&key, &StatusValue::Lost { to: from + 5 })));
+        }
+        let partition = TopicPartition { topic: "connector-t".into(), partition: 3 };
+        let lost = |from| LostRecords { partition: partition.clone(), from, to: from + 5 };
+        assert_eq!(state.lost("c:connector-d"), [lost(4), lost(30)]);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use super::{
     topic::InternalTopic,
     write_lease::WriteMode,
 };
-use levada_bus::{TopicRecord, WriteRecord};
+use levada_bus::{LostRecords, TopicRecord, WriteRecord};
 use levada_env::time::{self, Duration};
 use parking_lot::{Mutex, RwLock};
 use std::{
@@ -108,7 +108,7 @@ impl StatusStore {
             .await?;
         let newest = loaded.iter().filter_map(|(_, value)| match value {
             StatusValue::Status(status) => Some(status.generation),
-            StatusValue::Topic { .. } => None,
+            StatusValue::Topic { .. } | StatusValue::Lost { .. } => None,
         });
         self.generation.store(newest.max().unwrap_or_default().saturating_add(1), Ordering::Release);
         self.logged.lock().clone_from(&loaded);
@@ -210,6 +210,16 @@ impl StatusStore {
     pub(crate) fn put_topic(&self, connector: &str, task: usize, topic: &str, now: i64) {
         let key = StatusKey::Topic { connector: connector.to_owned(), topic: topic.to_owned() };
         self.update(key, |known| known.is_none().then_some(StatusValue::Topic { task, discovered: now }));
+    }
+
+    /// Notes that a sink has skipped records which the log had lost.
+    pub(crate) fn put_lost(&self, connector: &str, lost: &LostRecords) {
+        let (topic, partition) = (lost.partition.topic.to_string(), lost.partition.partition);
+        let key = StatusKey::Lost { connector: connector.to_owned(), topic, partition, from: lost.from };
+        self.update(key, |known| match known {
+            Some(StatusValue::Lost { to }) if *to >= lost.to => None,
+            _ => Some(StatusValue::Lost { to: lost.to }),
+        });
     }
 
     /// Removes a status.

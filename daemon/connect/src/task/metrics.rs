@@ -30,7 +30,7 @@ pub struct TaskMetrics {
     pub sink_record_send: AtomicU64,
     /// Records put and not yet committed.
     pub sink_record_active_count: AtomicU64,
-    /// Records that were deleted before the task read them.
+    /// Records that were deleted, or lost by the log, before the task read them.
     pub sink_record_lost: AtomicU64,
     /// Time spent in `put`.
     pub sink_put_time_micros: AtomicU64,

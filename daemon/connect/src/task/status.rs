@@ -1,5 +1,6 @@
 //! Identity and states of a task.
 
+use levada_bus::{BoxFuture, LostRecords};
 use std::{fmt, sync::Arc};
 
 /// A task of a connector.
@@ -43,4 +44,9 @@ pub trait TaskStatusListener: Send + Sync {
 
     /// The task moved a first record from or to `topic` (KIP-558).
     fn topic_active(&self, _task: &TaskId, _topic: &str) {}
+
+    /// The task skips records that the log has lost. The future resolves once that is durable.
+    fn records_lost(&self, _task: &TaskId, _lost: &[LostRecords]) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
 }

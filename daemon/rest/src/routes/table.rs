@@ -52,6 +52,7 @@ pub(crate) static API: &[Route] = routes! {
     GET    "/v1/connectors" => monitoring::connectors, Read, Overview;
     GET    "/v1/connectors/{connector}/health" => worker::connector_health, Read, Owner;
     GET    "/v1/connectors/{connector}/findings" => connectors::findings, Read, Owner;
+    DELETE "/v1/connectors/{connector}/lost-records" => connectors::acknowledge_lost_records, Operate, Owner;
     GET    "/v1/connectors/{connector}/progress" => worker::progress, Read, Owner;
     GET    "/v1/connectors/{connector}/events" => worker::events, Read, Owner;
     GET    "/v1/connectors/{connector}/history" => config_history::list, Read, CatchUp;

@@ -9,6 +9,7 @@
 //! - [`RecordStream`]: records decompressed piece by piece, for readers of untrusted batches.
 //! - [`compress`], [`decompress`]: the five codecs, bounded in what they may produce.
 //! - [`RecordBatchBuilder`]: batches from records, into recycled buffers.
+//! - [`BatchHeader::loss_marker`]: an empty batch in place of records that a log has lost.
 //! - [`control`]: control records (transaction markers).
 //!
 //! Used by the log, the produce and fetch handlers, the client and the coordinators. The input is untrusted: nothing
@@ -21,6 +22,7 @@ pub mod control;
 mod decoder;
 mod error;
 mod header;
+mod lost;
 mod record;
 mod scan;
 mod stream;

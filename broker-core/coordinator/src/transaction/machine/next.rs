@@ -2,6 +2,9 @@
 //!
 //! librdkafka sends an abort as soon as it has asked to add a partition, also if that request has not succeeded. The
 //! coordinator would take the abort for a contradiction of the previous commit, and that error is fatal to the producer.
+//!
+//! A coordinator that has not seen the request must still reject the abort. It may be meant for the committed transaction,
+//! whose commit the client saw fail, and an application that is told "aborted" would repeat committed work (invariant 6).
 
 use super::{EPOCH_PER_TRANSACTION, Producer, Transaction, TransactionState};
 
@@ -18,10 +21,14 @@ pub(crate) enum NextTransaction {
 }
 
 impl NextTransaction {
-    /// Records that a request to add partitions has arrived.
-    pub(crate) fn requested(&mut self, transaction: &Transaction, producer: Producer) {
-        if producer == transaction.producer {
-            *self = if transaction.state.is_ending() { Self::Waiting } else { Self::NotWaiting };
+    /// The state after a request to add partitions has arrived.
+    pub(crate) fn after_request(self, transaction: &Transaction, producer: Producer) -> Self {
+        if producer != transaction.producer {
+            self
+        } else if transaction.state.is_ending() {
+            Self::Waiting
+        } else {
+            Self::NotWaiting
         }
     }
 
