@@ -1536,6 +1536,49 @@ paths:
         "404": {$ref: "#/components/responses/NotFound", x-not-provoked: it needs an authorizer}
         "409": {$ref: "#/components/responses/NoAuthorizer"}
 
+  /v1/cluster/health:
+    get:
+      operationId: getClusterHealth
+      summary: The cluster's problems with their causes and fixes, as `levada why` shows them
+      description: Also served without a quorum, and while the node starts. A worker on an external Kafka cluster reports only its own start.
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [problems, racks]
+                properties:
+                  problems:
+                    type: array
+                    items:
+                      type: object
+                      required: [kind, critical, message, advice]
+                      properties:
+                        kind:
+                          description: Later releases may add kinds
+                          enum: [no_quorum, starting, offline_partitions, under_min_isr, disk, lost_records, offline_nodes, under_replicated, rack]
+                        critical: {type: boolean, description: whether clients are affected now}
+                        message: {type: string}
+                        advice: {type: string}
+                  racks:
+                    description: What the loss of each rack would stop. Empty with fewer than two racks
+                    type: array
+                    items:
+                      type: object
+                      required: [rack, stops_quorum, offline, under_min_isr]
+                      properties:
+                        rack: {type: string}
+                        stops_quorum: {type: boolean}
+                        offline:
+                          description: By topic, the partitions that have all their replicas on the rack
+                          type: object
+                          additionalProperties: {type: array, items: {type: integer}}
+                        under_min_isr:
+                          description: By topic, the partitions that would reject acks=all
+                          type: object
+                          additionalProperties: {type: array, items: {type: integer}}
   /v1/cluster/status:
     get:
       operationId: getClusterStatus
@@ -1759,7 +1802,7 @@ components:
     CauseKinds:
       type: array
       description: The kind of each element of causes, in the same order. Later releases may add kinds
-      items: {enum: [failed, hung, retrying, no_progress, reported, skipped_records, lost_records, open_transaction, target_differs]}
+      items: {enum: [failed, hung, retrying, no_progress, reported, skipped_records, lost_records, open_transaction, target_differs, cluster_unavailable]}
     Verification:
       type: object
       required: [id, connector, state, verdict, tables]

@@ -16,8 +16,8 @@ use crate::metrics::{BrokerMetrics, GroupLags, LogHealth, TopicMetrics};
 use crate::server::{BindError, BoundListener, Server, bind, serve_bootstrap_listener};
 use crate::transport::InProcessTransport;
 use levada_broker_cluster::{
-    Cluster, ClusterOptions, EmptyNode, Identity, IdentityError, JoinError, JoinSecret, Links, Markers, SecretError,
-    advertise_founder, fence_of, join, malformed_seed, record_fence, refresh_host, resolve_fork,
+    Cluster, ClusterHealth, ClusterOptions, EmptyNode, Identity, IdentityError, JoinError, JoinSecret, Links, Markers,
+    SecretError, advertise_founder, fence_of, join, malformed_seed, record_fence, refresh_host, resolve_fork,
 };
 use levada_broker_config::BrokerConfig;
 use levada_broker_config::listeners::Endpoint;
@@ -90,27 +90,32 @@ impl Broker {
     /// Opens the log, takes over leadership, and serves the configured listeners. A cluster member waits for its
     /// majority.
     pub fn start(env: Env, config: BrokerConfig) -> levada_client::BoxFuture<'static, Result<Self, StartError>> {
-        Self::start_with_progress(env, config, watch::Sender::default())
+        Self::start_with_progress(env, config, watch::Sender::default(), watch::Sender::default())
     }
 
     /// Like [`Broker::start`], and reports to `progress` what it is waiting for, as a message for the operator.
+    /// `opened` gets the broker before it waits for its cluster, so that its health and metrics can be served meanwhile.
     pub fn start_with_progress(
         env: Env,
         config: BrokerConfig,
         progress: watch::Sender<String>,
+        opened: watch::Sender<Option<Self>>,
     ) -> levada_client::BoxFuture<'static, Result<Self, StartError>> {
         // Boxed: the body of an `async fn`, Raft included, would be compiled again in each crate that awaits it.
-        Box::pin(Self::bind_and_open(env, config, progress))
+        Box::pin(Self::bind_and_open(env, config, progress, opened))
     }
 
     async fn bind_and_open(
         env: Env,
         config: BrokerConfig,
         progress: watch::Sender<String>,
+        opened: watch::Sender<Option<Self>>,
     ) -> Result<Self, StartError> {
         check_seeds(&config)?;
         let joins = config.join.is_some() && !LogManager::has_data(&env, &config.log_dir);
-        let step = if joins {
+        let step = if joins && config.join_secret.is_none() {
+            "this node is waiting for the cluster at node.join to admit it. It has no node.join.secret, which a secured cluster requires"
+        } else if joins {
             "this node is waiting for the cluster at node.join to admit it"
         } else {
             "this node is opening its logs"
@@ -143,6 +148,7 @@ impl Broker {
         }
         let cluster = services.cluster.clone();
         let broker = Self::new(services, Some(server), listeners, stopping);
+        opened.send_replace(Some(broker.clone()));
         if !cluster.has_caught_up() {
             progress.send_replace(cluster.wait_reason());
         }
@@ -256,6 +262,11 @@ impl Broker {
     /// A message for the operator while this node is in a cluster and has no quorum.
     pub fn quorum_problem(&self) -> Option<String> {
         self.inner.services.cluster.quorum_problem()
+    }
+
+    /// The cluster's problems, with their causes and fixes. Works without a quorum.
+    pub fn cluster_health(&self) -> levada_client::BoxFuture<'_, ClusterHealth> {
+        Box::pin(self.inner.services.cluster.health())
     }
 
     /// Whether the log takes writes.

@@ -60,6 +60,36 @@ tests:
             exp_annotations:
               summary: "The cluster has 0 active controllers instead of 1."
               runbook_url: file:///usr/share/doc/levada/docs/guides/monitoring.md#no-controller
+  - name: LevadaNodeStarting
+    interval: 1m
+    input_series:
+      - series: 'levada_node_starting{job="levada", instance="a"}'
+        values: 0x29 1x60
+    alert_rule_test:
+      - {eval_time: 32m, alertname: LevadaNodeStarting, exp_alerts: []}
+      - eval_time: 36m
+        alertname: LevadaNodeStarting
+        exp_alerts:
+          - exp_labels: {severity: critical, job: levada, instance: a}
+            exp_annotations:
+              summary: "Node a does not finish its start."
+              runbook_url: file:///usr/share/doc/levada/docs/guides/monitoring.md#node-down
+  - name: LevadaRackDependency
+    interval: 1m
+    input_series:
+      - series: 'levada_rack_dependent_partitions{job="levada", instance="a", rack="r"}'
+        values: 0x29 4x60
+      - series: 'levada_rack_dependent_quorum{job="levada", instance="a", rack="r"}'
+        values: 0x90
+    alert_rule_test:
+      - {eval_time: 45m, alertname: LevadaRackDependency, exp_alerts: []}
+      - eval_time: 61m
+        alertname: LevadaRackDependency
+        exp_alerts:
+          - exp_labels: {severity: warning, job: levada, rack: r}
+            exp_annotations:
+              summary: "The loss of rack r would stop partitions or the quorum."
+              runbook_url: file:///usr/share/doc/levada/docs/guides/monitoring.md#dependency-on-one-rack
   - name: LevadaOfflinePartitions
     interval: 1m
     input_series:

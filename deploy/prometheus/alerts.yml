@@ -31,6 +31,20 @@ groups:
         annotations:
           summary: "The cluster has {{ $value }} active controllers instead of 1."
           runbook_url: file:///usr/share/doc/levada/docs/guides/monitoring.md#no-controller
+      - alert: LevadaNodeStarting
+        expr: levada_node_starting{job="levada"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.instance }} does not finish its start."
+          runbook_url: file:///usr/share/doc/levada/docs/guides/monitoring.md#node-down
+      - alert: LevadaRackDependency
+        expr: max by (job, namespace, rack) (levada_rack_dependent_partitions{job="levada"} + levada_rack_dependent_quorum{job="levada"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The loss of rack {{ $labels.rack }} would stop partitions or the quorum."
+          runbook_url: file:///usr/share/doc/levada/docs/guides/monitoring.md#dependency-on-one-rack
       - alert: LevadaOfflinePartitions
         expr: max by (job, namespace) (kafka_controller_kafkacontroller_offlinepartitionscount{job="levada"}) > 0
         for: 1m

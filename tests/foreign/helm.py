@@ -49,6 +49,8 @@ class Release:
                     value = re.sub(r"\$\((\w+)\)", lambda name: found[name[1]], value)
                 case {"valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}:
                     value = pod
+                case {"valueFrom": {"fieldRef": {"fieldPath": "metadata.labels['topology.kubernetes.io/zone']"}}}:
+                    value = f"zone-{pod.rsplit('-', 1)[1]}"
                 case _:
                     source = variable["valueFrom"]["secretKeyRef"]
                     value = self.secrets[source["name"]][source["key"]].decode()

@@ -13,6 +13,7 @@ pytestmark = pytest.mark.filterwarnings("ignore:Unverified HTTPS request")
 SECRETS = {"join": {"join-secret": b"0123456789abcdef0123"}}
 VALUES = {"joinSecret": {"existingSecret": "join"}, "settings": {"broker.group.initial.rebalance.delay.ms": 0}}
 SERVICE = f"levada.{helm.NAMESPACE}.svc"
+ZONES = {"rack": {"topologyKey": "topology.kubernetes.io/zone"}}
 SECURED = {"tls": {"existingSecret": "tls"}, "restUsers": {"existingSecret": "users"}}
 
 
@@ -40,12 +41,14 @@ def wait_for_output(release):
 
 
 def test_lints_and_renders_its_objects():
-    monitored = SECURED | {"serviceMonitor": {"enabled": True, "basicAuthSecret": "scraper"}}
+    monitored = SECURED | ZONES | {"serviceMonitor": {"enabled": True, "basicAuthSecret": "scraper"}}
     done = helm.run("lint", "--strict", values=monitored)
     assert done.returncode == 0, done.stdout
     objects = helm.render(monitored)
     pods = objects["StatefulSet", "levada"]["spec"]["template"]["metadata"]["labels"]
     assert objects["PodDisruptionBudget", "levada"]["spec"]["selector"]["matchLabels"].items() <= pods.items()
+    (spread,) = objects["StatefulSet", "levada"]["spec"]["template"]["spec"]["topologySpreadConstraints"]
+    assert spread["topologyKey"] == "topology.kubernetes.io/zone" and spread["labelSelector"]["matchLabels"].items() <= pods.items()
     monitor = objects["ServiceMonitor", "levada"]["spec"]
     scraped = [each["metadata"] for (kind, _), each in objects.items()
                if kind == "Service" and monitor["selector"]["matchLabels"].items() <= each["metadata"]["labels"].items()]
@@ -66,12 +69,13 @@ def test_rejects_values_that_cannot_work(values, message):
 
 
 def test_upgrade_moves_every_pod_without_a_client_error(network):
-    release = helm.Release(network, VALUES, SECRETS).start()
+    release = helm.Release(network, VALUES | ZONES, SECRETS).start()
     before = release.status()
+    assert sorted(node["rack"] for node in before["nodes"]) == ["zone-0", "zone-1", "zone-2"]
     assert [node["role"] != "observer" for node in before["nodes"]] == [True] * 3
     with SteadyClient(network, {"bootstrap.servers": f"{SERVICE}:9092"}) as client:
         client.wait_for_progress()
-        release.upgrade(with_sink("/tmp/out"), client.wait_for_progress)
+        release.upgrade(with_sink("/tmp/out", **ZONES), client.wait_for_progress)
         client.finish()
     wait_for_output(release)
     assert release.status()["cluster_id"] == before["cluster_id"]

@@ -190,7 +190,8 @@ def of_the_log(worker, unique):
     records = [{"key": "a", "value": {"n": 1}, "headers": {"h": "x"}, "partition": 0}, {"value": "no JSON", "partition": 0}, {"value": {"base64": "AAE="}, "partition": 1}]
     assert worker.call("POST", f"{at}/records", {"records": records}).status == 200
     assert worker.call("POST", f"{at}/records", {"record": 1}).status == 400
-    for get in ("/v1/topics", at, f"{at}/records", f"{at}/records?from=earliest&limit=1&search=json", "/v1/cluster", "/v1/cluster/status", "/v1/users", "/v1/role"):
+    for get in ("/v1/topics", at, f"{at}/records", f"{at}/records?from=earliest&limit=1&search=json", "/v1/cluster", "/v1/cluster/status",
+                "/v1/cluster/health", "/v1/users", "/v1/role"):
         assert worker.get(get).status == 200
     acl = {"principal": "User:alice", "resource_type": "TOPIC", "resource_name": topic, "operation": "READ"}
     for method in ("POST", "DELETE"):

@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use serde::{Deserialize, Serialize};
 
+use super::diagnosis::Problem;
 use super::generation::Generation;
 use super::lease::Grant;
 use super::status::ClusterStatus;
@@ -34,6 +35,8 @@ pub enum NodeRequest {
     Nodes,
     /// Returns the status of the cluster.
     Status,
+    /// Returns the problems of the node's disks and replicas.
+    StorageProblems,
     /// Returns the node's log end offsets of these partitions.
     LogEnds(Vec<(String, i32)>),
     /// Returns the node's log positions of these partitions, for an election.
@@ -85,6 +88,8 @@ pub enum NodeResponse {
     Nodes(Nodes),
     /// Response to `Status`.
     Status(Box<ClusterStatus>),
+    /// Response to `StorageProblems`.
+    StorageProblems(Vec<Problem>),
     /// Response to `LogEnds`, in the order of the request.
     LogEnds(Vec<i64>),
     /// Response to `LogPositions`.

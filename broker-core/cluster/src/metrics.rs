@@ -10,7 +10,7 @@ use super::lifecycle::Lifecycle;
 use super::local_node::LocalNode;
 use super::reporter::StatusReporter;
 use super::status::QuorumMember;
-use levada_broker_quorum::cluster::TopicRules;
+use levada_broker_quorum::cluster::{RackRisk, TopicRules, rack_risks};
 use levada_broker_quorum::raft::CatchUp;
 use levada_broker_quorum::{BrokerState, ImageListener, MetadataImage, MetadataQuorum};
 
@@ -29,6 +29,8 @@ pub struct ClusterMetrics {
     pub fenced_brokers: usize,
     /// The voters of the metadata quorum. Only the controller knows their log end offsets.
     pub voters: Vec<QuorumMember>,
+    /// What the loss of each rack would stop.
+    pub rack_risks: Vec<RackRisk>,
     /// `current-state`: this node's role in the quorum.
     pub quorum_role: &'static str,
     /// `current-leader`; -1 while there is none.
@@ -100,6 +102,7 @@ impl ChangeCounters {
             election_timeout: node.links.timing().election_timeout(),
             is_active_controller: view.leader == me && reporter.quorum_problem().is_none(),
             fenced_brokers: image.brokers.values().filter(|broker| broker.state == BrokerState::Fenced).count(),
+            rack_risks: rack_risks(&image, &node.rules, &view.voters()),
             voters: view.members.into_iter().filter(|member| member.votes).collect(),
             isr_shrinks: self.isr_shrinks.load(Ordering::Relaxed),
             isr_expands: self.isr_expands.load(Ordering::Relaxed),

@@ -19,6 +19,7 @@ use self::replica_link::ReplicaLink;
 use super::admission::Admission;
 use super::catch_up;
 use super::controller::Controller;
+use super::diagnosis::ClusterHealth;
 use super::discovery::Discovery;
 use super::disk_health::DiskMonitor;
 use super::elections::{Elections, Survey};
@@ -26,6 +27,7 @@ use super::failure_detector::FailureDetector;
 use super::fencing;
 use super::founding::{Founder, FoundingError};
 use super::generation::FormerNodes;
+use super::health::HealthCheck;
 use super::isr_changes::IsrChanges;
 use super::lease::Lease;
 use super::lifecycle::Lifecycle;
@@ -117,6 +119,13 @@ impl Cluster {
         let elections = Elections::new(node.clone(), logs.clone());
         let founder = Founder::new(node.clone(), lifecycle.clone(), lease.clone());
         let reporter = StatusReporter::new(node.clone(), lease.clone(), detector.clone(), logs.clone());
+        let health = HealthCheck {
+            node: node.clone(),
+            reporter: reporter.clone(),
+            detector: detector.clone(),
+            disk: disk.clone(),
+            logs: logs.clone(),
+        };
         let controller = Controller::new(node.clone(), lifecycle.clone(), lease.clone(), liveness);
         Arc::new(Self {
             registrar: Registrar::new(node.clone(), lifecycle.clone(), disk.clone(), logs),
@@ -132,6 +141,7 @@ impl Cluster {
                 discovery: discovery.clone(),
                 elections: elections.clone(),
                 reporter: reporter.clone(),
+                health,
             },
             background: Background { controller, discovery, disk, former_nodes },
             node,
@@ -237,6 +247,11 @@ impl Cluster {
     /// A message for the operator while this node has no contact with a controller that has a majority.
     pub fn quorum_problem(&self) -> Option<String> {
         self.reporter.quorum_problem()
+    }
+
+    /// The cluster's problems, as far as this node can determine them. Asks the other nodes about their storage.
+    pub async fn health(&self) -> ClusterHealth {
+        self.handler.health.run().await
     }
 
     /// The current replication and quorum metrics.

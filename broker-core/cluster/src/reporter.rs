@@ -8,13 +8,14 @@ use tokio::task::JoinSet;
 
 use super::admission::forward_to_controller;
 use super::calls::{NodeRequest, NodeResponse};
+use super::diagnosis::rack_problem;
 use super::failure_detector::FailureDetector;
 use super::lease::Lease;
 use super::local_node::LocalNode;
 use super::status::{ClusterStatus, NodeStatus, PartitionStatus, QuorumMember, QuorumView, advice, describe, lack};
 use levada_broker_log::{LogManager, TopicPartition};
 use levada_broker_quorum::MetadataQuorum;
-use levada_broker_quorum::cluster::TopicRules;
+use levada_broker_quorum::cluster::{TopicRules, rack_risks};
 use levada_broker_quorum::raft::MemberState;
 
 /// How long the controller may take to report the status. Short, because it may have just failed.
@@ -73,10 +74,15 @@ impl StatusReporter {
         }
     }
 
+    /// How long this node has had no contact with a controller that has a majority. `None` during an ordinary election.
+    pub(super) fn without_quorum_for(&self) -> Option<Duration> {
+        let lapsed_for = self.lease.lapsed_for(self.node.now());
+        (self.node.quorum.raft().is_some() && lapsed_for >= QUORUM_LOST).then_some(lapsed_for)
+    }
+
     /// A message for the operator while this node has no contact with a controller that has a majority.
     pub(super) fn quorum_problem(&self) -> Option<String> {
-        let lapsed_for = self.lease.lapsed_for(self.node.now());
-        (self.node.quorum.raft().is_some() && lapsed_for >= QUORUM_LOST).then(|| {
+        self.without_quorum_for().map(|lapsed_for| {
             format!(
                 "Node {} has had no contact with a controller for {} s: writes to replicated topics may fail, and what it knows of partitions may be \
                  outdated. Start more than half of the voters, or restore the network between them. If they are permanently lost, see \
@@ -123,6 +129,8 @@ impl StatusReporter {
         status.lacking_in_all = lacking.len();
         status.lacking = lacking.into_iter().take(NAMED).map(|(_, partition)| partition).collect();
         status.advice = quorum_problem.map_or_else(|| advice(&status), |problem| vec![problem]);
+        let risks = rack_risks(&image, &self.node.rules, &self.quorum_view().voters());
+        status.advice.extend(risks.iter().filter_map(rack_problem).map(|problem| problem.message));
         status
     }
 

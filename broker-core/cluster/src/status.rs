@@ -87,6 +87,12 @@ pub struct QuorumView {
     pub members: Vec<QuorumMember>,
 }
 
+impl QuorumView {
+    pub(super) fn voters(&self) -> Vec<i32> {
+        self.members.iter().filter(|member| member.votes).map(|member| member.broker_id).collect()
+    }
+}
+
 /// One member of the quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumMember {

@@ -1,10 +1,12 @@
 //! Chooses the voters of the metadata quorum. A cluster of one or two nodes has one voter, one of three or four has
 //! three, and a larger one has five.
 //!
-//! Two voters would be worse than one: the loss of either stops both.
+//! Two voters would be worse than one: the loss of either stops both. The voters are spread over racks as evenly as the
+//! nodes allow.
 
 use std::collections::BTreeSet;
 
+use levada_broker_quorum::cluster::rack_mates;
 use levada_broker_quorum::raft::{MemberState, NodeId};
 use levada_broker_quorum::{BrokerState, MetadataImage};
 
@@ -36,6 +38,20 @@ pub(super) fn next_change(
     leader: NodeId,
     is_lost: impl Fn(i32) -> bool,
 ) -> Option<MemberChange> {
+    plan(members, image, leader, is_lost, |broker, others| rack_mates(image, broker, others))
+}
+
+/// The rank of a voter that has been offline for a long time.
+const LOST: u8 = 3;
+
+/// [`next_change`], where `rack_mates` counts the brokers that share a rack with the given one.
+fn plan(
+    members: &[MemberState],
+    image: &MetadataImage,
+    leader: NodeId,
+    is_lost: impl Fn(i32) -> bool,
+    rack_mates: impl Fn(i32, &[i32]) -> usize,
+) -> Option<MemberChange> {
     // A broker that lost its disk is a new member; the old one never comes back.
     let is_former = |member: &MemberState| {
         let broker_id = member.member.broker_id;
@@ -57,18 +73,25 @@ pub(super) fn next_change(
             (true, ..) => Some(0),
             (_, true, _) => Some(1),
             (_, _, true) => Some(2),
-            _ => member.votes.then_some(3),
+            _ => member.votes.then_some(LOST),
         }
     };
-    let mut ranked: Vec<(u8, NodeId)> = present.iter().filter_map(|member| Some((rank(member)?, member.id))).collect();
+    let entry = |member: &&MemberState| Some((rank(member)?, !is_able(member), member.id, member.member.broker_id));
+    let mut ranked: Vec<_> = present.iter().filter_map(entry).collect();
     ranked.sort_unstable();
+    // Each rack gets its first voter before any gets a second. The sort is stable, so the order above decides ties.
+    let brokers: Vec<i32> = ranked.iter().map(|(.., broker)| *broker).collect();
+    ranked.sort_by_key(|(rank, .., broker)| {
+        let before = brokers.split(|other| other == broker).next().unwrap_or_default();
+        (*rank == LOST, rack_mates(*broker, before))
+    });
     let now: BTreeSet<NodeId> = members.iter().filter(|member| member.votes).map(|member| member.id).collect();
     let most = voters_of(present.len());
     let wanted = voters_of(most.min(ranked.len()));
     // Shrink the voter set only if the cluster has shrunk. Otherwise `wanted` is low because a future voter has not
     // caught up yet.
     if wanted >= now.len().min(most) {
-        let voters: BTreeSet<NodeId> = ranked.into_iter().take(wanted).map(|(_, id)| id).collect();
+        let voters: BTreeSet<NodeId> = ranked.into_iter().take(wanted).map(|(_, _, id, _)| id).collect();
         if voters != now {
             return Some(MemberChange::Voters(voters));
         }
@@ -82,8 +105,11 @@ pub(super) fn awaits_vote(members: &[MemberState], image: &MetadataImage, leader
     let caught_up: Vec<_> =
         members.iter().map(|member| MemberState { last_entry: Some(0), ..member.clone() }).collect();
     let votes = members.iter().any(|member| member.id == me && member.votes);
-    let change = next_change(&caught_up, image, leader, |_| false);
-    !votes && matches!(change, Some(MemberChange::Voters(voters)) if voters.contains(&me))
+    let promotes = |change| matches!(change, Some(MemberChange::Voters(voters)) if voters.contains(&me));
+    // A controller of an earlier release ignores racks, and this node must not wait for a promotion that never comes.
+    !votes
+        && promotes(next_change(&caught_up, image, leader, |_| false))
+        && promotes(plan(&caught_up, image, leader, |_| false, |_, _| 0))
 }
 
 #[cfg(test)]
@@ -129,6 +155,22 @@ mod tests {
         let four = [member(1, 1, true), member(7, 2, true), member(9, 3, true), member(12, 4, false)];
         assert_eq!(next_change(&four, &fenced, 1, |_| false), None);
         assert_eq!(next_change(&four, &fenced, 1, |id| id == 3), Some(MemberChange::Voters([1, 7, 12].into())));
+    }
+
+    #[test]
+    fn voters_move_to_a_rack_without_one_and_then_stay() {
+        let mut image = image(&[(1, ACTIVE), (2, ACTIVE), (3, ACTIVE), (4, ACTIVE)]);
+        for (broker, rack) in image.brokers.values_mut().zip(["a", "a", "b", "c"]) {
+            broker.rack = Some(rack.to_owned());
+        }
+        let members = |voters: [NodeId; 3]| [1, 2, 3, 4].map(|id| member(id, id as i32, voters.contains(&id)));
+        let next = |voters, leader, lost| next_change(&members(voters), &image, leader, |id| id == lost);
+        assert_eq!(next([1, 2, 3], 2, 0), Some(MemberChange::Voters([2, 3, 4].into())));
+        assert_eq!(next([2, 3, 4], 3, 0), None);
+        assert!(!awaits_vote(&members([1, 2, 3]), &image, 2, 4), "an earlier release would not promote it");
+        image.brokers.get_mut(&4).unwrap().state = BrokerState::Fenced;
+        let change = next_change(&members([2, 3, 4]), &image, 3, |id| id == 4);
+        assert_eq!(change, Some(MemberChange::Voters([1, 2, 3].into())), "a shared rack beats a lost voter");
     }
 
     #[test]

@@ -25,6 +25,8 @@ pub struct BrokerConfig {
     pub node_id: i32,
     /// `broker.rack`.
     pub rack: Option<String>,
+    /// `replica.selector.class`: whether a leader sends consumers to a follower on their rack.
+    pub selects_nearest_replica: bool,
     /// `listeners`; the first is the one that other nodes use, `inter.broker.listener.name`.
     pub listeners: Vec<Endpoint>,
     /// `advertised.listeners`; empty if the listeners themselves are advertised.
@@ -174,7 +176,8 @@ impl BrokerConfig {
         Self {
             log_dir: log_dir.to_owned(),
             node_id: v.int("node.id") as i32,
-            rack: values.get("broker.rack").cloned(),
+            rack: rack(values),
+            selects_nearest_replica: selects_nearest_replica(values),
             listeners,
             advertised_listeners,
             security,
@@ -308,6 +311,29 @@ fn check_listeners(
     found
 }
 
+/// An empty value means no rack. It usually comes from a variable or label that is not set.
+fn rack(values: &BTreeMap<String, String>) -> Option<String> {
+    let rack = values.get("broker.rack")?.trim();
+    if rack.is_empty() {
+        tracing::warn!("broker.rack is empty, so this node has no rack");
+        return None;
+    }
+    Some(rack.to_owned())
+}
+
+/// An unknown class is not rejected, because earlier releases accepted any value.
+fn selects_nearest_replica(values: &BTreeMap<String, String>) -> bool {
+    let class = get_or_default(values, "replica.selector.class").trim();
+    if !class.is_empty() && class != super::broker_keys::RACK_AWARE_SELECTOR {
+        tracing::warn!(
+            class,
+            "replica.selector.class names a class that Levada does not run; replicas are selected by client.rack. Leave the \
+             value empty to read from leaders only"
+        );
+    }
+    !class.is_empty()
+}
+
 fn get_or_default<'a>(values: &'a BTreeMap<String, String>, key: &str) -> &'a str {
     match values.get(key) {
         Some(value) => value,
@@ -427,6 +453,13 @@ mod tests {
         ])
         .unwrap();
         assert_eq!((config.listeners.len(), config.advertised_listeners.len()), (1, 1));
+    }
+
+    #[test]
+    fn empty_values_turn_the_rack_and_the_replica_selector_off() {
+        let read = |pairs| from(pairs).map(|config| (config.rack, config.selects_nearest_replica)).unwrap();
+        assert_eq!(read(&[("broker.rack", " a\n")]), (Some("a".to_owned()), true));
+        assert_eq!(read(&[("broker.rack", ""), ("replica.selector.class", "")]), (None, false));
     }
 
     #[test]

@@ -3,6 +3,9 @@
 use super::key::{Allowed, KeyDef, KeyType, Update, fixed};
 use super::security_keys::{SECURITY_KEYS, merge};
 
+/// The only `replica.selector.class` that Kafka ships, and the one that Levada implements.
+pub(super) const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+
 const MAX: i64 = i64::MAX;
 const INT_MAX: i64 = i32::MAX as i64;
 const SHORT_MAX: i64 = i16::MAX as i64;
@@ -58,7 +61,13 @@ const LOG_KEYS: &[KeyDef] = &[
         Allowed::Any,
         "Move partitions to nodes that hold fewer than others, such as new ones.",
     ),
-    fixed("broker.rack", KeyType::String, None, Allowed::Any, "Rack of this broker."),
+    fixed(
+        "broker.rack",
+        KeyType::String,
+        None,
+        Allowed::Any,
+        "The rack or availability zone of this node. Replicas and voters are spread over racks.",
+    ),
     dynamic(
         "compression.gzip.level",
         KeyType::Int,
@@ -524,6 +533,13 @@ const LOG_KEYS: &[KeyDef] = &[
         Some("30000"),
         Allowed::Range(1, MAX),
         "A follower that has not caught up with its leader for this long is no longer in sync.",
+    ),
+    fixed(
+        "replica.selector.class",
+        KeyType::String,
+        Some(RACK_AWARE_SELECTOR),
+        Allowed::Any,
+        "By default, leaders send a consumer with client.rack to an in-sync follower on that rack. An empty value turns that off.",
     ),
     fixed(
         "security.inter.broker.protocol",

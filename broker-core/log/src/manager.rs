@@ -233,11 +233,16 @@ impl LogManager {
     /// Deletes a partition. It closes at once, and its files are removed after `file.delete.delay.ms`.
     pub async fn delete(&self, partition: &TopicPartition) -> Result<(), LogError> {
         let Some((log, to)) = self.unregister(partition, DELETE_SUFFIX) else { return Ok(()) };
+        log.run(IoClass::Maintenance, move |parts| move_to_trash(parts, to)).await?
+    }
+
+    /// Deletes a replica of a partition that lives on at other brokers. The checkpoints forget it first, or a start
+    /// after a crash would report its records as lost.
+    pub async fn delete_moved(&self, partition: &TopicPartition) -> Result<(), LogError> {
+        let Some((log, to)) = self.unregister(partition, DELETE_SUFFIX) else { return Ok(()) };
         log.run(IoClass::Maintenance, move |parts| {
-            rename_dir(parts, &to)?;
-            let delay = Duration::from_millis(parts.context.config().file_delete_delay_ms.max(0) as u64);
-            parts.context.log_dir.remove_later(vec![to], parts.context.env.clock.now() + delay);
-            sync_names(parts)
+            parts.context.log_dir.checkpoint_now();
+            move_to_trash(parts, to)
         })
         .await?
     }
@@ -266,7 +271,12 @@ impl LogManager {
     pub async fn set_aside_incomplete(&self, partition: &TopicPartition) -> Result<(), LogError> {
         let Some((log, to)) = self.unregister(partition, STRAY_SUFFIX) else { return Ok(()) };
         tracing::warn!(%partition, path = %to.display(), "replicating an incomplete replica again from its leader; remove the old directory once the replica is in sync");
-        log.run(IoClass::Maintenance, move |parts| rename_dir(parts, &to).and_then(|()| sync_names(parts))).await?
+        log.run(IoClass::Maintenance, move |parts| {
+            // As in `delete_moved`: the new copy must not be measured against the old one's offsets.
+            parts.context.log_dir.checkpoint_now();
+            rename_dir(parts, &to).and_then(|()| sync_names(parts))
+        })
+        .await?
     }
 
     /// Closes and unregisters a partition. Returns its log and the new name for its directory.
@@ -349,6 +359,14 @@ impl LogManager {
         };
         levada_env::disk::run(&*self.env.disk, IoClass::Maintenance, work).await.map_err(|_| LogError::Closed)?
     }
+}
+
+/// Renames a closed partition's directory, and removes it after `file.delete.delay.ms`.
+fn move_to_trash(parts: &Components, to: PathBuf) -> Result<(), LogError> {
+    rename_dir(parts, &to)?;
+    let delay = Duration::from_millis(parts.context.config().file_delete_delay_ms.max(0) as u64);
+    parts.context.log_dir.remove_later(vec![to], parts.context.env.clock.now() + delay);
+    sync_names(parts)
 }
 
 /// Renames a closed partition's directory.

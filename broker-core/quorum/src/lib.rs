@@ -57,7 +57,8 @@ pub const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
 
 // TEMPORARY
 pub(crate) fn reverted(point: &str) -> bool {
-    static POINT: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| std::env::var("LEVADA_REVERT").unwrap_or_default());
+    static POINT: std::sync::LazyLock<String> =
+        std::sync::LazyLock::new(|| std::env::var("LEVADA_REVERT").unwrap_or_default());
     *POINT == point
 }
 

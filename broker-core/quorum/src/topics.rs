@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::cluster::{alternate, assign, target_of};
 use super::entities::ConfigResource;
 use super::image::{MetadataImage, TopicImage};
 use super::record::MetadataRecord;
@@ -107,7 +108,7 @@ pub fn create(image: &MetadataImage, new: &NewTopic) -> Result<Vec<MetadataRecor
     }
     let replicas = match &new.assignments {
         Some(assignments) => check_assignments(image, 0, assignments.iter().map(|(i, ids)| (*i, ids.as_slice())))?,
-        None => place(image, 0, new.partitions, new.replication_factor)?,
+        None => place(image, new.partitions, new.replication_factor)?,
     };
     let mut records = vec![MetadataRecord::Topic { name: new.name.clone(), id: new.id }];
     records.extend(partition_records(image, new.id, 0, replicas));
@@ -153,8 +154,9 @@ pub fn grow(
             check_assignments(image, existing, (existing..count).zip(assignments.iter().map(Vec::as_slice)))?
         }
         None => {
-            let factor = topic.partitions.first().map_or(1, |partition| partition.replicas.len() as i16);
-            place(image, existing, count - existing, factor)?
+            // During a move, `replicas` lists both the old and the new ones.
+            let factor = topic.partitions.first().map_or(1, |partition| target_of(partition).len() as i16);
+            place(image, count - existing, factor)?
         }
     };
     Ok(partition_records(image, topic.id, existing, replicas).collect())
@@ -209,8 +211,8 @@ fn partition_records(
     })
 }
 
-/// Spread `count` partitions with `factor` replicas each over the brokers, round robin from partition `first` on.
-fn place(image: &MetadataImage, first: i32, count: i32, factor: i16) -> Result<Vec<Vec<i32>>, TopicChangeError> {
+/// Spread `count` partitions with `factor` replicas each over the brokers and their racks.
+fn place(image: &MetadataImage, count: i32, factor: i16) -> Result<Vec<Vec<i32>>, TopicChangeError> {
     if count < 1 {
         return Err(TopicChangeError::Partitions(format!("number of partitions is {count}; it must be at least 1")));
     }
@@ -221,19 +223,10 @@ fn place(image: &MetadataImage, first: i32, count: i32, factor: i16) -> Result<V
     if wanted < 1 || wanted > there.len() + others.len() {
         return Err(TopicChangeError::ReplicationFactor { wanted: factor, brokers: there.len() + others.len() });
     }
+    let there = alternate(image, &there);
     // Topics with few partitions would otherwise all be led by the first broker.
     let leads_least = if there.len() > 1 { least_first(image, &there) } else { 0 };
-    let round = |ids: &[i32], index: i32, count: usize| -> Vec<i32> {
-        let from = (leads_least + (index - first) as usize) % ids.len().max(1);
-        ids.iter().copied().cycle().skip(from).take(count.min(ids.len())).collect()
-    };
-    // Use offline brokers only if there are too few others.
-    let from = |index: i32| {
-        let mut replicas = round(&there, index, wanted);
-        replicas.extend(round(&others, index, wanted - replicas.len()));
-        replicas
-    };
-    Ok((first..first + count).map(from).collect())
+    Ok(assign(image, (&there, &others), leads_least, count as usize, wanted))
 }
 
 /// The index in `brokers` of the one that is the preferred leader of the fewest partitions.

@@ -341,8 +341,9 @@ impl Fetcher {
 
 /// The fetch of one partition, from its log end offset, which is on disk.
 fn fetch_partition(follower: &FollowedPartition) -> FetchPartition {
-    let log = follower.partition.log();
+    let (replica, log) = (&follower.partition, follower.partition.log());
     FetchPartition {
+        high_watermark: replica.follower_reads.report(replica.high_watermark(), replica.roles.now()),
         partition: follower.partition.index(),
         current_leader_epoch: follower.leader_epoch,
         fetch_offset: log.log_end_offset(),

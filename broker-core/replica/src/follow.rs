@@ -137,7 +137,7 @@ impl ReplicaManager {
                 return;
             }
             tracing::info!(partition = %name, "removing a replica that other brokers have taken over");
-            if let Err(error) = manager.logs.delete(&name).await {
+            if let Err(error) = manager.logs.delete_moved(&name).await {
                 tracing::warn!(partition = %name, %error, "cannot delete log");
             }
         });

@@ -35,8 +35,9 @@ impl Roles {
         Err(ReplicaError::UnknownEpoch { got: current, current })
     }
 
-    pub(super) fn nearer_replica(&self, rack: &str, offset: i64) -> Option<i32> {
-        if rack.is_empty() || !self.has_followers() || !self.leads() {
+    pub(super) fn nearer_replica(&self, rack: &str, offset: i64, is_available: impl Fn(i32) -> bool) -> Option<i32> {
+        // A follower may still have records that this leader has deleted.
+        if rack.is_empty() || !self.has_followers() || !self.leads() || offset < self.log.log_start_offset() {
             return None;
         }
         let image = self.context.quorum.image();
@@ -45,7 +46,10 @@ impl Roles {
         if is_there(&self.context.me) {
             return None;
         }
-        self.replica.lock().state.followers_beyond(offset).into_iter().find(is_there)
+        let followers = self.replica.lock().state.followers_at(offset);
+        let near = followers.into_iter().filter(|(id, _)| is_there(id) && is_available(*id));
+        // As in Kafka, the most caught-up one.
+        near.max_by_key(|(_, end)| *end).map(|(id, _)| id)
     }
 
     pub(super) fn follower_is_at(self: &Arc<Self>, follower: FollowerId, log_start: i64, offset: i64, log_end: i64) {

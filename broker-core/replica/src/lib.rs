@@ -13,6 +13,7 @@ mod fetch_session;
 mod fetch_signal;
 mod fetchers;
 mod follow;
+mod follower_reads;
 mod growth;
 mod holes;
 mod isr;

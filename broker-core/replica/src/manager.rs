@@ -168,8 +168,13 @@ impl ReplicaManager {
         self.restore_known_strays(&image).await;
         self.load_followers(&image);
         // Recreate the partitions whose directories are missing, so that the loss is reported now and their offsets
-        // continue.
-        let is_known = |name: &TopicPartition, id| image.topic(name.topic()).is_some_and(|topic| Some(topic.id) == id);
+        // continue. A replica that was moved to other brokers is not missing.
+        let is_known = |name: &TopicPartition, id| {
+            let topic = image.topic(name.topic()).filter(|topic| Some(topic.id) == id);
+            let is_moved =
+                |state: &levada_broker_quorum::PartitionImage| !state.replicas.contains(&self.config.node_id);
+            topic.is_some_and(|topic| !topic.partition(name.partition()).is_some_and(is_moved))
+        };
         for name in self.logs.absent(is_known) {
             if let Err(error) = self.replica(TopicRef::Name(name.topic()), name.partition()).await {
                 tracing::error!(partition = %name, %error, "the directory of the partition is missing and cannot be recreated");

@@ -14,6 +14,7 @@ use uuid::Uuid;
 use crate::context::ReplicaContext;
 use crate::error::ReplicaError;
 use crate::fetch_signal::{FetchSignal, GrowthMark, Watch, Watchers};
+use crate::follower_reads::FollowerReads;
 use crate::holes;
 use crate::isr::FollowerId;
 use crate::roles::Roles;
@@ -26,6 +27,7 @@ const LEASE_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Partition {
     topic: Arc<str>,
     pub(super) roles: Arc<Roles>,
+    pub(super) follower_reads: FollowerReads,
 }
 
 /// The kind of reader, which determines how far it may read.
@@ -116,7 +118,8 @@ impl Partition {
         context: Arc<ReplicaContext>,
         limits: Limits,
     ) -> Arc<Self> {
-        Arc::new(Self { topic, roles: Roles::open(topic_id, index, log, context, limits) })
+        let roles = Roles::open(topic_id, index, log, context, limits);
+        Arc::new(Self { topic, roles, follower_reads: FollowerReads::default() })
     }
 
     /// The topic's name.
@@ -393,7 +396,35 @@ impl Partition {
     /// A follower on `rack` that can serve a consumer at `offset`. Returns `None` if there is none, or this leader is
     /// on that rack.
     pub fn nearer_replica(&self, rack: &str, offset: i64) -> Option<i32> {
-        self.roles.nearer_replica(rack, offset)
+        self.roles.nearer_replica(rack, offset, |follower| self.follower_reads.is_available(follower))
+    }
+
+    /// Fails if this replica is a follower that must send a consumer at `offset` back to the leader. Outside the ISR it
+    /// may lag without bound, or hold records that an unclean election has discarded. And only the leader may declare
+    /// an offset out of range, which resets the consumer's position.
+    pub fn admit_consumer(&self, offset: i64) -> Result<(), ReplicaError> {
+        if self.leads() {
+            return Ok(());
+        }
+        let is_in_range = (self.log().log_start_offset()..=self.log().log_end_offset()).contains(&offset);
+        if !is_in_range || !self.in_sync().contains(&self.roles.context.me) {
+            return Err(ReplicaError::NotLeader);
+        }
+        self.follower_reads.note_consumer();
+        Ok(())
+    }
+
+    /// Notes that a read has failed. A follower then asks its leader to serve the consumers for a while.
+    pub fn read_failed(&self) {
+        if !self.leads() {
+            self.follower_reads.withdraw(self.roles.now());
+        }
+    }
+
+    /// Records the `high_watermark` field of a follower's fetch. Returns the follower's high watermark if it serves
+    /// consumers, and so needs a response as soon as this leader's is higher.
+    pub fn follower_reports(&self, follower: FollowerId, high_watermark: i64) -> Option<i64> {
+        self.follower_reads.on_report(follower.broker, high_watermark)
     }
 
     /// Records a follower's fetch at `offset`, below which it has everything on disk. Its log starts at `log_start`.

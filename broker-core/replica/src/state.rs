@@ -192,13 +192,14 @@ impl ReplicaState {
         }
     }
 
-    /// The in-sync followers that are known to have the log beyond `offset`.
-    pub(crate) fn followers_beyond(&self, offset: i64) -> Vec<i32> {
+    /// The in-sync followers whose logs are known to reach `offset`, each with its end offset.
+    pub(crate) fn followers_at(&self, offset: i64) -> Vec<(i32, i64)> {
         let Role::Leader { followers, .. } = &self.role else { return Vec::new() };
-        let is_beyond = |(id, known): &(&i32, &Follower)| {
-            self.image.isr.contains(id) && !self.inactive.contains(id) && known.end.is_some_and(|end| end > offset)
+        let reaching = |(id, known): (&i32, &Follower)| {
+            let is_in_sync = self.image.isr.contains(id) && !self.inactive.contains(id);
+            known.end.filter(|end| is_in_sync && (known.log_start..=*end).contains(&offset)).map(|end| (*id, end))
         };
-        followers.iter().filter(is_beyond).map(|(id, _)| *id).collect()
+        followers.iter().filter_map(reaching).collect()
     }
 
     /// Sets the replicas that cannot join the ISR. Outside the ISR they do not hold back the high watermark, even if

@@ -1,9 +1,10 @@
 //! DescribeQuorum (key 55), versions 0 to 2: the members of the metadata quorum and their progress. Offsets are those
-//! of the Raft log, and -1 if this node does not know them.
+//! of the Raft log. Only its leader knows them, so other nodes forward the request, as Kafka's brokers do.
 
+use levada_env::time::{Duration, sleep, timeout};
 use levada_wire::ErrorCode;
 use levada_wire::messages::describe_quorum::{
-    DescribeQuorumRequest, DescribeQuorumResponse, DescribeQuorumResponsePartitionData,
+    DescribeQuorumRequest, DescribeQuorumRequestTopicData, DescribeQuorumResponse, DescribeQuorumResponsePartitionData,
     DescribeQuorumResponseTopicData, Listener, Node, ReplicaState,
 };
 
@@ -13,7 +14,13 @@ use levada_broker_cluster::{QuorumMember, QuorumView};
 use levada_broker_quorum::METADATA_TOPIC;
 use levada_broker_security::{Operation, Resource};
 
-pub(super) fn handle(
+/// How long a request waits for an election and for the leader's response.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The pause between two attempts to reach the leader.
+const RETRY: Duration = Duration::from_millis(100);
+
+pub(super) async fn handle(
     services: &Services,
     ctx: &RequestContext,
     request: DescribeQuorumRequest,
@@ -24,12 +31,14 @@ pub(super) fn handle(
             ..DescribeQuorumResponse::default()
         };
     }
-    let view = services.cluster.quorum_view();
-    let now_ms = services.env.clock.wall_ms();
+    // A forwarded request is not forwarded again, because two nodes may take each other for the leader.
+    let is_forwarded = ctx.is_node() && ctx.client_address.is_some();
+    let leaders = if is_forwarded { None } else { timeout(LEADER_TIMEOUT, ask_leader(services)).await.ok().flatten() };
+    let quorum = leaders.unwrap_or_else(|| own_view(services));
     let topics = request.topics.into_iter().map(|topic| {
         let is_metadata = topic.topic_name == METADATA_TOPIC;
         let partitions = topic.partitions.iter().map(|partition| match partition.partition_index {
-            0 if is_metadata => describe(&view, now_ms),
+            0 if is_metadata => quorum.clone(),
             other => DescribeQuorumResponsePartitionData {
                 partition_index: other,
                 error_code: ErrorCode::UnknownTopicOrPartition.code(),
@@ -41,6 +50,36 @@ pub(super) fn handle(
     });
     let topics = topics.collect();
     DescribeQuorumResponse { topics, nodes: nodes(services, ctx), ..DescribeQuorumResponse::default() }
+}
+
+/// This node's view. Unless it leads with a majority, it still lists the members, but with an error.
+fn own_view(services: &Services) -> DescribeQuorumResponsePartitionData {
+    let view = services.cluster.quorum_view();
+    let leads = view.leader == services.config.node_id && services.cluster.quorum_problem().is_none();
+    let error = if leads { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower };
+    DescribeQuorumResponsePartitionData { error_code: error.code(), ..describe(&view, services.env.clock.wall_ms()) }
+}
+
+/// The leader's view. `None` if this node is the leader, or has no quorum.
+async fn ask_leader(services: &Services) -> Option<DescribeQuorumResponsePartitionData> {
+    let mut topic = DescribeQuorumRequestTopicData { topic_name: METADATA_TOPIC.to_owned(), ..Default::default() };
+    topic.partitions.resize_with(1, Default::default);
+    loop {
+        let leader = services.cluster.quorum_view().leader;
+        if leader == services.config.node_id || services.cluster.quorum_problem().is_some() {
+            return None;
+        }
+        if let Ok(response) =
+            services.lag_peers.ask(leader, DescribeQuorumRequest { topics: vec![topic.clone()] }).await
+        {
+            // An earlier release returns no error if it is not the leader.
+            let mut views = response.topics.into_iter().flat_map(|topic| topic.partitions);
+            if let Some(view) = views.find(|view| view.error_code == 0 && view.leader_id == leader) {
+                return Some(view);
+            }
+        }
+        sleep(RETRY).await;
+    }
 }
 
 fn describe(view: &QuorumView, now_ms: i64) -> DescribeQuorumResponsePartitionData {

@@ -126,7 +126,7 @@ async fn handle(
         RequestKind::AlterPartitionReassignments(r) => reassignments::alter(services, ctx, r).await.into(),
         RequestKind::ListPartitionReassignments(r) => reassignments::list(services, ctx, &r).into(),
         RequestKind::DescribeLogDirs(r) => describe_log_dirs::handle(services, ctx, &r).into(),
-        RequestKind::DescribeQuorum(r) => describe_quorum::handle(services, ctx, r).into(),
+        RequestKind::DescribeQuorum(r) => describe_quorum::handle(services, ctx, r).await.into(),
         RequestKind::Envelope(r) => envelope::handle(services, ctx, r).await.into(),
         RequestKind::DescribeCluster(r) => describe_cluster::handle(services, ctx, r).into(),
         RequestKind::FindCoordinator(r) => find_coordinator::handle(services, ctx, r).await.into(),

@@ -48,7 +48,7 @@ pub(crate) struct Services {
     pub markers: PartitionMarkers,
     /// Connections to other nodes, for transactions.
     pub peers: Arc<Peers>,
-    /// Other nodes, for the lag metrics. These connections are separate, so that a scrape never delays a transaction.
+    /// Other nodes, for the lag metrics and DescribeQuorum. These connections are separate, so that a scrape never delays a transaction.
     pub lag_peers: Arc<Peers>,
     /// Authenticates connections.
     pub authenticator: SaslAuthenticator,

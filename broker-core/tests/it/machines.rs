@@ -58,6 +58,8 @@ pub(crate) struct Machine {
     initial_nodes: Vec<SocketAddr>,
     /// `node.id`.
     pub node_id: Option<i32>,
+    /// `broker.rack`.
+    pub rack: Option<&'static str>,
     runtime: Option<Runtime>,
     starting: Option<JoinHandle<Result<Broker, StartError>>>,
     broker: Option<Broker>,
@@ -80,6 +82,7 @@ impl Machine {
             join,
             initial_nodes: Vec::new(),
             node_id: None,
+            rack: None,
             runtime: None,
             starting: None,
             broker: None,
@@ -95,6 +98,7 @@ impl Machine {
         ];
         pairs.extend(node_id.as_deref().map(|id| ("node.id", id)));
         let mut config = config(Path::new("/data"), &pairs);
+        config.rack = self.rack.map(str::to_owned);
         config.join = self.join.map(|address| address.to_string());
         if !self.initial_nodes.is_empty() {
             config.join = Some(self.initial_nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(","));

@@ -18,6 +18,7 @@ mod metadata_log;
 mod produce_fetch;
 mod producer;
 mod quotas;
+mod racks;
 mod reader;
 mod recovery;
 mod restarts;

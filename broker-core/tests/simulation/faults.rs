@@ -1,8 +1,8 @@
 //! Carries out a schedule. During each fault the healthy majority must serve; after it every replica must be complete again.
 
-mod quorum_load;
-
 mod damaged_leader;
+mod quorum_load;
+pub(crate) mod racks;
 
 use std::net::IpAddr;
 
@@ -23,6 +23,9 @@ const LONG_ABSENCE: Duration = Duration::from_secs(50);
 
 pub(crate) fn simulate(schedule: &Schedule) {
     tracing::info!("{schedule}");
+    if schedule.seed >= racks::FIRST_SEED {
+        return racks::simulate(schedule);
+    }
     let mut world = World::new(schedule.seed, schedule.nodes);
     world.form_cluster(if schedule.restores_old_data() { "86400000" } else { "1000" });
     for episode in &schedule.episodes {

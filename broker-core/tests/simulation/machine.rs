@@ -97,6 +97,8 @@ pub(crate) struct Machine {
     pub is_frozen: bool,
     /// What a sync takes in addition.
     pub sync_time: Arc<Mutex<Duration>>,
+    /// `broker.rack`.
+    pub rack: Option<&'static str>,
     network: SimNetwork,
     rng: SeededRng,
     running: Option<BrokerProcess>,
@@ -115,6 +117,7 @@ impl Machine {
             join: None,
             is_frozen: false,
             sync_time: Arc::default(),
+            rack: None,
             network,
             rng,
             running: None,
@@ -134,6 +137,7 @@ impl Machine {
         ];
         let values = pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
         let mut config = BrokerConfig::from_map(Path::new(DATA_DIR), &values).unwrap();
+        config.rack = self.rack.map(str::to_owned);
         config.join = self.join.map(|address| address.to_string());
         config.join_secret = Some("the-join-secret-of-the-simulated-cluster".to_owned());
         config

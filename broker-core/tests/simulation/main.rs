@@ -105,6 +105,13 @@ seeds! {
     seed_20 = 20,
 }
 
+/// The second fault of this seed is a bit flip, which a consumer must not pass at any replica.
+#[test]
+fn seed_with_racks() {
+    let has_bit_flip = |seed: &u64| Schedule::new(*seed).episodes[0].fault == Fault::BitFlip;
+    run((faults::racks::FIRST_SEED..u64::MAX).find(has_bit_flip).unwrap());
+}
+
 #[test]
 fn the_fixed_seeds_cover_every_fault_and_cluster_size() {
     let schedules: Vec<Schedule> = SEEDS.iter().chain([&REPLAYED_SEED]).map(|seed| Schedule::new(*seed)).collect();
@@ -118,6 +125,7 @@ fn the_fixed_seeds_cover_every_fault_and_cluster_size() {
 fn random_seeds() {
     let end = Instant::now() + Duration::from_secs(variable("LEVADA_SIM_SECONDS").unwrap_or(600));
     while Instant::now() < end {
-        run(SystemRng.below(1 << 32));
+        // One run in five has racks.
+        run(SystemRng.below(faults::racks::FIRST_SEED / 4 * 5));
     }
 }

@@ -490,7 +490,7 @@ impl Running {
         // Records that were all skipped or rejected need no table commit, so the group need not wait for one.
         let is_trivial = self.schedule.has_records() && !self.has_committable();
         let now = Instant::now();
-        let is_demanded = self.services.context.take_commit_demand() && !self.schedule.is_failing();
+        let is_demanded = self.services.context.take_commit_demand();
         let is_due = is_trivial || self.schedule.is_due(now, interval, is_stopping || is_demanded);
         if is_due || (!is_stopping && self.tables.values().any(|lane| lane.is_retry_due(now))) {
             self.commit_tables(is_due, true)?;

@@ -68,6 +68,8 @@ pub enum CauseKind {
     OpenTransaction,
     /// A verification has found that the sink's target differs from its source.
     TargetDiffers,
+    /// The worker's node has no quorum, or the worker cannot join its group, so it runs no tasks.
+    ClusterUnavailable,
     /// A kind that a newer node has sent, or that an older node has not named.
     #[serde(other)]
     Unknown,
@@ -100,6 +102,15 @@ pub struct Health {
 }
 
 impl Health {
+    /// Adds an outage that stops all tasks of this worker. The statuses cannot show it, because they are stored in the
+    /// cluster (invariant 11).
+    pub(crate) fn report_outage(&mut self, message: String) {
+        if !matches!(self.state, HealthState::Paused | HealthState::Stopped | HealthState::Failed) {
+            self.state = HealthState::Stalled;
+            self.causes.insert(0, CauseKind::ClusterUnavailable.with(message));
+        }
+    }
+
     /// The message of each cause.
     pub fn cause_messages(&self) -> Vec<String> {
         self.causes.iter().map(|cause| cause.message.clone()).collect()
@@ -373,6 +384,18 @@ mod tests {
             (health.state, health.cause_messages()),
             (HealthState::Stalled, vec!["task 0: s".into(), "task 0: d".into()])
         );
+    }
+
+    #[test]
+    fn an_outage_stalls_only_connectors_that_should_run() {
+        let during_outage = |state| {
+            let mut health = derive(Some(&status(state, &[state])), &[], None);
+            health.report_outage("no quorum".to_owned());
+            (health.state, health.cause_kinds())
+        };
+        assert_eq!(during_outage(State::Running), (HealthState::Stalled, vec![CauseKind::ClusterUnavailable]));
+        assert_eq!(during_outage(State::Paused), (HealthState::Paused, Vec::new()));
+        assert_eq!(during_outage(State::Failed).0, HealthState::Failed);
     }
 
     #[test]

@@ -58,6 +58,11 @@ pub(crate) async fn live(State(rest): State<RestState>) -> Response {
     }
 }
 
+/// `GET /v1/cluster/health`.
+pub(crate) async fn cluster(State(rest): State<RestState>) -> Json<serde_json::Value> {
+    Json((rest.cluster_health)().await)
+}
+
 pub(crate) fn alive() -> Response {
     probe_response(StatusCode::OK, "alive", "Process is running.")
 }

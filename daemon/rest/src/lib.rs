@@ -48,7 +48,7 @@ pub use health::LogHealth;
 pub use hosts::AllowedHosts;
 pub use router::{registry_router, router};
 pub use server::{Admission, RestServer, ServerOptions, ServerStop};
-pub use startup::Startup;
+pub use startup::{Startup, StartupState};
 pub use tls::RestTls;
 
 use crate::admin::{AdminServices, LagHistory, UnsentCounts};
@@ -59,6 +59,9 @@ use std::sync::Arc;
 
 /// A route's handler with its type erased, so that the code around it is compiled once.
 type Handler = fn(axum::extract::Request, RestState) -> levada_client::BoxFuture<'static, axum::response::Response>;
+
+/// Produces the body of a response on each request.
+pub type Report<T> = Arc<dyn Fn() -> levada_client::BoxFuture<'static, T> + Send + Sync>;
 
 /// What the handlers use. Cheap to clone.
 #[derive(Clone)]
@@ -84,7 +87,9 @@ pub struct RestState {
     /// Returns the problems of the node's log.
     pub log_health: Arc<dyn Fn() -> LogHealth + Send + Sync>,
     /// Writes the metrics page.
-    pub metrics: Arc<dyn Fn() -> levada_client::BoxFuture<'static, String> + Send + Sync>,
+    pub metrics: Report<String>,
+    /// Returns the broker's `ClusterHealth`, a type that this crate does not depend on.
+    pub cluster_health: Report<serde_json::Value>,
     /// The node's settings with their sources, without secrets.
     pub settings: Arc<serde_json::Value>,
     /// Version of the daemon.

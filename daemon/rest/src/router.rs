@@ -67,7 +67,13 @@ async fn serve(rest: RestState, target: Target, request: Request) -> Response {
     if let Some(allow) = allow {
         headers.insert(header::ALLOW, allow);
     }
-    for (name, value) in rest.headers.iter() {
+    add_headers(response, &rest.headers)
+}
+
+/// Adds the `configured` headers, and those that every response has.
+pub(crate) fn add_headers(mut response: Response, configured: &[(String, String)]) -> Response {
+    let headers = response.headers_mut();
+    for (name, value) in configured {
         let (Ok(name), Ok(value)) = (name.parse::<HeaderName>(), value.parse::<HeaderValue>()) else { continue };
         headers.insert(name, value);
     }

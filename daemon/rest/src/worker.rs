@@ -36,7 +36,10 @@ pub(crate) async fn root(State(rest): State<RestState>, headers: HeaderMap) -> R
 
 /// `GET /metrics`.
 pub(crate) async fn metrics(State(rest): State<RestState>) -> Response {
-    let page = (rest.metrics)().await;
+    metrics_response((rest.metrics)().await)
+}
+
+pub(crate) fn metrics_response(page: String) -> Response {
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page).into_response()
 }
 

@@ -74,7 +74,7 @@ pub(super) enum Command {
     Dlq(DlqArgs),
     /// Show a connector's log
     Logs(LogsArgs),
-    /// Diagnose a connector: the cause of its problem, and the fix
+    /// Diagnose the cluster and its connectors: the cause of each problem, and the fix
     Why(WhyArgs),
     /// Compare a sink's target with its source while writes continue, and repair it
     Verify(super::verify::VerifyArgs),

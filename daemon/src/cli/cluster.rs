@@ -139,7 +139,9 @@ fn render(status: &ClusterStatus) -> String {
             _ => node.role.clone(),
         };
         let (leads, replicas, in_sync) = (node.leads.to_string(), node.replicas.to_string(), node.in_sync.to_string());
-        [node.id.to_string(), node.address.clone(), state, role, leads, replicas, in_sync]
+        let address =
+            node.rack.as_ref().map_or_else(|| node.address.clone(), |rack| format!("{} ({rack})", node.address));
+        [node.id.to_string(), address, state, role, leads, replicas, in_sync]
     }));
     // Writing to a String cannot fail.
     let mut text = String::new();

@@ -1,27 +1,39 @@
-//! `levada why`: what is wrong with a connector, and what to do.
+//! `levada why`: what is wrong with the cluster or a connector, and what to do.
 
 use super::{
     CliError, complete,
     connectors::{Overview, overview, overview_of},
-    output::{Output, Tone, clean, painted},
+    output::{Format, Output, Tone, clean, painted, print, say},
     remote::{Access, Rest, block_on, decode},
 };
 use clap::Args;
 use clap_complete::ArgValueCandidates;
 use jiff::Timestamp;
+use levada_broker::cluster::{ClusterHealth, Problem, ProblemKind};
+use levada_env::time::{self, Duration};
 use levada_rest::v1::{CauseKind, FindingList};
 use serde_json::{Value as Json, json};
 use std::fmt::Write;
+
+/// How long to wait for the state of the connectors while the cluster, which stores it, has a critical problem.
+const CONNECTORS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// `levada why`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
   levada why
-  levada why orders")]
+  levada why orders
+  levada why --cluster -o json
+
+The cluster's problems come first. With -o json, yaml or name they go to standard error, unless you pass --cluster.")]
 pub(super) struct WhyArgs {
     /// Connector [default: all unhealthy connectors]
     #[arg(add = ArgValueCandidates::new(complete::connectors))]
     pub name: Option<String>,
+
+    /// Diagnose only the cluster: quorum, partitions, disks, lost records and racks
+    #[arg(long, conflicts_with = "name")]
+    pub cluster: bool,
 
     #[command(flatten)]
     pub access: Access,
@@ -38,32 +50,85 @@ struct Diagnosis {
 /// Runs `levada why`.
 pub(super) fn run(arguments: &WhyArgs) -> Result<(), CliError> {
     let rest = Rest::new(&arguments.access.target()?)?;
-    let (all, text) = block_on(async {
-        if let Some(name) = &arguments.name {
-            let one = diagnose(&rest, overview_of(&rest, name).await?).await;
-            let text = one.text(painted());
-            return Ok((vec![one], text));
+    let format = arguments.access.output;
+    let output = block_on(async {
+        let path = ["v1", "cluster", "health"];
+        if arguments.cluster {
+            return cluster_output(rest.get(&path).await?);
         }
-        let mut all = Vec::new();
-        let connectors = overview(&rest).await?;
+        // An older node has no such route.
+        let ClusterHealth { mut problems, .. } = decode(&rest.find(&path).await?.unwrap_or_default())?;
+        problems.retain(|problem| problem.critical || arguments.name.is_none());
+        if format == Format::Table {
+            print(&cluster_text(&problems, painted()))?;
+        } else {
+            say(&cluster_text(&problems, false));
+        }
+        let has = |kind| problems.iter().any(|problem| problem.kind == kind);
+        let connectors = connectors_output(&rest, arguments, !problems.is_empty());
+        if !problems.iter().any(|problem| problem.critical) {
+            return connectors.await;
+        }
+        if !(has(ProblemKind::Starting) && has(ProblemKind::NoQuorum))
+            && let Ok(output) = time::timeout(CONNECTORS_TIMEOUT, connectors).await
+        {
+            return output;
+        }
+        Err(CliError::runtime("the node cannot report on connectors until the problems above are fixed"))
+    })?;
+    output.print(format)
+}
+
+fn cluster_output(data: Json) -> Result<Output, CliError> {
+    let ClusterHealth { problems, .. } = decode(&data)?;
+    let kinds = data["problems"].as_array().into_iter().flatten().filter_map(|problem| problem["kind"].as_str());
+    let names = kinds.map(str::to_owned).collect();
+    let text = if problems.is_empty() {
+        "Nothing is wrong with the cluster.\n".to_owned()
+    } else {
+        cluster_text(&problems, painted())
+    };
+    Ok(Output { data, names, text })
+}
+
+fn cluster_text(problems: &[Problem], painted: bool) -> String {
+    let mut text = String::new();
+    for problem in problems {
+        let (tone, severity) = if problem.critical { (Tone::Bad, "CRITICAL") } else { (Tone::Warning, "WARNING") };
+        let (severity, message, advice) =
+            (tone.paint(severity, painted), clean(&problem.message), clean(&problem.advice));
+        // Writing to a String cannot fail.
+        let _ = writeln!(text, "Cluster {severity}: {message}\n  What to do:   {advice}\n");
+    }
+    text
+}
+
+async fn connectors_output(rest: &Rest, arguments: &WhyArgs, cluster_has_problems: bool) -> Result<Output, CliError> {
+    let mut all = Vec::new();
+    let mut text = Vec::new();
+    if let Some(name) = &arguments.name {
+        all.push(diagnose(rest, overview_of(rest, name).await?).await);
+    } else {
+        let connectors = overview(rest).await?;
         let count = connectors.len();
         for found in connectors.into_iter().filter(|found| is_unhealthy(&found.health) || found.unsent_note().is_some())
         {
-            all.push(diagnose(&rest, found).await);
+            all.push(diagnose(rest, found).await);
         }
-        let mut text: Vec<String> = all.iter().map(|one| one.text(painted())).collect();
-        if text.is_empty() {
-            text.push(format!("Nothing is wrong with the {count} connectors.\n"));
+        match (all.is_empty(), cluster_has_problems) {
+            (true, true) => text.push(format!("None of the {count} connectors reports a problem.\n")),
+            (true, false) => text.push(format!("Nothing is wrong with the {count} connectors.\n")),
+            (false, _) => {}
         }
-        Ok((all, text.join("\n")))
-    })?;
+    }
+    text.extend(all.iter().map(|one| one.text(painted())));
     let names = all.iter().map(|one| one.found.name.clone()).collect();
     let data: Vec<Json> = all.iter().map(Diagnosis::data).collect();
     let data = match (&arguments.name, data) {
         (Some(_), data) => data.into_iter().next().unwrap_or_default(),
         (None, data) => data.into(),
     };
-    Output { data, names, text }.print(arguments.access.output)
+    Ok(Output { data, names, text: text.join("\n") })
 }
 
 fn is_unhealthy(health: &str) -> bool {
@@ -74,6 +139,7 @@ async fn diagnose(rest: &Rest, found: Overview) -> Diagnosis {
     // This also contacts the servers that the configuration names. If it fails, the diagnosis uses the causes alone.
     let response = match found.health.as_str() {
         "PAUSED" => None,
+        _ if found.cause_kinds.contains(&CauseKind::ClusterUnavailable) => None,
         _ => rest.get(&["v1", "connectors", &found.name, "findings"]).await.ok(),
     };
     let findings = response.and_then(|response| decode::<FindingList>(&response).ok()).unwrap_or_default().findings;

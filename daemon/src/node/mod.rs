@@ -5,6 +5,7 @@
 
 mod address;
 mod cluster;
+mod cluster_health;
 mod crash_loop;
 mod data_dir;
 mod doctor;
@@ -38,7 +39,7 @@ use levada_connect::{
 };
 use levada_env::Env;
 use levada_rest::{
-    LogHealth, RestServer, RestState, ServerOptions, ServerStop, Startup,
+    LogHealth, RestServer, RestState, ServerOptions, ServerStop, Startup, StartupState,
     admin::{AdminOptions, AdminServices, InternalTopics, LagHistory, UnsentCounts},
 };
 use levada_telemetry::LogControl;
@@ -111,12 +112,21 @@ impl Node {
         let bound = server.local_addr().map_err(|cause| environment("the REST address is unknown", &cause))?;
         let advertised = address.advertised(bound, &settings);
         let progress = watch::Sender::new("it connects to Kafka".to_owned());
-        let (startup, router) = Startup::new(progress.subscribe(), settings.get(keys::worker::REST_REQUEST_TIMEOUT_MS));
+        let (opened, own_broker) = watch::channel(None);
+        let headers = Arc::new(worker::headers(&settings)?);
+        let (startup, router) = Startup::new(StartupState {
+            progress: progress.subscribe(),
+            timeout: settings.get(keys::worker::REST_REQUEST_TIMEOUT_MS),
+            metrics: metrics::page(&env, &settings, own_broker.clone(), None),
+            cluster_health: cluster_health::report(own_broker.clone(), Some(progress.subscribe())),
+            users: users.clone(),
+            headers: Arc::clone(&headers),
+        });
         let rest = server.serve(router);
 
         let log = match external {
             Some(servers) => external::connect(&env, &settings, &servers).await?,
-            None => Log::embedded(&env, start_broker(&env, &settings, config, progress).await?, &settings),
+            None => Log::embedded(&env, start_broker(&env, &settings, config, progress, opened).await?, &settings),
         };
         let broker = log.broker.clone();
         plugins::save_cache(&registry).await;
@@ -164,6 +174,8 @@ impl Node {
         if let Some(broker) = &broker {
             let view = herder.clone();
             broker.protect_groups(Arc::new(move |group: &str| view.view().owns_group(group)));
+            let broker = broker.clone();
+            herder.view().watch_quorum(move || broker.quorum_problem());
         }
 
         herder.schedule_verifications(levada_connect::schemas::for_converters(
@@ -172,7 +184,8 @@ impl Node {
         ));
         let log_health = log_health(broker.clone(), herder.clone());
         let unsent = UnsentCounts::follow(admin.dead_letters.clone(), herder.clone());
-        let page = metrics::page(&env, &settings, broker.clone(), herder.clone(), abandoned, Arc::clone(&unsent));
+        let sources = metrics::WorkerSources { herder: herder.clone(), abandoned, unsent: Arc::clone(&unsent) };
+        let page = metrics::page(&env, &settings, own_broker.clone(), Some(sources));
         let state = RestState {
             history: History::follow(herder.clone(), env.clock.clone()),
             lags: LagHistory::follow(admin.groups.clone(), env.clock.clone()),
@@ -185,6 +198,7 @@ impl Node {
             logs,
             log_health,
             metrics: page,
+            cluster_health: cluster_health::report(own_broker, None),
             version: CONNECT_VERSION.to_owned(),
             commit: format!("levada-{}", env!("CARGO_PKG_VERSION")),
             settings: crate::config::redacted_settings(&settings).into(),
@@ -195,7 +209,7 @@ impl Node {
             timeout: settings.get(keys::worker::REST_REQUEST_TIMEOUT_MS),
             max_body_bytes: usize::try_from(settings.get(keys::worker::REST_MAX_REQUEST_BYTES)).unwrap_or_default(),
             users,
-            headers: Arc::new(worker::headers(&settings)?),
+            headers,
         };
         let registry = own.map(|server| server.serve(levada_rest::registry_router(state.clone())));
         startup.finish(levada_rest::router(state));
@@ -262,6 +276,7 @@ async fn start_broker(
     settings: &Settings,
     mut config: BrokerConfig,
     progress: watch::Sender<String>,
+    opened: watch::Sender<Option<Broker>>,
 ) -> Result<Broker, NodeError> {
     let data_dir = PathBuf::from(settings.get(keys::node::DATA_DIR));
     let log_dir = data_dir.join("log");
@@ -277,7 +292,7 @@ async fn start_broker(
     config.initial_nodes = settings.get(keys::node::INITIAL_NODES).and_then(|count| usize::try_from(count).ok());
     config.join_secret = settings.get(keys::node::JOIN_SECRET).map(str::to_owned);
     config.secondary_join_secret = settings.get(keys::node::JOIN_SECONDARY_SECRET).map(str::to_owned);
-    Broker::start_with_progress(env.clone(), config, progress).await.map_err(|error| match error {
+    Broker::start_with_progress(env.clone(), config, progress, opened).await.map_err(|error| match error {
         StartError::Conflict(_) | StartError::Secret(SecretError::TooShort) | StartError::Join(JoinError::NoSecret) => {
             NodeError::Config(one_line(&error.to_string()))
         }

@@ -13,6 +13,11 @@ workers:
   bootstrapServers: ""
   groupId: ""  # the release's name; also the prefix of the three storage topics
 
+# Spreads the pods over the values of this node label, and gives each its value as broker.rack. The pod must have the label too:
+# Kubernetes 1.35 copies topology.kubernetes.io/zone and topology.kubernetes.io/region from its node. Otherwise an admission webhook must.
+rack:
+  topologyKey: ""  # such as topology.kubernetes.io/zone
+
 # The secret with which nodes authenticate to each other: a Secret with the key `join-secret`, of at least 16 characters.
 # Without one, `helm install` generates it. Name your own if you use `helm template` or Argo CD, which would generate a new one each time.
 joinSecret:

@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use levada_env::Env;
-use levada_env::time::{Duration, sleep};
+use levada_env::net::TcpStream;
+use levada_env::time::{Duration, sleep, timeout};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use uuid::Uuid;
@@ -113,7 +114,9 @@ impl EmptyNode {
             let decision = decide(me, size, &survey);
             self.is_busy.store(!matches!(decision, Decision::Wait(_)), Ordering::SeqCst);
             let cause = match decision {
-                Decision::Wait(obstacle) => explain(obstacle.to_string(), &survey),
+                Decision::Wait(obstacle) => {
+                    explain(missing_secret(links, &survey).await.unwrap_or_else(|| obstacle.to_string()), &survey)
+                }
                 Decision::Claim => {
                     let claim = self.poll(links, true).await;
                     match may_found(me, size, &survey, &claim) {
@@ -185,6 +188,25 @@ fn is_transient(error: &JoinError) -> bool {
         JoinError::Rejected { kind, .. } => *kind == RejectionKind::NewNodeUnreachable,
         _ => false,
     }
+}
+
+/// Names the join secret if this node has none, and a seed accepts connections but serves no poll. A secured listener
+/// closes the connection of a caller without credentials, so the error itself does not show the cause.
+async fn missing_secret(links: &Links, poll: &Poll) -> Option<String> {
+    if links.has_credentials() {
+        return None;
+    }
+    for (address, report) in &poll.reports {
+        if matches!(report, Report::Silent(_))
+            && matches!(timeout(INTERVAL * 4, TcpStream::connect(address)).await, Ok(Ok(_)))
+        {
+            return Some(format!(
+                "the node at {address} runs but does not serve this node, which has no join secret. Set node.join.secret to \
+                 what `levada cluster secret` prints there"
+            ));
+        }
+    }
+    None
 }
 
 /// Adds the addresses that did not respond, with the causes.

@@ -11,6 +11,7 @@ use crate::discovery::Discovery;
 use crate::disk_health::DiskMonitor;
 use crate::elections::Elections;
 use crate::generation::supersedes;
+use crate::health::HealthCheck;
 use crate::lease::Lease;
 use crate::lifecycle::Lifecycle;
 use crate::local_node::LocalNode;
@@ -35,6 +36,7 @@ pub(super) struct RequestHandler {
     pub discovery: Arc<Discovery>,
     pub elections: Arc<Elections>,
     pub reporter: Arc<StatusReporter>,
+    pub health: HealthCheck,
 }
 
 impl RequestHandler {
@@ -87,6 +89,7 @@ impl RequestHandler {
             },
             NodeRequest::Nodes => NodeResponse::Nodes(nodes(&image)),
             NodeRequest::Status => self.reporter.current_status().await,
+            NodeRequest::StorageProblems => NodeResponse::StorageProblems(self.health.storage_problems()),
             NodeRequest::LogEnds(partitions) => NodeResponse::LogEnds(self.reporter.log_ends(&partitions)),
             NodeRequest::LogPositions(request) => self.elections.report_positions(&request).await,
             NodeRequest::Announce(node) => self.discovery.respond_to_announcement(&node),

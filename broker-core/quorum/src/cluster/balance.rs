@@ -1,7 +1,8 @@
-//! Computes the load of each broker, and moves partitions to less loaded brokers.
+//! Computes the load of each broker, and moves partitions to other racks and to less loaded brokers.
 
 use std::collections::BTreeMap;
 
+use super::racks::{rack_mates, racks};
 use super::reassignment::reassign;
 use super::{Standing, TopicRules, standing};
 use crate::entities::PartitionImage;
@@ -57,12 +58,37 @@ impl<'a> Load<'a> {
         }
     }
 
-    /// The least loaded broker that is not in `others`, preferably on a rack that none of them is on.
+    /// A broker that is not in `others`: the least loaded one on the racks with the fewest of them.
     fn least(&self, others: &[i32]) -> Option<i32> {
-        let rack = |id: &i32| self.image.brokers.get(id).and_then(|broker| broker.rack.as_deref());
-        let on_known_rack = |id: &i32| rack(id).is_some() && others.iter().any(|other| rack(other) == rack(id));
         let free = self.shares.iter().filter(|(id, _)| !others.contains(id));
-        free.min_by_key(|(id, share)| (on_known_rack(id), share.held, **id)).map(|(id, _)| *id)
+        free.min_by_key(|(id, share)| (rack_mates(self.image, **id, others), share.held, **id)).map(|(id, _)| *id)
+    }
+
+    /// The most loaded of the `movable` replicas whose move to the best other broker is a `gain`.
+    fn to_move(&self, replicas: &[i32], movable: &[i32], gain: impl Fn(i32, i32, &[i32]) -> bool) -> Option<i32> {
+        let helps = |from: &i32| {
+            let stay = without(replicas, *from);
+            self.least(&stay).is_some_and(|to| to != *from && gain(*from, to, &stay))
+        };
+        movable.iter().copied().filter(helps).max_by_key(|id| (self.held(*id), *id))
+    }
+
+    /// A replica that shares its rack with more of the others than it would elsewhere.
+    fn crowded(&self, replicas: &[i32], keeps_first: bool) -> Option<i32> {
+        let is_crowded = |id: &i32| rack_mates(self.image, *id, replicas) > 0;
+        let movable: Vec<i32> = replicas.iter().copied().skip(keeps_first.into()).filter(is_crowded).collect();
+        self.to_move(replicas, &movable, |from, to, stay| {
+            rack_mates(self.image, to, stay) < rack_mates(self.image, from, stay)
+        })
+    }
+
+    /// A replica whose broker holds at least two more than another one that could take it. That one is never on a more
+    /// crowded rack, because [`Self::least`] would then prefer the replica's own broker.
+    fn overloaded(&self, replicas: &[i32]) -> Option<i32> {
+        let fewest = self.shares.values().map(|share| share.held).min()?;
+        let exceeds = |id: i32, other: usize| self.held(id).is_some_and(|held| other + 2 <= held);
+        let movable: Vec<i32> = replicas.iter().copied().filter(|id| exceeds(*id, fewest)).collect();
+        self.to_move(replicas, &movable, |from, to, _| self.held(to).is_some_and(|held| exceeds(from, held)))
     }
 
     /// Chooses the replicas that replace `old`: those that `stay`, plus others up to `count`. Unless `keeps_first` is
@@ -86,7 +112,7 @@ impl<'a> Load<'a> {
 }
 
 /// The replicas that the partition has once its move is complete.
-pub(super) fn target_of(partition: &PartitionImage) -> Vec<i32> {
+pub(crate) fn target_of(partition: &PartitionImage) -> Vec<i32> {
     partition.replicas.iter().copied().filter(|id| !partition.removing.contains(id)).collect()
 }
 
@@ -94,12 +120,31 @@ pub(super) fn is_moving(partition: &PartitionImage) -> bool {
     !partition.adding.is_empty() || !partition.removing.is_empty()
 }
 
-/// Records that start moving partitions from more loaded to less loaded brokers, especially new ones, with at most
-/// `at_once` moves in progress. Only healthy partitions move.
+fn without(replicas: &[i32], broker: i32) -> Vec<i32> {
+    replicas.iter().copied().filter(|id| *id != broker).collect()
+}
+
+/// Why a replica moves.
+#[derive(Debug, Clone, Copy)]
+enum Goal {
+    SpreadOverRacks,
+    EvenLoad,
+}
+
+/// Records that start moving replicas, with at most `at_once` moves in progress: first to racks that have fewer replicas
+/// of their partition, and then from more loaded to less loaded brokers, especially new ones. Only healthy partitions
+/// move.
 pub fn balance(image: &MetadataImage, rules: &dyn TopicRules, at_once: usize) -> Vec<MetadataRecord> {
+    let spreading =
+        if racks(image).is_empty() { Vec::new() } else { moves(image, rules, at_once, Goal::SpreadOverRacks) };
+    if spreading.is_empty() { moves(image, rules, at_once, Goal::EvenLoad) } else { spreading }
+}
+
+fn moves(image: &MetadataImage, rules: &dyn TopicRules, at_once: usize, goal: Goal) -> Vec<MetadataRecord> {
     let mut load = Load::of(image);
     let mut records = Vec::new();
-    for topic in image.topics().filter(|topic| !rules.stays_in_place(topic)) {
+    for topic in image.topics() {
+        let stays_in_place = rules.stays_in_place(topic);
         for (partition, index) in topic.partitions.iter().zip(0..) {
             if load.moving + records.len() >= at_once {
                 return records;
@@ -108,14 +153,13 @@ pub fn balance(image: &MetadataImage, rules: &dyn TopicRules, at_once: usize) ->
             if is_moving(partition) || partition.leader == -1 || partition.isr.len() < old.len() {
                 continue;
             }
-            let fullest = old.iter().filter_map(|id| Some((load.held(*id)?, *id))).max();
-            let Some((most, from)) = fullest else { continue };
-            let stay: Vec<i32> = old.iter().copied().filter(|id| *id != from).collect();
-            let to = load.least(&stay).filter(|to| load.held(*to).is_some_and(|least| least + 2 <= most));
-            if to.is_none_or(|to| old.contains(&to)) {
-                continue;
-            }
-            let target = load.choose(old, stay, old.len(), false);
+            let from = match goal {
+                Goal::SpreadOverRacks => load.crowded(old, stays_in_place),
+                Goal::EvenLoad if stays_in_place => None,
+                Goal::EvenLoad => load.overloaded(old),
+            };
+            let Some(from) = from else { continue };
+            let target = load.choose(old, without(old, from), old.len(), stays_in_place);
             records.extend(reassign(image, rules, &topic.name, index, Some(&target)).ok());
         }
     }

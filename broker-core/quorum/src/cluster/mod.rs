@@ -11,6 +11,7 @@ mod elections;
 mod growth;
 mod isr;
 mod log_election;
+mod racks;
 mod reassignment;
 mod takeover;
 #[cfg(test)]
@@ -19,6 +20,7 @@ mod tests;
 use super::image::{MetadataImage, TopicImage};
 
 pub use balance::balance;
+pub(crate) use balance::target_of;
 pub use brokers::{
     AdmissionError, Registration, RemovalError, admit, change_states, register, remove_broker, withdraw,
 };
@@ -27,6 +29,8 @@ pub use elections::{ElectionError, elect_preferred, prefer_first_replicas};
 pub use growth::{Replication, SAFE_FACTOR, grow_replication};
 pub use isr::{InSyncReplica, IsrChange, IsrError, alter_isr, is_last_of_two, resign};
 pub use log_election::{ElectionMode, LogPosition, ReplicaReport, Reports, elect_by_logs, may_be_electable, reclaim};
+pub use racks::{RackRisk, rack_mates, rack_of, rack_risks};
+pub(crate) use racks::{alternate, assign};
 pub use reassignment::{ReassignmentError, reassign};
 pub use takeover::{take_over_all, transfer_leadership};
 

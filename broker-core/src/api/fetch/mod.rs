@@ -82,7 +82,7 @@ pub(super) fn begin(
         waits: request.max_wait_ms > 0,
         read_committed: request.isolation_level == 1,
         follower,
-        rack: request.rack_id.clone(),
+        rack: if follower.is_none() { request.rack_id.clone() } else { String::new() },
         timer,
     };
     // Read only when this response is next to be sent, so that queued responses hold no memory.
@@ -124,7 +124,11 @@ impl Fetch {
             .partitions
             .into_iter()
             .filter_map(|at| at.watched)
-            .map(|at| at.partition.watch(self.reader(), &signal, at.since, at.capacity))
+            .flat_map(|at| {
+                let committed = at.committed_since.map(|since| at.partition.watch(Reader::Consumer, &signal, since, 1));
+                [Some(at.partition.watch(self.reader(), &signal, at.since, at.capacity)), committed]
+            })
+            .flatten()
             .collect();
         drop(scanned.memory);
         self.ctx.wait(signal.woken()).await

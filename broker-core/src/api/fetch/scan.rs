@@ -38,6 +38,8 @@ pub(super) struct ScannedPartition {
 pub(super) struct Watched {
     pub partition: Arc<Partition>,
     pub since: GrowthMark,
+    /// Set for a follower that serves consumers, and so also waits for the high watermark.
+    pub committed_since: Option<GrowthMark>,
     /// How many more bytes the response can take.
     pub capacity: u64,
 }
@@ -119,16 +121,23 @@ impl Fetch {
         let reader = self.reader();
         let since = partition.growth_mark(reader);
         let log_end = partition.log().log_end_offset();
+        let mut follower_high_watermark = None;
         if let Some(follower) = self.follower {
             partition.check_follower(follower)?;
+            follower_high_watermark = partition.follower_reports(follower, wanted.high_watermark);
+        } else {
+            partition.admit_consumer(wanted.fetch_offset)?;
         }
+        let committed_since = follower_high_watermark.map(|_| partition.growth_mark(Reader::Consumer));
         let mut reading = Reading::default();
         if let Some(diverging) = diverging(&partition, wanted, reader) {
             data.diverging_epoch = diverging;
-        } else if let Some(nearer) = partition.nearer_replica(&self.rack, wanted.fetch_offset) {
+        } else if self.services.config.selects_nearest_replica
+            && let Some(nearer) = partition.nearer_replica(&self.rack, wanted.fetch_offset)
+        {
             data.preferred_read_replica = nearer;
         } else {
-            reading = read(&partition, wanted, left, memory, reader).await?;
+            reading = read(&partition, wanted, left, memory, reader).await.inspect_err(|_| partition.read_failed())?;
             if let Some(follower) = self.follower {
                 // The leader may have changed during the read (invariant 3).
                 partition.check_epoch(wanted.leader_epoch)?;
@@ -151,7 +160,8 @@ impl Fetch {
             let aborted = if reading.records.is_empty() {
                 Vec::new()
             } else {
-                partition.log().aborted_transactions(start, reading.end_bound).await?
+                let aborted = partition.log().aborted_transactions(start, reading.end_bound).await;
+                aborted.inspect_err(|_| partition.read_failed())?
             };
             data.aborted_transactions = Some(aborted.into_iter().map(wire_aborted).collect());
         }
@@ -165,7 +175,11 @@ impl Fetch {
         };
         data.last_stable_offset = position.last_stable_offset;
         data.log_start_offset = position.log_start_offset;
-        Ok((data, reading.counted, Some(Watched { partition, since, capacity: reading.capacity })))
+        if follower_high_watermark.is_some_and(|theirs| theirs < position.high_watermark.min(wanted.fetch_offset)) {
+            // The follower's consumers are waiting for records that it has already, so respond now.
+            reading.counted = reading.counted.max(self.min_bytes);
+        }
+        Ok((data, reading.counted, Some(Watched { partition, since, committed_since, capacity: reading.capacity })))
     }
 
     /// Whether this node is cut off from the controller, so that new records may go to another leader. Only an error

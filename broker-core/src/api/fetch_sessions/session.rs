@@ -45,6 +45,8 @@ pub(in crate::api) struct PartitionFetch {
     pub last_fetched_epoch: i32,
     /// The follower's own log start offset.
     pub log_start_offset: i64,
+    /// The follower's own high watermark; `i64::MAX` or -1 if it reports none.
+    pub high_watermark: i64,
 }
 
 /// Why a request does not fit its session.
@@ -195,6 +197,8 @@ impl Session {
         response.error_code != 0
             || response.records.as_ref().is_some_and(|records| !records.is_empty())
             || response.diverging_epoch.epoch >= 0
+            || response.preferred_read_replica >= 0
+            || (0..response.high_watermark).contains(&remembered.wanted.high_watermark)
             || response.high_watermark != remembered.high_watermark
             || response.log_start_offset != remembered.log_start_offset
     }
@@ -250,5 +254,6 @@ fn wanted(topic: TopicKey, partition: &FetchPartition) -> PartitionFetch {
         leader_epoch: partition.current_leader_epoch,
         last_fetched_epoch: partition.last_fetched_epoch,
         log_start_offset: partition.log_start_offset,
+        high_watermark: partition.high_watermark,
     }
 }

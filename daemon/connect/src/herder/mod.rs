@@ -18,6 +18,7 @@ mod lost_records;
 mod model;
 mod offsets;
 mod operation;
+mod outage;
 mod plan;
 mod positions;
 mod progress;
@@ -135,6 +136,7 @@ impl Herder {
             operations: RwLock::default(),
             positions: RwLock::default(),
             verifications: parking_lot::Mutex::default(),
+            outage: outage::Outage::default(),
         });
         let (commands, queue) = mpsc::channel(QUEUE);
         let (done, completions) = mpsc::channel(QUEUE);

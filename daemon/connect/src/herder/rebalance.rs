@@ -50,6 +50,7 @@ impl Ownership {
         self.view.statuses.set_write_mode(workload.write_mode());
         self.offsets.set_write_mode(workload.write_mode());
         let previous = self.view.workload.send_replace(workload.clone());
+        self.view.outage.workload_changed(&previous, &workload);
         self.reset_statuses(&previous, &workload);
         connectors.retain(|name| previous.share(name) != workload.share(name));
         self.unsettled.extend(connectors.iter().cloned());

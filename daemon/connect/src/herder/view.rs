@@ -1,8 +1,8 @@
 //! The herder's state, readable without a request to the herder.
 
 use super::{
-    error::HerderError, events::EventLog, model::ConnectorDescription, plan::TaskSet, positions::SinkPositions,
-    verdicts, workload::Workload,
+    error::HerderError, events::EventLog, model::ConnectorDescription, outage::Outage, plan::TaskSet,
+    positions::SinkPositions, verdicts, workload::Workload,
 };
 use crate::{
     health::{self, Health},
@@ -37,9 +37,15 @@ pub struct View {
     pub(super) positions: RwLock<BTreeMap<String, Arc<SinkPositions>>>,
     /// The latest verification of each sink on this worker.
     pub(super) verifications: parking_lot::Mutex<BTreeMap<String, Arc<levada_verify::Control>>>,
+    pub(super) outage: Outage,
 }
 
 impl View {
+    /// Makes the health of all connectors depend on the node's quorum. `check` returns a message while there is none.
+    pub fn watch_quorum(&self, check: impl Fn() -> Option<String> + Send + Sync + 'static) {
+        self.outage.watch_quorum(Box::new(check));
+    }
+
     /// Whether the internal topics have been read.
     pub fn is_ready(&self) -> bool {
         *self.ready.borrow()
@@ -189,6 +195,9 @@ impl View {
         }
         if let Some(last) = self.last_verification(name) {
             verdicts::report(name, &last, &mut health);
+        }
+        if let Some(cause) = self.outage.cause() {
+            health.report_outage(cause);
         }
         (tasks, health)
     }

@@ -45,18 +45,13 @@ impl Authentication {
     }
 }
 
-/// Calls `respond` if the request's user has `access`, and records a successful change in the log and in the events of
-/// `connector`.
-pub(crate) async fn guard<F: Future<Output = Response>>(
-    rest: &RestState,
-    access: Access,
-    connector: Option<&str>,
-    mut request: Request,
-    respond: impl FnOnce(Request) -> F,
-) -> Response {
-    let (Some(users), Some(needed)) = (&rest.users, access.role()) else { return respond(request).await };
+/// The request's user if it has the role `needed`, or else the response that rejects the request.
+pub(crate) async fn authorize(
+    users: &RestUsers,
+    needed: Role,
+    request: &mut Request,
+) -> Result<users::Caller, Response> {
     let checked = request.extensions_mut().remove::<Authentication>();
-    let path = request.uri().path();
     let credentials = request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let user = match checked {
         Some(Authentication(user)) => user,
@@ -69,12 +64,30 @@ pub(crate) async fn guard<F: Future<Output = Response>>(
         }
         let mut response = RestError::new(StatusCode::UNAUTHORIZED, UNAUTHORIZED).into_response();
         response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"levada\""));
-        return response;
+        return Err(response);
     };
     if user.role < needed {
         let text = format!("User {} has the role {}; this needs {needed}.", user.name, user.role);
-        return RestError::forbidden(text).into_response();
+        return Err(RestError::forbidden(text).into_response());
     }
+    Ok(user)
+}
+
+/// Calls `respond` if the request's user has `access`, and records a successful change in the log and in the events of
+/// `connector`.
+pub(crate) async fn guard<F: Future<Output = Response>>(
+    rest: &RestState,
+    access: Access,
+    connector: Option<&str>,
+    mut request: Request,
+    respond: impl FnOnce(Request) -> F,
+) -> Response {
+    let (Some(users), Some(needed)) = (&rest.users, access.role()) else { return respond(request).await };
+    let user = match authorize(users, needed, &mut request).await {
+        Ok(user) => user,
+        Err(rejection) => return rejection,
+    };
+    let path = request.uri().path();
     let change = (needed > Role::Read).then(|| format!("{} {path} by {}", request.method(), user.name));
     request.extensions_mut().insert(user.role);
     let response = respond(request).await;

@@ -85,6 +85,7 @@ pub(crate) static API: &[Route] = routes! {
     DELETE "/v1/groups/{group}" => groups::delete, Admin, Local;
     PATCH  "/v1/groups/{group}/offsets" => groups::move_offsets, Admin, Local;
     GET    "/v1/cluster" => groups::cluster, Read, Local;
+    GET    "/v1/cluster/health" => health::cluster, Read, Local;
     GET    "/v1/cluster/status" => groups::cluster_status, Read, Local;
     GET    "/v1/diagnostics" => diagnostics::get, Admin, Local;
     GET    "/v1/users" => users::list, Admin, Local;

@@ -56,6 +56,10 @@ levada_telemetry::metrics! {
     ELECTION_TIMEOUT = Gauge "levada_quorum_election_timeout_seconds" [];
     /// Metadata records that a voter lacks. The controller reports it.
     VOTER_LAG = Gauge "levada_quorum_voter_lag_records" ["node"];
+    /// Partitions that would be offline or reject `acks=all` without this rack. Every node reports it, if there are several racks.
+    RACK_PARTITIONS = Gauge "levada_rack_dependent_partitions" ["rack"];
+    /// 1 if the metadata quorum would have no majority without this rack. Every node reports it, if there are several racks.
+    RACK_QUORUM = Gauge "levada_rack_dependent_quorum" ["rack"];
 }
 
 pub(super) fn write(cluster: &ClusterMetrics, image: &MetadataImage, node_id: i32, page: &mut MetricsPage) {
@@ -84,6 +88,10 @@ pub(super) fn write(cluster: &ClusterMetrics, image: &MetadataImage, node_id: i3
     page.add(&CATCH_UP_LAG, [], catch_up.committed_entries - catch_up.applied_entries);
     page.add(&CATCH_UP_SNAPSHOT, [], catch_up.snapshot_bytes);
     page.add(&ELECTION_TIMEOUT, [], cluster.election_timeout.as_secs_f64());
+    for risk in &cluster.rack_risks {
+        page.add(&RACK_PARTITIONS, [&risk.rack], risk.partitions());
+        page.add(&RACK_QUORUM, [&risk.rack], risk.stops_quorum);
+    }
     if !cluster.is_active_controller {
         return;
     }

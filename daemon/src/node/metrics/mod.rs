@@ -9,4 +9,4 @@ mod requests;
 mod tests;
 mod topics;
 
-pub(super) use page::page;
+pub(super) use page::{WorkerSources, page};

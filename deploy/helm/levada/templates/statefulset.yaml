@@ -45,6 +45,14 @@ spec:
                 labelSelector:
                   matchLabels: {{- include "levada.selector" . | nindent 20 }}
       {{- end }}
+      {{- with .Values.rack.topologyKey }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: {{ quote . }}
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {{- include "levada.selector" $ | nindent 14 }}
+      {{- end }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -75,6 +83,11 @@ spec:
             {{- if $isCluster }}
             - {name: LEVADA_KAFKA_LISTEN, value: "{{ include "levada.protocol" . }}://0.0.0.0:9092"}
             - {name: LEVADA_BROKER_ADVERTISED_LISTENERS, value: "{{ include "levada.protocol" . }}://{{ $host }}:9092"}
+            {{- with .Values.rack.topologyKey }}
+            - name: LEVADA_BROKER_RACK
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['{{ . }}']"}
+            {{- end }}
             - name: LEVADA_NODE_JOIN_SECRET
               valueFrom:
                 secretKeyRef: {name: {{ .Values.joinSecret.existingSecret | default (printf "%s-join" $name) | quote }}, key: join-secret}

@@ -1,6 +1,7 @@
 //! Examples of single decisions, and random histories in which no clean election loses a committed record.
 
 mod log_election;
+mod racks;
 
 use std::collections::{BTreeMap, BTreeSet};
 

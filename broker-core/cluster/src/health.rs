@@ -1,0 +1,95 @@
+//! Collects what [`super::diagnosis`] needs: this node's view of the metadata, and each node's storage problems.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use levada_env::time::Duration;
+use tokio::task::JoinSet;
+
+use super::calls::{NodeRequest, NodeResponse};
+use super::diagnosis::{ClusterHealth, Observation, Problem, ProblemKind, listed};
+use super::disk_health::{DiskHealth, DiskMonitor};
+use super::failure_detector::FailureDetector;
+use super::local_node::LocalNode;
+use super::reporter::StatusReporter;
+use levada_broker_log::{LogManager, Loss, LossKind};
+use levada_broker_quorum::MetadataQuorum;
+
+/// How long a node may take to report its storage problems.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Checks the cluster's health on request. It needs no quorum.
+pub(super) struct HealthCheck {
+    pub node: Arc<LocalNode>,
+    pub reporter: Arc<StatusReporter>,
+    pub detector: Arc<FailureDetector>,
+    pub disk: Arc<DiskMonitor>,
+    pub logs: Arc<LogManager>,
+}
+
+impl HealthCheck {
+    pub(super) async fn run(&self) -> ClusterHealth {
+        let me = self.node.id();
+        let mut calls = JoinSet::new();
+        for (id, address) in self.node.links.addresses().into_iter().filter(|(id, _)| *id != me) {
+            let links = self.node.links.clone();
+            calls.spawn(async move { (id, links.ask(&address, NodeRequest::StorageProblems, TIMEOUT).await) });
+        }
+        let mut responses = calls.join_all().await;
+        responses.sort_by_key(|(id, _)| *id);
+        let (mut storage, mut silent) = (self.storage_problems(), BTreeSet::new());
+        for (id, response) in responses {
+            match response {
+                Ok(NodeResponse::StorageProblems(problems)) => storage.extend(problems),
+                Err(_) if !self.detector.responded_recently(id) => _ = silent.insert(id),
+                // The node is busy, or runs an earlier release that rejects the request.
+                _ => {}
+            }
+        }
+        let image = self.node.quorum.raft().map_or_else(|| self.node.quorum.image(), |raft| raft.committed_image());
+        let observation = Observation {
+            image: &image,
+            rules: &self.node.rules,
+            me,
+            voters: self.reporter.quorum_view().voters(),
+            seconds_without_quorum: self.reporter.without_quorum_for().map(|time| time.as_secs()),
+            silent,
+            storage,
+        };
+        observation.diagnose()
+    }
+
+    /// The problems of this node's disks and replicas.
+    pub(super) fn storage_problems(&self) -> Vec<Problem> {
+        let (me, mut problems) = (self.node.id(), Vec::new());
+        for (dir, _) in self.logs.log_dirs() {
+            let path = dir.path().display();
+            let (state, advice) = match dir.offline_cause() {
+                Some(cause) => (format!("has failed: {cause}"), "Check the disk, and restart the node."),
+                None if dir.is_full() => {
+                    ("is full".to_owned(), "Enlarge the disk, delete a topic, or empty a topic with retention.ms=0.")
+                }
+                None if self.disk.health() == DiskHealth::Hung => {
+                    ("does not complete writes".to_owned(), "Check the disk. The node resumes when it works again.")
+                }
+                None => continue,
+            };
+            problems.push(ProblemKind::Disk.with(format!("The disk of {path} on node {me} {state}."), advice));
+        }
+        let (unreadable, lost): (Vec<Loss>, Vec<Loss>) =
+            self.logs.losses().into_iter().partition(|loss| loss.kind == LossKind::Unreadable);
+        let repair = "If another replica has them, this one is copied again automatically. Otherwise consumers skip them: restore \
+                      them from a backup. Check the node's disk.";
+        for (losses, advice) in
+            [(lost, repair), (unreadable, "Fix the owner and mode of the files that the node's log names.")]
+        {
+            let range =
+                |loss: &Loss| format!("{} offsets {} to {} ({})", loss.partition, loss.from, loss.to - 1, loss.kind);
+            if !losses.is_empty() {
+                let message = format!("Node {me} cannot serve these records: {}.", listed(losses.iter().map(range)));
+                problems.push(ProblemKind::LostRecords.with(message, advice));
+            }
+        }
+        problems
+    }
+}

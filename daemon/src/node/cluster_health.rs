@@ -1,0 +1,34 @@
+//! The body of `GET /v1/cluster/health`, during the node's start and after it.
+
+use levada_broker::{
+    Broker,
+    cluster::{ClusterHealth, ProblemKind},
+};
+use levada_rest::Report;
+use std::sync::Arc;
+use tokio::sync::watch;
+
+/// `broker` is empty until the log is open, and on an external cluster. `progress` is given during the start.
+pub(super) fn report(
+    broker: watch::Receiver<Option<Broker>>,
+    progress: Option<watch::Receiver<String>>,
+) -> Report<serde_json::Value> {
+    Arc::new(move || {
+        let broker = broker.borrow().clone();
+        let step = progress.as_ref().map(|progress| progress.borrow().clone());
+        Box::pin(async move {
+            let mut health = match broker {
+                Some(broker) => broker.cluster_health().await,
+                None => ClusterHealth::default(),
+            };
+            if let Some(step) = step {
+                let message = format!("The node is still starting: {}.", step.trim_end_matches('.'));
+                health
+                    .problems
+                    .push(ProblemKind::Starting.with(message, "It continues by itself. Its log has details."));
+                health.problems.sort_by_key(|problem| problem.kind);
+            }
+            serde_json::json!(health)
+        })
+    })
+}
