@@ -55,13 +55,6 @@ pub const METADATA_TOPIC: &str = "__cluster_metadata";
 /// The id Kafka reserves for the metadata topic.
 pub const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
 
-// TEMPORARY
-pub(crate) fn reverted(point: &str) -> bool {
-    static POINT: std::sync::LazyLock<String> =
-        std::sync::LazyLock::new(|| std::env::var("LEVADA_REVERT").unwrap_or_default());
-    *POINT == point
-}
-
 /// A boxed future.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -140,7 +133,7 @@ where
         if records.is_empty() {
             return Ok((value, image));
         }
-        if turn.is_none() && !reverted("6") {
+        if turn.is_none() {
             turn = Some(quorum.turn(Priority::of(&records)).await);
             if quorum.image().offset != image.offset {
                 continue;

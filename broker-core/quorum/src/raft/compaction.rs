@@ -30,9 +30,7 @@ pub(super) async fn run(raft: Raft<Types>, log: LogStore, applied: Arc<Applied>,
         let growth = log.extent(snapshot.map_or(0, |index| index + 1)..last_applied.map_or(0, |index| index + 1));
         // A large image is written less often, so that snapshots add a constant share to the cost of a change.
         let bytes = limit.bytes.max(applied.snapshot_bytes.load(Ordering::Relaxed));
-        if (growth.entries >= limit.entries || (growth.bytes >= bytes && !crate::reverted("5")))
-            && raft.trigger().snapshot().await.is_err()
-        {
+        if (growth.entries >= limit.entries || growth.bytes >= bytes) && raft.trigger().snapshot().await.is_err() {
             return;
         }
         if snapshot != purged {

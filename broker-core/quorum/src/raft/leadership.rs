@@ -125,7 +125,7 @@ impl Leadership {
     /// Starts an election if a majority has no leader, and no longer log than this member.
     async fn campaign(&self) {
         let is_voter = self.raft.metrics().borrow().membership_config.voter_ids().any(|id| id == self.id);
-        if !is_voter || crate::reverted("4") {
+        if !is_voter {
             return;
         }
         let state = || (self.log.vote(), *self.heard.lock());

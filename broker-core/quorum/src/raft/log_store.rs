@@ -325,8 +325,7 @@ impl RaftLogReader<Types> for LogStore {
         let inner = self.inner.lock();
         let mut entries = inner.entries.range(start..end).map(|(_, stored)| stored);
         let Some(first) = entries.next() else { return Ok(Vec::new()) };
-        let rest =
-            entries.take_while(|stored| crate::reverted("5") || stored.bytes.end <= first.bytes.start + APPEND_BYTES);
+        let rest = entries.take_while(|stored| stored.bytes.end <= first.bytes.start + APPEND_BYTES);
         Ok(std::iter::once(first).chain(rest).map(|stored| stored.entry.clone()).collect())
     }
 }

@@ -104,7 +104,7 @@ impl RaftQuorum {
         let config = Config {
             cluster_name: "levada".to_owned(),
             // `Leadership` starts the elections. Of these timeouts only the maximum has an effect, as the vote lease.
-            enable_elect: crate::reverted("4"),
+            enable_elect: false,
             election_timeout_min: vote_lease_ms / 2,
             election_timeout_max: vote_lease_ms,
             heartbeat_interval: vote_lease_ms / 4,

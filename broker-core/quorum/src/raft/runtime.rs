@@ -98,14 +98,7 @@ impl AsyncRuntime for Runtime {
     /// `openraft` limits its calls to one heartbeat interval. That limit is lifted here, because each call has its own,
     /// which depends on its size and on the measured latency.
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(
-            if crate::reverted("4") && duration != Duration::from_millis(200) {
-                duration
-            } else {
-                duration.max(Duration::from_secs(3600))
-            },
-            future,
-        )
+        TokioRuntime::timeout(duration.max(Duration::from_secs(3600)), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {

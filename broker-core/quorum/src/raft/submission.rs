@@ -193,9 +193,6 @@ impl Submitter {
     /// Commits a change in its turn. `None` if this node is not the leader.
     async fn commit(&self, change: Change) -> Result<Option<Outcome>, QuorumError> {
         let Change::Records { based_on, records, claim } = change else { return self.write(change).await };
-        if crate::reverted("6") {
-            return self.write(Change::Records { based_on, records, claim: None }).await;
-        }
         let (owner, reservation) = match claim {
             Some(Claim { node, priority, reservation_ms }) => {
                 (Owner { node: Some(node), priority }, Duration::from_millis(reservation_ms).min(self.timing.max()))
