@@ -30,10 +30,10 @@ pub(super) struct HealthCheck {
 impl HealthCheck {
     pub(super) async fn run(&self) -> ClusterHealth {
         let me = self.node.id();
-        let mut calls = JoinSet::new();
+        let (mut calls, limit) = (JoinSet::new(), TIMEOUT + self.node.links.timing().network_slack());
         for (id, address) in self.node.links.addresses().into_iter().filter(|(id, _)| *id != me) {
             let links = self.node.links.clone();
-            calls.spawn(async move { (id, links.ask(&address, NodeRequest::StorageProblems, TIMEOUT).await) });
+            calls.spawn(async move { (id, links.ask(&address, NodeRequest::StorageProblems, limit).await) });
         }
         let mut responses = calls.join_all().await;
         responses.sort_by_key(|(id, _)| *id);

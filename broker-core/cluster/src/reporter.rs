@@ -136,9 +136,11 @@ impl StatusReporter {
 
     /// The controller's view of the cluster, which includes the metadata lag of each node. Falls back to this node's view.
     pub(super) async fn current_status(&self) -> NodeResponse {
+        // The controller asks the other nodes before it responds, so the network counts twice.
+        let limit = CONTROLLER_TIMEOUT + 2 * self.node.links.timing().network_slack();
         if let Some(raft) = self.node.quorum.raft().filter(|raft| !raft.is_leader())
             && let response @ NodeResponse::Status(_) =
-                forward_to_controller(&self.node.links, &raft, NodeRequest::Status, CONTROLLER_TIMEOUT).await
+                forward_to_controller(&self.node.links, &raft, NodeRequest::Status, limit).await
         {
             return response;
         }
@@ -159,11 +161,11 @@ impl StatusReporter {
         if names.is_empty() {
             return;
         }
-        let mut calls = JoinSet::new();
+        let (mut calls, limit) = (JoinSet::new(), LAG_TIMEOUT + self.node.links.timing().network_slack());
         for node in status.nodes.iter().filter(|node| node.id != self.node.id()) {
             let (links, id, address) = (self.node.links.clone(), node.id, node.address.clone());
             let request = NodeRequest::LogEnds(names.clone());
-            calls.spawn(async move { (id, links.ask(&address, request, LAG_TIMEOUT).await) });
+            calls.spawn(async move { (id, links.ask(&address, request, limit).await) });
         }
         let mut ends = BTreeMap::from([(self.node.id(), self.log_ends(&names))]);
         while let Some(response) = calls.join_next().await {

@@ -45,7 +45,7 @@ pub(in crate::api) struct PartitionFetch {
     pub last_fetched_epoch: i32,
     /// The follower's own log start offset.
     pub log_start_offset: i64,
-    /// The follower's own high watermark; `i64::MAX` or -1 if it reports none.
+    /// The follower's own high watermark; `i64::MAX` if it reports none, and -1 if it cannot serve consumers.
     pub high_watermark: i64,
 }
 
