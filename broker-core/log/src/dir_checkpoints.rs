@@ -189,27 +189,50 @@ impl Checkpointer {
     }
 
     /// Writes the checkpoints that `scope` needs. Runs on a disk thread.
-    ///
-    /// The files list every partition, and a failover truncates many. So a truncation rewrites them only if they refer to
-    /// the truncated records, which are usually too new for that.
     pub(super) fn write_for(&self, scope: CheckpointScope<'_>) {
         const FILES: [&str; 2] = [RECOVERY_POINT_FILE, LOG_START_FILE];
-        if let CheckpointScope::Truncated(partition, end) = scope {
-            // The locks wait for a checkpoint in progress, which may have read the offsets before the truncation.
-            let expects_more = self.contents.lock().get(partition).is_some_and(|held| held.end > end);
-            let written = self.written.lock();
-            let is_past_end = |file: &&str| written.get(*file).and_then(|offsets| offsets.get(partition)) > Some(&end);
-            let is_stale = expects_more || FILES.iter().any(is_past_end);
-            let flushed = self.partitions.get(partition).map_or(Ok(()), |log| log.parts.epochs.flush());
-            drop(written);
-            if let Err(error) = flushed {
-                self.write_failed(checkpoint::LEADER_EPOCH_FILE, &error);
-            }
-            if !is_stale {
-                return;
-            }
+        let CheckpointScope::Truncated(partition, end) = scope else { return self.write_all(&FILES) };
+        if self.log_dir.offline_cause().is_some() {
+            return;
         }
-        self.write_all(&FILES);
+        for file in FILES {
+            self.lower(file, partition, end).unwrap_or_else(|error| self.write_failed(file, &error));
+        }
+        self.lower_contents(partition, end).unwrap_or_else(|error| self.write_failed(CONTENTS_FILE, &error));
+    }
+
+    /// Lowers the entry of a truncated partition to `end`, if it is higher.
+    ///
+    /// The file lists every partition, and a failover truncates many, usually by records that are too new to be in it.
+    /// The other entries stay as they are. If they were updated, each further truncation would have to rewrite the file.
+    fn lower(&self, file: &'static str, partition: &TopicPartition, end: i64) -> io::Result<()> {
+        // The lock waits for a checkpoint in progress, which may have read the offsets before the truncation.
+        let mut written = self.written.lock();
+        let log = self.partitions.get(partition).filter(|_| file == RECOVERY_POINT_FILE);
+        log.as_ref().map_or(Ok(()), |log| log.parts.epochs.flush())?;
+        let Some(offsets) = written.get_mut(file).filter(|offsets| offsets.get(partition) > Some(&end)) else {
+            return Ok(());
+        };
+        let mut lowered = offsets.clone();
+        lowered.insert(partition.clone(), end);
+        checkpoint::write_offsets(&*self.env.disk, &self.log_dir.path().join(file), &lowered)?;
+        *offsets = lowered;
+        if let Some(log) = log {
+            log.parts.offsets.set_checkpointed(end);
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::lower`], for the contents checkpoint.
+    fn lower_contents(&self, partition: &TopicPartition, end: i64) -> io::Result<()> {
+        let mut written = self.contents.lock();
+        let Some(held) = written.get(partition).copied().filter(|held| held.end > end) else { return Ok(()) };
+        let mut lowered = written.clone();
+        lowered.insert(partition.clone(), ExpectedRange { start: held.start.min(end), end, ..held });
+        lowered.retain(|_, held| held.end > 0);
+        contents::write_contents(&*self.env.disk, self.log_dir.path(), &lowered)?;
+        *written = lowered;
+        Ok(())
     }
 
     /// Writes the contents checkpoint if it changed.

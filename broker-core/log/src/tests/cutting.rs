@@ -148,8 +148,11 @@ async fn a_truncation_rewrites_the_checkpoints_of_its_directory_only_if_they_cov
             manager.checkpoint().await;
         }
     }
+    let other = manager.create(TopicPartition::new("other", 0), None, LogConfig::default()).await.unwrap();
+    fill(&other, 0, 5).await;
+    other.wait_durable(5).await.unwrap();
     sim.disk.keep_trace();
-    for (end, expected) in [(15, 0), (10, 0), (5, 1)] {
+    for (log, end, expected) in [(&log, 15, 0), (&log, 10, 0), (&log, 5, 1), (&other, 3, 0)] {
         log.truncate_to(end).await.unwrap();
         let is_write = |line: &&String| line.starts_with("rename") && line.contains("recovery-point");
         assert_eq!(sim.disk.take_trace().iter().filter(is_write).count(), expected, "truncated to {end}");
