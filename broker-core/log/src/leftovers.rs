@@ -14,7 +14,7 @@ use levada_env::{Disk, OpenOptions};
 use crate::aborted;
 use crate::segment::{
     CLEANED_SUFFIX, DELETED_SUFFIX, HeaderScan, LOG_SUFFIX, SEGMENT_SUFFIXES, SWAP_SUFFIX, TXN_INDEX_SUFFIX, file_name,
-    ignore_missing, parse_file_name,
+    ignore_missing, is_damage, parse_file_name,
 };
 
 /// Left by a checkpoint that was being replaced.
@@ -31,10 +31,11 @@ pub(super) fn clear(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<String>> {
     }
     let base_of = |name: &String, suffix: &str| parse_file_name(name.strip_suffix(suffix)?).map(|(base, _)| base);
     // Kafka may split one segment into several files. No swap is completed while one of those files is incomplete.
+    // A swap for an existing segment is no later part of a split, and may hold the only copy of merged records.
     let unfinished = names.iter().filter_map(|name| base_of(name, CLEANED_SUFFIX)).min().unwrap_or(i64::MAX);
     let log_swap = format!("{LOG_SUFFIX}{SWAP_SUFFIX}");
     for base in names.iter().filter(|name| name.ends_with(&log_swap)).filter_map(|name| base_of(name, SWAP_SUFFIX)) {
-        if base < unfinished {
+        if base < unfinished || (base > unfinished && names.contains(&file_name(base, LOG_SUFFIX))) {
             complete(disk, dir, &names, base)?;
         }
     }
@@ -59,7 +60,11 @@ fn files(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<String>> {
 fn complete(disk: &dyn Disk, dir: &Path, names: &[String], base: i64) -> io::Result<()> {
     let path = |base, suffix: &str| dir.join(file_name(base, suffix));
     let swap = path(base, &format!("{LOG_SUFFIX}{SWAP_SUFFIX}"));
-    let end = end_offset(disk, &swap, base);
+    let end = match end_offset(disk, &swap, base) {
+        // The file may be intact, so the next attempt must find it again.
+        Err(error) if !is_damage(&error) => return Err(error),
+        end => end,
+    };
     if let Err(error) = &end
         && disk.exists(&path(base, LOG_SUFFIX))
     {

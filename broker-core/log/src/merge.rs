@@ -94,8 +94,9 @@ impl SegmentMerger {
     fn changeable(&self, segments: &[Arc<Segment>], index: usize, cleaned_to: i64) -> Option<Range<i64>> {
         let offsets = segments.get(index)?.base_offset..segments.get(index + 1)?.base_offset;
         let losses = self.context.dir.losses().lasting(self.context.name());
-        let has_hole =
-            losses.iter().any(|loss| loss.kind.is_hole() && loss.from < offsets.end && offsets.start < loss.to);
+        // Damaged bytes after the last batch are a hole without a loss.
+        let has_hole = segments.get(index)?.hole_after(0).is_some()
+            || losses.iter().any(|loss| loss.kind.is_hole() && loss.from < offsets.end && offsets.start < loss.to);
         (offsets.end <= cleaned_to.min(self.offsets.checkpointed()) && !has_hole).then_some(offsets)
     }
 

@@ -62,3 +62,13 @@ async fn an_incomplete_or_damaged_swap_file_replaces_nothing() {
     let left = |suffix: &str| names.iter().any(|entry| entry.name.ends_with(suffix));
     assert!(!left(".swap") && !left(".cleaned") && !left(".deleted"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_merge_is_completed_despite_the_leftover_of_an_earlier_compaction() {
+    let (sim, bases) = stopped(3).await;
+    let read = |base| sim.disk.read_file(&name(base, ".log"), 1 << 20).unwrap();
+    write(&sim, bases[0], ".log.cleaned", b"half");
+    write(&sim, bases[1], ".log.swap", &[read(bases[1]), read(bases[2])].concat());
+    sim.disk.remove_file(&name(bases[2], ".log")).unwrap();
+    assert_values(&open(&sim.env()).await.get(&partition()).unwrap(), 0, 100).await;
+}
