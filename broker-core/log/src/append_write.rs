@@ -146,7 +146,7 @@ impl ChunkWriter {
         let interval = self.context.config().index_interval_bytes;
         let mut at = position;
         for staged in &chunk.batches {
-            segment.note_timestamps(&staged.header);
+            segment.note_batch(&staged.header);
             if writer.since_index_entry > interval {
                 // The index entry is in memory even if this fails. The file is completed at the segment roll or the
                 // next start.

@@ -134,6 +134,9 @@ impl Loader<'_> {
         };
         let found = segments.len();
         let log_end = gaps.restore_end(&mut segments, &epochs, log_end)?;
+        if let Some(active) = segments.last() {
+            active.note_end(log_end);
+        }
         gaps.recheck(&earlier_losses, &mut segments, &epochs, log_end)?;
         if self.context.dir.losses().lasting(self.context.name()) != earlier_losses {
             write_losses(&*self.context.env.disk, &self.context.dir);

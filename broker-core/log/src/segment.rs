@@ -51,6 +51,9 @@ pub(super) struct Segment {
     max_timestamp: AtomicI64,
     /// Timestamp of the first batch, `i64::MIN` until there is one.
     first_timestamp: AtomicI64,
+    /// The offset after the last batch, if this process has written to the segment or opened it as the active one. It
+    /// bounds a hole at the end of the log.
+    known_end: AtomicI64,
     /// Replaced by a cleaned segment of the same name. Readers may still use it, but it must not touch files by name.
     detached: AtomicBool,
     /// The known damaged ranges of the file.
@@ -101,6 +104,7 @@ impl Segment {
             aborted: Mutex::new(None),
             max_timestamp: AtomicI64::new(i64::MIN),
             first_timestamp: AtomicI64::new(i64::MIN),
+            known_end: AtomicI64::new(base_offset),
             detached: AtomicBool::new(false),
             holes: Mutex::default(),
             verified: Mutex::default(),
@@ -188,8 +192,14 @@ impl Segment {
         last_offset.checked_sub(self.base_offset).is_some_and(|delta| delta <= i64::from(i32::MAX))
     }
 
-    /// Notes timestamps of an appended batch.
-    pub(super) fn note_timestamps(&self, header: &BatchHeader) {
+    /// Notes the offset after the last batch of the active segment.
+    pub(super) fn note_end(&self, end_offset: i64) {
+        self.known_end.store(end_offset, Ordering::Relaxed);
+    }
+
+    /// Notes the timestamps and offsets of an appended batch.
+    pub(super) fn note_batch(&self, header: &BatchHeader) {
+        self.note_end(header.next_offset());
         if self.first_timestamp.load(Ordering::Relaxed) == i64::MIN {
             self.first_timestamp.store(header.max_timestamp, Ordering::Relaxed);
         }
@@ -391,6 +401,7 @@ impl Segment {
     /// Truncates the segment at `position`, where the batch with base offset `next_offset` began.
     pub(super) fn truncate(&self, position: u64, next_offset: i64) -> io::Result<()> {
         self.publish_size(position);
+        self.note_end(next_offset);
         self.forget_holes_from(position);
         self.file()?.truncate(position)?;
         // The largest timestamp may have been truncated away, and the indexes are cheap to rebuild.

@@ -45,7 +45,7 @@ fn markers(log: &PartitionLog, skipped: Range<i64>) -> Vec<BatchHeader> {
     while next < skipped.end
         && let Some(hole) = log.first_hole_after(next).filter(|hole| hole.start < skipped.end)
     {
-        // The end of a hole in the newest batch is unknown. Without compaction, every skipped offset had a record.
+        // Without compaction, every skipped offset had a record.
         let end = if log.config().compact { hole.end.min(skipped.end) } else { skipped.end };
         next = next.max(hole.start);
         while next < end {

@@ -7,6 +7,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use levada_env::DiskFile;
 use levada_wire::records::{BatchHeader, HEADER_LEN, MAGIC_OFFSET, RecordError};
@@ -90,7 +91,7 @@ impl Segment {
         *self.indexes.lock() = None;
         self.while_attached(|files| files.remove())?;
         for (from, to, cause) in losses {
-            let to = to.or_else(|| self.next_base()).unwrap_or(from + 1);
+            let to = to.or_else(|| self.next_base()).unwrap_or(self.known_end.load(Ordering::Relaxed).max(from + 1));
             // A hole after the last batch of a complete segment loses no record.
             if to > from {
                 let (partition, path) = (self.dir.name().clone(), self.path(LOG_SUFFIX));

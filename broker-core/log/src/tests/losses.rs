@@ -139,6 +139,24 @@ async fn serves_the_records_after_a_flipped_bit() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn damage_in_the_newest_batch_is_reported_for_all_of_its_offsets() {
+    let (sim, manager, log) = sim(5, LogConfig::default()).await;
+    fill(&log, 0, 2).await;
+    append(&log, batch_of(&[value(2), value(3), value(4)], 2)).await.unwrap();
+    manager.shutdown().await;
+    let path = segments(&sim).remove(0).1;
+    sim.disk.edit(&path, |content| *content.last_mut().unwrap() ^= 1).unwrap();
+    for _start in 0..2 {
+        let manager = open(&sim.env()).await;
+        let log = manager.get(&partition()).unwrap();
+        assert_all_but(&log, 2..5, 5).await;
+        assert_eq!(only(&manager), (LossKind::Damaged, 2, 5, path.clone()));
+        assert_eq!(log.first_hole_after(4), Some(2..5), "a reader inside the batch must not skip its rest");
+        manager.shutdown().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_flipped_bit_in_a_base_offset_costs_that_batch_alone() {
     for (clean, place) in [true, false].into_iter().flat_map(|clean| (0..3).map(move |place| (clean, place))) {
         for bit in [0, 1, 4, 6, 9, 20, 40, 63] {
