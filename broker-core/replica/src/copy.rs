@@ -188,8 +188,15 @@ impl FollowedPartition {
         let (topic_id, index, leader_epoch) = self.key();
         let last_epoch = log.latest_epoch().map_or(-1, |latest| latest.epoch);
         let roles = &self.partition.roles;
+        // The request outlives this future if that is dropped.
+        roles.undecided_reclaim.store(leader_epoch, Ordering::Release);
         let is_decided = roles.context.link.reclaim((topic_id, index), leader_epoch, last_epoch).await;
-        roles.undecided_reclaim.store(if is_decided { -1 } else { leader_epoch }, Ordering::Release);
+        // Only a rejection permits a truncation. After a success, the new role may not have been applied yet.
+        let image = roles.context.quorum.image();
+        let state = image.topic_by_id(topic_id).and_then(|topic| topic.partition(index));
+        if is_decided && state.is_some_and(|state| state.leader_epoch == leader_epoch) {
+            roles.undecided_reclaim.store(-1, Ordering::Release);
+        }
     }
 
     /// Restarts the log at the leader's log start offset, because the leader does not have the next offset.
