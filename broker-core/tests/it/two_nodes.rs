@@ -1,5 +1,6 @@
 //! A cluster of two nodes, in which a partition has no third replica to fall back on.
 
+use levada_broker::cluster::ProblemKind;
 use levada_broker::log::LossKind;
 use levada_wire::records::BatchIter;
 use uuid::Uuid;
@@ -31,6 +32,9 @@ async fn the_voter_alone_serves_the_acknowledged_records_after_a_power_cut() {
 
     let offline = nodes.until(elsewhere, "the other partition is offline", |partition| partition.leader == -1).await;
     assert_eq!(offline.isr, [2], "the metadata names the node that has its records");
+    let problems = nodes[1].broker().cluster_health().await.problems;
+    let why = problems.iter().find(|problem| problem.kind == ProblemKind::OfflinePartitions).unwrap();
+    assert!(why.message.contains(": elsewhere-0.") && why.message.ends_with("offline, on node 2."), "{problems:?}");
 
     nodes.start(&[2]).await;
     for topic in topics {

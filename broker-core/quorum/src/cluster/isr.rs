@@ -96,7 +96,7 @@ pub fn is_last_of_two(image: &MetadataImage, broker: i32) -> bool {
 
 /// The record that removes the damaged replica of `broker` from the ISR and the eligible replicas, so that it can be
 /// replicated again. Returns `None` if the broker leads and no other active ISR member can take over. Also returns
-/// `None` for a follower that `min.insync.replicas` needs, because no consumer reads from it.
+/// `None` for a follower that `min.insync.replicas` needs, because it sends its consumers to the leader.
 pub fn resign(
     image: &MetadataImage,
     rules: &dyn TopicRules,
