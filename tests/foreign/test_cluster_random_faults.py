@@ -1,4 +1,4 @@
-"""Three real nodes under a random series of kills, pauses, restarts and power cuts, with librdkafka as the client.
+"""Three real nodes under a random series of kills, pauses, restarts, power cuts and reassignments, with librdkafka as the client.
 
 The seed determines the faults, but not the timing of the processes. A failure prints it."""
 import collections
@@ -8,6 +8,7 @@ import signal
 import threading
 import time
 
+import kafka
 import pytest
 from confluent_kafka import (
     Consumer,
@@ -138,6 +139,18 @@ def inject(cluster, rng):
             victim.spawn()
 
 
+def reassign(cluster, rng):
+    """Starts to move every partition to two or three nodes."""
+    partitions = [("table", 0), *((topic, index) for topic in ("events", "ledger") for index in range(PARTITIONS))]
+    targets = {kafka.TopicPartition(*partition): rng.sample([1, 2, 3], rng.choice([2, 3])) for partition in partitions}
+    print("reassigning", list(targets.values()))
+    mover = kafka.KafkaAdminClient(bootstrap_servers=cluster.bootstrap)
+    try:
+        mover.alter_partition_reassignments(targets)
+    finally:
+        mover.close()
+
+
 def stable_ends(bootstrap, isolation):
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "audit", "isolation.level": isolation})
     partitions = [TopicPartition("table", 0), *(TopicPartition("ledger", index) for index in range(PARTITIONS))]
@@ -164,6 +177,8 @@ def test_random_faults_lose_duplicate_and_reorder_nothing(cluster, tmp_path):
 
     end = time.monotonic() + SECONDS
     while time.monotonic() < end:
+        if rng.random() < 0.5:
+            reassign(cluster, rng)
         # The faults of one round overlap with the recovery from the previous one.
         for _ in range(rng.randint(1, 3)):
             time.sleep(rng.choice([0.5, 1, 3]))
