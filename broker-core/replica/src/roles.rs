@@ -159,13 +159,15 @@ impl Roles {
         if hole.is_some_and(|hole| self.is_held_elsewhere(&hole)) { Err(ReplicaError::NotLeader) } else { Ok(()) }
     }
 
-    /// Whether another candidate for leadership should have the records that this log has lost.
+    /// Whether the records that this log has lost should be on another candidate for leadership, or on a follower that
+    /// is about to become one. An offline replica outside the candidates does not count, because it may never return.
     fn is_held_elsewhere(&self, hole: &Range<i64>) -> bool {
         let replica = self.replica.lock();
         let state = replica.state.image();
         // Eligible replicas have only committed records.
         let eligible = if hole.end <= replica.state.high_watermark() { &state.eligible[..] } else { &[] };
         state.isr.iter().chain(eligible).any(|id| *id != self.context.me)
+            || replica.state.has_follower_past(hole.end, replica.limits, self.now())
     }
 
     pub(super) fn follows(&self) -> bool {

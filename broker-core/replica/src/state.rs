@@ -202,6 +202,15 @@ impl ReplicaState {
         followers.iter().filter_map(reaching).collect()
     }
 
+    /// Whether a follower that is still fetching has the log up to `end_offset`, even if it is not in sync yet.
+    pub(crate) fn has_follower_past(&self, end_offset: i64, limits: Limits, now: Instant) -> bool {
+        let Role::Leader { followers, .. } = &self.role else { return false };
+        followers.values().any(|known| {
+            known.end >= Some(end_offset)
+                && known.last_fetch.is_some_and(|(_, at)| now.saturating_duration_since(at) <= limits.lag_time)
+        })
+    }
+
     /// Sets the replicas that cannot join the ISR. Outside the ISR they do not hold back the high watermark, even if
     /// they were caught up recently.
     pub(crate) fn set_inactive(&mut self, inactive: BTreeSet<i32>) {

@@ -88,3 +88,15 @@ fn a_follower_joins_the_isr_only_without_the_deleted_records() {
         assert_eq!(state.propose_isr(limits(1), now, |_, _| true).is_some(), enters);
     }
 }
+
+#[test]
+fn a_lagging_follower_holds_records_only_while_it_fetches() {
+    let now = Instant::now();
+    let mut state = leader(&[1], &[], now);
+    assert!(!state.has_follower_past(5, limits(1), now));
+    state.fetched(2, 0, 5, 10, now);
+    assert!(state.has_follower_past(5, limits(1), now) && !state.has_follower_past(6, limits(1), now));
+    assert!(!state.has_follower_past(5, limits(1), now + Duration::from_secs(31)));
+    state.set_inactive([2].into());
+    assert!(!state.has_follower_past(5, limits(1), now));
+}
