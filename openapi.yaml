@@ -618,6 +618,10 @@ paths:
                   progress: {$ref: "#/components/schemas/SnapshotProgress"}
                   placement: {enum: [static, dylib, process, java, null], description: Where it runs; null if the worker lacks its class}
                   location: {type: [string, "null"], description: The library or jar of its class}
+                  verification:
+                    type: [object, "null"]
+                    description: The result of a sink's last verification
+                    properties: {verdict: {enum: [equal, different, inconclusive, not_verifiable]}, finished_ms: {type: integer}}
                   tasks:
                     type: array
                     items:
@@ -920,13 +924,13 @@ paths:
     parameters: [{$ref: "#/components/parameters/connector"}]
     get:
       operationId: getVerification
-      summary: The progress or result of the sink's latest verification on its worker
+      summary: The progress or result of the sink's latest verification
+      description: After a restart or a change of the sink's worker, the result has an empty `id`, and only the verdict of each table.
       responses:
         "200":
           description: OK
-          x-not-provoked: it needs a database
           content: {application/json: {schema: {$ref: "#/components/schemas/Verification"}}}
-        "404": {$ref: "#/components/responses/NotFound", x-not-provoked: it needs a database}
+        "404": {$ref: "#/components/responses/NotFound"}
     post:
       operationId: startVerification
       summary: Compare a sink's target with its source, and repair it on request
@@ -949,10 +953,9 @@ paths:
       responses:
         "202":
           description: Started
-          x-not-provoked: it needs a database
           content: {application/json: {schema: {$ref: "#/components/schemas/Verification"}}}
-        "400": {$ref: "#/components/responses/BadRequest", x-not-provoked: it needs a database}
-        "404": {$ref: "#/components/responses/NotFound", x-not-provoked: it needs a database}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "404": {$ref: "#/components/responses/NotFound"}
         "409":
           description: The sink is being verified, or the worker runs four verifications
           x-not-provoked: it needs a database
@@ -963,9 +966,8 @@ paths:
       responses:
         "202":
           description: It ends at its next row or wait
-          x-not-provoked: it needs a database
           content: {application/json: {schema: {$ref: "#/components/schemas/Verification"}}}
-        "404": {$ref: "#/components/responses/NotFound", x-not-provoked: it needs a database}
+        "404": {$ref: "#/components/responses/NotFound"}
 
   /v1/connectors/{connector}/metrics:
     parameters: [{$ref: "#/components/parameters/connector"}]

@@ -1,4 +1,4 @@
-"""A MariaDB server of a test's or benchmark's own, on loopback."""
+"""A MariaDB or MySQL server of a test's or benchmark's own, on loopback."""
 import pathlib
 import subprocess
 
@@ -8,14 +8,19 @@ import levada
 class Server:
     """Keeps its files in the directory `home`, and has an empty database `copy` for the user root."""
 
+    program = "/usr/sbin/mariadbd"
+
     def __init__(self, home: pathlib.Path, *options: str) -> None:
         self.port, self.home = levada.free_port(), home
         home.mkdir(parents=True, exist_ok=True)
+        self.install(home, *options)
+        self.start()
+        self.sql("CREATE DATABASE copy")
+
+    def install(self, home: pathlib.Path, *options: str) -> None:
         self.options = [f"--datadir={home}/data", "--innodb-log-file-size=16M", *options]
         install = ["mariadb-install-db", "--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db", "--force"]
         subprocess.run([*install, *self.options], check=True, capture_output=True)
-        self.start()
-        self.sql("CREATE DATABASE copy")
 
     @property
     def url(self) -> str:
@@ -23,7 +28,7 @@ class Server:
 
     def start(self) -> None:
         # The socket's path is relative to the data directory, because an absolute one may be too long.
-        command = ["/usr/sbin/mariadbd", "--no-defaults", "--user=root", "--bind-address=127.0.0.1", f"--port={self.port}",
+        command = [self.program, "--no-defaults", "--user=root", "--bind-address=127.0.0.1", f"--port={self.port}",
                    "--socket=socket", f"--log-error={self.home}/log", *self.options]
         self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
                                         preexec_fn=levada.die_with_parent)  # noqa: PLW1509
@@ -44,3 +49,18 @@ class Server:
     def stop(self) -> None:
         """Its data is not needed afterwards."""
         self.kill9()
+
+
+class MySql(Server):
+    """The MySQL server that scripts/setup-test-tools.sh installs. It takes long to initialize."""
+
+    program = str(levada.ROOT / "target/test-tools/mysql/bin/mysqld")
+
+    @property
+    def url(self) -> str:
+        return f"jdbc:mysql://127.0.0.1:{self.port}/copy"
+
+    def install(self, home: pathlib.Path, *options: str) -> None:
+        self.options = [f"--datadir={home}/data", "--innodb-redo-log-capacity=8M", "--skip-log-bin", "--mysqlx=OFF",
+                        "--performance-schema=OFF", *options]
+        subprocess.run([self.program, "--no-defaults", "--user=root", "--initialize-insecure", *self.options], check=True, capture_output=True)

@@ -222,6 +222,15 @@ def of_the_log(worker, unique):
     for get in ("metrics", "logs"):
         assert worker.get(f"/v1/connectors/{name}/{get}").status == 200
 
+    runs = f"/v1/connectors/{name}/verifications"
+    assert [worker.call(method, runs).status for method in ("GET", "DELETE")] == [404, 404]
+    assert worker.call("POST", "/v1/connectors/absent/verifications").status == 404
+    assert worker.call("POST", runs, {"rows_per_second": 0}).status == 400
+    assert worker.call("POST", runs).status == 202
+    levada.wait_for(lambda: worker.get(runs).body["verdict"] == "not_verifiable", 60, "a file sink cannot be verified")
+    assert worker.call("DELETE", runs).status == 202
+    assert worker.get(f"/v1/connectors/{name}/health").body["verification"]["verdict"] == "not_verifiable"
+
     group = f"/v1/groups/connect-{name}"
     for get in ("/v1/groups", group):
         assert worker.get(get).status == 200

@@ -206,6 +206,33 @@ def test_a_postgresql_source_is_made_on_the_page_and_its_outage_is_named(browser
     page.context.close()
 
 
+def test_a_target_is_verified_and_repaired_on_its_page(browser, daemons, database):
+    database.sql("CREATE DATABASE copy")
+    database.sql(f"CREATE TABLE items (id text PRIMARY KEY, note text); INSERT INTO items VALUES ($${HOSTILE}$$, 'right')")
+    view = View(browser, daemons().rest_url)
+    worker, converters = connect.Connect(view.url), {"key.converter": connect.JSON, "value.converter": connect.JSON}
+    assert worker.create("shop", {
+        "connector.class": "PostgresSource", "topic.prefix": "shop", "database.hostname": "127.0.0.1", "database.port": database.port,
+        "database.user": "postgres", "database.dbname": "postgres", **converters}).status == 201
+    assert worker.create("copy", {
+        "connector.class": "PostgresSink", "topics": "shop.public.items", "connection.url": f"jdbc:postgresql://127.0.0.1:{database.port}/copy",
+        "connection.username": "postgres", "collection.name.format": "items", "insert.mode": "upsert", "primary.key.mode": "record_key",
+        "schema.evolution": "basic", **converters}).status == 201
+    levada.wait_for(lambda: database.sql("UPDATE items SET note = 'wrong' RETURNING 1", "copy", check=False), 60, "the row is copied")
+    page = view.open("connector/copy")
+    card = page.get_by_role("region", name="Verification")
+    card.get_by_role("button", name="Verify").click()
+    expect(card.locator("tbody tr")).to_contain_text("different id=<script>", timeout=90_000)
+    expect(page.locator("main .head .state")).to_have_text("Degraded")
+    view.check()
+    card.get_by_role("button", name="Repair").click()
+    page.get_by_role("dialog").get_by_role("button", name="Repair").click()
+    expect(card.locator("tbody td").nth(1)).to_have_text("equal", timeout=90_000)
+    assert database.sql("SELECT note FROM items", "copy") == "right"
+    view.check()
+    page.context.close()
+
+
 @pytest.mark.long
 def test_a_snapshot_is_started_paused_and_stopped(browser, daemons, database):
     # In chunks of one row, this takes minutes.

@@ -28,6 +28,9 @@ DELETE FROM items WHERE id = :n;
 INSERT INTO items (id, name) VALUES (:n + 1, 'new') ON CONFLICT DO NOTHING;
 \\endif
 """
+TYPED = """CREATE TABLE typed (id uuid PRIMARY KEY, t time, c char(5), n numeric(30, 10), f real, d float8, s timestamp(3), j json, b bigint);
+           INSERT INTO typed VALUES (gen_random_uuid(), '10:00:00.5', 'ab', 12345.5, 1.1, 1e-20, '2024-02-29 10:00:00.25', '{"b": 1.5,  "a": "é"}',
+             9007199254740993), (gen_random_uuid(), NULL, '', 0, 3e20, -1e100, NULL, '[]', -1)"""
 DAMAGE = "UPDATE {0} SET name = 'wrong' WHERE id = 110; DELETE FROM {0} WHERE id = 120; INSERT INTO {0} (id) VALUES (1000)"
 DAMAGED = [("missing", "120", []), ("extra", "1000", []), ("different", "110", ["name"])]
 
@@ -100,7 +103,8 @@ class Pipeline:
 
 @pytest.fixture
 def pipe(server, daemons, unique):
-    return Pipeline(server, daemons(), unique("db").replace("-", "_").lower())
+    # With the default interval, a run ends in time only if the tasks commit on demand.
+    return Pipeline(server, daemons(["offset.flush.interval.ms=600000"]), unique("db").replace("-", "_").lower())
 
 
 def rows(table, key="id"):
@@ -118,15 +122,19 @@ def test_under_writes_it_finds_exactly_the_damaged_rows_and_repairs_them(pipe, t
         assert rows(items) == DAMAGED
         assert items["rows"][2]["values"] == {"name": {"expected": "it's \\ 110", "actual": "wrong"}}
         assert "differs from its source in items" in pipe.cli("why", "sink").stdout
-        assert pipe.verify(0, "--repair")["items"]["repair"]["sent"] == 3
+        # No update of row 1 carries this value.
+        pipe.target("UPDATE items SET big = 'wrong' WHERE id = 1")
+        assert pipe.verify(0, "--repair")["items"]["repair"]["sent"] == 4
     pipe.verify(0)
     pipe.assert_same("items")
-    assert pipe.rest.get("/v1/connectors/sink/health").body["health"] == "HEALTHY"
+    health = pipe.rest.get("/v1/connectors/sink/health").body
+    assert (health["health"], health["verification"]["verdict"]) == ("HEALTHY", "equal")
     pipe.target(f"UPDATE items SET big = {LARGE} WHERE id = 1")
     assert "different id=1: big" in pipe.cli("verify", "sink").stdout
     pipe.node.restart()
     levada.wait_for(lambda: "target_differs" in pipe.rest.get("/v1/connectors/sink/health").text, 60, "the result survives a restart")
     assert 'levada_connect_verification_tables{connector="sink",verdict="different"} 1' in pipe.metrics()
+    assert pipe.rest.get("/v1/connectors/sink/verifications").body["tables"][0]["verdict"] == "different"
 
 
 def test_types_keys_and_tables_that_are_not_plain(pipe):
@@ -136,11 +144,12 @@ def test_types_keys_and_tables_that_are_not_plain(pipe):
                      '0044-03-15 10:00:00.25 BC', '1 day 2 hours', '{"b": 1,  "a": 2}');
                    CREATE TABLE words (id text COLLATE "und-x-icu" PRIMARY KEY);
                    INSERT INTO words VALUES ('a'), ('B'), ('é'), ('Z'), (''), (E'x\\ty');
-                   CREATE TABLE defaults (id int PRIMARY KEY, n int DEFAULT 7); INSERT INTO defaults VALUES (1, NULL), (2, 2);
+                   CREATE TABLE defaults (id int PRIMARY KEY, n int DEFAULT 7); INSERT INTO defaults VALUES (0, 2), (1, NULL);
                    CREATE TABLE rounded (id int PRIMARY KEY, n numeric); INSERT INTO rounded VALUES (1, 1.005), (2, 2.5);
                    CREATE TABLE twice (id int PRIMARY KEY); INSERT INTO twice VALUES (1), (2);
                    CREATE TABLE empty (id int PRIMARY KEY)""")
-    pipe.target("CREATE TABLE rounded (id int PRIMARY KEY, n numeric(5, 2), own text DEFAULT 'x'); CREATE TABLE empty (id int PRIMARY KEY)")
+    pipe.target("""CREATE TABLE rounded (id int PRIMARY KEY, n numeric(5, 2), own text DEFAULT 'x'); CREATE TABLE empty (id int PRIMARY KEY);
+                   CREATE TABLE words (id text COLLATE "C" PRIMARY KEY)""")
     pipe.capture()
     pipe.copy(**{"rounding.allowed": "true"})
     assert pipe.verify(0, "--table", "words", "--rows-per-second", "4")["words"]["target_rows"] == 6
@@ -179,10 +188,44 @@ def test_it_compares_through_transforms_and_avro_and_hides_masked_values(pipe):
     assert pipe.target("SELECT count(*), min(name), max(name), sum(cost) FROM our_items") == "300|x|x|" + pipe.source("SELECT sum(price) FROM items")
 
 
+def test_it_follows_filters_routes_and_masks_that_depend_on_values(pipe):
+    pipe.source(ITEMS)
+    pipe.capture(**{
+        "transforms": "flat,keep,mask,route", "transforms.flat.type": "io.debezium.transforms.ExtractNewRecordState",
+        "transforms.keep.type": "CelFilter", "transforms.keep.condition": "value.id % 7 != 0",
+        "transforms.mask.type": "CelSet", "transforms.mask.fields.name": "value.id % 10 == 0 ? 'secret' : value.name",
+        "transforms.route.type": "CelRoute", "transforms.route.topic": "value.id <= 100 ? 'shop.public.low' : 'shop.public.high'"})
+    pipe.copy(**{"collection.name.format": "${topic}"})
+    assert {name: table["target_rows"] for name, table in pipe.verify(0).items()} == {"shop_public_low": 86, "shop_public_high": 172}
+    pipe.target("UPDATE shop_public_high SET name = 'leaked' WHERE id = 110; DELETE FROM shop_public_high WHERE id = 120")
+    (high,) = pipe.verify(4, "--table", "shop_public_high", "--show-values").values()
+    assert rows(high) == [("missing", "120", []), ("different", "110", ["name"])]
+    assert high["rows"][1]["values"] == {"name": {"expected": "secret", "actual": "(hidden)"}}
+    pipe.verify(0, "--repair")
+    assert pipe.target("SELECT name FROM shop_public_high WHERE id IN (110, 120)").split() == ["secret", "secret"]
+
+
+def test_tables_without_a_key_change_logs_and_skipped_records_never_count_as_equal(pipe):
+    pipe.source("CREATE TABLE plain (n int); INSERT INTO plain VALUES (1), (1), (2); CREATE TABLE small (id int PRIMARY KEY); INSERT INTO small VALUES (1), (9)")
+    pipe.target("CREATE TABLE small (id int PRIMARY KEY CHECK (id < 5))")
+    pipe.capture()
+    appends = {"insert.mode": "insert", "primary.key.mode": "none", "delete.enabled": "false", "topics.regex": r"shop\.public\.plain"}
+    pipe.copy(**appends)
+    pipe.copy("log", **{**appends, "collection.name.format": "log", "insert.mode": "upsert", "primary.key.mode": "kafka"})
+    pipe.copy("strict", **{"topics.regex": r"shop\.public\.small", "errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead"})
+    pipe.verify(0)
+    pipe.target("UPDATE plain SET n = 1")
+    assert pipe.verify(4)["plain"]["differences"] == {"missing": 1, "duplicated": 1}
+    assert pipe.verify(1, sink="log")["log"]["verdict"] == "not_verifiable"
+    small = pipe.verify(4, sink="strict")["small"]
+    assert rows(small) == [("missing", "9", [])]
+    assert "levada dlq list strict" in small["causes"][0]
+
+
 def test_a_repair_after_a_lost_slot_includes_the_deletes(pipe):
     pipe.source(ITEMS)
     pipe.capture(**{"offset.mismatch.strategy": "trust_slot"})
-    pipe.copy(**{"verify.interval.ms": "1000"})
+    pipe.copy(**{"verify.interval.ms": "1000", "verify.rows.per.second": "1000"})
     levada.wait_for(lambda: 'verdict="equal"} 1' in pipe.metrics(), 60, "a scheduled run")
     pipe.copy()
     levada.wait_for(lambda: pipe.rest.get("/v1/connectors/sink/verifications").body["state"] != "running", 60, "the run ends")
@@ -197,10 +240,11 @@ def test_a_repair_after_a_lost_slot_includes_the_deletes(pipe):
     pipe.assert_same("items")
 
 
-def test_sqlite_and_mariadb_targets(pipe, tmp_path):
-    pipe.source(ITEMS)
+@pytest.mark.parametrize("kind", [mariadb.Server, pytest.param(mariadb.MySql, marks=pytest.mark.long)], ids=["mariadb", "mysql"])
+def test_sqlite_and_mysql_targets(pipe, tmp_path, kind):
+    pipe.source(f"{ITEMS}; {TYPED}")
     pipe.capture()
-    maria = mariadb.Server(tmp_path / "maria")
+    maria = kind(tmp_path / "maria")
     try:
         pipe.copy("maria", **{"connection.url": maria.url, "connection.username": "root"})
         pipe.copy("lite", **{"connection.url": f"jdbc:sqlite:{tmp_path}/copy.db"})
@@ -249,9 +293,19 @@ def test_restarts_and_crashes_cause_no_false_alarm_and_a_run_can_be_cancelled(pi
             pipe.rest.call("POST", f"/connectors/{victim}/tasks/0/restart")
             levada.wait_for(lambda: pipe.rest.get(path).body["state"] != "running", 150, "the run ends")
             assert pipe.rest.get(path).body["verdict"] == "equal", pipe.rest.get(path)
-        pipe.node.kill9()
-        pipe.node.start()
-        pipe.verify(0)
+        assert pipe.rest.call("POST", path, {"rows_per_second": 100}).status == 202
+        levada.wait_for(lambda: "reading target" in pipe.rest.get(path).body["phase"], 150, "the target is read")
+        scans = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND query LIKE 'COPY (SELECT%'"
+        levada.wait_for(lambda: pipe.target(scans), 60, "the scan loses its connection")
+        levada.wait_for(lambda: pipe.rest.get(path).body["state"] != "running", 150, "the run ends")
+        assert pipe.rest.get(path).body["verdict"] == "equal", pipe.rest.get(path)
+        for end in (pipe.node.kill9, pipe.node.stop):
+            assert pipe.rest.call("POST", path, {"rows_per_second": 1}).status == 202
+            levada.wait_for(lambda: "reading" in pipe.rest.get(path).body["phase"], 150, "the source is read")
+            assert not end()
+            pipe.node.start()
+            pipe.verify(0)
+        assert "panicked" not in pipe.node.log_tail(1000)
         pipe.rest.call("POST", path, {"rows_per_second": 1})
         pipe.rest.call("DELETE", path)
         levada.wait_for(lambda: pipe.rest.get(path).body["state"] == "cancelled", 60, "the run is cancelled")
@@ -260,17 +314,18 @@ def test_restarts_and_crashes_cause_no_false_alarm_and_a_run_can_be_cancelled(pi
 
 
 @pytest.mark.long
-def test_the_source_task_may_run_on_another_worker(server, broker, workers, unique):
-    nodes = [workers(broker.bootstrap) for _ in range(2)]
-    for node in nodes:
-        node.start()
-    pipe = Pipeline(server, nodes[0], unique("db").replace("-", "_").lower())
+def test_in_a_cluster_the_tasks_and_the_client_may_be_on_different_nodes(server, cluster, unique, tmp_path):
+    cluster.wait_until_whole()
+    pipe = Pipeline(server, cluster.nodes[1], unique("db").replace("-", "_").lower())
     pipe.source(ITEMS)
     pipe.capture()
     pipe.copy()
     owners = {pipe.rest.get(f"/connectors/{name}/status").body["tasks"][0]["worker_id"] for name in ("source", "sink")}
     assert len(owners) == 2
+    (pipe.node,) = [node for node in cluster.nodes.values() if not any(node.rest_url.endswith(owner) for owner in owners)]
+    with pipe.load(tmp_path):
+        pipe.verify(0)
+        pipe.target(DAMAGE.format("items"))
+        assert pipe.verify(0, "--repair")["items"]["repair"]["sent"] == 3
     pipe.verify(0)
-    pipe.target(DAMAGE.format("items"))
-    assert pipe.verify(0, "--repair")["items"]["repair"]["sent"] == 3
     pipe.assert_same("items")

@@ -48,7 +48,8 @@ pub trait TargetCheck: Send {
     /// Passes the columns `layout` of each row to `each`, in any order, reading about `page_rows` rows in each transaction if
     /// that is possible. The rows reflect at least the offsets that the sink has committed to its group. A missing table has
     /// no rows, and a missing column is null. Fails if the table has changed since its description was read. Ends with the
-    /// first error of `each`.
+    /// first error of `each`. After a retriable error, the table's comparison starts again; a configuration error makes the
+    /// table not verifiable.
     fn scan(&mut self, layout: &Layout, page_rows: usize, each: &mut dyn FnMut(&Row) -> Result<()>) -> Result<()>;
 
     /// The settings of this sink that can cause `symptom`, each in a sentence with its fix.

@@ -412,7 +412,7 @@ impl Running {
                 Ok(false) => {}
                 Ok(true) => {
                     self.snapshots += 1;
-                    if maintains && !services.context.cancelled() {
+                    if maintains && !services.context.cancelled() && !crate::verify::is_being_read(name) {
                         lane.table.maintain(&mut self.maintainer);
                         // In tests, the order of all commits must not depend on the threads' timing.
                         if cfg!(test) {

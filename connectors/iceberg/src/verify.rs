@@ -12,13 +12,48 @@ use levada_connector_api::{
     verify::{Cell, Column, Effect, Kind, Layout, Row, TargetCheck},
 };
 use levada_iceberg::{
-    Field, Schema, Table, Type,
+    Error, Field, MAIN_BRANCH, Schema, Table, Type,
     catalog::{Catalog, CatalogError, LoadedTable, TableIdent},
 };
 use levada_java::calendar::civil;
-use std::{collections::HashMap, io::Write as _, sync::Arc};
+use std::{
+    collections::HashMap,
+    io::Write as _,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
 
 const DAY_MICROS: i64 = 86_400_000_000;
+
+/// The name of the table of each scan in this process.
+static SCANNED: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+fn scanned() -> MutexGuard<'static, Vec<String>> {
+    SCANNED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Whether a verification is reading a table. Its maintenance then waits, because it could delete the snapshot's files.
+pub(crate) fn is_being_read(table: &str) -> bool {
+    scanned().iter().any(|name| name == table)
+}
+
+/// Marks a table as being read until it is dropped.
+struct Pin<'a>(&'a str);
+
+impl<'a> Pin<'a> {
+    fn new(table: &'a str) -> Self {
+        scanned().push(table.to_owned());
+        Self(table)
+    }
+}
+
+impl Drop for Pin<'_> {
+    fn drop(&mut self) {
+        let mut names = scanned();
+        if let Some(index) = names.iter().position(|name| name == self.0) {
+            names.swap_remove(index);
+        }
+    }
+}
 
 /// A table as it was at its first use.
 struct Known {
@@ -112,12 +147,13 @@ impl Verifier {
         }))
     }
 
-    /// Reads the head of the commit branch. If its files are deleted meanwhile, the read fails.
+    /// Reads the head of the commit branch. If another process expires that snapshot meanwhile, the error is retriable.
     fn read(&self, layout: &Layout, each: &mut dyn FnMut(&Row) -> Result<()>) -> Result<(), Failure> {
+        let _pin = Pin::new(&layout.table);
         let (loaded, known) = (self.load(&layout.table)?, self.tables.get(&*layout.table));
         let schema = loaded.as_ref().map(|loaded| loaded.metadata.schema()).transpose()?;
         if schema != known.and_then(|known| known.stored.as_ref()) {
-            return Err(ConnectorError::retriable("it was created or altered during the run").into());
+            return Err(ConnectorError::fatal("it was created or altered during the run").into());
         }
         let Some((loaded, schema)) = loaded.as_ref().zip(schema) else { return Ok(()) };
         let table = Table::new(
@@ -125,32 +161,32 @@ impl Verifier {
             Arc::clone(&loaded.storage),
             self.settings.write_properties.clone(),
         )?;
-        let files = table.live_files(&self.settings.table(&layout.table).branch)?;
-        if files.has_equality_deletes() {
-            return Err(
-                ConnectorError::config("another engine has written equality deletes; compact the table first").into()
-            );
-        }
+        // A branch without a commit starts from the main branch.
+        let (metadata, branch) = (&loaded.metadata, &self.settings.table(&layout.table).branch);
+        let Some(head) = metadata.head(branch).or_else(|| metadata.head(MAIN_BRANCH)) else { return Ok(()) };
+        let is_expired = |now: LoadedTable| now.metadata.snapshot(head.snapshot_id).is_none();
+        let failed = |error: Error| match error {
+            Error::EqualityDeletes { .. } => Failure::from(ConnectorError::config(error.to_string())),
+            _ if self.load(&layout.table).ok().flatten().is_some_and(is_expired) => {
+                ConnectorError::retriable("its snapshot expired while it was read").into()
+            }
+            error => error.into(),
+        };
         let is_wanted = |field: &&Field| layout.columns.iter().any(|column| column.name == field.name);
         let fields: Vec<Field> = schema.fields.iter().filter(is_wanted).cloned().collect();
         let places: Vec<_> =
             layout.columns.iter().map(|column| fields.iter().position(|field| field.name == column.name)).collect();
         let (mut row, mut text) = (Row::default(), Vec::new());
-        for file in &files.data {
-            let (deleted, mut reader) = (table.deleted_positions(file)?, table.read(&file.file, &fields)?);
-            while let Some((position, values)) = reader.next_row()? {
-                if deleted.contains(position) {
-                    continue;
+        let mut rows = table.scan(head.snapshot_id, &fields).map_err(failed)?;
+        while let Some(values) = rows.next_row().map_err(failed)? {
+            row.clear();
+            for place in &places {
+                match place {
+                    Some(place) => push(&fields[*place].kind, &values[*place], &mut text, &mut row),
+                    None => row.push(Cell::Null),
                 }
-                row.clear();
-                for place in &places {
-                    match place {
-                        Some(place) => push(&fields[*place].kind, &values[*place], &mut text, &mut row),
-                        None => row.push(Cell::Null),
-                    }
-                }
-                each(&row)?;
             }
+            each(&row)?;
         }
         Ok(())
     }

@@ -23,9 +23,14 @@ pub(crate) async fn start(
     Ok((StatusCode::ACCEPTED, Json(run.report())))
 }
 
-/// `GET`.
+/// `GET`. The stored verdicts take the place of a run that ended before a restart or on another worker.
 pub(crate) async fn get(State(rest): State<RestState>, params: Params) -> Result<Json<Report>, RestError> {
-    Ok(Json(latest(&rest, params.get(0))?.report()))
+    let (run, stored) =
+        (latest(&rest, params.get(0)).map(|run| run.report()), rest.herder.stored_verification(params.get(0)));
+    let is_newer = |stored: &Report| {
+        run.as_ref().ok().is_none_or(|run| run.finished_ms.is_some() && run.finished_ms < stored.finished_ms)
+    };
+    stored.filter(is_newer).map_or(run, Ok).map(Json)
 }
 
 /// `DELETE`.
@@ -42,8 +47,6 @@ fn latest(rest: &RestState, sink: &str) -> Result<Arc<Control>, RestError> {
     if !rest.herder.view().contains(sink) {
         return Err(not_found(sink));
     }
-    let none = || {
-        RestError::not_found(format!("Connector {sink} has not been verified since its worker started or took it over"))
-    };
+    let none = || RestError::not_found(format!("Connector {sink} has no verification on its worker"));
     rest.herder.verification(sink).ok_or_else(none)
 }

@@ -104,7 +104,12 @@ pub(crate) async fn connector_health(State(rest): State<RestState>, params: Para
         })
         .collect();
     let (placement, location) = monitoring::placement(&rest, name);
+    let verification = rest.herder.stored_verification(name).map(|last| crate::v1::VerificationSummary {
+        verdict: last.verdict.unwrap_or_default(),
+        finished_ms: last.finished_ms.unwrap_or_default(),
+    });
     Ok(Json(ConnectorHealth {
+        verification,
         placement,
         location,
         name: name.to_owned(),

@@ -127,7 +127,9 @@ async fn follow(rest: &Rest, path: &[&str], request: &Request) -> Result<(Json, 
             eprint!("\r{}\u{1b}[K", if report.state == State::Running { &line } else { "" });
         }
         if data["id"] != id {
-            return Err(CliError::runtime("another verification has replaced this one"));
+            return Err(CliError::runtime(
+                "the verification was lost: the sink's worker has restarted or changed, or another run has begun",
+            ));
         }
         if report.state != State::Running {
             return Ok((data, report));

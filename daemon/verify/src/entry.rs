@@ -54,6 +54,12 @@ pub(crate) struct Detail {
     pub source: Option<(usize, Vec<String>)>,
 }
 
+impl Detail {
+    pub(crate) fn decode(bytes: &[u8]) -> Self {
+        serde_json::from_slice(bytes).unwrap_or_default()
+    }
+}
+
 impl<'a> Entry<'a> {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.hash.to_le_bytes());
@@ -72,15 +78,5 @@ impl<'a> Entry<'a> {
         let (end, origin) = (middle + number(25)?, *ORIGINS.get(usize::from(*bytes.get(16)?))?);
         let (digests, detail) = (bytes.get(HEADER_BYTES..middle)?, bytes.get(middle..end)?);
         Some((Self { hash: u128::from_le_bytes(*bytes.first_chunk()?), origin, table, digests, detail }, end))
-    }
-
-    /// The digest of each column; `None` for a deletion.
-    pub(crate) fn row(&self) -> Option<Vec<u64>> {
-        let digests = self.digests.as_chunks().0.iter().map(|digest| u64::from_le_bytes(*digest));
-        (!self.digests.is_empty()).then(|| digests.collect())
-    }
-
-    pub(crate) fn detail(&self) -> Detail {
-        serde_json::from_slice(self.detail).unwrap_or_default()
     }
 }

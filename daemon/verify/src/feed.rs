@@ -27,6 +27,8 @@ pub(crate) struct Feed {
     pub key_origins: HashMap<String, Option<usize>>,
     /// The target columns that depend on an event's metadata.
     pub volatile: BTreeSet<String>,
+    /// Whether there is no transform, and a sample row has the same effect with and without the converters.
+    pub is_direct: bool,
 }
 
 impl Feed {

@@ -30,6 +30,14 @@ pub struct Obstacle {
     pub is_lasting: bool,
 }
 
+/// A temporary file, which is deleted when it is dropped.
+pub struct SpillFile {
+    /// The file.
+    pub file: Arc<dyn DiskFile>,
+    /// Whether its disk has enough free space for it to grow.
+    pub has_room: Box<dyn Fn() -> bool>,
+}
+
 /// The worker that runs a verification. The connectors' tasks may run on other workers. All calls block.
 pub trait Host {
     /// The name of the sink connector.
@@ -62,6 +70,9 @@ pub trait Host {
     /// Fails if the configuration of the sink or of a source has changed since the run began.
     fn check_unchanged(&self) -> Result<()>;
 
-    /// A file that is deleted when it is dropped.
-    fn spill_file(&self) -> Result<Arc<dyn DiskFile>>;
+    /// Where to find the records that the sink has skipped, if it skips those that it rejects.
+    fn skipped_records(&self) -> Option<String>;
+
+    /// Creates a temporary file.
+    fn spill_file(&self) -> Result<SpillFile>;
 }

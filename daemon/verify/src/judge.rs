@@ -22,64 +22,99 @@ fn differs(kind: Difference) -> Judgement {
     Judgement::Differs(kind, 1, Vec::new())
 }
 
-/// Judges the entries of one key, which are in the order of their observation. `ignored` has a flag for each column.
-pub(crate) fn judge(entries: &[Entry<'_>], ignored: &[bool], has_key: bool) -> Judgement {
-    if let [source, target] = entries
-        && (source.origin, target.origin) == (Origin::Source, Origin::Target)
-        && source.digests == target.digests
-    {
-        return Judgement::Equal;
+/// What the observations of one key amount to. Its size does not depend on their number (invariant 9).
+#[derive(Default)]
+pub(crate) struct History {
+    pub hash: u128,
+    /// The index of the target table.
+    pub table: usize,
+    /// Why an earlier round has passed the key on.
+    pub carried: Option<Origin>,
+    /// The detail of the last entry from the source, the target, and the topics before the barrier. Empty without one.
+    pub details: [Vec<u8>; 3],
+    sources: u64,
+    targets: u64,
+    /// The digests of the latest version, and of the target's row. Empty if there is no row.
+    expected: Vec<u64>,
+    actual: Vec<u64>,
+    /// The best match among the versions before the latest one.
+    best: Option<Judgement>,
+}
+
+impl History {
+    /// Begins the history of another key, and keeps the buffers.
+    pub(crate) fn restart(&mut self, hash: u128, table: usize) {
+        (self.hash, self.table, self.carried, self.sources, self.targets, self.best) = (hash, table, None, 0, 0, None);
+        self.details.iter_mut().for_each(Vec::clear);
+        self.expected.clear();
+        self.actual.clear();
     }
-    let of = |origin: Origin| entries.iter().filter(move |entry| entry.origin == origin);
-    let (sources, targets) = (of(Origin::Source).count() as u64, of(Origin::Target).count() as u64);
-    if !has_key {
-        let kind = match (sources, targets) {
-            _ if sources == targets => return Judgement::Equal,
-            _ if sources > targets => Difference::Missing,
-            (0, _) => Difference::Extra,
-            _ => Difference::Duplicated,
+
+    /// Adds the next observation. `ignored` has a flag for each column.
+    pub(crate) fn add(&mut self, entry: &Entry<'_>, ignored: &[bool]) {
+        let side = match entry.origin {
+            Origin::Suspect | Origin::Undecided => return self.carried = Some(entry.origin),
+            Origin::Source => {
+                self.sources += 1;
+                apply(&mut self.expected, entry, UNCHANGED);
+                0
+            }
+            Origin::Target => {
+                self.targets += 1;
+                apply(&mut self.actual, entry, UNCHANGED);
+                1
+            }
+            Origin::Early => {
+                apply(&mut self.expected, entry, UNCHANGED);
+                2
+            }
+            Origin::Late => {
+                self.best = Some(self.best_match(ignored));
+                // A row that was created after the barrier is beyond what this run has to prove.
+                return apply(&mut self.expected, entry, IGNORED);
+            }
         };
-        return Judgement::Differs(kind, sources.abs_diff(targets), Vec::new());
+        entry.detail.clone_into(&mut self.details[side]);
     }
-    if targets > 1 {
-        return differs(Difference::Duplicated);
-    }
-    if sources > 1 {
-        return differs(Difference::Merged);
-    }
-    let actual = of(Origin::Target).next().and_then(Entry::row);
-    let mut state = of(Origin::Source).next().and_then(Entry::row);
-    for version in of(Origin::Early) {
-        state = apply(state.as_deref(), version.row(), UNCHANGED);
-    }
-    let mut best = compare(state.as_deref(), actual.as_deref(), ignored);
-    for version in of(Origin::Late) {
-        // A row that was created after the barrier is beyond what this run has to prove.
-        state = apply(state.as_deref(), version.row(), IGNORED);
-        let later = compare(state.as_deref(), actual.as_deref(), ignored);
-        if distance(&later) < distance(&best) {
-            best = later;
+
+    /// The result after all observations.
+    pub(crate) fn judge(&mut self, ignored: &[bool], has_key: bool) -> Judgement {
+        let counted = |kind| Judgement::Differs(kind, self.sources.abs_diff(self.targets), Vec::new());
+        match (self.sources, self.targets) {
+            (_, 2..) if has_key => differs(Difference::Duplicated),
+            (2.., _) if has_key => differs(Difference::Merged),
+            _ if has_key => self.best_match(ignored),
+            (sources, targets) if sources == targets => Judgement::Equal,
+            (sources, targets) if sources > targets => counted(Difference::Missing),
+            (0, _) => counted(Difference::Extra),
+            _ => counted(Difference::Duplicated),
         }
     }
-    best
-}
 
-/// The row after a version. Omitted values come from the row `before`, or become `unknown` if there was none.
-fn apply(before: Option<&[u64]>, version: Option<Vec<u64>>, unknown: u64) -> Option<Vec<u64>> {
-    let mut row = version?;
-    for (column, digest) in row.iter_mut().enumerate().filter(|(_, digest)| **digest == UNCHANGED) {
-        *digest = before.and_then(|before| before.get(column)).copied().unwrap_or(unknown);
+    fn best_match(&mut self, ignored: &[bool]) -> Judgement {
+        let latest = compare(&self.expected, &self.actual, ignored);
+        self.best.take().filter(|best| distance(best) <= distance(&latest)).unwrap_or(latest)
     }
-    Some(row)
 }
 
-fn compare(expected: Option<&[u64]>, actual: Option<&[u64]>, ignored: &[bool]) -> Judgement {
-    let (expected, actual) = match (expected, actual) {
-        (None, None) => return Judgement::Equal,
-        (Some(_), None) => return differs(Difference::Missing),
-        (None, Some(_)) => return differs(Difference::Extra),
-        (Some(expected), Some(actual)) => (expected, actual),
-    };
+/// Changes `row` to a version. Omitted values stay, or become `unknown` if there was no row.
+fn apply(row: &mut Vec<u64>, version: &Entry<'_>, unknown: u64) {
+    let digests = version.digests.as_chunks::<8>().0;
+    row.resize(digests.len(), unknown);
+    for (known, digest) in row.iter_mut().zip(digests.iter().map(|digest| u64::from_le_bytes(*digest))) {
+        if digest != UNCHANGED {
+            *known = digest;
+        }
+    }
+}
+
+fn compare(expected: &[u64], actual: &[u64], ignored: &[bool]) -> Judgement {
+    match (expected, actual) {
+        _ if expected == actual => return Judgement::Equal,
+        (_, []) => return differs(Difference::Missing),
+        ([], _) => return differs(Difference::Extra),
+        _ => {}
+    }
     let is_unequal = |column: &usize| {
         ignored.get(*column) != Some(&true)
             && expected[*column] != IGNORED
@@ -109,16 +144,28 @@ mod tests {
     use Origin::{Early, Late, Source, Target};
 
     fn judged(seen: &[(Origin, &[u64])]) -> Judgement {
-        let bytes: Vec<Vec<u8>> =
-            seen.iter().map(|(_, row)| row.iter().flat_map(|digest| digest.to_le_bytes()).collect()).collect();
-        let entries = seen.iter().zip(&bytes).map(|((origin, _), digests)| Entry {
-            hash: 0,
-            origin: *origin,
-            table: 0,
-            digests,
-            detail: &[],
-        });
-        judge(&entries.collect::<Vec<_>>(), &[false, false], true)
+        history(seen).judge(&[false, false], true)
+    }
+
+    fn history(seen: &[(Origin, &[u64])]) -> History {
+        let mut history = History::default();
+        for (origin, row) in seen {
+            let digests: Vec<u8> = row.iter().flat_map(|digest| digest.to_le_bytes()).collect();
+            history.add(&Entry { hash: 0, origin: *origin, table: 0, digests: &digests, detail: &[] }, &[false, false]);
+        }
+        history
+    }
+
+    #[test]
+    fn rows_without_a_key_are_counted() {
+        let counted = |sources, targets| {
+            let seen = [vec![(Source, &[10_u64, 5][..]); sources], vec![(Target, &[10_u64, 5][..]); targets]].concat();
+            history(&seen).judge(&[false, false], false)
+        };
+        assert_eq!(counted(3, 3), Judgement::Equal);
+        assert_eq!(counted(3, 1), Judgement::Differs(Difference::Missing, 2, Vec::new()));
+        assert_eq!(counted(1, 4), Judgement::Differs(Difference::Duplicated, 3, Vec::new()));
+        assert_eq!(counted(0, 2), Judgement::Differs(Difference::Extra, 2, Vec::new()));
     }
 
     #[test]

@@ -24,7 +24,7 @@ mod spill;
 mod tables;
 
 pub use control::Control;
-pub use host::{Host, Obstacle, Source};
+pub use host::{Host, Obstacle, Source, SpillFile};
 pub use pipeline::Stages;
 pub use report::{
     Counts, Difference, IgnoredColumn, RepairReport, Report, Request, RowReport, State, TableReport, Values, Verdict,

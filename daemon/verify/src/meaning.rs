@@ -33,7 +33,9 @@ fn parse(kind: &Kind, bytes: &[u8], out: &mut Vec<u8>) -> Option<()> {
             b"f" | b"false" | b"0" => 0,
             _ => return None,
         }),
-        Kind::Timestamp | Kind::LocalTimestamp => out.extend(timestamp(text()?)?.to_le_bytes()),
+        Kind::Timestamp | Kind::LocalTimestamp => {
+            out.extend_from_slice(&usual_timestamp(bytes).or_else(|| timestamp(text()?))?.to_le_bytes());
+        }
         Kind::Time => out.extend(clock(text()?)?.to_le_bytes()),
         Kind::Interval => interval(text()?, out)?,
         Kind::Json => json::document(bytes, out)?,
@@ -52,6 +54,26 @@ fn clock(text: &str) -> Option<i128> {
         nanos += i128::from(part.parse::<u64>().ok()?) * seconds * 1_000_000_000;
     }
     parts.next().is_none().then_some(sign * nanos)
+}
+
+/// The fast path of [`timestamp`], for `2024-01-31 10:00:00[.5][Z|+00]`.
+fn usual_timestamp(text: &[u8]) -> Option<i128> {
+    let number = |digits: &[u8]| {
+        digits.iter().try_fold(0, |sum, digit| digit.is_ascii_digit().then(|| sum * 10 + i64::from(digit - b'0')))
+    };
+    let (head, rest) = text.split_first_chunk::<19>()?;
+    if !matches!([head[4], head[7], head[10], head[13], head[16]], [b'-', b'-', b' ' | b'T', b':', b':']) {
+        return None;
+    }
+    let nanos = match rest.strip_suffix(b"Z").or_else(|| rest.strip_suffix(b"+00")).unwrap_or(rest) {
+        [] => 0,
+        [b'.', digits @ ..] if (1..=9).contains(&digits.len()) => number(digits)? * 10_i64.pow(9 - digits.len() as u32),
+        _ => return None,
+    };
+    let pair = |at: usize| number(&head[at..at + 2]);
+    let (month, day) = pair(5).zip(pair(8)).filter(|date| matches!(date, (1..=12, 1..=31)))?;
+    let hours = days_from_civil(number(&head[..4])?, month, day) * 24 + pair(11)?;
+    Some(i128::from((hours * 60 + pair(14)?) * 60 + pair(17)?) * 1_000_000_000 + i128::from(nanos))
 }
 
 /// Nanoseconds since 1970 in UTC.

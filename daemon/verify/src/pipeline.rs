@@ -54,7 +54,11 @@ impl<R> Stages<R> {
 impl Stages<SourceRecord> {
     /// Transforms and serializes a record.
     pub(crate) fn send(&mut self, record: SourceRecord) -> Result<Option<Wire>> {
-        let Some(record) = self.transform(record)? else { return Ok(None) };
+        self.transform(record)?.map(|record| self.serialize(record)).transpose()
+    }
+
+    /// Serializes a transformed record.
+    pub(crate) fn serialize(&mut self, record: SourceRecord) -> Result<Wire> {
         let topic = &*record.topic;
         if !record.headers.is_shared_with(&self.headers.0) && record.headers != self.headers.0 {
             let raw = |header: &Header| {
@@ -74,7 +78,7 @@ impl Stages<SourceRecord> {
         let value = part(&*self.value, record.value_schema.as_ref(), &record.value)?;
         let (timestamp, timestamp_type) = (record.timestamp.unwrap_or(0), TimestampType::CreateTime);
         let raw = ConsumedRecord { offset: 0, timestamp, timestamp_type, key, value, headers };
-        Ok(Some((TopicPartition { topic: record.topic, partition: 0 }, raw)))
+        Ok((TopicPartition { topic: record.topic, partition: 0 }, raw))
     }
 }
 
@@ -106,22 +110,22 @@ impl Stages<SinkRecord> {
             original_topic: None,
         })
     }
+}
 
-    /// Transforms a source's record as if no converter lay in between.
-    pub(crate) fn receive_directly(&mut self, record: SourceRecord) -> Result<Option<SinkRecord>> {
-        let SourceRecord { topic, key_schema, key, value_schema, value, timestamp, headers, .. } = record;
-        self.transform(SinkRecord {
-            topic,
-            partition: 0,
-            offset: 0,
-            key_schema,
-            key,
-            value_schema,
-            value,
-            timestamp: timestamp.unwrap_or(0),
-            timestamp_type: TimestampType::CreateTime,
-            headers,
-            original_topic: None,
-        })
+/// A source's record as a sink would receive it if no converter lay in between.
+pub(crate) fn unconverted(record: SourceRecord) -> SinkRecord {
+    let SourceRecord { topic, key_schema, key, value_schema, value, timestamp, headers, .. } = record;
+    SinkRecord {
+        topic,
+        partition: 0,
+        offset: 0,
+        key_schema,
+        key,
+        value_schema,
+        value,
+        timestamp: timestamp.unwrap_or(0),
+        timestamp_type: TimestampType::CreateTime,
+        headers,
+        original_topic: None,
     }
 }

@@ -5,7 +5,7 @@ use crate::{
     control::Control,
     feed::{Feed, SharedSource, Sink},
     host::Source,
-    pipeline::Stages,
+    pipeline::{Stages, unconverted},
 };
 use levada_connector_api::{
     Bytes, ConnectorError, ErrorKind, Result, Schema, SchemaType, SinkRecord, SourceRecord, Struct, Value,
@@ -76,10 +76,21 @@ pub(crate) fn probe(
     let (record, effects) = found.unwrap_or((example.clone(), Vec::new()));
     let record = if record.value.is_null() { example } else { record };
     let (value_origins, key_origins) = (HashMap::new(), HashMap::new());
-    let mut feed = Feed { source: Arc::clone(shared), table, value_origins, key_origins, volatile: BTreeSet::new() };
+    let mut feed = Feed {
+        source: Arc::clone(shared),
+        table,
+        value_origins,
+        key_origins,
+        volatile: BTreeSet::new(),
+        is_direct: false,
+    };
     let mut is_unstable = false;
     if !effects.is_empty() {
         trace(&mut feed, &record, stages, sink.stages);
+        if !stages.has_transforms() && !sink.stages.has_transforms() {
+            let direct = sink.target.project(&[unconverted(record.clone())]).unwrap_or_default();
+            feed.is_direct = is_same(&writes(effects.iter()), &writes(direct.iter().map(|(_, effect)| effect)));
+        }
         // A transform may read the clock.
         control.sleep(Duration::from_millis(2))?;
         for operation in ["c", "u"] {
@@ -99,6 +110,13 @@ fn writes<'a>(effects: impl Iterator<Item = &'a Effect>) -> Vec<(&'a Layout, &'a
     effects
         .filter_map(|effect| if let Effect::Write(layout, row) = effect { Some((&**layout, row)) } else { None })
         .collect()
+}
+
+fn is_same(first: &[(&Layout, &Row)], second: &[(&Layout, &Row)]) -> bool {
+    let is_same_row = |((layout, row), (other_layout, other_row)): (&(&Layout, &Row), &(&Layout, &Row))| {
+        layout == other_layout && (0..layout.columns.len()).all(|index| row.get(index) == other_row.get(index))
+    };
+    !first.is_empty() && first.len() == second.len() && first.iter().zip(second).all(is_same_row)
 }
 
 /// Adds the columns in which two mappings of a row differ to `volatile`. Returns whether their tables and keys are the same.
@@ -193,9 +211,20 @@ fn fields(value: &Value) -> HashMap<String, &Value> {
     }
 }
 
+/// Whether the transforms have deliberately changed `field` of the event `sent` on its way to `column`, as a mask does that
+/// applies only to some rows. Replacing a null by the field's default is not deliberate.
+pub(crate) fn is_transformed(sent: &Value, field: &str, mapped: &SinkRecord, column: &str) -> bool {
+    let mut sent = sent.clone();
+    let Some((schema, before)) = member(&mut sent, "after").and_then(|(_, after)| member(after, field)) else {
+        return false;
+    };
+    let after = [&mapped.value, &mapped.key].into_iter().find_map(|part| fields(part).remove(&column.to_lowercase()));
+    after.is_some_and(|after| *after != *before && !(before.is_null() && schema.default.as_ref() == Some(after)))
+}
+
 /// Finds the fields that have a column's value whatever that is, by sending two different values through the transforms.
 fn trace(feed: &mut Feed, record: &SourceRecord, source: &mut Stages<SourceRecord>, sink: &mut Stages<SinkRecord>) {
-    let mut map = |record| sink.receive_directly(source.transform(record).ok()??).ok()?;
+    let mut map = |record| sink.transform(unconverted(source.transform(record).ok()??)).ok()?;
     let Some(plain) = map(record.clone()) else { return };
     feed.key_origins = fields(&plain.key).into_keys().map(|name| (name, None)).collect();
     let (sent, arrived) = (fields(&record.value), [fields(&plain.key), fields(&plain.value)]);

@@ -42,12 +42,16 @@ pub(crate) fn repair(run: &mut Comparison<'_>) -> Result<BTreeMap<usize, RepairR
         differing.map(|(index, table)| (index, plan(table, control.request.max_deletes))).collect();
     let mut waiting: HashMap<(usize, usize), Keys> = HashMap::new();
     control.set_phase("repairing".to_owned());
-    repairs.groups(|entries| {
-        let entry = entries[0];
+    let mut previous = None;
+    repairs.grouped(&mut |entry| {
+        // A key occurs twice if the comparison of its table was restarted.
+        if previous.replace(entry.hash) == Some(entry.hash) {
+            return Ok(());
+        }
         let Some(report) = reports.get_mut(&entry.table).filter(|report| report.reason.is_none()) else {
             return Ok(());
         };
-        let (Detail { cells, source }, table) = (entry.detail(), &tables.all[entry.table]);
+        let (Detail { cells, source }, table) = (Detail::decode(entry.detail), &tables.all[entry.table]);
         let derive = |feed: &usize| Some((*feed, source_key(&feeds[*feed], table, &cells)?));
         let is_seen = source.is_some();
         // With several source tables, a delete through one of them could remove a row that another has just written.

@@ -6,22 +6,26 @@
 //! 4. Judge each key.
 //!
 //! A commit can be streamed before queries see it, so a key is reported only if it differs in two rounds.
+//!
+//! Without transforms, the first round skips the converters, which take about half of the time. A target row that matches then
+//! equals its source row. If a converter changes a row, the row differs in this round, and the next one decides with converters.
 
 use crate::{
     control::Control,
     entry::{Detail, Entry, Origin},
     feed::{Feed, SharedSource, Sink},
     host::Source,
-    judge::{Judgement, judge},
+    judge::{History, Judgement},
     log::{Log, Offsets},
     meaning::Comparer,
-    pipeline::Wire,
+    pipeline::{Wire, unconverted},
+    probe::is_transformed,
     report::{Difference, RowReport, Values, Verdict},
     spill::Spill,
     tables::{Binding, Table, Tables, shown},
 };
 use levada_connector_api::{
-    ConnectorError, Result,
+    ConnectorError, Result, SinkRecord, SourceRecord, Value,
     verify::{Cell, Effect, Row, Symptom},
 };
 use std::sync::{Arc, mpsc};
@@ -34,7 +38,17 @@ const FILTER_WORDS: usize = 1 << 17;
 /// The value that a report shows for a column to which a mask may apply.
 const HIDDEN: &str = "(hidden)";
 
-type Batch = (Vec<Row>, Vec<Result<Option<Wire>>>);
+/// Rows of a scan. Each of the other lists is empty, or has one element for each row.
+#[derive(Default)]
+struct Batch {
+    rows: Vec<Row>,
+    /// The serialized events.
+    wires: Vec<Result<Option<Wire>>>,
+    /// The events, if the converters are skipped.
+    direct: Vec<SinkRecord>,
+    /// If there are transforms: the value of each event, and the event after the source's transforms.
+    events: Vec<(Value, Option<SourceRecord>)>,
+}
 
 /// What all rounds of a comparison share.
 pub(crate) struct Comparison<'a> {
@@ -43,11 +57,28 @@ pub(crate) struct Comparison<'a> {
     pub sink: Sink<'a>,
     pub feeds: Vec<Feed>,
     pub tables: Tables,
+    /// The names of the source or target tables to compare. An empty list selects all.
+    pub chosen: Vec<String>,
     /// The confirmed differences that a repair may correct.
     pub repairs: Spill,
 }
 
 impl Comparison<'_> {
+    /// Whether a table or one of its source tables has this name, with or without its schema.
+    pub(crate) fn is_called(&self, table: &Table, wanted: &str) -> bool {
+        let matches = |name: &str| name == wanted || name.split_once('.').is_some_and(|(_, short)| short == wanted);
+        matches(&table.layout.table) || table.feeds.iter().any(|feed| matches(&self.feeds[*feed].table.name))
+    }
+
+    pub(crate) fn is_chosen(&self, table: usize) -> bool {
+        self.chosen.is_empty() || self.chosen.iter().any(|wanted| self.is_called(&self.tables.all[table], wanted))
+    }
+
+    /// Whether a source routes rows by value to a table that no probe has reached. Any source table may then feed any target.
+    pub(crate) fn has_unreached_tables(&self) -> bool {
+        self.tables.all.iter().any(|table| table.feeds.is_empty() && !table.report.source_tables.is_empty())
+    }
+
     /// Records that a source table feeds a target table. Returns the pairs of target and source columns with the same value.
     pub(crate) fn connect(&mut self, feed: usize, binding: &Binding) -> Vec<(usize, usize)> {
         let (table, source) = (&mut self.tables.all[binding.table], &self.feeds[feed]);
@@ -89,17 +120,23 @@ impl Round {
     pub(crate) fn run(mut self, run: &mut Comparison<'_>, barrier: &mut Offsets) -> Result<Self> {
         let (control, host) = (&**run.control, run.sink.host);
         let log = Log { host, control };
+        for table in run.tables.all.iter_mut().filter(|table| table.is_open) {
+            // Each scan of the source finds these again.
+            table.forget(|kind| matches!(kind, Difference::Altered | Difference::Rejected));
+            table.report.source_rows = 0;
+        }
+        let scans_all = self.filter.is_none() && run.has_unreached_tables();
         for feed in 0..run.feeds.len() {
             let is_open = |table: &Table| table.is_open && table.feeds.contains(&feed);
-            if run.tables.all.iter().any(is_open) {
+            if scans_all || run.tables.all.iter().any(is_open) {
                 let rows = run.feeds[feed].table.estimated_rows;
                 control.update(|report| report.rows_total += if self.filter.is_some() { 2 * rows } else { 0 });
                 control.set_phase(format!("reading source table {}", run.feeds[feed].table.name));
                 if let Err(error) = self.scan_source(run, feed) {
                     control.check()?;
                     let reason = format!("source table {}: {error}", run.feeds[feed].table.name);
-                    let fed = run.tables.all.iter_mut().filter(|table| table.feeds.contains(&feed));
-                    fed.for_each(|table| table.give_up(Verdict::Inconclusive, &reason));
+                    let fed = run.tables.all.iter_mut().filter(|table| scans_all || table.feeds.contains(&feed));
+                    fed.for_each(|table| table.fail(error.kind, &reason));
                 }
             }
         }
@@ -111,7 +148,7 @@ impl Round {
                 && let Err(error) = self.scan_target(run, index)
             {
                 control.check()?;
-                run.tables.all[index].give_up(Verdict::Inconclusive, &error.message);
+                run.tables.all[index].fail(error.kind, &error.message);
             }
         }
         self.read_versions(run, log, (barrier, &log.ends()?), Origin::Late)?;
@@ -141,15 +178,25 @@ impl Round {
     fn scan_source(&mut self, run: &mut Comparison<'_>, feed: usize) -> Result<()> {
         let (source, name) = (Arc::clone(&run.feeds[feed].source), run.feeds[feed].table.name.clone());
         let (control, (sender, batches)) = (Arc::clone(run.control), mpsc::sync_channel::<Batch>(2));
+        let (is_direct, sink_transforms) =
+            (self.filter.is_none() && run.feeds[feed].is_direct, run.sink.stages.has_transforms());
         let scan = move || {
             let (Source { check, stages, .. }, mut pacer) = (&mut *source.lock(), control.pacer());
             let (mut batch, mut bytes) = (Batch::default(), 0);
             let send = |batch: Batch| sender.send(batch).map_err(|_| ConnectorError::cancelled());
             check.scan(&name, control.page_rows(), &mut |record, row| {
                 bytes += row.size_bytes();
-                batch.0.push(row);
-                batch.1.push(stages.send(record));
-                if batch.0.len() >= BATCH_ROWS || bytes >= BATCH_BYTES {
+                batch.rows.push(row);
+                if is_direct {
+                    batch.direct.push(unconverted(record));
+                } else if sink_transforms || stages.has_transforms() {
+                    let (sent, event) = (record.value.clone(), stages.transform(record));
+                    batch.events.push((sent, event.as_ref().ok().and_then(Clone::clone)));
+                    batch.wires.push(event.and_then(|event| event.map(|event| stages.serialize(event)).transpose()));
+                } else {
+                    batch.wires.push(stages.send(record));
+                }
+                if batch.rows.len() >= BATCH_ROWS || bytes >= BATCH_BYTES {
                     bytes = 0;
                     send(std::mem::take(&mut batch))?;
                 }
@@ -164,26 +211,18 @@ impl Round {
         mapped.and(scanned)
     }
 
-    fn map_rows(&mut self, run: &mut Comparison<'_>, feed: usize, (rows, wires): Batch) -> Result<()> {
-        let (is_first, has_values) = (self.filter.is_none(), self.has_values);
+    fn map_rows(&mut self, run: &mut Comparison<'_>, feed: usize, batch: Batch) -> Result<()> {
+        let (Batch { rows, wires, direct, events }, has_values) = (batch, self.has_values);
+        let effects =
+            if direct.is_empty() { run.sink.effects(wires.into_iter())? } else { run.sink.target.project(&direct)? };
         let mut last: Option<(Arc<Binding>, Vec<_>)> = None;
-        for (index, effect) in run.sink.effects(wires.into_iter())? {
+        for (index, effect) in effects {
             let original = &rows[index];
             let (layout, row) = match effect {
                 Effect::Write(layout, row) => (layout, row),
-                Effect::Rejected(layout, reason) if is_first => {
-                    let (named, source) =
-                        (layout.and_then(|layout| run.tables.find(&layout.table)), &run.feeds[feed].table);
-                    let fed = named.or_else(|| run.tables.all.iter().position(|table| table.feeds.contains(&feed)));
-                    let key = |column: &usize| (source.columns[*column].name.clone(), original.text(*column));
-                    let report = |_: &Table| RowReport {
-                        key: source.key.iter().map(key).collect(),
-                        reason: Some(reason),
-                        ..RowReport::default()
-                    };
-                    if let Some(table) = fed {
-                        run.tables.all[table].found(Difference::Rejected, 1, report);
-                    }
+                Effect::Rejected(layout, reason) => {
+                    let named = layout.and_then(|layout| run.tables.find(&layout.table));
+                    reject(run, feed, named, original, reason);
                     continue;
                 }
                 Effect::NotVerifiable(table, reason) => {
@@ -199,9 +238,13 @@ impl Round {
                 last => {
                     let binding = run.tables.bind(&layout);
                     // A route by value can lead to a table that no probe has seen.
-                    let table = &mut run.tables.all[binding.table];
-                    table.is_open |= is_first && table.feeds.is_empty() && table.report.reason.is_none();
+                    let is_new = run.tables.all[binding.table].feeds.is_empty();
                     let pairs = run.connect(feed, &binding);
+                    let (is_chosen, table) = (run.is_chosen(binding.table), &mut run.tables.all[binding.table]);
+                    if is_new && self.filter.is_some() {
+                        table.give_up(Verdict::Inconclusive, "its first row appeared during the run");
+                    }
+                    table.is_open |= is_new && is_chosen && table.report.reason.is_none();
                     &*last.insert((binding, pairs))
                 }
             };
@@ -209,31 +252,37 @@ impl Round {
             if !table.is_open || binding.is_deleted(&row) {
                 continue;
             }
-            if is_first {
-                table.report.source_rows += 1;
-                let mut altered = Vec::new();
-                for &(column, origin) in pairs {
-                    let (from, to) = (&source.columns[origin].kind, &layout.columns[column].kind);
-                    table.note(match (original.get(origin), row.get(column)) {
-                        (Cell::Null, Cell::Text(_)) => Symptom::NullReplaced,
-                        (Cell::Text(_), Cell::Null) => Symptom::ValueChanged(from.clone()),
-                        (Cell::Text(one), Cell::Text(other)) if self.comparer.is_altered(from, one, to, other) => {
-                            Symptom::ValueChanged(from.clone())
-                        }
-                        _ => continue,
-                    });
-                    altered.push((&layout.columns[column].name, column, origin));
+            table.report.source_rows += 1;
+            let mut altered = Vec::new();
+            for &(column, origin) in pairs {
+                let (from, to) = (&source.columns[origin].kind, &layout.columns[column]);
+                let symptom = match (original.get(origin), row.get(column)) {
+                    (Cell::Null, Cell::Text(_)) => Symptom::NullReplaced,
+                    (Cell::Text(_), Cell::Null) => Symptom::ValueChanged(from.clone()),
+                    (Cell::Text(one), Cell::Text(other)) if self.comparer.is_altered(from, one, &to.kind, other) => {
+                        Symptom::ValueChanged(from.clone())
+                    }
+                    _ => continue,
+                };
+                if let (Some((sent, Some(event))), Some(field)) = (events.get(index), &source.fields[origin])
+                    && let Ok(Some(mapped)) = run.sink.stages.transform(unconverted(event.clone()))
+                    && is_transformed(sent, field, &mapped, &to.name)
+                {
+                    table.transformed.insert(binding.places[column]);
+                } else {
+                    table.note(symptom);
+                    altered.push((&to.name, column, origin));
                 }
-                if !altered.is_empty() {
-                    let values = altered.iter().filter(|_| has_values).map(|(name, column, origin)| {
-                        ((*name).clone(), Values { expected: shown(original, *origin), actual: shown(&row, *column) })
-                    });
-                    table.found(Difference::Altered, 1, |table| RowReport {
-                        columns: altered.iter().map(|(name, ..)| (*name).clone()).collect(),
-                        values: values.collect(),
-                        ..table.row_report(|column| row.text(column))
-                    });
-                }
+            }
+            if !altered.is_empty() {
+                let values = altered.iter().filter(|_| has_values).map(|(name, column, origin)| {
+                    ((*name).clone(), Values { expected: shown(original, *origin), actual: shown(&row, *column) })
+                });
+                table.found(Difference::Altered, 1, |table| RowReport {
+                    columns: altered.iter().map(|(name, ..)| (*name).clone()).collect(),
+                    values: values.collect(),
+                    ..table.row_report(|column| row.text(column))
+                });
             }
             self.push(run.tables.entry(binding, &row, false, Origin::Source), || {
                 let key: Vec<_> = source.key.iter().filter_map(|column| original.text(*column)).collect();
@@ -299,35 +348,50 @@ impl Round {
 
     fn judge(self, run: &mut Comparison<'_>) -> Result<Self> {
         let (mut next, mut filter) = (Spill::new(run.sink.host.spill_file()?), vec![0; FILTER_WORDS]);
-        let (mut is_unsettled, mut keys) = (vec![false; run.tables.all.len()], 0_u32);
-        self.spill.groups(|entries| {
-            keys = keys.wrapping_add(1);
-            if keys.is_multiple_of(4096) {
-                run.control.check()?;
-            }
-            let (first, table) = (entries[0], &mut run.tables.all[entries[0].table]);
-            let is_carried = matches!(first.origin, Origin::Suspect | Origin::Undecided);
-            if !table.is_open || (self.filter.is_some() && !is_carried) {
+        let (mut is_unsettled, mut entries) = (vec![false; run.tables.all.len()], 0_u32);
+        let mut settle = |key: &mut History, table: &mut Table| {
+            if !table.is_open || (self.filter.is_some() && key.carried.is_none()) {
                 return Ok(());
             }
-            let origin = match judge(entries, &table.ignored, table.layout.key_columns > 0) {
+            let was_suspect = key.carried == Some(Origin::Suspect);
+            let origin = match key.judge(&table.ignored, table.layout.key_columns > 0) {
                 Judgement::Equal => return Ok(()),
                 Judgement::Differs(Difference::Extra, ..) if table.is_shared => {
                     let reason = "it has rows that its source lacks, but they may come from another producer of the sink's topics";
                     table.report.reason.get_or_insert_with(|| reason.to_owned());
                     return Ok(());
                 }
-                Judgement::Differs(kind, count, columns) if first.origin == Origin::Suspect => {
-                    return confirm(table, entries, (kind, count, &columns), self.has_values, &mut run.repairs);
+                Judgement::Differs(kind, count, columns) if was_suspect => {
+                    return confirm(table, key, (kind, count, &columns), self.has_values, &mut run.repairs);
                 }
-                Judgement::Undecided if first.origin != Origin::Suspect => Origin::Undecided,
+                Judgement::Undecided if !was_suspect => Origin::Undecided,
                 Judgement::Undecided | Judgement::Differs(..) => Origin::Suspect,
             };
-            let (word, mask) = bit(first.hash);
+            let (word, mask) = bit(key.hash);
             filter[word] |= mask;
-            is_unsettled[first.table] = true;
-            next.push(&Entry { origin, digests: &[], detail: &[], ..first })
+            is_unsettled[key.table] = true;
+            next.push(&Entry { hash: key.hash, origin, table: key.table, digests: &[], detail: &[] })
+        };
+        let (tables, mut key, mut has_key) = (&mut run.tables.all, History::default(), false);
+        self.spill.grouped(&mut |entry| {
+            entries = entries.wrapping_add(1);
+            if entries.is_multiple_of(4096) {
+                run.control.check()?;
+            }
+            if !has_key || entry.hash != key.hash {
+                if std::mem::replace(&mut has_key, true) {
+                    let table = &mut tables[key.table];
+                    settle(&mut key, table)?;
+                }
+                key.restart(entry.hash, entry.table);
+            }
+            key.add(&entry, &tables[entry.table].ignored);
+            Ok(())
         })?;
+        if has_key {
+            let table = &mut tables[key.table];
+            settle(&mut key, table)?;
+        }
         for (table, is_unsettled) in run.tables.all.iter_mut().zip(is_unsettled) {
             if table.is_open && !is_unsettled && table.report.reason.is_none() {
                 table.report.verdict = Verdict::Equal;
@@ -338,23 +402,42 @@ impl Round {
     }
 }
 
+/// Reports a source row that a stage rejects, in the table `named` or else in any table of its feed.
+fn reject(run: &mut Comparison<'_>, feed: usize, named: Option<usize>, row: &Row, reason: String) {
+    let (tables, source) = (&mut run.tables.all, &run.feeds[feed]);
+    let named = named.filter(|table| tables[*table].feeds.contains(&feed));
+    let fed = named.or_else(|| tables.iter().position(|table| table.feeds.contains(&feed)));
+    let Some(table) = fed.map(|table| &mut tables[table]).filter(|table| table.is_open) else { return };
+    let key = |column: &usize| {
+        let is_unmasked = source.key_origins.values().any(|origin| *origin == Some(*column))
+            || source.value_origins.values().any(|origin| origin == column);
+        let value = if is_unmasked { row.text(*column) } else { Some(HIDDEN.to_owned()) };
+        (source.table.columns[*column].name.clone(), value)
+    };
+    table.found(Difference::Rejected, 1, |_| RowReport {
+        key: source.table.key.iter().map(key).collect(),
+        reason: Some(reason),
+        ..RowReport::default()
+    });
+}
+
 /// Reports a key that has differed twice, and keeps it for a repair.
 fn confirm(
     table: &mut Table,
-    entries: &[Entry<'_>],
+    key: &History,
     (kind, count, columns): (Difference, u64, &[usize]),
     has_values: bool,
     repairs: &mut Spill,
 ) -> Result<()> {
-    let last = |origin: Origin| entries.iter().rfind(|entry| entry.origin == origin);
-    let (source, target) = (last(Origin::Source), last(Origin::Target));
-    let Some(known) = source.or(target).or(last(Origin::Early)) else { return Ok(()) };
+    let [source, target, early] = key.details.each_ref().map(|detail| (!detail.is_empty()).then_some(&detail[..]));
+    let Some(known) = source.or(target).or(early) else { return Ok(()) };
     table.found(kind, count, |table| {
-        let cell = |entry: Option<&Entry<'_>>, column: usize| entry?.detail().cells.into_iter().nth(column)?;
+        let cell = |detail: Option<&[u8]>, column: usize| Detail::decode(detail?).cells.into_iter().nth(column)?;
         let name = |column: &usize| table.layout.columns[*column].name.clone();
         let values = |column: &usize| {
-            let actual = if table.unmasked.contains(column) { cell(target, *column) } else { Some(HIDDEN.to_owned()) };
-            (name(column), Values { expected: cell(source.or(last(Origin::Early)), *column), actual })
+            let is_unmasked = table.unmasked.contains(column) && !table.transformed.contains(column);
+            let actual = if is_unmasked { cell(target, *column) } else { Some(HIDDEN.to_owned()) };
+            (name(column), Values { expected: cell(source.or(early), *column), actual })
         };
         RowReport {
             columns: columns.iter().map(name).collect(),
@@ -368,5 +451,5 @@ fn confirm(
         Difference::Different => table.note(Symptom::Different),
         _ => return Ok(()),
     }
-    repairs.push(&Entry { digests: &[], ..*known })
+    repairs.push(&Entry { hash: key.hash, origin: Origin::Suspect, table: key.table, digests: &[], detail: known })
 }

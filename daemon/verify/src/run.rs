@@ -8,7 +8,7 @@ use crate::{
     pipeline::Stages,
     probe::{Probed, probe},
     repair::repair,
-    report::{IgnoredColumn, RepairReport, TableReport, Verdict},
+    report::{Difference, IgnoredColumn, RepairReport, TableReport, Verdict},
     round::{Comparison, Round},
     spill::Spill,
     tables::{Table, Tables},
@@ -17,12 +17,15 @@ use levada_connector_api::{
     ConnectorError, Result, SinkRecord,
     verify::{Effect, Symptom},
 };
-use levada_env::{Rng, SystemRng};
+use levada_env::{Rng, SystemRng, time::Duration};
 use parking_lot::Mutex;
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The rounds after which a key that is still undecided makes its table inconclusive.
 const MAX_ROUNDS: usize = 4;
+/// How often the comparison of a table starts again after a transient error, such as a lost connection or an expired snapshot.
+const MAX_RESTARTS: usize = 2;
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// Verifies the tables of [`Control::request`], and repairs them if it says so. A configuration error means that the sink is not
 /// verifiable, and any other error that the run is inconclusive.
@@ -47,8 +50,11 @@ pub fn run(
     });
     drop(first);
     let outcome = repaired.and_then(|repairs| {
+        // A table that rows reach by value can be found only through its source tables.
+        let is_changed =
+            |report: &&TableReport| repairs.iter().any(|(name, own)| *name == report.table && own.sent > 0);
         let changed: Vec<_> =
-            repairs.iter().filter(|(_, repair)| repair.sent > 0).map(|(name, _)| name.clone()).collect();
+            reports.iter().filter(is_changed).flat_map(|report| report.source_tables.clone()).collect();
         let again = if changed.is_empty() {
             Vec::new()
         } else {
@@ -87,19 +93,30 @@ fn compare<'a>(
         sink: Sink { host, stages, target: host.open_target()? },
         feeds: Vec::new(),
         tables: Tables::new(SystemRng.next_u64()),
+        chosen: chosen.to_vec(),
         repairs: Spill::new(host.spill_file()?),
     };
     control.set_phase("finding the tables".to_owned());
     discover(&mut run)?;
-    select(&mut run, chosen)?;
-    let mut round = Round::first(Spill::new(host.spill_file()?), control.request.show_values);
-    for _ in 0..MAX_ROUNDS {
-        if run.tables.all.iter().any(|table| table.is_open) {
-            round = round.run(&mut run, &mut barrier)?;
+    select(&mut run)?;
+    for restarts in 0..=MAX_RESTARTS {
+        let mut round = Round::first(Spill::new(host.spill_file()?), control.request.show_values);
+        for number in 0..MAX_ROUNDS {
+            if run.tables.all.iter().any(|table| table.is_open) || (number == 0 && run.has_unreached_tables()) {
+                round = round.run(&mut run, &mut barrier)?;
+            }
         }
+        for table in run.tables.all.iter_mut().filter(|table| table.is_open) {
+            table.give_up(Verdict::Inconclusive, "some rows kept changing in events that omit their large values");
+        }
+        if restarts == MAX_RESTARTS || !run.tables.all.iter().any(|table| table.is_interrupted) {
+            break;
+        }
+        run.tables.all.iter_mut().filter(|table| table.is_interrupted).for_each(Table::reopen);
+        control.sleep(RESTART_DELAY)?;
     }
-    for table in run.tables.all.iter_mut().filter(|table| table.is_open) {
-        table.give_up(Verdict::Inconclusive, "some rows kept changing in events that omit their large values");
+    for table in (0..run.tables.all.len()).filter(|table| !run.is_chosen(*table)).collect::<Vec<_>>() {
+        run.tables.all[table].exclude();
     }
     for source in sources {
         let current = source.lock().check.tables()?;
@@ -108,8 +125,7 @@ fn compare<'a>(
                 let reason = format!("source table {} was altered or truncated during the run", feed.table.name);
                 for table in run.tables.all.iter_mut().filter(|table| table.feeds.contains(&index)) {
                     table.give_up(Verdict::Inconclusive, &reason);
-                    table.report.differences.clear();
-                    table.report.rows.clear();
+                    table.forget(|_| true);
                 }
             }
         }
@@ -219,25 +235,23 @@ fn add_feed(run: &mut Comparison<'_>, probed: Probed) {
     }
 }
 
-/// Removes the tables that were not chosen from the comparison and from the report.
-fn select(run: &mut Comparison<'_>, chosen: &[String]) -> Result<()> {
-    let feeds = &run.feeds;
-    let is_called = |table: &Table, wanted: &String| {
-        let matches = |name: &String| name == wanted || name.split_once('.').is_some_and(|(_, short)| short == wanted);
-        matches(&table.layout.table) || table.feeds.iter().any(|feed| matches(&feeds[*feed].table.name))
-    };
-    if let Some(unknown) = chosen.iter().find(|wanted| !run.tables.all.iter().any(|table| is_called(table, wanted))) {
+/// Removes the tables that were not chosen from the comparison, as far as their source tables are known.
+fn select(run: &mut Comparison<'_>) -> Result<()> {
+    let is_known = |wanted: &&String| run.tables.all.iter().any(|table| run.is_called(table, wanted));
+    if let Some(unknown) = run.chosen.iter().find(|wanted| !is_known(wanted)) {
         let known: Vec<_> = run.tables.all.iter().take(20).map(|table| table.layout.table.as_str()).collect();
-        return Err(ConnectorError::config(format!("the sink has no table {unknown}; it has: {}", known.join(", "))));
+        return Err(ConnectorError::config(format!(
+            "the sink has no table {unknown}; it has: {}. If the sink routes rows there by value, name their source table",
+            known.join(", ")
+        )));
     }
-    for table in &mut run.tables.all {
-        if !chosen.is_empty() && !chosen.iter().any(|wanted| is_called(table, wanted)) {
-            table.give_up(Verdict::Inconclusive, "it was not chosen");
-            table.report.table.clear();
+    for table in 0..run.tables.all.len() {
+        if !run.is_chosen(table) && !run.tables.all[table].feeds.is_empty() {
+            run.tables.all[table].exclude();
         }
     }
     let open = run.tables.all.iter().filter(|table| table.is_open).flat_map(|table| &table.feeds);
-    let rows: u64 = open.map(|feed| feeds[*feed].table.estimated_rows).sum();
+    let rows: u64 = open.map(|feed| run.feeds[*feed].table.estimated_rows).sum();
     run.control.update(|report| report.rows_total += 2 * rows);
     Ok(())
 }
@@ -264,7 +278,11 @@ fn reports_of(run: &Comparison<'_>) -> Vec<TableReport> {
         report.ignored_columns.extend(feeds().flat_map(|feed| &feed.table.omitted).map(omitted));
         let is_filtered =
             run.sink.stages.has_transforms() || feeds().any(|feed| feed.source.lock().stages.has_transforms());
-        for symptom in &table.symptoms {
+        let may_be_skipped = [Difference::Missing, Difference::Different, Difference::Rejected];
+        if may_be_skipped.iter().any(|kind| report.differences.contains_key(kind)) {
+            report.causes.extend(run.sink.host.skipped_records());
+        }
+        for symptom in table.symptoms.iter().filter(|_| !report.differences.is_empty()) {
             let own = match symptom {
                 Symptom::NullReplaced => Some(
                     "a converter or transform replaces nulls by defaults; set value.converter.replace.null.with.default=false \

@@ -5,7 +5,10 @@ use crate::{
     meaning::normal,
     report::{Difference, IgnoredColumn, RowReport, TableReport, Verdict},
 };
-use levada_connector_api::verify::{Cell, Layout, Row, Symptom};
+use levada_connector_api::{
+    ErrorKind,
+    verify::{Cell, Layout, Row, Symptom},
+};
 use std::{
     collections::{BTreeSet, HashMap},
     sync::Arc,
@@ -29,12 +32,16 @@ pub(crate) struct Table {
     pub ignored: Vec<bool>,
     /// The columns that hold a source's values unchanged, so that no mask applies to them.
     pub unmasked: BTreeSet<usize>,
+    /// Those of them that a transform changes in some rows after all.
+    pub transformed: BTreeSet<usize>,
     /// The indexes of its source tables.
     pub feeds: BTreeSet<usize>,
     /// Whether the next round has to read it.
     pub is_open: bool,
     /// Whether it also receives records that no verified source has produced.
     pub is_shared: bool,
+    /// Whether a transient error has ended a scan, so that the comparison can start again.
+    pub is_interrupted: bool,
     pub symptoms: Vec<Symptom>,
     pub report: TableReport,
     seeds: Vec<u64>,
@@ -47,6 +54,35 @@ impl Table {
         if self.report.reason.is_none() {
             (self.report.verdict, self.report.reason) = (verdict, Some(reason.to_owned()));
         }
+    }
+
+    /// Gives up because a scan has failed with an error of this kind.
+    pub(crate) fn fail(&mut self, kind: ErrorKind, reason: &str) {
+        if self.is_open {
+            self.is_interrupted = kind == ErrorKind::Retriable;
+            self.give_up(
+                if kind == ErrorKind::Config { Verdict::NotVerifiable } else { Verdict::Inconclusive },
+                reason,
+            );
+        }
+    }
+
+    /// Discards the results of an interrupted comparison.
+    pub(crate) fn reopen(&mut self) {
+        (self.is_open, self.is_interrupted, self.report.reason) = (true, false, None);
+        self.forget(|_| true);
+    }
+
+    /// Removes the table from the comparison and from the report.
+    pub(crate) fn exclude(&mut self) {
+        self.give_up(Verdict::Inconclusive, "it was not chosen");
+        self.report.table.clear();
+    }
+
+    /// Removes the differences of some kinds.
+    pub(crate) fn forget(&mut self, is_outdated: impl Fn(Difference) -> bool) {
+        self.report.differences.retain(|kind, _| !is_outdated(*kind));
+        self.report.rows.retain(|row| !is_outdated(row.kind));
     }
 
     pub(crate) fn ignore(&mut self, column: usize, reason: &str) {
@@ -137,9 +173,11 @@ impl Tables {
                 layout: Layout::new(name, Vec::new(), 0),
                 ignored: Vec::new(),
                 unmasked: BTreeSet::new(),
+                transformed: BTreeSet::new(),
                 feeds: BTreeSet::new(),
                 is_open: false,
                 is_shared: false,
+                is_interrupted: false,
                 symptoms: Vec::new(),
                 report: TableReport { table: name.to_owned(), ..TableReport::default() },
                 seeds: Vec::new(),

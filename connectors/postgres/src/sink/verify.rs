@@ -111,13 +111,16 @@ fn is_kept(column: &ColumnType, text: &[u8]) -> bool {
         "text" | "json" | "jsonb" | "citext" | "bpchar" => true,
         "varchar" => column.modifier < 0 || !text.ends_with(b" "),
         "int2" | "int4" | "int8" => is_digits(text.strip_prefix(b"-").unwrap_or(text)),
-        "numeric" | "float4" | "float8" => {
-            text.iter().all(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'.')) && fits(fraction())
-        }
+        "float8" => text.iter().all(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E')),
+        "numeric" | "float4" => text.iter().all(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'.')) && fits(fraction()),
         "bool" => matches!(text, b"t" | b"f"),
         "bytea" => text.starts_with(b"\\x") && text[2..].iter().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')),
         "uuid" => text.len() == 36 && text[8] == b'-' && !text.iter().any(u8::is_ascii_uppercase),
         "date" => text.len() == 10 && text[4] == b'-',
+        "time" => {
+            let is_plain = text.iter().all(|byte| matches!(byte, b'0'..=b'9' | b':' | b'.'));
+            is_plain && text.len() >= 8 && (text[2], text[5]) == (b':', b':') && fraction() <= 6 && fits(fraction())
+        }
         "timestamp" => is_timestamp() && text[19..].iter().all(|byte| matches!(byte, b'0'..=b'9' | b'.')),
         "timestamptz" => is_timestamp() && (text.ends_with(b"Z") || text.ends_with(b"+00")),
         _ => false,

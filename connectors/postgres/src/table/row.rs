@@ -59,6 +59,22 @@ pub(crate) struct DecodedRow {
     unavailable: Vec<usize>,
 }
 
+impl DecodedRow {
+    /// Becomes `newer`, except for the values that the server did not send in it. Returns false, and changes nothing, if there
+    /// are none.
+    pub(crate) fn complete(&mut self, newer: &Self) -> bool {
+        if newer.unavailable.is_empty() {
+            return false;
+        }
+        for (index, (value, new)) in self.values.iter_mut().zip(&newer.values).enumerate() {
+            if !newer.unavailable.contains(&index) {
+                value.clone_from(new);
+            }
+        }
+        true
+    }
+}
+
 impl Table {
     /// Decodes a row of the stream. A large value that did not change is taken from `before` where that has it.
     pub(crate) fn decode(

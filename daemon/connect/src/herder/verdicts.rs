@@ -4,7 +4,7 @@ use crate::{
     health::{CauseKind, Health, HealthState},
     store::LastVerification,
 };
-use levada_verify::{Report, Verdict};
+use levada_verify::{Report, State, TableReport, Verdict};
 
 /// The tables that a message names.
 const NAMED_TABLES: usize = 5;
@@ -20,7 +20,22 @@ pub(super) fn updated(before: Option<LastVerification>, report: &Report, is_part
             *verdict = table.verdict;
         }
     }
-    LastVerification { finished_ms: report.finished_ms.unwrap_or_default(), reason: report.reason.clone(), tables }
+    let (finished_ms, verdict) = (report.finished_ms.unwrap_or_default(), report.verdict.unwrap_or_default());
+    LastVerification { finished_ms, verdict, reason: report.reason.clone(), tables }
+}
+
+/// A stored result as a report without counts and rows.
+pub(super) fn as_report(sink: &str, last: LastVerification) -> Report {
+    let table = |(table, verdict)| TableReport { table, verdict, ..TableReport::default() };
+    Report {
+        connector: sink.to_owned(),
+        state: State::Finished,
+        verdict: Some(last.tables.values().copied().fold(last.verdict, Verdict::max)),
+        reason: last.reason,
+        finished_ms: Some(last.finished_ms),
+        tables: last.tables.into_iter().map(table).collect(),
+        ..Report::default()
+    }
 }
 
 /// Adds a sink's last verification to its health (invariant 11).
@@ -54,7 +69,6 @@ pub(super) fn report(sink: &str, last: &LastVerification, health: &mut Health) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use levada_verify::TableReport;
 
     #[test]
     fn only_an_equal_result_clears_a_difference() {

@@ -27,6 +27,8 @@ use tokio::sync::broadcast::error::RecvError;
 
 /// The sink's key that schedules runs.
 const INTERVAL_KEY: &str = "verify.interval.ms";
+/// The sink's key with the default rate limit.
+const RATE_KEY: &str = "verify.rows.per.second";
 /// The runs of one worker at a time, including those that hang (invariant 9).
 const MAX_RUNS: usize = 4;
 /// The interval at which the schedules are checked.
@@ -45,7 +47,12 @@ pub enum VerifyError {
 
 impl HerderHandle {
     /// Starts a verification of a sink. [`Control::report`] has its progress, and then its result.
-    pub fn verify(&self, sink: &str, request: Request, schemas: BuiltinRegistry) -> Result<Arc<Control>, VerifyError> {
+    pub fn verify(
+        &self,
+        sink: &str,
+        mut request: Request,
+        schemas: BuiltinRegistry,
+    ) -> Result<Arc<Control>, VerifyError> {
         let invalid = |text: String| Err(HerderError::BadRequest(text).into());
         for (name, kind) in [(sink, "sink")].into_iter().chain(request.source.as_deref().map(|name| (name, "source"))) {
             if self.view.kind(&self.view.config_of(name)?) != kind {
@@ -55,6 +62,8 @@ impl HerderHandle {
         if request.rows_per_second == Some(0) || request.timeout_ms == Some(0) {
             return invalid("rows_per_second and timeout_ms must be at least 1".to_owned());
         }
+        let rate = self.view.setting(sink, RATE_KEY).and_then(|text| text.trim().parse().ok());
+        request.rows_per_second = request.rows_per_second.or(rate.filter(|rate| *rate > 0));
         let mut runs = self.view.verifications.lock();
         let is_running = |run: &&Arc<Control>| run.report().state == State::Running;
         if runs.get(sink).as_ref().is_some_and(is_running) {
@@ -90,6 +99,11 @@ impl HerderHandle {
     /// The latest run of a sink on this worker.
     pub fn verification(&self, sink: &str) -> Option<Arc<Control>> {
         self.view.verifications.lock().get(sink).cloned()
+    }
+
+    /// The verdicts that a sink's verifications have stored, on any worker. They name no row.
+    pub fn stored_verification(&self, sink: &str) -> Option<Report> {
+        self.view.last_verification(sink).map(|last| verdicts::as_report(sink, last))
     }
 
     /// Cancels the run of a deleted sink, and removes its result.

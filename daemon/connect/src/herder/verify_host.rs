@@ -15,11 +15,14 @@ use levada_connector_api::{
     verify::TargetCheck,
 };
 use levada_converters::{BuiltinRegistry, Converter, HeaderConverter, RecordPart, Unregistered};
-use levada_env::{Disk, DiskFile, OpenOptions, RealDisk, Rng, SystemRng, blocking::block_on};
+use levada_env::{Disk, OpenOptions, RealDisk, Rng, SystemRng, blocking::block_on};
 use levada_telemetry::secrets;
 use levada_transforms::Chained;
-use levada_verify::{Control, Host, Obstacle, Source, Stages, TableReport};
+use levada_verify::{Control, Host, Obstacle, Source, SpillFile, Stages, TableReport};
 use std::sync::Arc;
+
+/// A spill file leaves this much disk space free, and a quarter of the space that was free at its creation.
+const MIN_FREE_BYTES: u64 = 512 << 20;
 
 /// The parts of the worker that a verification uses.
 pub(super) struct Services {
@@ -239,14 +242,28 @@ impl Host for Worker<'_> {
         }
     }
 
-    fn spill_file(&self) -> Result<Arc<dyn DiskFile>> {
+    fn skipped_records(&self) -> Option<String> {
+        let setting = |key: &str| self.sink.config.get(key).map_or("", |value| value.trim());
+        let place = match setting("errors.deadletterqueue.topic.name") {
+            "" => "set errors.deadletterqueue.topic.name to keep them".to_owned(),
+            _ => format!("`levada dlq list {}` shows them", self.sink.name),
+        };
+        setting("errors.tolerance").eq_ignore_ascii_case("all").then(|| {
+            format!("the sink skips the records that it rejects (errors.tolerance=all), and would reject them in a repair too; {place}")
+        })
+    }
+
+    fn spill_file(&self) -> Result<SpillFile> {
         let (disk, node) = (RealDisk::new(), NodeSettings::installed());
         let directory = node.and_then(|node| node.data_directory.clone()).filter(|directory| disk.exists(directory));
-        let path =
-            directory.unwrap_or_else(std::env::temp_dir).join(format!("levada-verify-{:016x}", SystemRng.next_u64()));
+        let directory = directory.unwrap_or_else(std::env::temp_dir);
+        let path = directory.join(format!("levada-verify-{:016x}", SystemRng.next_u64()));
         let file = disk.open(&path, OpenOptions { create_new: true, ..OpenOptions::WRITE });
-        file.and_then(|file| disk.remove_file(&path).map(|()| file)).map_err(|error| {
+        let file = file.and_then(|file| disk.remove_file(&path).map(|()| file)).map_err(|error| {
             ConnectorError::retriable(format!("the spill file {} cannot be created: {error}", path.display()))
-        })
+        })?;
+        let reserve = (disk.available_space(&directory).unwrap_or(0) / 4).max(MIN_FREE_BYTES);
+        let has_room = move || disk.available_space(&directory).ok().is_none_or(|free| free > reserve);
+        Ok(SpillFile { file, has_room: Box::new(has_room) })
     }
 }

@@ -253,12 +253,17 @@ impl Runner {
     }
 
     fn commit_if_due(&mut self, settled: bool) -> Result<(), TaskFailure> {
-        let requested = self.context.take_commit_request();
+        // The flag stays set during the commit, so that the task can see it.
+        let is_demanded = self.shared.is_commit_demanded.load(std::sync::atomic::Ordering::Relaxed);
+        let requested = self.context.take_commit_request() || is_demanded;
         // No early commit for a task with idle puts: a Java sink may close a file at each flush, so a pause in its
         // input must not flush it.
         let may_be_early = settled && self.offsets.is_dirty() && self.idle_puts.is_none();
         if self.needs_pre_commit() && (requested || self.timer.is_due(Instant::now(), may_be_early)) {
             self.commit()?;
+        }
+        if is_demanded {
+            self.shared.is_commit_demanded.store(false, std::sync::atomic::Ordering::Relaxed);
         }
         Ok(())
     }

@@ -17,6 +17,8 @@ const REQUEST: &str = "levada-request-";
 pub(crate) struct LastVerification {
     /// The end of the last run, in milliseconds since the epoch.
     pub finished_ms: i64,
+    /// The verdict of the last run, which may have compared only some tables.
+    pub verdict: Verdict,
     /// Why the last run compared no table.
     pub reason: Option<String>,
     /// The latest verdict of each table.

@@ -145,6 +145,7 @@ impl TaskHandle {
     /// Asks the task to commit at its next opportunity, because a verification waits for that.
     pub(crate) fn demand_commit(&self) {
         self.shared.is_commit_demanded.store(true, std::sync::atomic::Ordering::Relaxed);
+        self.shared.wake_bus();
     }
 
     /// Queues a signal, which the task handles asynchronously.

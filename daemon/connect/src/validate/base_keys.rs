@@ -290,6 +290,16 @@ fn sink() -> Vec<Key> {
         )
         .default("0")
         .check(at_least(0.0)),
+        key(
+            "verify.rows.per.second",
+            Type::Long,
+            COMMON,
+            21,
+            "Verification rate limit",
+            "The most rows that a verification reads from a database in a second, unless its request sets a limit; 0 for no limit.",
+        )
+        .default("0")
+        .check(at_least(0.0)),
     ];
     keys.into_iter().map(|builder| builder.0).collect()
 }

@@ -114,6 +114,18 @@ pub struct ConnectorHealth {
     pub placement: Option<String>,
     /// The library or jar of its class; `None` if that is compiled in.
     pub location: Option<String>,
+    /// The result of a sink's last verification.
+    pub verification: Option<VerificationSummary>,
+}
+
+/// The result of a sink's last verification.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VerificationSummary {
+    /// The greatest verdict of its tables.
+    pub verdict: levada_verify::Verdict,
+    /// Its end, in milliseconds since the epoch.
+    pub finished_ms: i64,
 }
 
 /// The health of one task.

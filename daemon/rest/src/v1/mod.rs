@@ -12,7 +12,7 @@ mod worker;
 pub(crate) use connectors::TaskHealth;
 pub use connectors::{
     ConfigHistory, ConfigVersion, ConnectorEvent, ConnectorEvents, ConnectorHealth, ConnectorLogs, ConnectorSummary,
-    LogLine, SnapshotProgress,
+    LogLine, SnapshotProgress, VerificationSummary,
 };
 pub(crate) use connectors::{ConnectorMetrics, ConnectorProgress, SignalAccepted, TaskProgress};
 pub(crate) use dead_letters::ConnectorDeadLetters;

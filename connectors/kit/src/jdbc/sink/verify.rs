@@ -352,7 +352,7 @@ impl<D: Verify> Projector<D> {
         let current = self.database.load_table(&mut connection, &name).await?;
         self.connection = Some(connection);
         if current.as_ref().map(TableDescription::version) != known.as_ref().map(|table| table.version()) {
-            return Err(ConnectorError::retriable("the target table was created or altered during the run").into());
+            return Err(ConnectorError::fatal("the target table was created or altered during the run").into());
         }
         Ok(())
     }

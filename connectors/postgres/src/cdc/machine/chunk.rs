@@ -120,6 +120,21 @@ impl HeldChunk {
         }
     }
 
+    /// Handles the new row of an update. A repair keeps a row whose update omits large values, and emits it with the update's
+    /// other values. Otherwise no event would ever carry the large values of a row that keeps changing.
+    pub(crate) fn update_row(&mut self, table: &Table, after: &DecodedRow) {
+        if self.repaired_keys.is_some()
+            && (&self.table.id, &self.table.value_schema) == (&table.id, &table.value_schema)
+            && let Some(place) = self.places.get(&identity(&table.key_of(after)))
+            && self.absent.get(*place) == Some(&false)
+            && let Some(Some((held, _))) = self.rows.get_mut(*place)
+            && held.complete(after)
+        {
+            return;
+        }
+        self.drop_row(table, after);
+    }
+
     /// Removes all rows if this table was truncated in the stream.
     pub(crate) fn drop_all(&mut self, table: &Table) {
         if self.table.id == table.id {

@@ -5,11 +5,13 @@ import { get, isAdmin, path, post, remove } from "./api.js";
 const words = name => name.replace("_", " ");
 const rowText = row => `${row.kind} ${Object.entries(row.key).map(([name, value]) => `${name}=${value}`).join(", ")} ${row.columns.join(", ")} ${row.reason ?? ""}`;
 
-function tableRow(one) {
+// A stored result, which has no id, has only the verdicts.
+function tableRow(one, hasCounts) {
   const counts = Object.entries(one.differences).map(([kind, rows]) => `${count(rows)} ${kind}`).join(", ");
   const notes = [counts, one.reason, one.repair?.reason, ...one.rows.slice(0, 10).map(rowText), ...one.causes,
     ...one.ignored_columns.map(({ column, reason }) => `column ${column} was not compared: ${reason}`)];
-  return h("tr", {}, h("td", {}, one.table), h("td", {}, words(one.verdict)), h("td", {}, count(one.source_rows)), h("td", {}, count(one.target_rows)),
+  return h("tr", {}, h("td", {}, one.table), h("td", {}, words(one.verdict)),
+    ...[one.source_rows, one.target_rows].map(rows => h("td", {}, hasCounts ? count(rows) : "")),
     h("td", {}, notes.filter(Boolean).map(note => h("div", {}, note))));
 }
 
@@ -41,6 +43,6 @@ export function verificationCard(name, refresh) {
     bar.value = last.rows_read / Math.max(last.rows_total, 1);
     const result = () => [last.state === "cancelled" ? "cancelled" : words(last.verdict), ago(last.finished_ms), last.reason];
     say(about, (isRunning ? [last.phase, `${count(last.rows_read)} rows read`] : result()).filter(Boolean).join(" · "));
-    fill(body, last.tables.map(tableRow));
+    fill(body, last.tables.map(one => tableRow(one, last.id !== "")));
   } };
 }
