@@ -9,7 +9,7 @@ use crate::{
     lane::{self, Lane},
     route::Router,
     schedule::Schedule,
-    table::{Maintainer, Services, TableSink, report_step},
+    table::{Maintainer, Services, TableSink},
 };
 use levada_connector_api::{
     Committed, Config, ConnectorError, Done, ErrorKind, Gauge, ItemProgress, Problem, Progress, Result, SinkRecord,
@@ -83,7 +83,8 @@ impl SinkTask for IcebergTask {
                 .open(Arc::new(Watch { context: Arc::clone(&context), problems: Arc::clone(&problems) }))?,
         };
         let pages = Arc::new(Pages::new(settings.spill_directory()));
-        let services = Arc::new(Services { settings, catalog, context, pages, names: parking_lot::Mutex::default() });
+        let (names, status) = Default::default();
+        let services = Arc::new(Services { settings, catalog, context, pages, names, status });
         let mut tables = BTreeMap::new();
         for name in &services.settings.keys.tables {
             let table = TableSink::new(name, &services).map_err(|reason| ConnectorError::config(reason.to_string()))?;
@@ -351,7 +352,7 @@ impl Running {
                     tracing::warn!(connector = services.context.connector(), %error, "a table skips its records");
                     lane.block(slot, event.record);
                     lane.fail(error, Instant::now(), &services.settings.keys);
-                    report_step(&*services.context, "loading", failing + 1, self.tables.len());
+                    services.report_step("loading", failing + 1, self.tables.len());
                 }
             }
         }
@@ -402,7 +403,7 @@ impl Running {
         waits &= lanes.iter().map(|(_, lane)| lane.table.buffered_records()).sum::<usize>() < SMALL_ROUND;
         let total = lanes.len();
         for (done, (name, lane)) in lanes.into_iter().enumerate() {
-            report_step(&*services.context, "committing", done, total);
+            services.report_step("committing", done, total);
             let attempted = Instant::now();
             let outcome = lane.commit(services, &self.assignment);
             if !keeps_metadata {
@@ -586,7 +587,7 @@ impl Running {
         ];
         let gauge =
             |(name, value): (&str, u64)| Gauge { name: name.to_owned(), labels: Vec::new(), value: value as i64 };
-        self.services.context.set_progress(Progress {
+        self.services.report_status(Progress {
             phase: "streaming".to_owned(),
             rows: Some(Done { done: items.iter().map(|item| item.rows.done).sum(), total: None }),
             items,

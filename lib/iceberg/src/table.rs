@@ -10,7 +10,7 @@ use crate::{
     properties::Properties,
     storage::Storage,
 };
-use levada_connector_api::Value;
+use levada_connector_api::Str;
 use roaring::RoaringTreemap;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -110,10 +110,9 @@ impl Table {
         }
         let schema = Schema::new(position_delete_fields(), Vec::new());
         let mut writer = DataWriter::new(Arc::clone(&self.storage), &schema, self.properties(), file)?;
-        let mut row = [Value::string(data.path.as_str()), Value::Null];
+        let path = Str::from(data.path.as_str());
         for position in positions {
-            row[1] = Value::Int64(position as i64);
-            writer.write(&row)?;
+            writer.write_position(&path, position)?;
         }
         writer.finish()
     }

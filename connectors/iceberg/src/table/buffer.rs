@@ -13,8 +13,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The size from which a chunk of encoded rows is sealed.
-const CHUNK_BYTES: usize = 256 * 1024;
+/// The size from which a chunk of encoded rows is sealed, and its capacity, which leaves room for the last row.
+const CHUNK_BYTES: usize = 248 * 1024;
+const CHUNK_CAPACITY: usize = 256 * 1024;
 /// Memory of an operation, including what its commit needs for sorting.
 const OPERATION_BYTES: usize = 96;
 /// What the commit of a keyed operation needs in addition, for its lookup, plan and index entry.
@@ -92,7 +93,11 @@ impl Buffer {
         if self.open.as_ref().is_some_and(|(bytes, own)| bytes.len() >= CHUNK_BYTES || !Arc::ptr_eq(own, schema)) {
             self.seal();
         }
-        let (bytes, _) = self.open.get_or_insert_with(|| (Vec::new(), Arc::clone(schema)));
+        let (bytes, _) = self.open.get_or_insert_with(|| {
+            // A table with few rows takes little memory, and one with many does not copy its chunks as they grow.
+            let follows_full = self.chunks.last().is_some_and(|(bytes, _)| bytes.len() >= CHUNK_BYTES);
+            (Vec::with_capacity(if follows_full { CHUNK_CAPACITY } else { 0 }), Arc::clone(schema))
+        });
         let start = bytes.len();
         codec::encode(row, bytes);
         self.memory_bytes += bytes.len() - start;

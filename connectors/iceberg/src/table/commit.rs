@@ -7,7 +7,6 @@ use super::{
     now_ms,
     pending::Pending,
     plan::{self, Found, Plan, Rows, Source},
-    report_step,
     target::{Target, loaded},
     write::{OldValues, RowWriter, Written},
 };
@@ -19,7 +18,7 @@ use crate::{
     row::MoveId,
 };
 use levada_backoff::Backoff;
-use levada_connector_api::{ConnectorError, Done, Progress};
+use levada_connector_api::ConnectorError;
 use levada_iceberg::{Change, DataFile, Error, catalog::CatalogError, parallel};
 use parking_lot::Mutex;
 use roaring::RoaringTreemap;
@@ -287,12 +286,11 @@ impl Target {
         if keys.is_empty() {
             return Ok((ready, found));
         }
-        let progress = |done, total| {
-            let rows = Some(Done { done, total: Some(total) });
-            services.context.set_progress(Progress { phase: "indexing".to_owned(), rows, ..Progress::default() });
+        let progress = |done: u64, total: u64| {
+            services.report_step("indexing", done as usize, total as usize);
             let limit = if services.context.cancelled() { Duration::from_secs(2) } else { MAX_INDEXING };
             if done > 0 && started.elapsed() >= limit {
-                let left: u64 = total - done;
+                let left = total - done;
                 return Err(ConnectorError::retriable(format!("its key index is being built; {left} rows are left")));
             }
             Ok(())
@@ -344,15 +342,15 @@ impl Target {
     ) -> Result<(), Failure> {
         let (table, schema) = (loaded(self.table.as_ref())?, self.mapper.schema());
         let mut records = DefaultHasher::new();
-        for operation in &self.buffer.operations {
-            (operation.slot, operation.offset).hash(&mut records);
+        for run in self.buffer.operations.chunk_by(|a, b| (a.slot, a.offset + 1) == (b.slot, b.offset)) {
+            (run[0].slot, run[0].offset, run.len()).hash(&mut records);
         }
         let wanted = (records.finish(), plan.rows);
         let version = table.metadata().format_version;
         let is_upgraded = std::mem::replace(&mut draft.format_version, version) != version;
-        let (context, done) = (&*services.context, AtomicUsize::new(0));
+        let done = AtomicUsize::new(0);
         let total = wanted.1.operations.len() + plan.deletes.values().map(|rows| rows.len() as usize).sum::<usize>();
-        let progress = |rows| report_step(context, "writing", done.fetch_add(rows, Ordering::Relaxed) + rows, total);
+        let progress = |rows| services.report_step("writing", done.fetch_add(rows, Ordering::Relaxed) + rows, total);
         if is_upgraded || draft.rows.as_ref() != Some(&wanted) {
             draft.rows = None;
             draft.obsolete.extend(std::mem::take(&mut draft.data).iter().flat_map(Written::files).cloned());

@@ -20,5 +20,5 @@ mod write;
 pub(crate) use buffer::detached;
 pub(crate) use levada_iceberg::now_ms;
 pub(crate) use maintainer::Maintainer;
-pub(crate) use services::{Services, report_step};
+pub(crate) use services::Services;
 pub(crate) use sink::TableSink;

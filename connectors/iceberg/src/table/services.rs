@@ -14,10 +14,20 @@ pub(crate) struct Services {
     pub pages: Arc<Pages>,
     /// The table name that the task uses for each table UUID and branch.
     pub names: Mutex<BTreeMap<(String, String), TableIdent>>,
+    /// The task's last report between commits.
+    pub status: Mutex<Progress>,
 }
 
-/// Reports the steps of a long call, which keeps the runtime from taking it for a hung one.
-pub(crate) fn report_step(context: &dyn SinkTaskContext, phase: &str, done: usize, total: usize) {
-    let rows = Some(Done { done: done as u64, total: Some(total as u64) });
-    context.set_progress(Progress { phase: phase.to_owned(), rows, ..Progress::default() });
+impl Services {
+    pub(crate) fn report_status(&self, status: Progress) {
+        self.status.lock().clone_from(&status);
+        self.context.set_progress(status);
+    }
+
+    /// Reports the steps of a long call, which keeps the runtime from taking it for a hung one. A report replaces the
+    /// previous one, so it repeats the tables and gauges.
+    pub(crate) fn report_step(&self, phase: &str, done: usize, total: usize) {
+        let (rows, status) = (Some(Done { done: done as u64, total: Some(total as u64) }), self.status.lock().clone());
+        self.context.set_progress(Progress { phase: phase.to_owned(), rows, ..status });
+    }
 }

@@ -54,7 +54,8 @@ impl Mismatches {
 pub(crate) struct TableSink {
     ident: TableIdent,
     settings: TableSettings,
-    target: Option<Target>,
+    /// Boxed, because it is moved out and back for each record.
+    target: Option<Box<Target>>,
     /// Whether the table must be loaded before the next record.
     is_stale: bool,
     missing_since: Option<Instant>,
@@ -189,7 +190,7 @@ impl TableSink {
 
     fn adopt(&mut self, loaded: LoadedTable, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
         let target = Target::new(self.ident.clone(), &self.settings, &loaded, services)?;
-        self.target.insert(target).refresh(loaded, services, assignment)?;
+        self.target.insert(Box::new(target)).refresh(loaded, services, assignment)?;
         self.is_stale = false;
         Ok(())
     }
@@ -217,7 +218,7 @@ impl TableSink {
                 self.create(event, services, assignment)?;
             }
         }
-        let target = self.target.as_ref();
+        let target = self.target.as_deref();
         let offset = event.record.offset;
         if target.and_then(|target| target.cursors.get(&slot)).is_some_and(|cursor| offset < cursor.next) {
             return self.check_skipped(event.record, slot, assignment);

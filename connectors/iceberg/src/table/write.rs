@@ -16,7 +16,7 @@ use levada_iceberg::{DataFile, Field, Partition, Partitioner, Schema, Table, par
 use parking_lot::Mutex;
 use roaring::RoaringTreemap;
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     fs::File,
     io::{BufWriter, IntoInnerError, Write},
     os::unix::fs::FileExt,
@@ -24,9 +24,14 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-/// Partitions with more buffered bytes are written on few threads, because each writer holds a row group and a part of
-/// an upload. So all writers together need no more memory than a few large ones.
-const SMALL_PARTITION_BYTES: usize = 512 << 10;
+/// The rows that concurrent writers hold together. Each holds at most its partition, and at most a row group and a part
+/// of an upload. Larger partitions are still written two at a time.
+const CONCURRENT_BYTES: usize = 32 << 20;
+
+/// How many partitions of this size are written at a time. It is a power of two, so that few rounds are needed.
+fn concurrency(partition_bytes: usize) -> usize {
+    1 << (CONCURRENT_BYTES / partition_bytes.max(1)).clamp(2, parallel::REQUESTS).ilog2()
+}
 
 /// A new data file, with the key of each row if the commit has keyed operations.
 #[derive(Debug)]
@@ -136,10 +141,12 @@ impl RowWriter<'_> {
             rows.push(index);
             *bytes += row.iter().map(|value| ValueSize::of(value).memory()).sum::<usize>();
         }
-        let (small, large): (Vec<_>, Vec<_>) =
-            partitions.iter().partition(|(_, (_, bytes))| *bytes <= SMALL_PARTITION_BYTES);
-        for (partitions, width) in [(small, parallel::REQUESTS), (large, parallel::cores().max(2))] {
-            parallel::try_map(partitions, width, |(partition, (rows, _))| {
+        let mut rounds = BTreeMap::<usize, Vec<_>>::new();
+        for (partition, (rows, bytes)) in &partitions {
+            rounds.entry(concurrency(*bytes)).or_default().push((partition, rows));
+        }
+        for (width, partitions) in rounds {
+            parallel::try_map(partitions, width, |(partition, rows)| {
                 self.write_partition(spec.spec_id, partition, rows, written)
             })?;
         }

@@ -11,7 +11,7 @@ use levada_connector_api::{
 };
 use levada_iceberg::{Change, TableUpdate, Type, catalog::Catalog};
 use serde_json::json;
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 const HOURLY: &[(&str, &str)] = &[("iceberg.control.commit.interval-ms", "3600000")];
 const DYNAMIC: &[(&str, &str)] = &[
@@ -265,4 +265,29 @@ fn a_replaced_history_is_not_a_rollback() {
     assert!(run.context.problems()[0].text.contains("was replaced"));
     warehouse.roll_back(TABLE, 7);
     assert_eq!(warehouse.start(&[], &group).context.seeks(), [(partition(0), 2)]);
+}
+
+#[test]
+fn offsets_in_the_long_form_of_earlier_releases_are_resumed() {
+    let (warehouse, mut group) = (Warehouse::new(), GroupOffsets::new());
+    warehouse.create(TABLE, &[("n", false, Type::Long)], &[]);
+    let stored = r#"{"epoch":0,"has_changes":false,"sequence":1,"topics":{"t":{"partitions":{"0":{"first":0,"next":2,"max_timestamp":5}}}}}"#;
+    let summary = BTreeMap::from([("levada.offsets.test".to_owned(), stored.to_owned())]);
+    let change = Change { snapshot_id: 1, set_properties: summary.clone(), summary, ..Change::default() };
+    let commit = warehouse.table(TABLE).unwrap().stage("main", &change, crate::table::now_ms()).unwrap().commit;
+    warehouse.catalog.commit(&ident(TABLE), &commit.requirements, &commit.updates).unwrap();
+    let mut run = warehouse.start(DYNAMIC, &group);
+    deliver(&mut run, 0..4, &mut group);
+    assert!(warehouse.rows(TABLE) == ["2", "3"] && run.context.problems().is_empty());
+}
+
+#[test]
+fn the_gauges_stay_while_a_commit_reports_its_steps() {
+    let (warehouse, mut group) = (Warehouse::new(), GroupOffsets::new());
+    let mut run = warehouse.start(&[], &group);
+    deliver(&mut run, 0..1, &mut group);
+    run.put(&numbers(1..2)).unwrap();
+    run.task.close(&[partition(0)], false).unwrap();
+    let progress = run.context.progress().unwrap();
+    assert_eq!((progress.phase.as_str(), progress.gauges.len(), progress.items.len()), ("writing", 4, 1));
 }

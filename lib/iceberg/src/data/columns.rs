@@ -3,16 +3,23 @@
 use super::metrics::Statistics;
 use crate::{Field, Type, literal, properties::MetricsMode};
 use bytes::Bytes;
-use levada_connector_api::Value;
+use levada_connector_api::{Str, Value};
 use levada_formats::ByteValues;
 use parquet::{
     basic::{LogicalType, Repetition, TimeUnit, Type as Physical},
     column::writer::{ColumnWriter, get_typed_column_writer_mut as typed},
-    data_type::{BoolType, ByteArrayType, DoubleType, FixedLenByteArrayType, FloatType, Int32Type, Int64Type},
+    data_type::{
+        BoolType, ByteArray, ByteArrayType, DoubleType, FixedLenByteArrayType, FloatType, Int32Type, Int64Type,
+    },
     errors::Result,
     schema::types::{Type as ParquetType, TypePtr},
 };
 use std::{cmp::Ordering, ops::Range, sync::Arc};
+
+/// A column's values are sampled in this many evenly spaced runs of this length.
+const SAMPLE: (usize, usize) = (32, 64);
+/// The number of copies of a repeated value that exist at a time.
+const REPEATED_BATCH: usize = 1024;
 
 /// Where the values of a field go.
 pub(super) struct Node {
@@ -50,6 +57,8 @@ enum Values {
     Double(Vec<f64>),
     Bytes(ByteValues),
     Fixed(ByteValues, usize),
+    /// The only value of a required string column, and its count.
+    Repeated(Str, usize),
 }
 
 /// The Parquet schema of `fields`, their nodes and their columns.
@@ -171,7 +180,7 @@ impl Values {
             Self::Int64(_) => Physical::INT64,
             Self::Float(_) => Physical::FLOAT,
             Self::Double(_) => Physical::DOUBLE,
-            Self::Bytes(_) => Physical::BYTE_ARRAY,
+            Self::Bytes(_) | Self::Repeated(..) => Physical::BYTE_ARRAY,
             Self::Fixed(..) => Physical::FIXED_LEN_BYTE_ARRAY,
         }
     }
@@ -185,7 +194,43 @@ fn extremes<T: Copy>(mut values: impl Iterator<Item = T>, order: impl Fn(&T, &T)
     }))
 }
 
+/// Whether there are enough values for a sample, and no two values in it are equal.
+fn is_sample_distinct<T: Ord>(mut values: impl Iterator<Item = T>, count: usize) -> bool {
+    let (runs, length) = SAMPLE;
+    let Some(gap) = (count / runs).checked_sub(length + 1) else { return false };
+    let mut sample = Vec::with_capacity(runs * length);
+    for _ in 0..runs {
+        sample.extend(values.by_ref().take(length));
+        values.nth(gap);
+    }
+    sample.sort_unstable();
+    sample.windows(2).all(|pair| pair[0] != pair[1])
+}
+
 impl Column {
+    /// Adds a value to a required, top-level string column whose values are all the same. Returns the memory that it takes.
+    pub(super) fn repeat(&mut self, value: &Str) -> usize {
+        match &mut self.values {
+            Values::Repeated(_, count) => *count += 1,
+            other => *other = Values::Repeated(value.clone(), 1),
+        }
+        self.push_levels(self.levels)
+    }
+
+    /// Whether the buffered values rarely repeat, so that a dictionary would only cost time and space.
+    pub(super) fn is_distinct(&self) -> bool {
+        match &self.values {
+            Values::Boolean(_) | Values::Repeated(..) => false,
+            Values::Int32(values) => is_sample_distinct(values.iter(), values.len()),
+            Values::Int64(values) => is_sample_distinct(values.iter(), values.len()),
+            Values::Float(values) => is_sample_distinct(values.iter().map(|number| number.to_bits()), values.len()),
+            Values::Double(values) => is_sample_distinct(values.iter().map(|number| number.to_bits()), values.len()),
+            Values::Bytes(values) | Values::Fixed(values, _) => {
+                is_sample_distinct(values.values(), values.values().count())
+            }
+        }
+    }
+
     #[inline]
     fn push_levels(&mut self, at: Levels) -> usize {
         self.definitions.push(at.definition);
@@ -235,6 +280,7 @@ impl Column {
                 let numbers = values.iter().copied().filter(|number| !number.is_nan());
                 extremes(numbers, f64::total_cmp).map(|ends| ends.map(Value::Float64))
             }
+            Values::Repeated(text, _) => Some([text, text].map(|end| Value::String(end.clone()))),
             Values::Fixed(values, _) if is_decimal => {
                 extremes(values.values().filter_map(literal::unscaled), Ord::cmp).map(|ends| ends.map(decimal))
             }
@@ -272,6 +318,11 @@ impl Column {
             }
             Values::Fixed(mut values, _) => {
                 typed::<FixedLenByteArrayType>(writer).write_batch(&values.take(), definitions, repetitions)
+            }
+            Values::Repeated(text, count) => {
+                let batch = vec![ByteArray::from(text.into_bytes()); count.min(REPEATED_BATCH)];
+                let lengths = (0..count).step_by(REPEATED_BATCH).map(|done| batch.len().min(count - done));
+                lengths.map(|length| typed::<ByteArrayType>(writer).write_batch(&batch[..length], None, None)).sum()
             }
         }
         .map(drop)

@@ -12,7 +12,7 @@ use crate::{
     storage::{Storage, StorageError, Upload},
 };
 use bytes::Bytes;
-use levada_connector_api::Value;
+use levada_connector_api::{Str, Value};
 use parquet::{
     column::writer::get_column_writer,
     errors::ParquetError,
@@ -34,6 +34,8 @@ pub struct DataWriter {
     nodes: Vec<Node>,
     columns: Vec<Column>,
     encoder: SerializedFileWriter<Vec<u8>>,
+    /// The encoder's settings without dictionaries.
+    plain: Arc<WriterProperties>,
     /// Begins with the first full row group. A smaller file is written in one request.
     upload: Option<Box<dyn Upload>>,
     file: DataFile,
@@ -86,6 +88,7 @@ impl DataWriter {
                 .set_statistics_truncate_length(None)
                 .set_column_dictionary_enabled(ColumnPath::from("pos"), false);
         }
+        let plain = Arc::new(settings.clone().set_dictionary_enabled(false).build());
         Ok(Self {
             storage,
             fields: schema.fields.clone(),
@@ -93,6 +96,7 @@ impl DataWriter {
             columns,
             encoder: SerializedFileWriter::new(Vec::new(), root, Arc::new(settings.build()))
                 .map_err(encoding_failed)?,
+            plain,
             upload: None,
             file: DataFile { format: PARQUET.to_owned(), ..file },
             row_group_bytes: properties.row_group_bytes()?,
@@ -109,6 +113,18 @@ impl DataWriter {
         for (node, value) in self.nodes.iter().zip(row) {
             self.buffered_bytes += node.push(value, Levels::default(), &mut self.columns);
         }
+        self.end_row()
+    }
+
+    /// Adds a row to a position delete file whose rows all have the same path. The path is buffered only once.
+    pub(crate) fn write_position(&mut self, path: &Str, position: u64) -> Result<u64> {
+        self.check_usable()?;
+        self.buffered_bytes += self.columns[0].repeat(path)
+            + self.nodes[1].push(&Value::Int64(position as i64), Levels::default(), &mut self.columns);
+        self.end_row()
+    }
+
+    fn end_row(&mut self) -> Result<u64> {
         self.file.record_count += 1;
         if self.buffered_bytes >= self.row_group_bytes {
             self.failed = true;
@@ -174,11 +190,12 @@ impl DataWriter {
             return Ok(());
         }
         self.file.split_offsets.push(self.encoder.bytes_written() as i64);
-        let (leaves, settings) = (self.encoder.schema_descr().columns(), self.encoder.properties());
+        let (leaves, settings, plain) = (self.encoder.schema_descr().columns(), self.encoder.properties(), &self.plain);
         let width = if self.buffered_bytes >= PARALLEL_BYTES { parallel::cores() } else { 1 };
         let chunks = parallel::try_map(self.columns.iter_mut().zip(leaves), width, |(column, leaf)| {
             let mut pages = TrackedWrite::new(Vec::new());
             let sink = Box::new(SerializedPageWriter::new(&mut pages));
+            let settings = if column.is_distinct() { plain } else { settings };
             let mut writer = get_column_writer(Arc::clone(leaf), Arc::clone(settings), sink);
             column.drain_into(&mut writer)?;
             let closed = writer.close()?;

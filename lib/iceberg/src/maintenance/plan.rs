@@ -15,6 +15,10 @@ const CHEAP_BYTES: u64 = 2 << 20;
 const MIN_CHEAP_BYTES: u64 = 64 << 10;
 /// Small data files are merged once they and their delete files reach this number.
 const FILES_TO_MERGE: usize = 4;
+/// A merge of more bytes waits for this many files, unless its result is large enough to stay. While a task catches up,
+/// each row is then rewritten only once.
+const COSTLY_BYTES: u64 = 8 << 20;
+const COSTLY_FILES_TO_MERGE: usize = 10;
 /// A data file is rewritten when this share of its rows is deleted.
 const DELETED_PERCENT: u64 = 30;
 /// The delete files of a data file are merged once this many have a similar size, or together have at most
@@ -136,7 +140,8 @@ impl Plan {
         // Merge fewer files if the result is large enough. Three files of just under half the target size would never
         // fit with a fourth.
         let is_full = count > 1 && merged_bytes >= file_bytes / 2;
-        if pieces < FILES_TO_MERGE && !clears_deletes && !is_full {
+        let needed = if merged_bytes > COSTLY_BYTES { COSTLY_FILES_TO_MERGE } else { FILES_TO_MERGE };
+        if pieces < needed && !clears_deletes && !is_full {
             count = 0;
         }
         let mut affordable = |file: &&LiveFile| budget.spend(cost(file), 1 + file.deletes.len());
@@ -263,8 +268,8 @@ mod tests {
         for _ in 0..1000 {
             table.append(100_000);
             table.maintain();
-            assert!(table.live.data.iter().filter(|file| file.file.size_bytes < 32 << 20).count() <= 6);
+            assert!(table.live.data.iter().filter(|file| file.file.size_bytes < 32 << 20).count() <= 10);
         }
-        assert!(table.rewritten_rows <= 3 * 100_000_000, "{}", table.rewritten_rows);
+        assert!(table.rewritten_rows <= 101_000_000, "{}", table.rewritten_rows);
     }
 }

@@ -1,10 +1,13 @@
 //! Rewrites the files of a plan, and commits them together with the deletes that arrived meanwhile.
 
 use super::{merge::Merged, plan::Plan, step::Step};
-use crate::{Change, DataFile, Error, LiveFile, Result, Snapshot, catalog::CatalogError, new_snapshot_id};
+use crate::{Change, DataFile, Error, LiveFile, Result, Snapshot, catalog::CatalogError, new_snapshot_id, parallel};
 use std::collections::HashMap;
 
 const ATTEMPTS: usize = 3;
+/// Merges of at most this many stored bytes mostly wait for the store, so several run at a time.
+const SMALL_MERGE_BYTES: u64 = 256 << 10;
+const SMALL_MERGES_AT_A_TIME: usize = 8;
 
 /// A plan and the files that were written for it.
 struct Rewrite {
@@ -52,8 +55,15 @@ impl Step<'_> {
     }
 
     fn write_files(&self, rewrite: &mut Rewrite) -> Result<()> {
-        for group in &rewrite.plan.data {
-            rewrite.merged.push(Merged::write(self.table, group, &|| self.check_cancelled())?);
+        let (table, cancelled) = (&*self.table, self.options.cancelled);
+        let check_cancelled = || if cancelled() { Err(Error::Cancelled) } else { Ok(()) };
+        let stored_bytes = |group: &[LiveFile]| group.iter().map(|it| it.file.size_bytes).fold(0, u64::saturating_add);
+        let (small, large): (Vec<_>, Vec<_>) =
+            rewrite.plan.data.iter().partition(|group| stored_bytes(group) <= SMALL_MERGE_BYTES);
+        for (groups, width) in [(small, SMALL_MERGES_AT_A_TIME), (large, 1)] {
+            let (merged, outcome) = parallel::run(groups, width, |group| Merged::write(table, group, &check_cancelled));
+            rewrite.merged.extend(merged);
+            outcome?;
         }
         for file in &rewrite.plan.deletes {
             self.check_cancelled()?;
@@ -128,12 +138,18 @@ impl Step<'_> {
             return Ok(false);
         }
         let by_path: HashMap<&str, &LiveFile> = live.iter().map(|file| (file.file.path.as_str(), file)).collect();
-        for merged in &rewrite.merged {
-            let Some(late) = merged.late_deletes(table, |path| by_path.get(path).copied())? else { return Ok(false) };
-            if let Some(output) = merged.output.as_ref().filter(|_| !late.is_empty()) {
-                rewrite.late_deletes.push(table.write_position_deletes(output, &late)?);
-            }
-        }
-        Ok(true)
+        // The table's other writers wait meanwhile, so the requests are concurrent.
+        let late = parallel::try_map(&rewrite.merged, parallel::REQUESTS, |merged| {
+            merged.late_deletes(table, |path| by_path.get(path).copied())
+        })?;
+        let Some(late) = late.into_iter().collect::<Option<Vec<_>>>() else { return Ok(false) };
+        let outputs =
+            rewrite.merged.iter().zip(late).filter_map(|(merged, late)| Some((merged.output.as_ref()?, late)));
+        let (written, outcome) =
+            parallel::run(outputs.filter(|(_, late)| !late.is_empty()), parallel::REQUESTS, |(output, late)| {
+                table.write_position_deletes(output, &late)
+            });
+        rewrite.late_deletes = written;
+        outcome.map(|()| true)
     }
 }

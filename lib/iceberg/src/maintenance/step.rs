@@ -32,7 +32,7 @@ pub struct Maintenance<'a> {
     /// growing at half of this.
     pub max_rewrite_bytes: u64,
     /// Polled during the work, which ends with [`Error::Cancelled`] when it returns true.
-    pub cancelled: &'a dyn Fn() -> bool,
+    pub cancelled: &'a (dyn Fn() -> bool + Sync),
 }
 
 /// What a step did.

@@ -160,6 +160,34 @@ fn metrics_cover_all_row_groups_and_leave_out_nan() {
 }
 
 #[test]
+fn only_columns_with_repeated_values_get_a_dictionary() {
+    let kinds = [Type::Long, Type::Long, Type::String, Type::String];
+    let fields: Vec<_> = (1..).zip(kinds).map(|(id, kind)| optional(id, &format!("c{id}"), kind)).collect();
+    let fixture = Fixture::new(Schema::new(fields.clone(), Vec::new()), &[], &[]);
+    let text = |number: i64| Value::string(number.to_string());
+    let row = |number: i64| vec![Value::Int64(number), Value::Int64(number / 3), text(number), text(number % 700)];
+    let rows: Vec<_> = (0..5000).map(row).collect();
+    let file = fixture.write(&rows).remove(0);
+    assert_eq!(read_all(&fixture.table, &file, &fields).unwrap(), rows);
+    let footer = parquet_footer(&std::fs::read(&file.path).unwrap().into(), ReadLimits::default()).unwrap();
+    let has_dictionary = [0, 1, 2, 3].map(|index| footer.row_group(0).column(index).dictionary_page_offset().is_some());
+    assert_eq!(has_dictionary, [false, true, false, true]);
+}
+
+#[test]
+fn every_position_delete_has_its_path_across_batches_and_row_groups() {
+    let fixture = Fixture::key_value(1, &[("write.parquet.row-group-size-bytes", "40000")]);
+    let data = fixture.write(&[vec![Value::Int64(1), Value::Int64(1)]]).remove(0);
+    let data = DataFile { record_count: 3000, ..data };
+    let deletes = fixture.table.write_position_deletes(&data, &(0..3000).collect()).unwrap();
+    let fields = [optional(2147483546, "file_path", Type::String), optional(2147483545, "pos", Type::Long)];
+    let row = |position| vec![Value::string(data.path.as_str()), Value::Int64(position)];
+    assert_eq!(read_all(&fixture.table, &deletes, &fields).unwrap(), (0..3000).map(row).collect::<Vec<_>>());
+    let bounds = [&deletes.metrics.lower_bounds[0].1, &deletes.metrics.upper_bounds[0].1];
+    assert!(deletes.split_offsets.len() == 2 && bounds.iter().all(|bound| **bound == data.path));
+}
+
+#[test]
 fn uuids_have_no_bounds_in_row_groups_or_manifest_lists() {
     let schema = Schema::new(vec![optional(1, "id", Type::Int), optional(2, "token", Type::Uuid)], Vec::new());
     let mut fixture = Fixture::new(schema, &[(2, Transform::Identity)], &[]);

@@ -277,10 +277,10 @@ fn nothing_is_deleted_after_an_unknown_outcome() {
 #[test]
 fn a_cancelled_step_leaves_nothing() {
     let mut fixture = fragmented(&[]);
-    let (polls, mut allowed) = (std::cell::Cell::new(0), 0);
+    let mut allowed = 0;
     loop {
-        polls.set(0);
-        let cancelled = || polls.replace(polls.get() + 1) >= allowed;
+        let polls = std::sync::atomic::AtomicU32::new(0);
+        let cancelled = || polls.fetch_add(1, std::sync::atomic::Ordering::Relaxed) >= allowed;
         let options = Maintenance { cancelled: &cancelled, ..fixture.options(MAIN_BRANCH) };
         let outcome = fixture.table.maintain(&fixture.catalog, &fixture.ident, &options);
         assert_no_loss_or_leak(&fixture);
