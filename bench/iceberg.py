@@ -75,26 +75,35 @@ class Run:
         response = self.worker.create(self.name, config)
         assert response.status == 201, response
 
-    def wait(self, pause: float = 0.05) -> None:
-        """Until the group has committed the whole topic."""
+    def committed(self) -> int:
+        return int(sum(admin.committed(self.host.bootstrap, f"connect-{self.name}", self.name).values()))
+
+    def wait(self, pause: float = 0.05) -> dict[int, float]:
+        """Until the group has committed the whole topic. Returns when each earlier count of committed records was first seen."""
         end, deadline = sum(admin.end_offsets(self.host.bootstrap, self.name).values()), time.monotonic() + LIMIT
-        while sum(admin.committed(self.host.bootstrap, f"connect-{self.name}", self.name).values()) < end:
+        seen: dict[int, float] = {}
+        while (count := self.committed()) < end:
+            seen.setdefault(count, time.monotonic())
             status = self.worker.get(f"/connectors/{self.name}/status")
             if time.monotonic() > deadline or '"FAILED"' in status.text:
                 raise SystemExit(f"the sink has not written {end} records: {status.text}")
             time.sleep(pause)
+        return seen
 
     def catch_up(self, who: str, mode: str, ids: Iterable[int], records: int, aim: int | None = None) -> None:
-        """Produces while the sink is paused, and measures from its resumption to its last commit."""
+        """Produces while the sink is paused, and measures from its resumption to its last commit.
+
+        The last records wait for the commit interval while the sink is idle, so the sustained rate ends at the commit before."""
         self.worker.put(f"/connectors/{self.name}/pause")
         self.worker.wait_for_states(self.name, "PAUSED", "PAUSED")
         self.produce(ids, 1)
-        before, start = cpu_seconds(*self.pids), time.monotonic()
+        first, before, start = self.committed(), cpu_seconds(*self.pids), time.monotonic()
         self.worker.put(f"/connectors/{self.name}/resume")
-        self.wait()
+        count, at = max(self.wait().items(), default=(first, start))
         seconds, cpu = time.monotonic() - start, cpu_seconds(*self.pids) - before
         aims = {"aim_records_per_s": aim, "aim_rss_mb": AIM_RSS_MB} if aim else {}
-        figure("iceberg", who=who, mode=mode, records=records, seconds=seconds, records_per_s=int(records / seconds),
+        sustained = {"sustained_records_per_s": int((count - first) / (at - start))} if count > first else {}
+        figure("iceberg", who=who, mode=mode, records=records, seconds=seconds, records_per_s=int(records / seconds), **sustained,
                records_per_cpu_s=int(records / cpu), peak_rss_mb=memory_mb("VmHWM", *self.pids), **aims)
 
     def expect_rows(self, count: int) -> None:

@@ -145,10 +145,21 @@ def check(sink, server, filters, readers):
     iceberg_readers.check(sink.warehouse, sink.table, columns, expected, readers)
 
 
+def leave_deletion_vectors(sink, server):
+    """Ends the rewrites and then updates rows, so that the readers have vectors to apply."""
+    path = f"/connectors/{sink.name}/config"
+    levada.wait_for(lambda: sink.worker.get(path).status == 200, 60, "the worker has started")
+    sink.worker.put(f"/connectors/{sink.name}/stop")
+    sink.worker.wait_for_states(sink.name, "STOPPED")
+    assert sink.worker.call("PUT", path, {**sink.worker.get(path).body, "iceberg.maintenance.rewrite-enabled": "false"}).status == 200
+    sink.worker.put(f"/connectors/{sink.name}/resume")
+    server.sql("UPDATE items SET ratio = 1 WHERE id % 7 = 0")
+
+
 def mirror(node, server, warehouse, partition_by, kills, readers=(with_pyiceberg, with_duckdb), filters=FILTERS, version="2"):
     keys = {"iceberg.tables.default-partition-by": partition_by, "iceberg.tables.auto-create-props.format-version": version}
     if version == "3":
-        # Small files are otherwise rewritten at once, and no deletion vector would be left for the readers.
+        # Small files are otherwise rewritten at once, and no deletion vector would replace another.
         keys["iceberg.tables.write-props.write.target-file-size-bytes"] = "20000"
     sink, chance, alters = capture(node, server, warehouse, keys), random.Random(2), iter(ALTERS)
     with changes(server) as start_round:
@@ -161,11 +172,15 @@ def mirror(node, server, warehouse, partition_by, kills, readers=(with_pyiceberg
             node.kill9()
             node.start()
             admin.client.cache_clear()  # the old client would wait before it connects again
+    if version == "3":
+        leave_deletion_vectors(sink, server)
     wait_until_mirrored(sink, server)
     check(sink, server, filters, readers)
     if version == "3":
-        metadata = warehouse.load(sink.table).metadata
-        assert metadata.format_version == 3 and any(int(each.summary["added-dvs"] or 0) for each in metadata.snapshots)
+        table = warehouse.load(sink.table)
+        assert table.metadata.format_version == 3 and int(table.current_snapshot().summary["total-delete-files"]) > 0
+        (ids,) = iceberg_readers.duckdb_query(warehouse, sink.table, "SELECT _row_id FROM {table}").to_pydict().values()
+        assert len(set(ids)) == len(ids) and all(0 <= each < table.metadata.next_row_id for each in ids)
 
 
 def test_a_directory_mirrors_the_table(daemons, server, scratch, rounds):
