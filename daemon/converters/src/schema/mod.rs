@@ -8,6 +8,7 @@ mod cache;
 mod fields;
 mod framing;
 mod http;
+mod incompatible;
 mod json;
 mod keys;
 mod options;
@@ -161,6 +162,7 @@ impl<F: Format> SchemaConverter<F> {
     /// Adds the subject and a suggested fix to a rejection.
     fn explained(&self, mut error: ConvertError, subject: &str) -> ConvertError {
         if !error.retriable {
+            let is_incompatible = incompatible::is_incompatible(&error.message);
             let fix = match self.options.choice {
                 Choice::LookUp => {
                     "; with auto.register.schemas=false the schema must be registered before, or set use.latest.version=true"
@@ -169,8 +171,12 @@ impl<F: Format> SchemaConverter<F> {
                 Choice::Register if registry::rejects_open_content_model(&error) => {
                     "; set the subject's compatibility to FORWARD, or start a new subject with object.additional.properties=false"
                 }
+                Choice::Register if is_incompatible => &incompatible::remedy(subject, self.options.is_external),
                 Choice::Register | Choice::Id(_) | Choice::Guid(_) => "",
             };
+            if is_incompatible {
+                error.message = incompatible::summary(&error.message);
+            }
             error.message = format!("subject {subject}: {}{fix}", error.message);
         }
         error

@@ -9,6 +9,8 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub(super) struct Options {
     pub is_key: bool,
+    /// Whether `schema.registry.url` names a registry.
+    pub is_external: bool,
     pub strategy: Strategy,
     pub choice: Choice,
     /// `normalize.schemas`.
@@ -112,6 +114,7 @@ impl Options {
         let latest = matches!(choice, Choice::Latest);
         Ok(Self {
             is_key,
+            is_external: config.get("schema.registry.url").is_some_and(|urls| !urls.trim().is_empty()),
             strategy,
             choice,
             normalize: flag(config, "normalize.schemas", false)?,
