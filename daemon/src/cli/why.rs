@@ -18,6 +18,10 @@ use std::fmt::Write;
 /// How long to wait for the state of the connectors while the cluster, which stores it, has a critical problem.
 const CONNECTORS_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The keys under which a check reports a server that does not respond. The configuration was accepted earlier, so such an
+/// error more likely means an outage.
+const ADDRESS_KEYS: [&str; 2] = ["database.hostname", "connection.url"];
+
 /// `levada why`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
@@ -150,12 +154,13 @@ async fn diagnose(rest: &Rest, found: Overview) -> Diagnosis {
         .filter(|finding| !found.findings.contains(&finding.message))
         .map(|finding| (finding.severity, finding.key.unwrap_or_default(), finding.message))
         .collect();
-    let advice = advice(&found, check.iter().any(|(severity, ..)| severity == "error"));
+    let errors: Vec<_> = check.iter().filter(|(severity, ..)| severity == "error").map(|(_, key, _)| &**key).collect();
+    let advice = advice(&found, &errors);
     Diagnosis { found, check, advice }
 }
 
-/// The steps that the user should take, in order.
-fn advice(found: &Overview, wrong_config: bool) -> Vec<String> {
+/// The steps that the user should take, in order. `wrong_keys` has the key of each error that the check has found.
+fn advice(found: &Overview, wrong_keys: &[&str]) -> Vec<String> {
     let name = shell_word(&found.name);
     let failed = found.tasks.iter().any(|task| task.state == "FAILED") || found.state == "FAILED";
     let mut steps = Vec::new();
@@ -166,10 +171,17 @@ fn advice(found: &Overview, wrong_config: bool) -> Vec<String> {
         "STARTING" => steps.push(format!("If it does not start soon, check its log: levada logs {name}")),
         "HEALTHY" => {}
         _ => {
-            if wrong_config {
-                steps.push(format!("Fix the configuration: levada connectors config {name} --set KEY=VALUE"));
-            } else {
+            // A task retries only transient errors, and the check then fails for the same reason.
+            let is_outage = (!failed && cause_kinds(found).contains(&CauseKind::Retrying))
+                || wrong_keys.iter().all(|key| ADDRESS_KEYS.contains(key));
+            let change = format!("levada connectors config {name} --set KEY=VALUE");
+            if wrong_keys.is_empty() {
                 steps.push("Fix the cause above.".to_owned());
+            } else if is_outage {
+                steps.push("Check that the server is running, reachable and accepting connections.".to_owned());
+                steps.push(format!("Only if its address is wrong or has changed: {change}"));
+            } else {
+                steps.push(format!("Fix the configuration: {change}"));
             }
             if failed {
                 steps.push(format!("Then restart the failed tasks: levada connectors restart {name} --failed"));
@@ -258,7 +270,7 @@ mod tests {
             tasks: vec![task],
             ..Overview::default()
         };
-        let steps = advice(&found, false);
+        let steps = advice(&found, &[]);
         assert!(steps[1].ends_with("levada connectors restart 'a b' --failed"), "{steps:?}");
         let one = Diagnosis { found, check: vec![("error".into(), "file".into(), "is missing".into())], advice: steps };
         let text = one.text(false);
@@ -268,13 +280,29 @@ mod tests {
             causes: vec!["task 0: its thread hangs".into()],
             ..Overview::default()
         };
-        assert!(advice(&hangs, false).iter().any(|step| step.contains("levada connectors restart")));
+        assert!(advice(&hangs, &[]).iter().any(|step| step.contains("levada connectors restart")));
+    }
+
+    #[test]
+    fn an_outage_is_not_a_configuration_error() {
+        let first = |state: &str, kind, key| {
+            let found = Overview {
+                health: "STALLED".into(),
+                state: state.into(),
+                cause_kinds: vec![kind],
+                ..Overview::default()
+            };
+            advice(&found, &[key]).remove(0)
+        };
+        assert!(first("RUNNING", CauseKind::Retrying, "iceberg.catalog.uri").starts_with("Check that the server"));
+        assert!(first("FAILED", CauseKind::Failed, "database.hostname").starts_with("Check that the server"));
+        assert!(first("FAILED", CauseKind::Failed, "database.password").starts_with("Fix the configuration"));
     }
 
     fn advises_restart(body: Json) -> bool {
         let levada_rest::v1::ConnectorHealth { causes, cause_kinds, .. } = decode(&body).unwrap();
         let found = Overview { health: "STALLED".into(), causes, cause_kinds, ..Overview::default() };
-        advice(&found, false).iter().any(|step| step.starts_with("If it still hangs"))
+        advice(&found, &[]).iter().any(|step| step.starts_with("If it still hangs"))
     }
 
     #[test]
