@@ -33,6 +33,7 @@ struct State {
     /// An incremental snapshot, when its table was first reported, and how many rows were read then.
     incremental: Option<(IncrementalProgress, Instant, u64)>,
     slot: Option<SlotState>,
+    is_reported: bool,
 }
 
 #[derive(Debug)]
@@ -141,9 +142,18 @@ impl ProgressTracker {
         self.state().slot = slot;
     }
 
+    /// The last report of a reader that has ended, without the slot's state and the lag, which nothing updates any more.
+    /// `None` if there was no earlier report to replace.
+    pub(super) fn last_progress(&self) -> Option<Progress> {
+        self.set_slot(None);
+        let is_reported = self.state().is_reported;
+        is_reported.then(|| Progress { lag_ms: None, eta_ms: None, ..self.progress("", None) })
+    }
+
     /// The complete report. `slot` is the slot's name, and `limit` the WAL that it may retain.
     pub(super) fn progress(&self, slot: &str, limit: Option<u64>) -> Progress {
-        let state = self.state();
+        let mut state = self.state();
+        state.is_reported = true;
         let phase = match &state.snapshot {
             Some(_) => "snapshot",
             None if state.done => "done",

@@ -76,6 +76,9 @@ fn run(settings: &Settings, restart: Restart, shared: &Shared) {
         monitor::conclude(settings).await?;
         Err(failure)
     });
+    if let Some(progress) = shared.progress.last_progress() {
+        settings.context.set_progress(progress);
+    }
     shared.queue.end(end);
     runtime.shutdown_timeout(Duration::from_millis(100));
 }

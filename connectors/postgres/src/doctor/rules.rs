@@ -14,7 +14,7 @@ use crate::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The maximum number of tables that one message lists.
+/// The maximum number of tables that the prose of one message lists. SQL statements are always complete.
 const MAX_NAMES: usize = 20;
 
 /// All findings for these facts.
@@ -135,7 +135,7 @@ fn reading(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
         facts.role,
         hidden.len(),
         schemas.join(", "),
-        names(&hidden)
+        sql_list(&hidden)
     );
     findings.add("database.user", Error, text);
 }
@@ -221,12 +221,12 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
 /// The SQL that publishes `tables` with `statement`. Tables without a replica identity get one first, because the server would
 /// otherwise reject the application's UPDATEs and DELETEs.
 fn publishing(facts: &Facts, statement: &str, tables: &[&TableId]) -> String {
-    let named = tables.get(..MAX_NAMES).unwrap_or(tables);
+    let named: BTreeSet<_> = tables.iter().copied().collect();
     let keyless: BTreeSet<_> =
-        facts.keyless.iter().filter(|(table, _)| named.contains(&table)).map(|(_, keyless)| keyless).collect();
+        facts.keyless.iter().filter(|(table, _)| named.contains(table)).map(|(_, keyless)| keyless).collect();
     let mut sql: Vec<_> =
         keyless.iter().map(|id| format!("ALTER TABLE {} REPLICA IDENTITY FULL;", id.quoted())).collect();
-    sql.push(format!("{statement} {};", if tables.is_empty() { "...".to_owned() } else { names(tables) }));
+    sql.push(format!("{statement} {};", if tables.is_empty() { "...".to_owned() } else { sql_list(tables) }));
     sql.join(" ")
 }
 
@@ -262,7 +262,7 @@ fn uncaptured_tables(config: &SourceConfig, facts: &Facts, captured: &[&TableId]
          connector reads them, run: ALTER PUBLICATION {} DROP TABLE {};",
         others.len(),
         identifier(publication),
-        names(&others)
+        sql_list(&others)
     );
     findings.add("publication.name", Advice, text);
 }
@@ -332,11 +332,7 @@ fn identities(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     if lacking.is_empty() {
         return;
     }
-    let sql: Vec<_> = lacking
-        .iter()
-        .take(MAX_NAMES)
-        .map(|id| format!("ALTER TABLE {} REPLICA IDENTITY FULL;", id.quoted()))
-        .collect();
+    let sql: Vec<_> = lacking.iter().map(|id| format!("ALTER TABLE {} REPLICA IDENTITY FULL;", id.quoted())).collect();
     let text = format!(
         "{} captured tables have neither a primary key nor another replica identity, so that the server rejects \
          UPDATE and DELETE on them while they are published; run as their owner: {}",
@@ -406,7 +402,12 @@ fn log(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     }
 }
 
-/// A bounded list of quoted table names.
+/// All of the tables, for an SQL statement.
+fn sql_list(tables: &[&TableId]) -> String {
+    tables.iter().map(|id| id.quoted()).collect::<Vec<_>>().join(", ")
+}
+
+/// A bounded list of quoted table names, for prose.
 fn names(tables: &[&TableId]) -> String {
     let mut names: Vec<_> = tables.iter().take(MAX_NAMES).map(|id| id.quoted()).collect();
     if tables.len() > MAX_NAMES {
@@ -498,6 +499,23 @@ pub(super) mod tests {
             (7, "ALTER TABLE \"public\".\"T\" REPLICA IDENTITY FULL;"),
         ] {
             assert!(findings[index].text.contains(sql), "{}", findings[index].text);
+        }
+    }
+
+    #[test]
+    fn statements_name_every_table() {
+        let table = |number| {
+            let id = TableId { schema: "public".to_owned(), name: format!("t{number}") };
+            TableFacts { id, readable: false, owned: false, identity: b'd', keyed: false }
+        };
+        let tables: Vec<_> = (0..25).map(table).collect();
+        let keyless = tables.iter().map(|table| (table.id.clone(), table.id.clone())).collect();
+        let findings =
+            evaluate(&config(&[("publication.autocreate.mode", "filtered")]), &Facts { tables, keyless, ..sound() });
+        let last = "\"public\".\"t24\"";
+        let identity = format!("ALTER TABLE {last} REPLICA IDENTITY FULL;");
+        for (index, sql) in [(0, &format!("{last} TO")), (1, &format!("{last};")), (1, &identity), (2, &identity)] {
+            assert!(findings[index].text.contains(sql), "{sql} is not in {}", findings[index].text);
         }
     }
 

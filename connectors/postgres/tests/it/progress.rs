@@ -95,6 +95,12 @@ fn past_the_limit_the_task_stops_and_the_slot_is_kept_or_dropped() {
         let error = run.take_error();
         assert_eq!(error.kind, ErrorKind::Fatal, "{error}");
         assert!(error.message.contains("slot.retained.policy"), "{error}");
+        let last = run.context.progress().unwrap();
+        assert_eq!(
+            (gauge(&last, "retained_bytes"), last.lag_ms, last.lag_bytes),
+            (None, None, None),
+            "nothing is stale"
+        );
         assert_eq!(server.sql("SELECT count(*) FROM pg_replication_slots"), slots, "{policy}");
         run.stop();
     }

@@ -22,6 +22,8 @@ use tokio::time::{Instant, sleep};
 
 /// The part of the task's problems that is about how the server is set up.
 const SET_UP: &str = "set-up";
+/// The longest finding that becomes a problem as it is. The runtime truncates longer ones, which would cut off their SQL.
+const MAX_FINDING_BYTES: usize = 1900;
 /// Time between two reports.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// The number of consecutive checks without progress after which a slot counts as stalled.
@@ -105,6 +107,7 @@ pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Error {
                 Err(error) => {
                     // The reader reports an unavailable server. The monitor only retries.
                     tracing::debug!(%error, "the slot can't be inspected");
+                    shared.progress.set_slot(None);
                     session = None;
                 }
             }
@@ -149,8 +152,14 @@ pub(crate) async fn examine(settings: &Settings, sql: &Sql, filters: &Filters, a
 /// Reports the findings that cause missing changes as the task's problems.
 fn report_set_up(settings: &Settings, findings: &[Finding]) {
     let missing = findings.iter().filter(|finding| finding.severity == Severity::Missing);
-    let problems = missing.map(|finding| Problem::degraded(format!("{}: {}", finding.key, finding.text)));
-    settings.problems.set(SET_UP, problems.collect());
+    let problem = |Finding { key, text, .. }: &Finding| {
+        if text.len() <= MAX_FINDING_BYTES {
+            return Problem::degraded(format!("{key}: {text}"));
+        }
+        let cause: String = text.chars().take_while(|c| *c != ';').take(MAX_FINDING_BYTES / 2).collect();
+        Problem::degraded(format!("{key}: {cause}; `levada why` and `levada doctor` print the SQL that fixes this"))
+    };
+    settings.problems.set(SET_UP, missing.map(problem).collect());
 }
 
 /// What is known of the captured tables.
