@@ -109,6 +109,8 @@ impl SourceConnector for PostgresSource {
             }
             let checked = match partition.get("relation") {
                 Some(_) => StoredSchema::from_offset(offset).map(drop),
+                // The next scan replaces a history that cannot be parsed.
+                None if partition.contains_key(levada_connector_cdc::TABLE_KEY) => Ok(()),
                 None => Position::from_offset(offset).map(drop),
             };
             checked.map_err(|reason| rejected(&reason))?;

@@ -1,7 +1,7 @@
 //! The source task: hands the reader's deliveries to the runtime, and starts another reader when one ends.
 
 use crate::{
-    cdc::{Handover, Popped, Reader, Settings, check_signal},
+    cdc::{Handover, Popped, Reader, Settings, TableChanges, check_signal},
     config::{SourceConfig, unsupported},
     error::Error,
     offset::{self, Position},
@@ -47,7 +47,8 @@ impl SourceTask for PostgresSourceTask {
         let of_task = Arc::clone(&context);
         let problems = Arc::new(Problems::new(move |all| of_task.set_problems(all)));
         let handover = Handover::new(&typed, position);
-        let settings = Settings { config: typed, raw: config, context, run_id, inbox: Arc::default(), problems };
+        let (table_changes, inbox) = (Arc::new(TableChanges::load(&typed, &*context)?), Arc::default());
+        let settings = Settings { config: typed, raw: config, context, run_id, inbox, problems, table_changes };
         self.running = Some(Running { settings, handover, reader: None });
         Ok(())
     }
@@ -58,13 +59,16 @@ impl SourceTask for PostgresSourceTask {
         loop {
             let nap = left.min(MAX_SLEEP);
             match running.reader()?.pop(nap) {
-                Popped::Delivery(delivery) => return running.handover.accept(delivery),
+                Popped::Delivery(delivery) => {
+                    let batch = running.handover.accept(delivery)?;
+                    return Ok(running.with_histories(batch));
+                }
                 Popped::End(end) => return running.ended(end),
                 Popped::Nothing => {}
             }
             left = left.saturating_sub(nap);
             if left.is_zero() || running.settings.context.cancelled() {
-                return Ok(SourceBatch::default());
+                return Ok(running.with_histories(SourceBatch::default()));
             }
         }
     }
@@ -108,6 +112,14 @@ fn accept_signals(context: &dyn SourceTaskContext, config: &SourceConfig, positi
 }
 
 impl Running {
+    /// Adds the changed histories of tables to a batch. They precede its position, which may already be past their changes.
+    fn with_histories(&self, mut batch: SourceBatch) -> SourceBatch {
+        if self.handover.is_covered() {
+            batch.checkpoints.splice(..0, self.settings.table_changes.take_checkpoints(batch.records.len()));
+        }
+        batch
+    }
+
     fn reader(&mut self) -> Result<&Reader> {
         let reader = match self.reader.take() {
             Some(reader) => reader,

@@ -2,6 +2,7 @@
 
 mod datatypes;
 mod holder;
+mod identities;
 mod publication;
 mod slot;
 mod tables;
@@ -9,6 +10,7 @@ mod tables;
 pub(crate) use crate::quoting::TableId;
 pub(crate) use datatypes::{load_labels, load_types};
 pub(crate) use holder::Holder;
+pub(crate) use identities::{TableIdentity, empty_relations, identities};
 pub(crate) use publication::{Publication, PublicationState, shown};
 pub(crate) use slot::{Slot, SlotState, server_version};
 #[cfg(test)]

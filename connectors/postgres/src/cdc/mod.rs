@@ -4,6 +4,7 @@
 //! - [`shell`] reads the stream and the clocks, feeds them to the machine, and executes the machine's commands.
 //! - [`server`] has the SQL that the shell needs for that, and [`files`] the signal and spill files.
 //! - [`monitor`] watches the slot and the publication in a session of its own.
+//! - [`table_changes`] detects the changes of tables that send no row events.
 //! - [`reader`] is the thread that runs the shell and the monitor.
 
 mod files;
@@ -17,10 +18,12 @@ mod server;
 mod settings;
 mod shared;
 mod shell;
+mod table_changes;
 mod verify;
 
 pub(crate) use machine::{Handover, check_signal};
 pub(crate) use queue::Popped;
 pub(crate) use reader::Reader;
 pub(crate) use settings::Settings;
+pub(crate) use table_changes::TableChanges;
 pub(crate) use verify::Verifier;

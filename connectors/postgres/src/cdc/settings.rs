@@ -1,5 +1,6 @@
 //! What a task gives each of its readers.
 
+use super::table_changes::TableChanges;
 use crate::{config::SourceConfig, problems::Problems};
 use levada_connector_api::{Config, SourceTaskContext, TaskSignal};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,6 +20,8 @@ pub(crate) struct Settings {
     pub inbox: Arc<Inbox>,
     /// The problems in the task's health.
     pub problems: Arc<Problems>,
+    /// The histories of the captured tables.
+    pub table_changes: Arc<TableChanges>,
 }
 
 /// Signals that were taken from the runtime and that no offset records yet. If the reader that took them fails, the

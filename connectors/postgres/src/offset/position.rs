@@ -62,6 +62,15 @@ pub(crate) struct Covered {
     pub tables: Arc<BTreeSet<u32>>,
 }
 
+/// The snapshot of the latest `levada resync`. The worker follows it in the offsets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Resync {
+    /// The id of its signal.
+    pub id: String,
+    /// The tables that could not be read.
+    pub unread: Vec<String>,
+}
+
 /// A position in a database's changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Position {
@@ -75,6 +84,8 @@ pub(crate) struct Position {
     pub covered: Option<Covered>,
     /// How far an incremental snapshot has come.
     pub incremental: Option<Incremental>,
+    /// The latest resynchronization.
+    pub resync: Option<Resync>,
     /// The OIDs of the captured tables, if they are remembered.
     pub tables: Option<BTreeSet<u32>>,
     /// The OIDs of the captured tables in the publication, unless it is a publication of all tables.
@@ -160,6 +171,9 @@ impl Position {
         if let Some(incremental) = &self.incremental {
             set("levada_incremental", incremental.to_json());
         }
+        if let Some(Resync { id, unread }) = &self.resync {
+            set("levada_resync", json!({ "id": id, "done": self.incremental.is_none(), "unread": unread }));
+        }
         if let Some(tables) = &self.tables {
             set("levada_tables", distances(tables));
         }
@@ -197,6 +211,7 @@ impl Position {
             progress: offset.get("levada_snapshot").and_then(Progress::from_json),
             covered: offset.get("levada_covered").and_then(Covered::from_json),
             incremental: offset.get("levada_incremental").and_then(Incremental::from_json),
+            resync: offset.get("levada_resync").and_then(Resync::from_json),
             tables: offset.get("levada_tables").and_then(tables),
             published: offset.get("levada_published").and_then(tables).map(Arc::new),
             signals: signals(offset),
@@ -238,6 +253,13 @@ fn transaction(offset: &SourceOffset) -> Option<TransactionCount> {
     let collections: Vec<_> = offset.iter().filter_map(count).collect();
     let total = collections.iter().map(|(_, count)| count).sum();
     Some(TransactionCount { xid, total, collections })
+}
+
+impl Resync {
+    fn from_json(value: &Value) -> Option<Self> {
+        let unread = serde_json::from_value(value.get("unread")?.clone()).ok()?;
+        Some(Self { id: value.get("id")?.as_str()?.to_owned(), unread })
+    }
 }
 
 impl Covered {
@@ -351,6 +373,7 @@ mod tests {
                 read: 7,
                 done: 2,
             }),
+            resync: Some(Resync { id: "r".to_owned(), unread: vec!["a.b".to_owned()] }),
             tables: Some(BTreeSet::from([16_384, u32::MAX, 16_390])),
             published: Some(Arc::new((20_000..21_000).collect())),
             signals: BTreeMap::from([(0, 5)]),

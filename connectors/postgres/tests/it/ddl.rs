@@ -138,7 +138,7 @@ fn changes_while_the_task_is_stopped_are_announced_once() {
     assert_eq!(read, [json!(["CREATE", t, []]), json!(["r", {"id": 1, "a": 1}])]);
     wait_for_slot(&server, &mut run);
     stop(run);
-    assert_eq!(offsets.len(), 2, "the stream's and the table's");
+    assert_eq!(offsets.len(), 3, "the position, the table's schema and its history");
     server.sql("INSERT INTO t VALUES (2, 1)");
     server.sql("ALTER TABLE t RENAME COLUMN a TO b");
     server.sql("INSERT INTO t VALUES (3, 1)");

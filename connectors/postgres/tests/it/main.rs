@@ -30,6 +30,7 @@ mod server;
 mod signals;
 mod sink;
 mod snapshot;
+mod table_changes;
 mod values;
 mod versions;
 mod world;

@@ -230,6 +230,9 @@ impl Backfill {
             }
             Err(error) => return Err(error),
         };
+        if state == TableState::Skipped {
+            capture.ledger.note_unread(table);
+        }
         capture.ledger.tables.set_chunked(state);
         commands.extend(self.try_chunk(capture, true, now));
         Ok(commands)

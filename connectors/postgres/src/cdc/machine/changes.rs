@@ -7,6 +7,7 @@ use crate::{
     table::{RowError, Table},
 };
 use levada_connector_api::Bytes;
+use levada_connector_cdc::StreamEvent;
 use std::sync::Arc;
 
 /// A change of a table.
@@ -96,6 +97,9 @@ impl<'a> Change<'a> {
                     held.drop_all(table);
                 }
                 emitter.truncate(table, moment, batch);
+                if emitter.skips("t") {
+                    capture.output.note(&table.id, StreamEvent::SkippedTruncation);
+                }
                 return Ok(());
             }
         };
@@ -103,6 +107,10 @@ impl<'a> Change<'a> {
         // `skipped.operations` may have dropped the event.
         if let Some(row) = incomplete.filter(|_| batch.records.len() > records) {
             capture.incomplete.add(row, batch.records.len() - 1);
+        }
+        // An update has several events only if it changes the key.
+        if matches!(self, Self::Update(..)) && batch.records.len() > records + 1 {
+            capture.output.note(&table.id, StreamEvent::KeyUpdated);
         }
         Ok(())
     }

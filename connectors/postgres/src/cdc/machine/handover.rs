@@ -32,6 +32,8 @@ pub(crate) struct Handover {
     /// Table schema checkpoints that are held back until the next position. An exactly-once worker may commit at any
     /// checkpoint, and rows that no position covers would then be resent.
     table_schemas: Vec<Checkpoint>,
+    /// Whether a position covers all records so far.
+    is_covered: bool,
     /// Readers that have failed since the last progress.
     failures: i32,
     max_retries: i32,
@@ -44,6 +46,7 @@ impl Handover {
         Self {
             partition: Arc::new(offset::partition(&prefix)),
             prefix,
+            is_covered: stored.is_some(),
             restart: Restart { position: stored, ..Restart::default() },
             table_schemas: Vec::new(),
             failures: 0,
@@ -56,12 +59,17 @@ impl Handover {
         &self.restart
     }
 
+    /// Whether a position covers all records so far, so that the runtime may commit at a further checkpoint.
+    pub(crate) fn is_covered(&self) -> bool {
+        self.is_covered
+    }
+
     /// Converts a delivery to the runtime's batch.
     pub(crate) fn accept(&mut self, delivery: Delivery) -> Result<SourceBatch> {
         let mut checkpoints = Vec::new();
         let after = delivery.records.len();
         if after > 0 {
-            self.failures = 0;
+            (self.failures, self.is_covered) = (0, false);
         }
         for (oid, offset) in delivery.table_schemas {
             let partition = Arc::new(table_schema::partition(&self.prefix, oid));
@@ -75,7 +83,7 @@ impl Handover {
             if !position.in_snapshot() {
                 (self.failures, self.restart.again) = (0, true);
             }
-            self.restart.position = Some(position);
+            (self.restart.position, self.is_covered) = (Some(position), true);
             checkpoints.extend(self.table_schemas.drain(..).map(|table_schema| Checkpoint { after, ..table_schema }));
             checkpoints.push(Checkpoint { after, partition: Arc::clone(&self.partition), offset, reach: Reach::All });
         }

@@ -4,13 +4,18 @@ use super::{now::WallTime, tables::Tables};
 use crate::{
     event::{Moment, SnapshotMark, TransactionCount},
     lsn::Lsn,
-    offset::{Covered, LogPosition, Position, Resume},
+    offset::{Covered, LogPosition, Position, Resume, Resync},
     table_schema::Origin,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
+
+/// How the ids of the signals of `levada resync` begin.
+const RESYNC_PREFIX: &str = "levada-resync-";
+/// The skipped tables that an offset names: as many as one resynchronization may request (invariant 9).
+const MAX_UNREAD: usize = 1000;
 
 /// The WAL position, and the state of each table.
 #[derive(Debug, Default)]
@@ -25,6 +30,8 @@ pub(crate) struct Ledger {
     pub signals: BTreeMap<i32, i64>,
     /// The id of the last repair whose events are all in the output.
     pub repaired: Option<String>,
+    /// The latest resynchronization.
+    resync: Option<Resync>,
     /// Whether the first snapshot is complete. `None` before it begins, and once the stream runs.
     snapshot: Option<bool>,
     /// The stored count of a transaction's events, until the stream takes it over.
@@ -42,6 +49,7 @@ impl Ledger {
             covered: stored.covered,
             signals: stored.signals,
             repaired: None,
+            resync: stored.resync,
             snapshot: stored.snapshot,
             stored_count: stored.transaction,
             server: Some(server),
@@ -60,6 +68,7 @@ impl Ledger {
             snapshot: self.snapshot,
             covered: self.covered.clone(),
             signals: self.signals.clone(),
+            resync: self.resync.clone(),
             system: self.server.as_ref().map(|server| server.system.clone()),
             timeline: self.server.as_ref().map(|server| server.timeline),
             publication: self.publication,
@@ -69,6 +78,32 @@ impl Ledger {
         };
         self.tables.store(&mut position);
         position
+    }
+
+    /// Notes that a signal's tables were requested. Returns false if it repeats the signal of the latest resynchronization.
+    pub(crate) fn accept_request(&mut self, id: &str) -> bool {
+        if self.resync.as_ref().is_some_and(|resync| resync.id == id) {
+            return false;
+        }
+        if id.starts_with(RESYNC_PREFIX) && id.len() <= 2 * RESYNC_PREFIX.len() + 16 {
+            self.resync = Some(Resync { id: id.to_owned(), unread: Vec::new() });
+        }
+        true
+    }
+
+    /// Withdraws the confirmation of a signal that could not be executed.
+    pub(crate) fn reject_request(&mut self, id: &str) {
+        self.resync.take_if(|resync| resync.id == id);
+    }
+
+    /// Notes that an incremental snapshot has skipped a table.
+    pub(crate) fn note_unread(&mut self, table: String) {
+        if let Some(Resync { unread, .. }) = &mut self.resync
+            && unread.len() < MAX_UNREAD
+            && !unread.contains(&table)
+        {
+            unread.push(table);
+        }
     }
 
     /// Moves to `lsn`, with no transaction open.

@@ -1,12 +1,14 @@
 //! The machine's output: records for the task, and messages for the operator.
 
 use crate::{
+    catalog::TableId,
     config::{FailureMode, SourceConfig},
     error::{Error, Result},
     event::{Batch, Emitter},
     table::RowError,
 };
 use levada_connector_api::{SourceOffset, SourceRecord};
+use levada_connector_cdc::StreamEvent;
 
 /// The size of a full batch. It is small, so that the records are still in the CPU caches when the task's thread takes
 /// them.
@@ -43,6 +45,8 @@ pub(crate) enum Notice {
     Info(String),
     /// Sets the reason for a stall in this part of the task's problems. `None` clears it.
     Stall(&'static str, Option<String>),
+    /// It goes to the table's history.
+    Table(TableId, StreamEvent),
 }
 
 /// The batch that is being filled, and the notices that the shell has not taken yet.
@@ -87,6 +91,11 @@ impl Output {
     /// Sets the reason for a stall in `part` of the task's problems, or clears it with `None`.
     pub(crate) fn stall(&mut self, part: &'static str, text: Option<String>) {
         self.notices.push(Notice::Stall(part, text));
+    }
+
+    /// Reports what only the stream shows about a table.
+    pub(crate) fn note(&mut self, table: &TableId, event: StreamEvent) {
+        self.notices.push(Notice::Table(table.clone(), event));
     }
 
     /// Handles a row that cannot be represented according to `event.processing.failure.handling.mode`: fails, warns or

@@ -22,6 +22,7 @@ use crate::{
     table::Table,
 };
 use levada_connector_api::Bytes;
+use levada_connector_cdc::StreamEvent;
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 /// Time between two snapshots of step 2.
@@ -148,6 +149,8 @@ impl Relations {
             if table.labels.any() {
                 self.with_labels.insert(oid, relation.clone());
             }
+            let fields = (0..table.value_schema.fields.len()).map(|field| table.field_column(field).to_owned());
+            capture.output.note(&table.id, StreamEvent::Columns(fields.collect()));
             capture.table_schemas.announce(relation, info);
         }
         self.tables.insert(oid, Some(Arc::new(table)));

@@ -143,6 +143,9 @@ impl Signals {
     /// Requests the tables that the waiting request selects.
     pub(crate) fn captured_listed(&mut self, capture: &mut Capture, captured: &[(u32, TableId)]) {
         let Some((id, request, method)) = self.request.take() else { return };
+        if !capture.ledger.accept_request(&id) {
+            return;
+        }
         let own = capture.config.snapshot.signal_table.as_deref();
         let names: Vec<_> = captured.iter().map(|(_, id)| id.to_string()).filter(|name| Some(&**name) != own).collect();
         let tables = &mut capture.ledger.tables;
@@ -150,7 +153,10 @@ impl Signals {
         match (resolve(&id, request, &names, gathering, &mut capture.output), method) {
             (Ok(asked), Method::InChunks) => tables.request_in_chunks(asked),
             (Ok(asked), Method::Whole) => tables.request_whole(asked),
-            (Err(reason), _) => capture.output.warn(format!("signal {id} is ignored: {reason}")),
+            (Err(reason), _) => {
+                capture.output.warn(format!("signal {id} is ignored: {reason}"));
+                capture.ledger.reject_request(&id);
+            }
         }
     }
 }

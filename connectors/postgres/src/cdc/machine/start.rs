@@ -6,7 +6,7 @@
 use super::{
     capture::Capture,
     commits::PendingCommits,
-    gap::{ServerFacts, end_of_timeline, evaluate},
+    gap::{GapDecision, ServerFacts, end_of_timeline, evaluate},
     handover::Restart,
     ledger::Ledger,
     now::{Now, WallTime},
@@ -25,6 +25,7 @@ use crate::{
     table_schema::Origin,
 };
 use levada_connector_api::{SourceOffset, SourcePartition};
+use levada_connector_cdc::Continuity;
 use std::time::Duration;
 
 /// The interval between checks for commits that wait for a standby.
@@ -102,6 +103,8 @@ pub(crate) struct Start {
     inspection: Inspection,
     /// [`StartPlan::Nothing`] until the plan is decided.
     course: StartPlan,
+    /// Whether changes are missing after a complete snapshot.
+    has_gap: bool,
     /// The commits that a standby held back at the first check, and still holds back.
     held_commits: Option<Vec<u32>>,
     /// How often the slot was found in use.
@@ -113,12 +116,30 @@ impl Start {
     pub(crate) fn new(capture: Capture, restart: Restart, connector: &str) -> Self {
         let inspection = Inspection { server: ServerFacts::default(), slot: None, captured: Vec::new(), version: 0 };
         let connector = connector.to_owned();
-        Self { capture, restart, connector, inspection, course: StartPlan::Nothing, held_commits: None, slot_tries: 0 }
+        Self {
+            capture,
+            restart,
+            connector,
+            inspection,
+            course: StartPlan::Nothing,
+            has_gap: false,
+            held_commits: None,
+            slot_tries: 0,
+        }
     }
 
     /// The position that the reader resumes from.
     pub(crate) fn stored(&self) -> Option<&Position> {
         self.restart.position.as_ref()
+    }
+
+    /// How the coming events relate to the earlier ones, once the plan is decided.
+    pub(crate) fn continuity(&self) -> Continuity {
+        match self.course {
+            _ if self.has_gap => Continuity::Gap,
+            StartPlan::Snapshot { keep_progress: false, .. } => Continuity::Snapshot,
+            _ => Continuity::Streamed,
+        }
     }
 
     /// Takes the result of the inspection.
@@ -162,6 +183,8 @@ impl Start {
         let (config, Inspection { server, slot, .. }) = (&self.capture.config, &self.inspection);
         let (name, strategy) = (&config.streaming.slot_name, config.streaming.mismatch);
         let decision = self.stored().map(|at| evaluate(name, at, slot.as_ref(), server, strategy, time.micros()));
+        self.has_gap = decision.as_ref().is_some_and(|decision| *decision != GapDecision::Continue)
+            && self.stored().is_some_and(|at| !at.in_snapshot());
         self.course = course(&config.snapshot, self.stored(), slot.is_some(), decision, self.restart.again)?;
         Ok(if config.snapshot.streams() { StartCommand::FindHolder } else { self.publish() })
     }

@@ -1,5 +1,5 @@
 //! The monitor's loop. It reports how much WAL the slot retains, and applies the configured policy when that is too
-//! much. It also checks the publication and finds new tables.
+//! much. It also checks the publication, finds new tables, and scans the catalog for changed ones.
 
 use super::{keyless, liveness::Liveness, locks::Locks, new_tables::NewTables};
 use crate::{
@@ -17,6 +17,7 @@ use crate::{
     net::{self, Credentials, Dialer, Sql},
 };
 use levada_connector_api::Problem;
+use levada_connector_cdc::Continuity;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -87,6 +88,7 @@ pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Error {
         sleep(REPORT_EVERY).await;
         if looked.is_none_or(|looked| looked.elapsed() >= every) {
             looked = Some(Instant::now());
+            settings.table_changes.request_scan();
             match silence.watched(check(settings, &slot, &mut session)).await {
                 Ok(state) => {
                     let step = state.as_ref().map_or(RetentionAction::Nothing, |state| limit.check(state));
@@ -121,6 +123,17 @@ pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Error {
                     }
                 }
             }
+        }
+        // The reader takes the first scan, before it sets the publication.
+        if let Some((sql, version)) = &session
+            && settings.table_changes.is_scan_due()
+            && shared.published().is_some()
+            && let Err(error) = silence
+                .watched(settings.table_changes.scan(sql, *version, Continuity::Streamed, &settings.problems))
+                .await
+        {
+            tracing::debug!(%error, "the tables can't be scanned");
+            session = None;
         }
         if let Some((sql, _)) = &session
             && let Err(error) = silence.ping(sql).await

@@ -50,12 +50,13 @@ impl<'a> Context<'a> {
 
     /// Forwards the machine's notices.
     pub(super) fn report(&self, capture: &mut Capture) {
-        let Settings { context, problems, .. } = self.settings;
+        let Settings { context, problems, table_changes, .. } = self.settings;
         for notice in std::mem::take(&mut capture.output.notices) {
             match notice {
                 Notice::Warning(text) => context.warn(&text),
                 Notice::Info(text) => tracing::info!(connector = context.connector(), "{text}"),
                 Notice::Stall(part, text) => problems.set(part, Vec::from_iter(text.map(Problem::stalled))),
+                Notice::Table(table, event) => table_changes.streamed(&table, event),
             }
         }
     }

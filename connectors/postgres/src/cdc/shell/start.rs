@@ -59,6 +59,10 @@ async fn open_stream<'a>(
             StartCommand::FindHolder => start.holder_found(Holder::of(&database.sql, database.slot.name()).await?)?,
             StartCommand::Publish(tables) => {
                 let (publication, published) = server::publish(database, &tables, filters).await?;
+                settings
+                    .table_changes
+                    .scan(&database.sql, database.version, start.continuity(), &settings.problems)
+                    .await?;
                 shared.set_published(published);
                 start.published(publication, wall_time())
             }

@@ -12,6 +12,7 @@ use crate::{
     },
     error::{Error, Result},
 };
+use levada_connector_cdc::Continuity;
 
 /// Streams until a stop or a failure.
 pub(super) async fn run<'a>(
@@ -178,7 +179,12 @@ async fn run_query(
             Response::Parents(catalog::above(&database.sql, oid).await?)
         }
         Query::Describe(relation) => Response::Described(database.describe(&relation, planner).await?),
-        Query::Captured => Response::Captured(database.captured(planner.filters()).await?),
+        Query::Captured => {
+            // A snapshot was requested. The changes that it corrects must be recorded before it, to count as corrected.
+            let Settings { table_changes, problems, .. } = around.settings;
+            table_changes.scan(&database.sql, database.version, Continuity::Streamed, problems).await?;
+            Response::Captured(database.captured(planner.filters()).await?)
+        }
         Query::Xmin => Response::Xmin(database.xmin().await?),
         Query::Snapshot => Response::Snapshot(database.snapshot().await?),
         Query::CountUncommitted { xids, since } => {

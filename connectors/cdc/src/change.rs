@@ -1,0 +1,68 @@
+//! A change of a table that no row event has carried. The worker reads its stored form, so members must keep their names.
+
+use crate::identity::is_default;
+use serde::{Deserialize, Serialize};
+
+/// How sure it is that a copy of the table is wrong after a change. A full history drops the least one first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Certainty {
+    /// The rows may be the same as before. Only a comparison that finds differences is reported.
+    Possible,
+    /// Users should know of it, but reading the table again would not help.
+    Notice,
+    /// A copy is wrong unless a comparison finds it equal.
+    Likely,
+    /// A copy is wrong.
+    Certain,
+}
+
+/// One change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Change {
+    /// What it is about. It replaces an earlier change with the same subject and certainty.
+    pub subject: String,
+    pub certainty: Certainty,
+    /// When it was detected, in milliseconds since the epoch. It is later than all earlier changes of its table.
+    pub at_ms: i64,
+    /// The cause, as a clause about the table.
+    pub text: String,
+    /// Whether it is evidence that any number of rows may be gone.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub removes_rows: bool,
+    /// The relation that must have rows for the change to matter.
+    #[serde(skip)]
+    pub needs_rows_in: Option<u64>,
+}
+
+impl Change {
+    pub(crate) fn new(certainty: Certainty, subject: impl Into<String>, text: impl Into<String>) -> Self {
+        Self {
+            subject: subject.into(),
+            certainty,
+            at_ms: 0,
+            text: text.into(),
+            removes_rows: false,
+            needs_rows_in: None,
+        }
+    }
+
+    pub(crate) fn removing_rows(self) -> Self {
+        Self { removes_rows: true, ..self }
+    }
+
+    pub(crate) fn unless_empty(self, relation: u64) -> Self {
+        Self { needs_rows_in: Some(relation), ..self }
+    }
+}
+
+/// What only a source's stream shows about a table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StreamEvent {
+    /// The next rows have these columns.
+    Columns(Vec<String>),
+    /// It was truncated, and the source is configured to send no event for that.
+    SkippedTruncation,
+    /// An update has changed a row's key.
+    KeyUpdated,
+}

@@ -1,0 +1,88 @@
+//! Compares two identities of one table.
+
+use crate::{
+    change::{
+        Certainty::{self, Certain, Likely, Notice, Possible},
+        Change,
+    },
+    identity::{Column, Table},
+};
+use std::collections::BTreeSet;
+
+/// The changes between two scans of the same table. `former` has the names that other columns had earlier, under which a
+/// copy may still hold their values.
+pub(crate) fn diff(before: &Table, after: &Table, former: &BTreeSet<String>) -> Vec<Change> {
+    let is_rewritten = after.files.iter().any(|(part, file)| before.files.get(part).is_some_and(|old| old != file));
+    let mut changes = Vec::new();
+    for column in &after.columns {
+        match before.column(column.number) {
+            Some(old) => altered(old, column, is_rewritten, &mut changes),
+            None => {
+                // A column that was dropped long ago may never have had a value.
+                let reused = before.has_column_named(&column.name).then_some(Certain);
+                changes.extend(added(column, reused.or(former.contains(&column.name).then_some(Likely)), is_rewritten));
+            }
+        }
+    }
+    let is_dropped = |old: &&Column| after.column(old.number).is_none() && !after.has_column_named(&old.name);
+    for Column { name, .. } in before.columns.iter().filter(is_dropped) {
+        let text = format!("column {name} was dropped or is no longer captured, and copies keep its old values");
+        changes.push(Change::new(Notice, format!("dropped {name}"), text));
+    }
+    if before.key != after.key {
+        let text = format!("its key changed from {} to {}, and a copy needs the new key too", key(before), key(after));
+        changes.push(Change::new(Certain, "key", text));
+    }
+    let mut changes: Vec<_> = changes.into_iter().map(|change| change.unless_empty(after.id)).collect();
+    if is_rewritten {
+        changes.push(Change::new(Possible, "rewrite", "it was rewritten or truncated"));
+    }
+    if before.files.keys().any(|part| !after.files.contains_key(part)) {
+        changes.push(Change::new(Likely, "detach", "a partition was detached or dropped").removing_rows());
+    }
+    for part in after.files.keys().filter(|part| !before.files.contains_key(part)) {
+        changes.push(Change::new(Likely, "attach", "a new partition already had rows").unless_empty(*part));
+    }
+    changes
+}
+
+fn altered(old: &Column, new: &Column, is_rewritten: bool, changes: &mut Vec<Change>) {
+    let name = &new.name;
+    if old.name != *name {
+        changes.push(Change::new(
+            Certain,
+            format!("renamed {name}"),
+            format!("column {} was renamed to {name}", old.name),
+        ));
+    }
+    // Without a rewrite the stored values are the same, but another type may show them differently.
+    if old.type_id != new.type_id || (is_rewritten && old.type_modifier != new.type_modifier) {
+        let certainty = if is_rewritten { Likely } else { Possible };
+        changes.push(Change::new(certainty, format!("type {name}"), format!("the type of column {name} changed")));
+    }
+    // No row may have that label.
+    if old.labels.iter().any(|(id, label)| new.labels.get(id).is_some_and(|now| now != label)) {
+        let text = format!("an enum value of column {name} was renamed");
+        changes.push(Change::new(Likely, format!("label {name}"), text));
+    }
+}
+
+fn added(column: &Column, reused: Option<Certainty>, is_rewritten: bool) -> Option<Change> {
+    let name = &column.name;
+    if let Some(certainty) = reused {
+        let text = format!("column {name} was added again, and copies have the values of the earlier one");
+        return Some(Change::new(certainty, format!("added {name}"), text));
+    }
+    // Some sinks apply a constant default themselves.
+    let text = format!("column {name} was added with values for the existing rows");
+    (column.is_filled || (is_rewritten && column.has_default))
+        .then(|| Change::new(Likely, format!("added {name}"), text))
+}
+
+fn key(table: &Table) -> String {
+    if table.key.is_empty() {
+        return "none".to_owned();
+    }
+    let name = |number: &i32| table.column(*number).map_or("an excluded column", |column| &column.name);
+    format!("({})", table.key.iter().map(name).collect::<Vec<_>>().join(", "))
+}

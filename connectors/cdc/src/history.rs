@@ -1,0 +1,299 @@
+//! The last identity and the recent changes of each table name, and their form as source offsets.
+
+use crate::{
+    change::{
+        Certainty::{Likely, Notice, Possible},
+        Change, StreamEvent,
+    },
+    diff::diff,
+    identity::{Table, is_default},
+};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The member of a source partition that names the table whose history it stores.
+pub const TABLE_KEY: &str = "levada_table";
+
+/// The limits of one history, and of the histories of tables that no longer exist (invariant 9).
+const MAX_CHANGES: usize = 16;
+const MAX_NAMES: usize = 256;
+const MAX_GONE: usize = 1000;
+/// An offset must fit one record. A larger identity is not stored, so it is compared only while the task runs.
+const MAX_OFFSET_BYTES: usize = 512 << 10;
+/// The omitted columns that a notice names.
+const NAMED_OMISSIONS: usize = 5;
+
+/// The subjects of the notices that last as long as their condition.
+const GONE: &str = "gone";
+const OMITTED: &str = "omitted";
+const DEFERRABLE: &str = "deferrable";
+
+/// How a scan relates to the events that were sent before it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Continuity {
+    /// The stream has sent every change, or will.
+    #[default]
+    Streamed,
+    /// As `Streamed`, and a snapshot of all tables follows.
+    Snapshot,
+    /// Changes are missing, or the server is another one.
+    Gap,
+}
+
+/// The captured tables at one moment.
+#[derive(Clone, Debug, Default)]
+pub struct Scan {
+    /// The topic and the identity of each table, by its qualified name.
+    pub tables: BTreeMap<String, (String, Table)>,
+    /// The ids of the tables whose changes are sent only since someone has added them to the stream.
+    pub added_later: BTreeSet<u64>,
+    /// How it relates to earlier events.
+    pub continuity: Continuity,
+}
+
+/// What is known of one table name. The worker reads the members that have a prefix.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct History {
+    #[serde(rename = "levada_topic")]
+    topic: String,
+    #[serde(rename = "levada_changes", skip_serializing_if = "is_default")]
+    changes: Vec<Change>,
+    /// Whether no captured table has this name now.
+    #[serde(rename = "levada_gone", skip_serializing_if = "is_default")]
+    is_gone: bool,
+    /// `None` if the table is gone, or if its identity was too large to store.
+    #[serde(skip_serializing_if = "is_default")]
+    identity: Option<Table>,
+    /// The names of dropped and renamed columns.
+    #[serde(skip_serializing_if = "is_default")]
+    former: BTreeSet<String>,
+    /// The names that the stream has used since the last scan, and that the identity lacks.
+    #[serde(skip_serializing_if = "is_default")]
+    announced: BTreeSet<String>,
+}
+
+impl History {
+    fn last_ms(&self) -> i64 {
+        self.changes.iter().map(|change| change.at_ms).max().unwrap_or(0)
+    }
+
+    fn add(&mut self, change: Change, now_ms: i64) {
+        let at_ms = now_ms.max(self.last_ms().saturating_add(1));
+        self.changes.retain(|old| (&old.subject, old.certainty) != (&change.subject, change.certainty));
+        if self.changes.len() >= MAX_CHANGES
+            && let Some((least, _)) = self.changes.iter().enumerate().min_by_key(|(_, old)| old.certainty)
+        {
+            self.changes.remove(least);
+        }
+        self.changes.push(Change { at_ms, needs_rows_in: None, ..change });
+    }
+
+    /// Sets or removes a notice. An unchanged one keeps its time, so that it stays dismissed.
+    fn set_notice(&mut self, subject: &str, text: Option<String>, now_ms: i64) {
+        match text {
+            None => self.changes.retain(|old| old.subject != subject),
+            Some(text) if self.changes.iter().any(|old| old.subject == subject && old.text == text) => {}
+            Some(text) => self.add(Change::new(Notice, subject, text), now_ms),
+        }
+    }
+
+    /// Takes a table's new identity.
+    fn adopt(&mut self, topic: String, table: Table, now_ms: i64) {
+        let names = self.identity.take().into_iter().flat_map(|old| old.columns).map(|column| column.name);
+        self.former.extend(names);
+        self.announced.clear();
+        self.former.retain(|name| !table.has_column_named(name));
+        while self.former.len() > MAX_NAMES {
+            self.former.pop_first();
+        }
+        let mut omitted: Vec<_> = table.omissions.iter().take(NAMED_OMISSIONS).cloned().collect();
+        omitted.extend((table.omissions.len() > NAMED_OMISSIONS).then(|| "further columns are omitted too".to_owned()));
+        let deferrable = "its key is deferrable, so a statement that exchanges or shifts keys can lose rows in a copy; make the \
+                          key NOT DEFERRABLE";
+        self.set_notice(GONE, None, now_ms);
+        self.set_notice(OMITTED, (!omitted.is_empty()).then(|| omitted.join("; ")), now_ms);
+        self.set_notice(DEFERRABLE, table.is_key_deferrable.then(|| deferrable.to_owned()), now_ms);
+        (self.topic, self.identity, self.is_gone) = (topic, Some(table), false);
+    }
+
+    fn to_offset(&self) -> Map<String, Value> {
+        match serde_json::to_value(self).unwrap_or_default() {
+            offset if self.identity.is_some() && offset.to_string().len() > MAX_OFFSET_BYTES => {
+                Self { identity: None, ..self.clone() }.to_offset()
+            }
+            Value::Object(offset) => offset,
+            _ => Map::new(),
+        }
+    }
+}
+
+/// The histories of a source's tables.
+#[derive(Debug, Default)]
+pub struct Histories {
+    tables: BTreeMap<String, History>,
+    /// The tables whose history has changed since [`Self::take_unstored`].
+    unstored: BTreeSet<String>,
+    /// Whether any scan has been observed, so that an unknown table is a new one.
+    has_baseline: bool,
+}
+
+impl Histories {
+    /// Restores the histories from their offsets. The next scan replaces one that cannot be parsed.
+    pub fn load(stored: impl IntoIterator<Item = (String, Map<String, Value>)>) -> Self {
+        let parse = |(name, offset)| (name, serde_json::from_value(Value::Object(offset)).unwrap_or_default());
+        let tables: BTreeMap<_, _> = stored.into_iter().map(parse).collect();
+        Self { has_baseline: !tables.is_empty(), tables, unstored: BTreeSet::new() }
+    }
+
+    /// Forgets the oldest tables that no longer exist, if there are too many. Returns the names whose offsets can be deleted.
+    pub fn prune(&mut self) -> Vec<String> {
+        let mut gone: Vec<_> = self.tables.iter().filter(|(_, history)| history.is_gone).collect();
+        gone.sort_by_key(|(_, history)| std::cmp::Reverse(history.last_ms()));
+        let names: Vec<_> = gone.into_iter().skip(MAX_GONE).map(|(name, _)| name.clone()).collect();
+        for name in &names {
+            self.tables.remove(name);
+        }
+        names
+    }
+
+    /// The offsets of the histories that have changed since the last call, by table name.
+    pub fn take_unstored(&mut self) -> Vec<(String, Map<String, Value>)> {
+        let offset = |name: String| self.tables.get(&name).map(|history| (name, history.to_offset()));
+        std::mem::take(&mut self.unstored).into_iter().filter_map(offset).collect()
+    }
+
+    /// Records an event of the stream. Returns whether the catalog should be scanned soon.
+    pub fn streamed(&mut self, name: &str, event: StreamEvent, now_ms: i64) -> bool {
+        let Some(history) = self.tables.get_mut(name).filter(|history| !history.is_gone) else {
+            return matches!(event, StreamEvent::Columns(_));
+        };
+        let is_announcement = match event {
+            StreamEvent::Columns(mut names) => {
+                names.retain(|name| history.identity.as_ref().is_some_and(|table| !table.has_column_named(name)));
+                if names.is_empty() {
+                    return false;
+                }
+                history.announced.extend(names.into_iter().take(MAX_NAMES.saturating_sub(history.announced.len())));
+                true
+            }
+            StreamEvent::SkippedTruncation => {
+                let text = "it was truncated, and the source sent no event for that (skipped.operations)";
+                history.add(Change::new(Likely, "truncate", text).removing_rows(), now_ms);
+                false
+            }
+            StreamEvent::KeyUpdated if history.identity.as_ref().is_some_and(|table| table.is_key_deferrable) => {
+                history.add(Change::new(Likely, "shift", "an update changed its deferrable key"), now_ms);
+                false
+            }
+            StreamEvent::KeyUpdated => return false,
+        };
+        self.unstored.insert(name.to_owned());
+        is_announcement
+    }
+
+    /// The ids of the tables and partitions whose changes in `scan` matter only if they have rows.
+    pub fn relations_to_probe(&self, scan: &Scan) -> BTreeSet<u64> {
+        let changes = scan.tables.iter().flat_map(|(name, (_, table))| self.changes(name, table, scan));
+        changes.filter_map(|change| change.needs_rows_in).collect()
+    }
+
+    /// Records the changes since the last scan. `empty` has the probed relations that have no rows, and `is_selected` says
+    /// whether the configuration selects a table name.
+    pub fn observe(&mut self, scan: &Scan, empty: &BTreeSet<u64>, is_selected: impl Fn(&str) -> bool, now_ms: i64) {
+        let mut updated = Vec::new();
+        for (name, (topic, table)) in &scan.tables {
+            let (known, mut changes) = (self.tables.get(name), self.changes(name, table, scan));
+            changes.retain(|change| change.needs_rows_in.is_none_or(|relation| !empty.contains(&relation)));
+            let is_same = |known: &History| {
+                known.identity.as_ref() == Some(table) && known.topic == *topic && known.announced.is_empty()
+            };
+            if changes.is_empty() && known.is_some_and(is_same) {
+                continue;
+            }
+            let mut history = known.cloned().unwrap_or_default();
+            for change in changes {
+                history.add(change, now_ms);
+            }
+            if scan.continuity == Continuity::Gap {
+                // A wrong server looks like any other loss of rows.
+                for change in &mut history.changes {
+                    change.removes_rows = false;
+                }
+            }
+            history.adopt(topic.clone(), table.clone(), now_ms);
+            updated.push((name.clone(), history));
+        }
+        for (name, known) in self.tables.iter().filter(|(name, _)| !scan.tables.contains_key(*name)) {
+            let is_selected = is_selected(name);
+            if known.is_gone && (is_selected || known.changes.is_empty()) {
+                continue;
+            }
+            let id = known.identity.as_ref().map(|table| table.id);
+            let text = match scan.tables.iter().find(|(_, (_, table))| Some(table.id) == id) {
+                Some((new, _)) => format!("it was renamed to {new}, and copies keep its old rows under the old name"),
+                None => "it was dropped, renamed or unpublished, and copies keep its old rows".to_owned(),
+            };
+            let mut history = History { topic: known.topic.clone(), is_gone: true, ..History::default() };
+            history.set_notice(GONE, is_selected.then_some(text), now_ms.max(known.last_ms().saturating_add(1)));
+            updated.push((name.clone(), history));
+        }
+        self.unstored.extend(updated.iter().map(|(name, _)| name.clone()));
+        self.tables.extend(updated);
+        self.has_baseline = true;
+    }
+
+    /// What has happened to the name that `table` has now.
+    fn changes(&self, name: &str, table: &Table, scan: &Scan) -> Vec<Change> {
+        let mut changes = match self.tables.get(name) {
+            None => Vec::from_iter(self.has_baseline.then(|| self.arrival(table, scan))),
+            Some(History { is_gone: true, .. }) => {
+                vec![Change::new(Likely, "return", "it is captured again after it was dropped, renamed or excluded")]
+            }
+            Some(History { identity: None, .. }) => Vec::new(),
+            Some(History { identity: Some(before), .. }) if before.id != table.id => {
+                vec![Change::new(Likely, "swap", "another table has taken its name").removing_rows()]
+            }
+            Some(History { identity: Some(before), former, announced, .. }) => {
+                let mut changes = diff(before, table, former);
+                // The catalog cannot show whether that column was dropped, or lives on under another name.
+                if let Some(lost) = announced.iter().find(|name| !table.has_column_named(name)) {
+                    changes.push(Change::new(
+                        Possible,
+                        "interim",
+                        format!("its events had a column {lost} for a while"),
+                    ));
+                }
+                changes
+            }
+        };
+        match scan.continuity {
+            Continuity::Streamed => {}
+            Continuity::Snapshot => {
+                for change in changes.iter_mut().filter(|change| change.certainty != Notice && !change.removes_rows) {
+                    change.certainty = Possible;
+                }
+            }
+            Continuity::Gap => {
+                changes.push(Change::new(Likely, "gap", "some of its changes are missing from the stream"))
+            }
+        }
+        changes
+    }
+
+    /// The change for a name that has no history.
+    fn arrival(&self, table: &Table, scan: &Scan) -> Change {
+        let is_same = |history: &History| history.identity.as_ref().is_some_and(|old| old.id == table.id);
+        let change = match self.tables.iter().find(|(_, history)| is_same(history)) {
+            Some((old, _)) => {
+                Change::new(Likely, "new", format!("it was renamed from {old}, and its topic lacks the older rows"))
+            }
+            None => {
+                let certainty = if scan.added_later.contains(&table.id) { Likely } else { Possible };
+                Change::new(certainty, "new", "it had rows when its capture began")
+            }
+        };
+        change.unless_empty(table.id)
+    }
+}

@@ -1,0 +1,62 @@
+//! The identity of a table: what stays the same when it or its columns are renamed.
+
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A captured table as the catalog has it at one moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Table {
+    /// The database's id of the table, such as its OID.
+    pub id: u64,
+    /// The id of the file of each relation that stores its rows: the table itself, or its partitions. A rewrite creates a
+    /// new file.
+    pub files: BTreeMap<u64, u64>,
+    /// The columns that its events contain.
+    pub columns: Vec<Column>,
+    /// The numbers of the columns in the key of its events.
+    pub key: BTreeSet<i32>,
+    /// Whether two rows may have the same key until their transaction ends.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_key_deferrable: bool,
+    /// The selected columns that its events lack, each in a sentence with its remedy.
+    #[serde(skip_serializing_if = "is_default")]
+    pub omissions: Vec<String>,
+}
+
+/// A column.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Column {
+    /// A number that the table never gives to another column.
+    pub number: i32,
+    /// Its name.
+    pub name: String,
+    /// The id of its type.
+    pub type_id: u64,
+    /// The length, precision or scale of its type, in the database's encoding.
+    pub type_modifier: i32,
+    /// The labels of its enum type by their ids.
+    #[serde(skip_serializing_if = "is_default")]
+    pub labels: BTreeMap<u64, String>,
+    /// Whether it has a default or another expression that produces values.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_default: bool,
+    /// Whether rows that are older than the column have a value in it, without a rewrite.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_filled: bool,
+}
+
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+impl Table {
+    pub(crate) fn column(&self, number: i32) -> Option<&Column> {
+        self.columns.iter().find(|column| column.number == number)
+    }
+
+    pub(crate) fn has_column_named(&self, name: &str) -> bool {
+        self.columns.iter().any(|column| column.name == name)
+    }
+}

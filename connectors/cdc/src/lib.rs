@@ -1,0 +1,16 @@
+//! What CDC sources share. Nothing here knows a database or does I/O.
+//!
+//! A migration can change a table's rows without a row event. A source reads the identity of each [`Table`] from its catalog,
+//! and passes this [`Scan`] to [`Histories`], which records what has changed. The source stores each history as an offset, where
+//! the worker finds the changes and reports them (ADR 17).
+
+mod change;
+mod diff;
+mod history;
+mod identity;
+#[cfg(test)]
+mod tests;
+
+pub use change::StreamEvent;
+pub use history::{Continuity, Histories, Scan, TABLE_KEY};
+pub use identity::{Column, Table};

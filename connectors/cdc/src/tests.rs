@@ -1,0 +1,207 @@
+//! Migrations, as sequences of scans.
+
+use crate::{Column, Continuity, Histories, Scan, StreamEvent, Table};
+use serde_json::{Map, Value};
+use std::collections::{BTreeMap, BTreeSet};
+
+fn column(number: i32, name: &str) -> Column {
+    Column { number, name: name.to_owned(), type_id: 23, ..Column::default() }
+}
+
+fn table() -> Table {
+    let columns =
+        vec![column(1, "id"), column(2, "a"), Column { labels: [(7, "red".to_owned())].into(), ..column(3, "b") }];
+    Table { id: 1, files: [(1, 10)].into(), columns, key: [1].into(), ..Table::default() }
+}
+
+fn scan(tables: &[(&str, Table)]) -> Scan {
+    let tables = tables.iter().map(|(name, table)| ((*name).to_owned(), (format!("p.{name}"), table.clone())));
+    Scan { tables: tables.collect(), ..Scan::default() }
+}
+
+/// A source that restarts from its offsets before every step.
+#[derive(Default)]
+struct Source {
+    offsets: BTreeMap<String, Map<String, Value>>,
+    empty: BTreeSet<u64>,
+}
+
+impl Source {
+    fn with(table: Table) -> Self {
+        let mut source = Self::default();
+        source.observe(&scan(&[("t", table)]));
+        source
+    }
+
+    /// Returns how many offsets the step has written.
+    fn step(&mut self, step: impl FnOnce(&mut Histories)) -> usize {
+        let mut histories = Histories::load(self.offsets.clone());
+        step(&mut histories);
+        let written = histories.take_unstored();
+        let count = written.len();
+        self.offsets.extend(written);
+        count
+    }
+
+    fn observe(&mut self, scan: &Scan) -> usize {
+        let empty = self.empty.clone();
+        self.step(|histories| {
+            let empty = histories.relations_to_probe(scan).intersection(&empty).copied().collect();
+            histories.observe(scan, &empty, |name| name != "excluded", 100);
+        })
+    }
+
+    /// Each change as `certainty subject`, with `!` if it is evidence of removed rows.
+    fn changes(&self, name: &str) -> Vec<String> {
+        let line = |change: &Value| {
+            let mark = if change["removes_rows"] == true { "!" } else { "" };
+            format!("{} {}{mark}", change["certainty"].as_str().unwrap(), change["subject"].as_str().unwrap())
+        };
+        self.offsets[name].get("levada_changes").and_then(Value::as_array).into_iter().flatten().map(line).collect()
+    }
+}
+
+fn migrated(migrate: impl FnOnce(&mut Table)) -> Table {
+    let mut table = table();
+    migrate(&mut table);
+    table
+}
+
+fn changes_of(migrate: impl FnOnce(&mut Table)) -> Vec<String> {
+    let mut source = Source::with(table());
+    source.observe(&scan(&[("t", migrated(migrate))]));
+    source.changes("t")
+}
+
+fn rewrite(table: &mut Table) {
+    table.files.insert(1, 11);
+}
+
+#[test]
+fn the_first_scan_is_the_baseline_and_an_unchanged_one_writes_nothing() {
+    let mut source = Source::with(table());
+    assert!(source.changes("t").is_empty());
+    assert_eq!(source.observe(&scan(&[("t", table())])), 0);
+}
+
+#[test]
+fn changes_that_leave_the_rows_alone_are_not_recorded() {
+    assert!(changes_of(|table| table.columns.push(column(4, "c"))).is_empty());
+    assert!(changes_of(|table| table.columns[1].has_default = true).is_empty());
+    assert!(changes_of(|table| table.columns[1].type_modifier = 200).is_empty());
+    assert!(changes_of(|table| table.columns[2].labels.extend([(8, "blue".to_owned())])).is_empty());
+}
+
+#[test]
+fn columns_are_followed_by_number() {
+    assert_eq!(changes_of(|table| table.columns[0].name = "key".to_owned()), ["certain renamed key"]);
+    assert_eq!(changes_of(|table| table.columns[1] = column(4, "a")), ["certain added a"]);
+    assert_eq!(changes_of(|table| table.columns.truncate(2)), ["notice dropped b"]);
+    let swap = |table: &mut Table| (table.columns[1].name, table.columns[2].name) = ("b".to_owned(), "a".to_owned());
+    assert_eq!(changes_of(swap), ["certain renamed b", "certain renamed a"]);
+    assert_eq!(changes_of(|table| table.key = [1, 2].into()), ["certain key"]);
+}
+
+#[test]
+fn new_values_are_likely_and_a_plain_rewrite_is_possible() {
+    assert_eq!(
+        changes_of(|table| table.columns.push(Column { is_filled: true, ..column(4, "c") })),
+        ["likely added c"]
+    );
+    assert_eq!(changes_of(|table| table.columns[2].labels = [(7, "pink".to_owned())].into()), ["likely label b"]);
+    assert_eq!(changes_of(rewrite), ["possible rewrite"]);
+    assert_eq!(changes_of(|table| table.columns[1].type_id = 25), ["possible type a"]);
+    let volatile = |table: &mut Table| {
+        table.columns.push(Column { has_default: true, ..column(4, "c") });
+        table.columns[1].type_id = 20;
+        rewrite(table);
+    };
+    assert_eq!(changes_of(volatile), ["likely type a", "likely added c", "possible rewrite"]);
+}
+
+#[test]
+fn a_name_is_remembered_after_its_column_is_dropped() {
+    let mut source = Source::with(table());
+    source.observe(&scan(&[("t", migrated(|table| table.columns.truncate(2)))]));
+    source.observe(&scan(&[("t", migrated(|table| table.columns[2] = column(4, "b")))]));
+    assert_eq!(source.changes("t"), ["notice dropped b", "likely added b"]);
+}
+
+#[test]
+fn a_column_that_only_the_stream_has_seen_causes_a_comparison() {
+    let mut source = Source::with(table());
+    let announce = |names: &[&str]| StreamEvent::Columns(names.iter().map(|name| (*name).to_owned()).collect());
+    assert_eq!(source.step(|histories| assert!(!histories.streamed("t", announce(&["id", "a"]), 100))), 0);
+    source.step(|histories| assert!(histories.streamed("t", announce(&["id", "c"]), 100)));
+    source.observe(&scan(&[("t", migrated(|table| table.columns.push(column(4, "d"))))]));
+    assert_eq!(source.changes("t"), ["possible interim"]);
+}
+
+#[test]
+fn empty_tables_and_partitions_lose_nothing() {
+    let mut source = Source { empty: [1, 5, 9].into(), ..Source::with(table()) };
+    let after = migrated(|table| {
+        table.columns[1].name = "z".to_owned();
+        table.files.insert(5, 50);
+    });
+    source.observe(&scan(&[("t", after), ("new", Table { id: 9, ..table() })]));
+    assert!(source.changes("t").is_empty() && source.changes("new").is_empty());
+    assert_eq!(changes_of(|table| table.files = [(5, 50)].into()), ["likely detach!", "likely attach"]);
+}
+
+#[test]
+fn tables_are_followed_by_id() {
+    let with_id = |id| Table { id, ..table() };
+    let mut source = Source::with(table());
+    let tables = [("t", with_id(2)), ("old", table()), ("late", with_id(3)), ("excluded", with_id(4))];
+    source.observe(&Scan { added_later: [3].into(), ..scan(&tables) });
+    let all = |source: &Source| tables.iter().flat_map(|(name, _)| source.changes(name)).collect::<Vec<_>>();
+    assert_eq!(all(&source), ["likely swap!", "likely new", "likely new", "possible new"]);
+    source.observe(&scan(&[]));
+    assert_eq!(all(&source), ["notice gone"; 3]);
+    assert_eq!(source.observe(&scan(&[])), 0);
+    source.observe(&scan(&[("t", with_id(5))]));
+    assert_eq!(source.changes("t"), ["likely return"], "a dropped table is no evidence for deleting its only copy");
+}
+
+#[test]
+fn a_gap_voids_the_evidence_for_deletes_and_a_snapshot_lowers_the_certainty() {
+    let mut source = Source::with(table());
+    source.step(|histories| assert!(!histories.streamed("t", StreamEvent::SkippedTruncation, 100)));
+    assert_eq!(source.changes("t"), ["likely truncate!"]);
+    source.observe(&Scan { continuity: Continuity::Gap, ..scan(&[("t", Table { id: 2, ..table() })]) });
+    assert_eq!(source.changes("t"), ["likely truncate", "likely swap", "likely gap"]);
+    let mut source = Source::with(table());
+    let renamed = migrated(|table| table.columns[1].name = "z".to_owned());
+    source.observe(&Scan { continuity: Continuity::Snapshot, ..scan(&[("t", renamed)]) });
+    assert_eq!(source.changes("t"), ["possible renamed z"]);
+}
+
+#[test]
+fn notices_last_as_long_as_their_condition() {
+    let mut source = Source::with(Table { is_key_deferrable: true, omissions: vec!["x".to_owned()], ..table() });
+    source.step(|histories| assert!(!histories.streamed("t", StreamEvent::KeyUpdated, 100)));
+    assert_eq!(source.changes("t"), ["notice omitted", "notice deferrable", "likely shift"]);
+    source.observe(&scan(&[("t", table())]));
+    assert_eq!(source.changes("t"), ["likely shift"]);
+    assert_eq!(source.step(|histories| assert!(!histories.streamed("t", StreamEvent::KeyUpdated, 100))), 0);
+}
+
+#[test]
+fn histories_are_bounded_and_their_times_increase() {
+    let mut source = Source::with(migrated(rewrite));
+    for round in 0..40 {
+        source.observe(&scan(&[("t", migrated(|table| table.columns[1].name = format!("a{round}")))]));
+    }
+    assert!(source.changes("t").iter().map(|change| &change[..7]).eq(["certain"; 16]));
+    let times: Vec<_> =
+        source.offsets["t"]["levada_changes"].as_array().unwrap().iter().map(|c| c["at_ms"].as_i64()).collect();
+    assert!(times.is_sorted_by(|earlier, later| earlier < later), "{times:?}");
+
+    let huge = migrated(|table| table.files = (0..100_000).map(|part| (part, part)).collect());
+    assert!(!Source::with(huge).offsets["t"].contains_key("identity"));
+
+    let mut histories = Histories::load((0..1005).map(|number| (number.to_string(), Map::new())));
+    histories.observe(&scan(&[]), &BTreeSet::new(), |_| true, 100);
+    assert_eq!(histories.prune().len(), 5);
+}

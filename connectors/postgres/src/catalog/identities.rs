@@ -1,0 +1,145 @@
+//! The identities of the published tables: OIDs, column numbers and file nodes. Only the probe for rows takes a table lock.
+
+use super::{TableId, number, shown, text};
+use crate::{
+    error::{Error, Result},
+    net::{Sql, literal},
+};
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet};
+use tokio::time::{Duration, Instant};
+
+/// The time after which no further relation is probed for rows.
+const PROBE_TIME: Duration = Duration::from_secs(2);
+
+/// A published table.
+#[derive(Debug, Deserialize)]
+pub(crate) struct TableIdentity {
+    pub oid: u64,
+    pub schema: String,
+    pub name: String,
+    /// Whether someone has added it to the publication by its name.
+    pub is_listed: bool,
+    /// The file node of the table, or of each of its leaf partitions, by OID.
+    pub files: BTreeMap<u64, u64>,
+    /// The published columns.
+    pub columns: Vec<ColumnIdentity>,
+    /// The index that gives events their key.
+    pub key: Option<KeyIdentity>,
+}
+
+/// A published column.
+#[derive(Debug, Deserialize)]
+pub(crate) struct ColumnIdentity {
+    pub number: i32,
+    pub name: String,
+    pub type_oid: u32,
+    pub modifier: i32,
+    pub has_default: bool,
+    /// `atthasmissing`, of the table or of any of its partitions.
+    pub is_filled: bool,
+    /// Whether it is a generated column that the publication does not send.
+    pub is_unsent: bool,
+    /// The labels of its enum type by OID, also behind a domain or an array.
+    pub labels: Option<BTreeMap<u64, String>>,
+}
+
+/// A unique index.
+#[derive(Debug, Deserialize)]
+pub(crate) struct KeyIdentity {
+    pub columns: BTreeSet<i32>,
+    pub is_deferrable: bool,
+}
+
+/// The tables of a publication that `is_captured` selects.
+pub(crate) async fn identities(
+    sql: &Sql,
+    version: u32,
+    publication: &str,
+    is_captured: impl Fn(&TableId) -> bool,
+) -> Result<Vec<TableIdentity>> {
+    let action = "the tables' identities can't be read";
+    let mut oids = Vec::new();
+    for row in sql.rows(action, &shown(publication, version)).await? {
+        if is_captured(&TableId { schema: text(&row, 1)?.to_owned(), name: text(&row, 2)?.to_owned() }) {
+            oids.push(number::<u32>(&row, 0)?.to_string());
+        }
+    }
+    let mut tables = Vec::new();
+    for row in sql.rows(action, &query(version, publication, &oids.join(","))).await? {
+        let table: TableIdentity = serde_json::from_str(text(&row, 0)?)
+            .map_err(|error| Error::Protocol(format!("an invalid table: {error}")))?;
+        // It may have been renamed between the two queries.
+        if is_captured(&TableId { schema: table.schema.clone(), name: table.name.clone() }) {
+            tables.push(table);
+        }
+    }
+    Ok(tables)
+}
+
+/// One statement, so that it sees a migration completely or not at all. The key is chosen as by `TableInfo::key`.
+fn query(version: u32, publication: &str, oids: &str) -> String {
+    let list = if version >= 150_000 { "r.prattrs::int2[]" } else { "NULL::int2[]" };
+    let is_sent = if version >= 180_000 {
+        format!("a.attgenerated = 's' AND (p.pubgencols = 's' OR {list} IS NOT NULL)")
+    } else {
+        "false".to_owned()
+    };
+    let leaves = "WITH RECURSIVE below(oid) AS (SELECT c.oid UNION ALL SELECT i.inhrelid FROM below b \
+         JOIN pg_inherits i ON i.inhparent = b.oid WHERE c.relkind = 'p') \
+         SELECT array_agg(l.oid) AS oids, json_object_agg(l.oid::int8, l.relfilenode::int8) AS files \
+         FROM below b JOIN pg_class l ON l.oid = b.oid WHERE l.relkind = 'r'";
+    let labels = "CASE WHEN a.atttypid >= 16384 THEN (WITH RECURSIVE inside(oid) AS (SELECT a.atttypid UNION \
+         SELECT CASE WHEN t.typtype = 'd' THEN t.typbasetype ELSE t.typelem END FROM inside JOIN pg_type t USING (oid)) \
+         SELECT json_object_agg(e.oid::int8, e.enumlabel) FROM inside JOIN pg_enum e ON e.enumtypid = inside.oid) END";
+    let columns = format!(
+        "SELECT json_agg(json_build_object('number', a.attnum, 'name', a.attname, 'type_oid', a.atttypid::int8, \
+         'modifier', a.atttypmod, 'has_default', a.atthasdef OR a.attidentity <> '', \
+         'is_filled', CASE WHEN c.relkind = 'p' THEN EXISTS (SELECT FROM pg_attribute f WHERE f.attrelid = ANY (leaves.oids) \
+         AND f.attname = a.attname AND f.atthasmissing) ELSE a.atthasmissing END, \
+         'is_unsent', a.attgenerated <> '' AND NOT ({is_sent}), 'labels', {labels}) ORDER BY a.attnum) \
+         FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped \
+         AND ({list} IS NULL OR a.attnum = ANY ({list}))"
+    );
+    let key = "SELECT json_build_object('columns', (i.indkey::int2[])[0:i.indnkeyatts - 1], 'is_deferrable', NOT i.indimmediate) \
+         FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid WHERE i.indrelid = c.oid AND i.indisunique AND i.indisvalid \
+         AND i.indpred IS NULL AND i.indexprs IS NULL \
+         ORDER BY (c.relreplident = 'i' AND i.indisreplident) DESC, i.indisprimary DESC, i.indisreplident DESC, x.relname LIMIT 1";
+    // The planner overestimates the recursive queries, and would spend far longer on compiling them than on running them.
+    format!(
+        "SET LOCAL jit = off; \
+         SELECT json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname, \
+         'is_listed', r.prrelid IS NOT NULL AND NOT c.relispartition, 'files', coalesce(leaves.files, '{{}}'), \
+         'columns', coalesce(({columns}), '[]'), 'key', ({key})) \
+         FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace LEFT JOIN pg_publication p ON p.pubname = {} \
+         LEFT JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid CROSS JOIN LATERAL ({leaves}) leaves \
+         WHERE c.oid = ANY ('{{{oids}}}'::oid[])",
+        literal(publication)
+    )
+}
+
+/// The relations among `oids` that certainly have no rows. One that cannot be read at once counts as having some.
+pub(crate) async fn empty_relations(sql: &Sql, oids: &BTreeSet<u64>) -> Result<BTreeSet<u64>> {
+    let (action, started, mut empty) = ("a table can't be probed for rows", Instant::now(), BTreeSet::new());
+    if oids.is_empty() {
+        return Ok(empty);
+    }
+    let array = oids.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
+    let names = format!("SELECT oid, oid::regclass FROM pg_class WHERE oid = ANY ('{{{array}}}'::oid[])");
+    for row in sql.rows(action, &names).await? {
+        if started.elapsed() > PROBE_TIME {
+            break;
+        }
+        let probe = format!(
+            "SET LOCAL lock_timeout = 200; SET LOCAL statement_timeout = 1000; SET LOCAL row_security = off; \
+             SELECT 1 FROM {} LIMIT 1",
+            text(&row, 1)?
+        );
+        match sql.row(action, &probe).await {
+            Ok(None) => empty.extend([number::<u64>(&row, 0)?]),
+            Ok(Some(_)) | Err(Error::Server { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(empty)
+}

@@ -1,0 +1,222 @@
+//! Detects changes of tables that send no row events: scans the catalog, and keeps the histories that the task stores as offsets
+//! (ADR 17).
+
+use crate::{
+    catalog::{self, TableId, TableIdentity},
+    config::SourceConfig,
+    datatype::{Codec, Placeholder, TypeRegistry},
+    error::Result,
+    filter::Filters,
+    naming::Naming,
+    net::Sql,
+    offset,
+    problems::Problems,
+};
+use levada_connector_api::{self as api, Checkpoint, ErrorKind, Problem, SourceTaskContext};
+use levada_connector_cdc::{Column, Continuity, Histories, Scan, StreamEvent, TABLE_KEY, Table};
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+use tokio::time::Instant;
+
+/// The pause after a scan is at least this many times its duration, so a large catalog is scanned less often.
+const PAUSE_FACTOR: u32 = 30;
+/// The longest such pause.
+const MAX_PAUSE: Duration = Duration::from_secs(60);
+
+/// The histories of a task's tables. They outlive its readers.
+pub(crate) struct TableChanges {
+    config: SourceConfig,
+    histories: Mutex<Histories>,
+    /// Held during a scan, so that no scan is observed after a later one.
+    scanner: tokio::sync::Mutex<Scanner>,
+    /// Whether the stream has shown something that the histories lack.
+    is_outdated: AtomicBool,
+}
+
+/// What scans share.
+struct Scanner {
+    filters: Filters,
+    naming: Naming,
+    /// Whether events can hold the values of a type, by its OID.
+    supported: HashMap<u32, bool>,
+    /// The continuity for the next scan that succeeds.
+    continuity: Continuity,
+    paused_until: Option<Instant>,
+}
+
+fn now_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
+}
+
+fn partition(config: &SourceConfig, table: String) -> api::SourcePartition {
+    let mut partition = offset::partition(&config.capture.topic_prefix);
+    partition.insert(TABLE_KEY.to_owned(), table.into());
+    partition
+}
+
+impl TableChanges {
+    /// Loads the stored histories.
+    pub(crate) fn load(config: &SourceConfig, context: &dyn SourceTaskContext) -> api::Result<Self> {
+        let own = |(stored, offset): (api::SourcePartition, api::SourceOffset)| {
+            let table = stored.get(TABLE_KEY)?.as_str()?.to_owned();
+            (stored == partition(config, table.clone())).then_some((table, offset))
+        };
+        let mut histories = Histories::load(context.stored_offsets()?.into_iter().filter_map(own));
+        for table in histories.prune() {
+            if let Err(error) = context.store_offset(&partition(config, table), None) {
+                tracing::debug!(%error, "the offsets of dropped tables are kept");
+                break;
+            }
+        }
+        let scanner = Scanner {
+            filters: Filters::new(&config.capture),
+            naming: Naming::new(&config.capture, &config.events),
+            supported: HashMap::new(),
+            continuity: Continuity::Streamed,
+            paused_until: None,
+        };
+        Ok(Self {
+            config: config.clone(),
+            histories: Mutex::new(histories),
+            scanner: tokio::sync::Mutex::new(scanner),
+            is_outdated: AtomicBool::new(false),
+        })
+    }
+
+    fn histories(&self) -> MutexGuard<'_, Histories> {
+        self.histories.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records what the stream has shown about a table.
+    pub(crate) fn streamed(&self, table: &TableId, event: StreamEvent) {
+        if self.histories().streamed(&table.to_string(), event, now_ms()) {
+            self.is_outdated.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// The checkpoints that store the changed histories, after this many records of a batch.
+    pub(crate) fn take_checkpoints(&self, after: usize) -> Vec<Checkpoint> {
+        let unstored = self.histories().take_unstored().into_iter();
+        unstored
+            .map(|(table, offset)| Checkpoint::new(after, Arc::new(partition(&self.config, table)), offset))
+            .collect()
+    }
+
+    /// Requests a scan as soon as the pause after the last one allows it.
+    pub(crate) fn request_scan(&self) {
+        self.is_outdated.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a scan was requested and may begin.
+    pub(crate) fn is_scan_due(&self) -> bool {
+        let is_rested = |scanner: &Scanner| scanner.paused_until.is_none_or(|until| until <= Instant::now());
+        self.is_outdated.load(Ordering::Relaxed) && self.scanner.try_lock().is_ok_and(|scanner| is_rested(&scanner))
+    }
+
+    /// Scans the catalog. Fails only if the session is broken. Any other error is reported, and never stops the stream.
+    pub(crate) async fn scan(
+        &self,
+        sql: &Sql,
+        version: u32,
+        continuity: Continuity,
+        problems: &Problems,
+    ) -> Result<()> {
+        if !self.config.snapshot.streams() {
+            return Ok(());
+        }
+        let (mut scanner, started) = (self.scanner.lock().await, Instant::now());
+        if continuity != Continuity::Streamed && scanner.continuity != Continuity::Gap {
+            scanner.continuity = continuity;
+        }
+        self.is_outdated.store(false, Ordering::Relaxed);
+        let outcome = Box::pin(self.observe(&mut scanner, sql, version)).await;
+        scanner.paused_until = Some(Instant::now() + (started.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE));
+        let problem = match outcome {
+            Ok(()) => None,
+            Err(error) if sql.is_closed() => return Err(error),
+            Err(error) if error.kind() == ErrorKind::Cancelled => return Err(error),
+            Err(error) => Some(Problem::note(format!("changes of tables are not being detected: {error}"))),
+        };
+        problems.set("table changes", Vec::from_iter(problem));
+        Ok(())
+    }
+
+    async fn observe(&self, scanner: &mut Scanner, sql: &Sql, version: u32) -> Result<()> {
+        let (config, signals) = (&self.config, self.config.snapshot.source_table());
+        let is_captured = |id: &TableId| scanner.filters.table(&id.schema, &id.name) && signals.as_ref() != Some(id);
+        let identities = catalog::identities(sql, version, &config.streaming.publication_name, is_captured).await?;
+        let columns = || identities.iter().flat_map(|table| &table.columns);
+        if columns().any(|column| !scanner.supported.contains_key(&column.type_oid)) {
+            let (mut types, placeholder) = (TypeRegistry::default(), Placeholder::new(&config.types.placeholder));
+            catalog::load_types(sql, &mut types).await?;
+            scanner.supported.clear();
+            for column in columns() {
+                let codec = || Codec::of(&config.types, &types, &placeholder, column.type_oid, column.modifier);
+                scanner.supported.entry(column.type_oid).or_insert_with(|| codec().is_some());
+            }
+        }
+        let mut scan = Scan { continuity: scanner.continuity, ..Scan::default() };
+        // The first scan of a task precedes its read of the new tables.
+        let reads_new = scanner.paused_until.is_none() && config.snapshot.new_tables != "off";
+        for table in identities {
+            scan.added_later.extend((table.is_listed && !reads_new).then_some(table.oid));
+            let topic = scanner.naming.table(&table.schema, &table.name).to_string();
+            scan.tables.insert(format!("{}.{}", table.schema, table.name), (topic, scanner.captured_part(table)));
+        }
+        let doubtful = self.histories().relations_to_probe(&scan);
+        let empty = catalog::empty_relations(sql, &doubtful).await?;
+        let is_selected =
+            |name: &str| name.split_once('.').is_some_and(|(schema, name)| scanner.filters.table(schema, name));
+        self.histories().observe(&scan, &empty, is_selected, now_ms());
+        scanner.continuity = Continuity::Streamed;
+        Ok(())
+    }
+}
+
+impl Scanner {
+    /// A table as its events show it.
+    fn captured_part(&self, identity: TableIdentity) -> Table {
+        let TableIdentity { oid, schema, name, files, columns, key, .. } = identity;
+        let configured = self.filters.key_columns(&schema, &name).unwrap_or_default();
+        let mut table = Table { id: oid, files, ..Table::default() };
+        table.key =
+            columns.iter().filter(|column| configured.contains(&column.name)).map(|column| column.number).collect();
+        if let Some(key) = key.filter(|key| table.key.is_empty() || table.key == key.columns) {
+            (table.key, table.is_key_deferrable) = (key.columns, key.is_deferrable);
+        }
+        for column in columns {
+            let (own, is_selected) = (&column.name, self.filters.column(&schema, &name, &column.name));
+            if !is_selected && !table.key.contains(&column.number) {
+                continue;
+            }
+            if column.is_unsent {
+                table.omissions.push(format!(
+                    "its events omit the generated column {own}; compute it in the target, or publish it with \
+                     publish_generated_columns (PostgreSQL 18)"
+                ));
+            } else if self.supported.get(&column.type_oid) == Some(&false) {
+                table.omissions.push(format!(
+                    "its events omit column {own}, whose type is not supported; include.unknown.datatypes=true sends most such \
+                     types as bytes"
+                ));
+            } else {
+                table.columns.push(Column {
+                    number: column.number,
+                    name: column.name,
+                    type_id: column.type_oid.into(),
+                    type_modifier: column.modifier,
+                    labels: column.labels.unwrap_or_default(),
+                    has_default: column.has_default,
+                    is_filled: column.is_filled,
+                });
+            }
+        }
+        table
+    }
+}

@@ -1,0 +1,121 @@
+//! Migrations that send no row events, as the source records them in its offsets.
+
+use crate::{capture::wait_for_slot, server::Server};
+use levada_connector_api::{
+    SourceOffset, TaskSignal,
+    testkit::{Offsets, SourceRun},
+};
+use serde_json::{Value, json};
+
+fn history(offsets: &Offsets, table: &str) -> Option<SourceOffset> {
+    offsets.get(json!({ "server": "p", "levada_table": format!("public.{table}") }).as_object().unwrap())
+}
+
+/// Each change as `certainty subject`.
+fn changes(offsets: &Offsets, table: &str) -> Vec<String> {
+    let history = history(offsets, table).unwrap_or_default();
+    let line =
+        |change: &Value| format!("{} {}", change["certainty"].as_str().unwrap(), change["subject"].as_str().unwrap());
+    history.get("levada_changes").and_then(Value::as_array).into_iter().flatten().map(line).collect()
+}
+
+fn commit_until(run: &mut SourceRun, what: &str, mut is_done: impl FnMut() -> bool) {
+    crate::server::until(what, || {
+        run.poll().unwrap();
+        run.commit().unwrap();
+        is_done()
+    });
+}
+
+/// A table's name, its migration with `@` for that name, and the expected changes.
+const MIGRATIONS: &[(&str, &str, &[&str])] = &[
+    ("indexed", "CREATE UNIQUE INDEX ON @ (a); CREATE INDEX ON @ (n); ANALYZE @; GRANT SELECT (a) ON @ TO PUBLIC", &[]),
+    ("widened", "ALTER TABLE @ ALTER a TYPE varchar(99), ALTER n SET NOT NULL, ALTER n SET DEFAULT 1, ADD c int", &[]),
+    ("emptied", "DELETE FROM @; ALTER TABLE @ RENAME a TO b", &[]),
+    ("hidden", "ALTER TABLE @ ADD secret int DEFAULT 1", &[]),
+    ("constant", "ALTER TABLE @ ADD c int DEFAULT 1; ALTER TABLE @ ALTER c DROP DEFAULT", &["likely added c"]),
+    ("volatile", "ALTER TABLE @ ADD c float8 DEFAULT random()", &["likely added c", "possible rewrite"]),
+    ("renamed", "ALTER TABLE @ RENAME a TO b", &["certain renamed b"]),
+    ("readded", "ALTER TABLE @ DROP a, ADD a text", &["certain added a"]),
+    ("retyped", "ALTER TABLE @ ALTER n TYPE bigint USING n * 100", &["likely type n", "possible rewrite"]),
+    ("clustered", "CLUSTER @ USING @_pkey", &["possible rewrite"]),
+    ("rekeyed", "ALTER TABLE @ DROP CONSTRAINT @_pkey, ADD PRIMARY KEY (id, n) INCLUDE (a)", &["certain key"]),
+    ("swapped", "CREATE TABLE x (LIKE @ INCLUDING ALL); DROP TABLE @; ALTER TABLE x RENAME TO @", &["likely swap"]),
+    ("dropped", "DROP TABLE @", &["notice gone"]),
+    ("shaped", "ALTER TABLE @ ADD b box", &["notice omitted"]),
+];
+
+#[test]
+fn a_role_without_superuser_privileges_finds_the_migrations_of_its_downtime() {
+    let server = Server::start();
+    let create = |(name, ..): &(&str, &str, &[&str])| {
+        format!("CREATE TABLE {name} (id int PRIMARY KEY, a varchar(9), n int); INSERT INTO {name} VALUES (1, 'x', 1);")
+    };
+    server.sql(&MIGRATIONS.iter().map(create).collect::<String>());
+    server.sql(
+        "CREATE TYPE color AS ENUM ('red'); CREATE DOMAIN paint AS color;
+         CREATE TABLE painted (id int PRIMARY KEY, c paint, cs color[]); INSERT INTO painted VALUES (1, 'red', '{red}');
+         CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE grown (LIKE parted INCLUDING ALL) PARTITION BY LIST (id);
+         CREATE TABLE one PARTITION OF parted FOR VALUES IN (1); CREATE TABLE nine PARTITION OF parted FOR VALUES IN (9);
+         INSERT INTO parted VALUES (1);
+         CREATE PUBLICATION dbz_publication FOR ALL TABLES WITH (publish_via_partition_root = true);
+         CREATE ROLE reader LOGIN REPLICATION; GRANT pg_read_all_data TO reader",
+    );
+    let (keys, offsets) = ([("database.user", "reader"), ("column.exclude.list", ".*secret")], Offsets::default());
+    let mut run = server.source(&keys, &offsets);
+    run.take(MIGRATIONS.len() + 2).unwrap();
+    run.commit().unwrap();
+    run.stop();
+    for (name, migration, _) in MIGRATIONS {
+        assert!(history(&offsets, name).is_some() && changes(&offsets, name).is_empty(), "{name}");
+        server.sql(&migration.replace('@', name));
+    }
+    server.sql(
+        "ALTER TYPE color RENAME VALUE 'red' TO 'pink'; CREATE TABLE fresh PARTITION OF grown FOR VALUES IN (1);
+         CREATE TABLE two (id int PRIMARY KEY); INSERT INTO two VALUES (2); ALTER TABLE parted ATTACH PARTITION two FOR VALUES IN (2);
+         DROP TABLE nine; ALTER TABLE parted ADD c int DEFAULT 1",
+    );
+    let mut run = server.source(&keys, &offsets);
+    commit_until(&mut run, "the first scan is stored", || !changes(&offsets, "renamed").is_empty());
+    for (name, _, expected) in MIGRATIONS {
+        assert_eq!(changes(&offsets, name), *expected, "{name}");
+    }
+    assert_eq!(changes(&offsets, "painted"), ["likely label c", "likely label cs"]);
+    assert_eq!(changes(&offsets, "parted"), ["likely added c", "likely detach", "likely attach"]);
+    assert!(changes(&offsets, "grown").is_empty());
+    assert_eq!(run.context.problems(), []);
+    run.stop();
+}
+
+#[test]
+fn a_running_source_finds_truncations_shifted_keys_and_new_tables() {
+    let server = Server::start();
+    server.sql(
+        "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE keyless (v int); ALTER TABLE keyless REPLICA IDENTITY FULL;
+         CREATE TABLE shifted (id int PRIMARY KEY DEFERRABLE); ALTER TABLE shifted REPLICA IDENTITY FULL;
+         INSERT INTO shifted VALUES (1), (2); INSERT INTO keyless VALUES (1)",
+    );
+    let offsets = Offsets::default();
+    let mut run = server.source(&[("publication.autocreate.mode", "filtered")], &offsets);
+    run.take(3).unwrap();
+    wait_for_slot(&server, &mut run);
+    server.sql("TRUNCATE t; UPDATE shifted SET id = id + 1; CREATE TABLE unused (id int PRIMARY KEY)");
+    server.sql("CREATE TABLE loaded (id int PRIMARY KEY); INSERT INTO loaded VALUES (1)");
+    commit_until(&mut run, "all are found", || {
+        changes(&offsets, "t").len() == 2
+            && history(&offsets, "loaded").is_some()
+            && history(&offsets, "unused").is_some()
+    });
+    assert!(changes(&offsets, "t").contains(&"likely truncate".to_owned()));
+    assert_eq!(changes(&offsets, "shifted"), ["notice deferrable", "likely shift"]);
+    assert_eq!(changes(&offsets, "loaded"), ["likely new"]);
+    assert!(changes(&offsets, "unused").is_empty());
+
+    let text =
+        json!({ "type": "execute-snapshot", "data": { "data-collections": ["public.loaded", "public.keyless"] } });
+    run.context.signal(TaskSignal { id: "levada-resync-1".to_owned(), text: text.to_string(), next: None });
+    let done = json!({ "id": "levada-resync-1", "done": true, "unread": ["public.keyless"] });
+    let position = || offsets.get(json!({ "server": "p" }).as_object().unwrap()).unwrap();
+    commit_until(&mut run, "the offset confirms the read", || position().get("levada_resync") == Some(&done));
+    run.stop();
+}
