@@ -587,6 +587,7 @@ paths:
                     lag: {type: [integer, "null"], description: Records that a sink's group has not committed}
                     dead_letters: {type: [string, "null"], description: topic of its dead letter queue}
                     unsent_dead_letters: {type: [integer, "null"], description: Records in that queue that have not been resent}
+                    changed_tables: {type: integer, minimum: 0, description: The tables that a source reports as changed without row events}
                     class: {type: string}
                     topics: {type: array, items: {type: string}, description: The topics that it reads or has written}
                     progress: {$ref: "#/components/schemas/SnapshotProgress"}
@@ -615,6 +616,7 @@ paths:
                   findings: {type: array, items: {type: string}, description: Warnings that do not affect the health}
                   lag: {type: [integer, "null"], description: Records that a sink's group has not committed, also while no task runs}
                   unsent_dead_letters: {type: [integer, "null"], description: Records in its dead letter queue that have not been resent}
+                  changed_tables: {type: integer, minimum: 0, description: The tables that a source reports as changed without row events}
                   progress: {$ref: "#/components/schemas/SnapshotProgress"}
                   placement: {enum: [static, dylib, process, java, null], description: Where it runs; null if the worker lacks its class}
                   location: {type: [string, "null"], description: The library or jar of its class}
@@ -919,6 +921,95 @@ paths:
         "404": {$ref: "#/components/responses/NotFound"}
         "409": {$ref: "#/components/responses/NotRunning"}
         "501": {$ref: "#/components/responses/NoSignals"}
+
+  /v1/connectors/{connector}/table-changes:
+    parameters: [{$ref: "#/components/parameters/connector"}]
+    get:
+      operationId: getTableChanges
+      summary: The tables that a CDC source reports as changed without row events
+      responses:
+        "200":
+          description: OK
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required: [table, causes, notices, outdated_sinks, remarks]
+                  properties:
+                    table: {type: string}
+                    causes: {type: array, items: {type: string}, description: The changes that a resynchronization corrects}
+                    notices: {type: array, items: {type: string}, description: What no resynchronization corrects}
+                    outdated_sinks: {type: array, items: {type: string}}
+                    remarks: {type: array, items: {type: string}, description: What is known of the copies in other sinks}
+                  additionalProperties: false
+        "404": {$ref: "#/components/responses/NotFound"}
+
+  /v1/connectors/{connector}/table-changes/dismiss:
+    parameters: [{$ref: "#/components/parameters/connector"}]
+    post:
+      operationId: dismissTableChanges
+      summary: Close the reports of changed tables without correcting their copies
+      requestBody:
+        required: false
+        content: {application/json: {schema: {$ref: "#/components/schemas/Dismissal"}}}
+      responses:
+        "200":
+          description: The dismissed tables
+          content: {application/json: {schema: {$ref: "#/components/schemas/Dismissal"}}}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "404": {$ref: "#/components/responses/NotFound"}
+
+  /v1/connectors/{connector}/resync:
+    parameters: [{$ref: "#/components/parameters/connector"}]
+    get:
+      operationId: getResync
+      summary: The progress or result of the source's latest resynchronization on its worker
+      responses:
+        "200":
+          description: OK
+          x-not-provoked: it needs a database
+          content: {application/json: {schema: {$ref: "#/components/schemas/Resync"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+    post:
+      operationId: startResync
+      summary: Send a CDC source's tables again, and repair their copies
+      requestBody:
+        required: false
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                tables: {type: array, items: {type: string}, description: all reported tables without it}
+                max_deletes: {type: [integer, "null"], description: "for each copy; 1 % of its rows without it, or all if the table has lost rows"}
+                dry_run: {type: boolean}
+              additionalProperties: false
+      responses:
+        "200":
+          description: The plan of a dry run
+          x-not-provoked: it needs a database
+          content: {application/json: {schema: {$ref: "#/components/schemas/Resync"}}}
+        "202":
+          description: Started
+          x-not-provoked: it needs a database
+          content: {application/json: {schema: {$ref: "#/components/schemas/Resync"}}}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409":
+          description: The source does not run or is being resynchronized, or its worker runs four resynchronizations
+          x-not-provoked: it needs a database
+          content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
+    delete:
+      operationId: cancelResync
+      summary: Cancel the source's running resynchronization; a snapshot that has begun continues
+      responses:
+        "202":
+          description: It ends at its next step
+          x-not-provoked: it needs a database
+          content: {application/json: {schema: {$ref: "#/components/schemas/Resync"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
 
   /v1/connectors/{connector}/verifications:
     parameters: [{$ref: "#/components/parameters/connector"}]
@@ -1804,7 +1895,41 @@ components:
     CauseKinds:
       type: array
       description: The kind of each element of causes, in the same order. Later releases may add kinds
-      items: {enum: [failed, hung, retrying, no_progress, reported, skipped_records, lost_records, open_transaction, target_differs, cluster_unavailable]}
+      items: {enum: [failed, hung, retrying, no_progress, reported, skipped_records, lost_records, open_transaction, target_differs, table_changed, cluster_unavailable]}
+    Dismissal:
+      type: object
+      properties:
+        tables: {type: array, items: {type: string}, description: "in a request, all reported tables without it"}
+      additionalProperties: false
+    Resync:
+      type: object
+      required: [id, connector, state, tables]
+      properties:
+        id: {type: string}
+        connector: {type: string}
+        state: {enum: [running, finished, cancelled]}
+        phase: {type: string}
+        reason: {type: [string, "null"], description: Why it ended early}
+        topics: {type: array, items: {type: string}}
+        consumer_groups: {type: array, items: {type: string}, description: The other readers of the topics; only in the response to POST}
+        tables:
+          type: array
+          items:
+            type: object
+            properties:
+              table: {type: string}
+              has_lost_rows: {type: boolean, description: "It was truncated or swapped or lost a partition, so deletes are not limited to 1 %"}
+              is_done: {type: boolean}
+              reason: {type: [string, "null"], description: Why the source could not read it}
+              other_sinks: {type: array, items: {type: string}, description: They receive its rows and cannot be repaired}
+              sinks:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    sink: {type: string}
+                    verdict: {enum: [equal, not_verifiable, inconclusive, different, null]}
+                    reason: {type: [string, "null"]}
     Verification:
       type: object
       required: [id, connector, state, verdict, tables]

@@ -68,6 +68,8 @@ pub enum CauseKind {
     OpenTransaction,
     /// A verification has found that the sink's target differs from its source.
     TargetDiffers,
+    /// A source's table has changed without row events, and a sink's copy of it is out of date.
+    TableChanged,
     /// The worker's node has no quorum, or the worker cannot join its group, so it runs no tasks.
     ClusterUnavailable,
     /// A kind that a newer node has sent, or that an older node has not named.
@@ -257,6 +259,13 @@ fn losses(number: usize, health: &TaskHealth) -> impl Iterator<Item = Cause> {
     });
     let failed = failed.map(|message| CauseKind::SkippedRecords.with(message));
     failed.chain(lost.map(|message| CauseKind::LostRecords.with(message)))
+}
+
+/// Quotes a name as one shell word, for a command in a message.
+pub fn shell_word(name: &str) -> String {
+    let plain =
+        !name.is_empty() && !name.starts_with('-') && name.chars().all(|c| c.is_alphanumeric() || "_./-".contains(c));
+    if plain { name.to_owned() } else { format!("'{}'", name.replace('\'', "'\\''")) }
 }
 
 /// The suggested fix for records that fail in `stage`.

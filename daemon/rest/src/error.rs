@@ -8,7 +8,7 @@ use axum::{
 };
 use levada_bus::BusError;
 use levada_connect::{
-    herder::{HerderError, VerifyError},
+    herder::{HerderError, ResyncError, VerifyError},
     preview::PreviewError,
 };
 use levada_telemetry::LevelError;
@@ -89,6 +89,15 @@ impl From<VerifyError> for RestError {
         match error {
             VerifyError::Rejected(error) => error.into(),
             VerifyError::Busy(text) => Self::new(StatusCode::CONFLICT, text),
+        }
+    }
+}
+
+impl From<ResyncError> for RestError {
+    fn from(error: ResyncError) -> Self {
+        match error {
+            ResyncError::Rejected(error) => error.into(),
+            other => Self::new(StatusCode::CONFLICT, other.to_string()),
         }
     }
 }

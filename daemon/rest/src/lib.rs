@@ -25,6 +25,7 @@ mod plugins;
 mod preview;
 mod records;
 mod registry;
+mod resync;
 mod router;
 mod routes;
 mod server;

@@ -49,6 +49,7 @@ pub(crate) async fn connectors(State(rest): State<RestState>) -> Json<Vec<Connec
             lag: view.positions(&name).map(|positions| positions.lag()),
             dead_letters: queue_of(view, &name),
             unsent_dead_letters: rest.unsent.of(&name),
+            changed_tables: view.changed_tables(&name).len(),
             name,
         }
     };

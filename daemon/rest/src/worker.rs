@@ -118,6 +118,7 @@ pub(crate) async fn connector_health(State(rest): State<RestState>, params: Para
         cause_kinds: health.cause_kinds(),
         findings: [health.findings, monitoring::unknown_keys(&rest, name)].concat(),
         unsent_dead_letters: rest.unsent.of(name),
+        changed_tables: rest.herder.view().changed_tables(name).len(),
         lag: positions.map(|positions| positions.lag()),
         tasks,
         progress: monitoring::snapshot_progress(&running, name),

@@ -78,6 +78,8 @@ pub(super) enum Command {
     Why(WhyArgs),
     /// Compare a sink's target with its source while writes continue, and repair it
     Verify(super::verify::VerifyArgs),
+    /// Send a CDC source's tables again and repair their copies, as after a migration
+    Resync(super::resync::ResyncArgs),
     /// Watch throughput, lag and snapshot progress, unhealthy connectors first
     Top(TopArgs),
     /// Check whether a node is ready; exits with 0 if it is, else with 1

@@ -23,6 +23,7 @@ mod records;
 mod reload;
 mod remote;
 mod renamed_loggers;
+mod resync;
 mod schemas;
 mod serve;
 mod support_bundle;
@@ -123,6 +124,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Command::Dlq(arguments) => dlq::run(&arguments),
         Command::Logs(arguments) => logs::run(&arguments),
         Command::Why(arguments) => why::run(&arguments),
+        Command::Resync(arguments) => resync::run(&arguments),
         Command::Verify(arguments) => verify::run(&arguments),
         Command::Top(arguments) => top::run(&arguments),
         Command::Health(arguments) => health::run(&arguments),

@@ -10,6 +10,7 @@ use clap::Args;
 use clap_complete::ArgValueCandidates;
 use jiff::Timestamp;
 use levada_broker::cluster::{ClusterHealth, Problem, ProblemKind};
+use levada_connect::health::shell_word;
 use levada_env::time::{self, Duration};
 use levada_rest::v1::{CauseKind, FindingList};
 use serde_json::{Value as Json, json};
@@ -31,7 +32,7 @@ const ADDRESS_KEYS: [&str; 2] = ["database.hostname", "connection.url"];
 
 The cluster's problems come first. With -o json, yaml or name they go to standard error, unless you pass --cluster.")]
 pub(super) struct WhyArgs {
-    /// Connector [default: all unhealthy connectors]
+    /// Connector [default: all that are unhealthy or report changed tables]
     #[arg(add = ArgValueCandidates::new(complete::connectors))]
     pub name: Option<String>,
 
@@ -115,8 +116,9 @@ async fn connectors_output(rest: &Rest, arguments: &WhyArgs, cluster_has_problem
     } else {
         let connectors = overview(rest).await?;
         let count = connectors.len();
-        for found in connectors.into_iter().filter(|found| is_unhealthy(&found.health) || found.unsent_note().is_some())
-        {
+        let needs_attention =
+            |found: &Overview| is_unhealthy(&found.health) || found.unsent_note().is_some() || found.changed_tables > 0;
+        for found in connectors.into_iter().filter(needs_attention) {
             all.push(diagnose(rest, found).await);
         }
         match (all.is_empty(), cluster_has_problems) {
@@ -170,6 +172,9 @@ fn advice(found: &Overview, wrong_keys: &[&str]) -> Vec<String> {
         }
         "STARTING" => steps.push(format!("If it does not start soon, check its log: levada logs {name}")),
         "HEALTHY" => {}
+        _ if !found.cause_kinds.is_empty() && found.cause_kinds.iter().all(|kind| *kind == CauseKind::TableChanged) => {
+            steps.push(format!("Resynchronize the reported tables: levada resync {name}"));
+        }
         _ => {
             // A task retries only transient errors, and the check then fails for the same reason.
             let is_outage = (!failed && cause_kinds(found).contains(&CauseKind::Retrying))
@@ -207,13 +212,6 @@ fn cause_kinds(found: &Overview) -> Vec<CauseKind> {
     }
     let is_hung = |message: &str| message.contains("hangs") || message.contains("has been running for");
     found.causes.iter().map(|message| if is_hung(message) { CauseKind::Hung } else { CauseKind::Unknown }).collect()
-}
-
-/// Quotes the name as one shell word.
-fn shell_word(name: &str) -> String {
-    let plain =
-        !name.is_empty() && !name.starts_with('-') && name.chars().all(|c| c.is_alphanumeric() || "_./-".contains(c));
-    if plain { name.to_owned() } else { format!("'{}'", name.replace('\'', "'\\''")) }
 }
 
 impl Diagnosis {

@@ -178,10 +178,9 @@ impl Node {
             herder.view().watch_quorum(move || broker.quorum_problem());
         }
 
-        herder.schedule_verifications(levada_connect::schemas::for_converters(
-            Arc::clone(&schemas),
-            tokio::runtime::Handle::current(),
-        ));
+        let registry = levada_connect::schemas::for_converters(Arc::clone(&schemas), tokio::runtime::Handle::current());
+        herder.schedule_verifications(registry.clone());
+        herder.watch_table_changes(registry);
         let log_health = log_health(broker.clone(), herder.clone());
         let unsent = UnsentCounts::follow(admin.dead_letters.clone(), herder.clone());
         let sources = metrics::WorkerSources { herder: herder.clone(), abandoned, unsent: Arc::clone(&unsent) };

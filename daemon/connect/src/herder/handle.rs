@@ -199,8 +199,12 @@ impl HerderHandle {
 
     /// Removes a connector; its offsets stay.
     pub async fn delete(&self, name: &str) -> Result<(), HerderError> {
+        let is_sink = self.view.describe(name).is_some_and(|connector| connector.kind == "sink");
         self.request(|reply| Command::Delete { name: name.to_owned(), reply }).await?;
         self.forget_verifications(name).await;
+        if is_sink {
+            self.forget_reviews(name).await;
+        }
         Ok(())
     }
 

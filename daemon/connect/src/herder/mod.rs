@@ -27,7 +27,10 @@ mod rebalance;
 mod reload;
 mod reports;
 mod restarts;
+mod resync_model;
 mod slot;
+mod table_changes;
+mod table_reports;
 #[cfg(test)]
 mod tests;
 mod verdicts;
@@ -50,6 +53,9 @@ pub(crate) use plan::{Plan, TaskSet};
 pub(crate) use positions::SinkPositions;
 pub use reload::Reloaded;
 pub(crate) use reports::TaskReports;
+pub use resync_model::{Resync, ResyncRequest, ResyncSink, ResyncTable};
+pub use table_changes::ResyncError;
+pub use table_reports::ChangedTable;
 pub use verifications::VerifyError;
 pub use view::View;
 pub(crate) use workload::Assignment;
@@ -136,6 +142,8 @@ impl Herder {
             operations: RwLock::default(),
             positions: RwLock::default(),
             verifications: parking_lot::Mutex::default(),
+            changed_tables: RwLock::default(),
+            resyncs: parking_lot::Mutex::default(),
             outage: outage::Outage::default(),
         });
         let (commands, queue) = mpsc::channel(QUEUE);

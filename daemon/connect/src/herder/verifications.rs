@@ -4,6 +4,7 @@
 use super::{
     error::HerderError,
     handle::HerderHandle,
+    table_changes::record_verification,
     verdicts,
     verify_host::{Services, deliver},
     view::View,
@@ -186,6 +187,9 @@ fn finish(services: &Services, control: &Control, outcome: Result<Vec<TableRepor
         let stored = statuses.write_notes(vec![statuses.notes.set_result(sink, Some(last))]);
         if let Err(error) = block_on(&services.schemas.runtime, stored) {
             tracing::warn!(connector = sink, %error, "the result of a verification could not be stored");
+        }
+        if request.ignore_columns.is_empty() {
+            block_on(&services.schemas.runtime, record_verification(&services.view, &report));
         }
         tracing::info!(connector = sink, verdict = verdict.name(), "a verification has ended");
         services.view.events.add(sink, "verification", None, verdict.name());

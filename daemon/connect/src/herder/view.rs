@@ -1,8 +1,16 @@
 //! The herder's state, readable without a request to the herder.
 
 use super::{
-    error::HerderError, events::EventLog, model::ConnectorDescription, outage::Outage, plan::TaskSet,
-    positions::SinkPositions, verdicts, workload::Workload,
+    error::HerderError,
+    events::EventLog,
+    model::ConnectorDescription,
+    outage::Outage,
+    plan::TaskSet,
+    positions::SinkPositions,
+    resync_model::{Resync, ResyncRun},
+    table_reports::{self, ChangedTable},
+    verdicts,
+    workload::Workload,
 };
 use crate::{
     health::{self, Health},
@@ -37,6 +45,10 @@ pub struct View {
     pub(super) positions: RwLock<BTreeMap<String, Arc<SinkPositions>>>,
     /// The latest verification of each sink on this worker.
     pub(super) verifications: parking_lot::Mutex<BTreeMap<String, Arc<levada_verify::Control>>>,
+    /// The reported tables of each source that this worker owns.
+    pub(super) changed_tables: RwLock<BTreeMap<String, Vec<ChangedTable>>>,
+    /// The latest resynchronization of each source on this worker.
+    pub(super) resyncs: parking_lot::Mutex<BTreeMap<String, Arc<ResyncRun>>>,
     pub(super) outage: Outage,
 }
 
@@ -196,10 +208,23 @@ impl View {
         if let Some(last) = self.last_verification(name) {
             verdicts::report(name, &last, &mut health);
         }
+        if let Some(tables) = self.changed_tables.read().get(name) {
+            table_reports::report(name, tables, &mut health);
+        }
         if let Some(cause) = self.outage.cause() {
             health.report_outage(cause);
         }
         (tasks, health)
+    }
+
+    /// The tables that a source reports as changed without row events. Only its owner knows them.
+    pub fn changed_tables(&self, source: &str) -> Vec<ChangedTable> {
+        self.changed_tables.read().get(source).cloned().unwrap_or_default()
+    }
+
+    /// The latest resynchronization of a source on this worker.
+    pub fn resync_of(&self, source: &str) -> Option<Resync> {
+        self.resyncs.lock().get(source).map(|run| run.report.lock().clone())
     }
 
     /// What the verifications of a sink have found, on any worker.

@@ -4,7 +4,12 @@
 //! other writes to the topic, such as a manual reset, apply from a task's next start. Source partitions are compared as
 //! parsed objects: if one was stored with several field orders, the newest record wins.
 
-use super::{record, topic::InternalTopic, write_lease::WriteMode};
+use super::{
+    record,
+    table_records::{ChangedTables, TABLE_KEY},
+    topic::InternalTopic,
+    write_lease::WriteMode,
+};
 use bytes::Bytes;
 use levada_bus::{OwnerToken, TopicReader, TopicRecord, WriteRecord};
 use levada_connector_api::{OffsetMap, SourceOffset, SourcePartition};
@@ -21,6 +26,8 @@ pub struct OffsetStore {
     /// Allows one writer or reader per connector at a time. A write from a task's previous run either completes before
     /// the next run reads, or is rejected (invariant 8).
     turns: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
+    /// The changes of tables among the offsets that this worker writes.
+    pub(crate) changed_tables: ChangedTables,
 }
 
 /// The read position in the topic, and the state up to it.
@@ -57,6 +64,7 @@ impl OffsetStore {
             replay: tokio::sync::Mutex::default(),
             write_mode: Mutex::default(),
             turns: Mutex::default(),
+            changed_tables: ChangedTables::default(),
         }
     }
 
@@ -72,7 +80,8 @@ impl OffsetStore {
         let state = self.read_on().await?;
         let forms = state.connectors.get(connector).into_iter().flat_map(HashMap::values);
         let mut entries: Vec<&Entry> = forms.filter_map(|forms| newest(forms)).collect();
-        entries.sort_by_key(|entry| entry.since);
+        // Scripts take the first offset of a CDC source for its position.
+        entries.sort_by_key(|entry| (entry.partition.contains_key(TABLE_KEY), entry.since));
         Ok(entries.into_iter().map(|entry| (entry.partition.clone(), entry.offset.clone())).collect())
     }
 
@@ -143,6 +152,7 @@ impl OffsetStore {
         let known = replay.state.connectors.get(connector);
         let (mut records, mut former) = (Vec::with_capacity(offsets.len()), Vec::new());
         for (partition, offset) in offsets {
+            self.changed_tables.written(connector, partition, offset.as_ref());
             let key = record::offset_key(connector, partition);
             let forms = known.and_then(|known| known.get(&canonical(partition))).into_iter().flatten();
             let others = forms.filter(|form| form.key != key).map(|form| form.key.clone());

@@ -9,6 +9,7 @@
 
 use super::{
     notes::Notes,
+    reviews::Reviews,
     status_state::{self, State, Status, StatusKey, StatusState, StatusValue},
     topic::InternalTopic,
     write_lease::WriteMode,
@@ -45,6 +46,8 @@ pub struct StatusStore {
     drained: Notify,
     /// The records that are not statuses.
     pub(crate) notes: Notes,
+    /// What has closed the reports of changed tables.
+    pub(crate) reviews: Reviews,
 }
 
 /// The keys whose current value has not been written to the topic yet. Pure state.
@@ -94,6 +97,7 @@ impl StatusStore {
             wake: Notify::new(),
             drained: Notify::new(),
             notes: Notes::default(),
+            reviews: Reviews::default(),
         })
     }
 
@@ -103,6 +107,7 @@ impl StatusStore {
         self.topic
             .load(|record| {
                 self.notes.apply(record.key.as_deref(), record.value.as_deref());
+                self.reviews.apply(record.key.as_deref(), record.value.as_deref());
                 loaded.apply(record.key.as_deref().unwrap_or_default(), record.value.as_deref());
             })
             .await?;
@@ -140,6 +145,7 @@ impl StatusStore {
 
     fn take_in(&self, record: &TopicRecord, owns: impl Fn(&StatusKey) -> bool) {
         self.notes.apply(record.key.as_deref(), record.value.as_deref());
+        self.reviews.apply(record.key.as_deref(), record.value.as_deref());
         let Some(key) = record.key.as_deref().and_then(StatusKey::parse) else { return };
         let value = record.value.as_deref().and_then(|value| status_state::parse(&key, value));
         if value.is_none() && record.value.is_some() {
@@ -160,7 +166,7 @@ impl StatusStore {
         }
     }
 
-    /// Appends the records of [`Self::notes`].
+    /// Appends the records of [`Self::notes`] and [`Self::reviews`].
     pub(crate) async fn write_notes(&self, records: Vec<WriteRecord>) -> levada_bus::Result<()> {
         self.topic.write(records).await
     }

@@ -300,6 +300,15 @@ fn sink() -> Vec<Key> {
         )
         .default("0")
         .check(at_least(0.0)),
+        key(
+            "verify.table.changes",
+            Type::Boolean,
+            COMMON,
+            22,
+            "Verify changed tables",
+            "Whether a table is compared with its source when a CDC source finds that it may have changed without row events.",
+        )
+        .default("true"),
     ];
     keys.into_iter().map(|builder| builder.0).collect()
 }

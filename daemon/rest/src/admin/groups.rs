@@ -144,6 +144,22 @@ impl GroupAdmin {
         Ok(groups)
     }
 
+    /// The groups that have committed an offset in one of these topics.
+    pub(crate) async fn readers_of(&self, topics: &[String]) -> Result<Vec<String>> {
+        let (listed, metadata) =
+            tokio::join!(self.cluster.call(ListGroupsRequest::default()), self.cluster.metadata(None));
+        let (listed, names, mut readers) = (listed?, names(&metadata?), Vec::new());
+        check("list of groups", listed.error_code, None)?;
+        for group in listed.groups {
+            let committed = offsets::fetch(&*self.cluster.transport, &group.group_id, None, &names, DEADLINE).await;
+            if committed.iter().flatten().any(|found| topics.iter().any(|topic| **topic == *found.topic)) {
+                readers.push(group.group_id);
+            }
+        }
+        readers.sort();
+        Ok(readers)
+    }
+
     /// One group.
     pub(crate) async fn describe(&self, name: &str) -> Result<GroupView> {
         let request = DescribeGroupsRequest { groups: vec![name.to_owned()], ..Default::default() };

@@ -5,7 +5,7 @@
 use super::route::{Route, resources, routes};
 use crate::{
     config_history, connectors, dead_letters, definition, diagnostics, groups, health, monitoring, plugins, preview,
-    records, registry, snapshot, tasks, topics, ui, users, v1::RouteEntry, verifications, worker,
+    records, registry, resync, snapshot, tasks, topics, ui, users, v1::RouteEntry, verifications, worker,
 };
 use axum::Json;
 
@@ -63,6 +63,11 @@ pub(crate) static API: &[Route] = routes! {
     // Needs the admin role, because a snapshot's filters are SQL.
     POST   "/v1/connectors/{connector}/snapshot" => snapshot::execute, Admin, OwnerOnly;
     POST   "/v1/connectors/{connector}/snapshot/{action}" => snapshot::action, Operate, OwnerOnly;
+    GET    "/v1/connectors/{connector}/table-changes" => resync::changes, Read, Owner;
+    POST   "/v1/connectors/{connector}/table-changes/dismiss" => resync::dismiss, Operate, OwnerOnly;
+    GET    "/v1/connectors/{connector}/resync" => resync::get, Admin, OwnerOnly;
+    POST   "/v1/connectors/{connector}/resync" => resync::start, Admin, OwnerOnly;
+    DELETE "/v1/connectors/{connector}/resync" => resync::cancel, Admin, OwnerOnly;
     // Even reading needs the admin role, because a report has the keys of rows.
     GET    "/v1/connectors/{connector}/verifications" => verifications::get, Admin, OwnerOnly;
     POST   "/v1/connectors/{connector}/verifications" => verifications::start, Admin, OwnerOnly;

@@ -52,6 +52,7 @@ files! {
     "pipeline.js": SCRIPT,
     "preview.js": SCRIPT,
     "records.js": SCRIPT,
+    "resync.js": SCRIPT,
     "schema-edit.js": SCRIPT,
     "schemas.js": SCRIPT,
     "setting.js": SCRIPT,

@@ -32,6 +32,8 @@ pub struct ConnectorSummary {
     pub dead_letters: Option<String>,
     /// Records in that queue that have not been resent.
     pub unsent_dead_letters: Option<u64>,
+    /// The tables that a source reports as changed without row events.
+    pub changed_tables: usize,
     /// The connector's name.
     pub name: String,
     /// Its `connector.class`.
@@ -44,6 +46,14 @@ pub struct ConnectorSummary {
     pub placement: Option<String>,
     /// The library or jar of its class; `None` if that is compiled in.
     pub location: Option<String>,
+}
+
+/// The request and the response of `POST /v1/connectors/{connector}/table-changes/dismiss`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Dismissal {
+    /// The tables whose reports are closed. In a request, an empty list selects all.
+    pub tables: Vec<String>,
 }
 
 /// The progress of a running snapshot.
@@ -106,6 +116,8 @@ pub struct ConnectorHealth {
     pub lag: Option<u64>,
     /// Records in its dead letter queue that have not been resent.
     pub unsent_dead_letters: Option<u64>,
+    /// The tables that a source reports as changed without row events.
+    pub changed_tables: usize,
     /// The tasks that run on this worker.
     pub tasks: Vec<TaskHealth>,
     /// `None` unless a snapshot is running.

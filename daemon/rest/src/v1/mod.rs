@@ -12,12 +12,16 @@ mod worker;
 pub(crate) use connectors::TaskHealth;
 pub use connectors::{
     ConfigHistory, ConfigVersion, ConnectorEvent, ConnectorEvents, ConnectorHealth, ConnectorLogs, ConnectorSummary,
-    LogLine, SnapshotProgress, VerificationSummary,
+    Dismissal, LogLine, SnapshotProgress, VerificationSummary,
 };
 pub(crate) use connectors::{ConnectorMetrics, ConnectorProgress, SignalAccepted, TaskProgress};
 pub(crate) use dead_letters::ConnectorDeadLetters;
 pub use dead_letters::{DeadLetterEdit, Payload, ResendBody};
-pub use levada_connect::{health::CauseKind, validate::FindingList};
+pub use levada_connect::{
+    health::CauseKind,
+    herder::{ChangedTable, Resync, ResyncRequest, ResyncTable},
+    validate::FindingList,
+};
 pub(crate) use log::{GroupDetails, GroupSummary, LagSeries, MovedOffsets, ProducedRecords};
 pub(crate) use worker::{CallerRole, RouteEntry};
 pub(crate) use worker::{LoadedPlugin, PluginChange, RejectedLibrary, RestUser, SupersededPlugin};

@@ -38,6 +38,8 @@ pub(in crate::cli) struct Overview {
     pub(in crate::cli) lag: Option<i64>,
     /// Records in its dead letter queue that have not been resent.
     pub(in crate::cli) unsent_dead_letters: Option<u64>,
+    /// The tables that a source reports as changed without row events.
+    pub(in crate::cli) changed_tables: usize,
     pub(in crate::cli) tasks: Vec<Task>,
     /// Present during a snapshot.
     pub(in crate::cli) progress: Option<SnapshotProgress>,
@@ -128,6 +130,7 @@ pub(in crate::cli) async fn overview_of(rest: &Rest, name: &str) -> Result<Overv
              findings,
              lag,
              unsent_dead_letters,
+             changed_tables,
              progress,
              placement,
              location,
@@ -141,6 +144,7 @@ pub(in crate::cli) async fn overview_of(rest: &Rest, name: &str) -> Result<Overv
             findings,
             lag,
             unsent_dead_letters,
+            changed_tables,
             progress,
             ..ConnectorSummary::default()
         },
@@ -176,6 +180,7 @@ fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSum
         records_per_second,
         lag,
         unsent_dead_letters,
+        changed_tables,
         progress,
         placement,
         location,
@@ -198,6 +203,7 @@ fn read(name: String, status: &Json, config: &Json, summary: Option<ConnectorSum
         records_per_second,
         lag,
         unsent_dead_letters,
+        changed_tables,
         tasks,
         progress,
     }

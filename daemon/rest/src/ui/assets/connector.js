@@ -7,6 +7,7 @@ import { letters } from "./letters.js";
 import { findPlugin, isCdc } from "./catalog.js";
 import { form } from "./config.js";
 import { configHistory } from "./config-history.js";
+import { startResync, tableChangesCard } from "./resync.js";
 import { withCode } from "./setting.js";
 import { snapshotCard, startSnapshot } from "./snapshot.js";
 import { verificationCard } from "./verification.js";
@@ -23,6 +24,7 @@ export async function show({ main, life, parts: [name, tab = ""], parameters }) 
   const refresh = () => look();
   const buttons = actionButtons(refresh);
   const snapshot = h("button.admin", { type: "button", hidden: true, onclick: () => startSnapshot(name).then(refresh) }, "Start snapshot…");
+  const resync = h("button.admin", { type: "button", hidden: true, onclick: () => startResync(name).then(refresh) }, "Resynchronize table…");
   const destroy = async () => {
     const text = "Its offsets are kept: a new connector with this name resumes from them.";
     const { config } = info, setting = key => (config[key] || "").trim().toLowerCase();
@@ -35,11 +37,11 @@ export async function show({ main, life, parts: [name, tab = ""], parameters }) 
   };
   fill(main,
     h("div.head", {}, h("div.grow", {}, h("div.crumb", {}, h("a", { href: "#/connectors" }, "Connectors")), h("div.row", {}, h("h1", {}, name), health), lead),
-      h("div.row", {}, snapshot, buttons.elements, h("button.danger.admin", { type: "button", onclick: destroy }, "Delete"))),
+      h("div.row", {}, snapshot, resync, buttons.elements, h("button.danger.admin", { type: "button", onclick: destroy }, "Delete"))),
     h("nav.tabs", { "aria-label": "Connector tabs" }, tabs.map(([key, text]) =>
       h("a", { href: own + (key && `/${key}`), "aria-current": key === tab ? "page" : null }, text))),
     place);
-  const context = { name, at, info, life, parameters, own, refresh };
+  const context = { name, at, info, life, parameters, own, refresh, cdc };
   const after = await ({ "": overview, config, history: configHistory, offsets, letters: dead, log }[tab] || overview)(place, context);
   const look = life.watch(async signal => {
     const now = await get(`/v1${at}/health`, signal);
@@ -47,7 +49,7 @@ export async function show({ main, life, parts: [name, tab = ""], parameters }) 
     const placement = [null, "static"].includes(now.placement) ? "" : ` · ${now.placement} placement${now.location ? `, from ${now.location}` : ""}`;
     if (origin.textContent !== placement) origin.textContent = placement;
     buttons.update([now]);
-    snapshot.hidden = !cdc || now.progress !== null || !["HEALTHY", "DEGRADED"].includes(now.health);
+    snapshot.hidden = resync.hidden = !cdc || now.progress !== null || !["HEALTHY", "DEGRADED"].includes(now.health);
     await after?.(now, signal);
   });
   return name;
@@ -75,7 +77,8 @@ function overview(place, context) {
   const trouble = h("div"), charts = h("div.cards"), tasks = h("tbody"), events = h("tbody"), figures = h("dl.figures");
   const snapshot = snapshotCard(context.name, context.refresh);
   const verification = verificationCard(context.name, context.refresh);
-  fill(place, trouble, snapshot.element, figures, verification.element, charts,
+  const tableChanges = tableChangesCard(context.name, context.refresh);
+  fill(place, trouble, tableChanges.element, snapshot.element, figures, verification.element, charts,
     h("section.card", {}, h("header", {}, h("h2", {}, "Tasks")), table("Tasks", [["Task"], ["State"], ["Activity"], ["Lag", "num"], ["Node"]], tasks)),
     h("section.card.gap", {}, h("header", {}, h("h2", {}, "Events")), table("Events", [["Time"], ["Event"], ["Message"]], events)));
   let shown = "";
@@ -100,6 +103,7 @@ function overview(place, context) {
       phase && figure("Phase", phase.phase),
       phase?.lag_ms != null && figure("Replication lag", short(phase.lag_ms), "ms"));
     snapshot.update(now.progress ? progress.tasks.map(task => task.progress) : []);
+    tableChanges.update(context.cdc);
     verification.update(context.info.type === "sink" && /jdbc|postgres|iceberg/i.test(context.info.config["connector.class"]));
     fill(charts, chart("Records per second", metrics.timestamps, metrics.records_per_second, rate),
       metrics.lag.some(lag => lag !== null) && chart("Lag in records", metrics.timestamps, metrics.lag, short),

@@ -1,0 +1,164 @@
+//! Compares some tables of a sink, and records for each source table whether its copy is equal.
+
+use super::consumers::Tolerance;
+use crate::{
+    herder::{handle::HerderHandle, verify_host::Services, view::View},
+    store::{NamedReview, Review, Undecided},
+};
+use levada_connector_api::{ConnectorError, ErrorKind};
+use levada_converters::BuiltinRegistry;
+use levada_env::{Clock, RealClock};
+use levada_telemetry::secrets;
+use levada_verify::{Control, Difference, Report, Request, TableReport, Verdict};
+use std::{collections::BTreeMap, sync::Arc};
+use tokio::sync::oneshot;
+
+/// The characters of a reason that are stored.
+const MAX_REASON: usize = 250;
+
+/// What a comparison has found out about one source table.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Outcome {
+    pub verdict: Verdict,
+    /// The differences, or why there is no result.
+    pub reason: String,
+}
+
+impl Outcome {
+    fn new(verdict: Verdict, reason: &str) -> Self {
+        // Messages of connectors and drivers may quote secrets (invariant 12).
+        Self { verdict, reason: secrets::masked(reason).chars().take(MAX_REASON).collect() }
+    }
+
+    /// Values that the pipeline alters are no sign of a changed table.
+    fn of(table: &TableReport, tolerance: Tolerance) -> Self {
+        let counts = |kind: &Difference| match kind {
+            Difference::Missing => !tolerance.missing_rows,
+            Difference::Extra => !tolerance.extra_rows,
+            kind => *kind != Difference::Altered,
+        };
+        let differences = table.differences.iter().filter(|(kind, _)| counts(kind));
+        let differences: Vec<_> = differences.map(|(kind, rows)| format!("{rows} {}", kind.name())).collect();
+        if !differences.is_empty() {
+            let obstacle = table.repair.as_ref().and_then(|repair| repair.reason.as_ref());
+            let obstacle = obstacle.map(|reason| format!("; {reason}")).unwrap_or_default();
+            return Self::new(Verdict::Different, &format!("rows differ: {}{obstacle}", differences.join(", ")));
+        }
+        match (&table.reason, table.verdict) {
+            (None, Verdict::Equal | Verdict::Different) => Self::new(Verdict::Equal, ""),
+            (reason, Verdict::NotVerifiable) => {
+                Self::new(Verdict::NotVerifiable, reason.as_deref().unwrap_or_default())
+            }
+            (reason, _) => Self::new(Verdict::Inconclusive, reason.as_deref().unwrap_or_default()),
+        }
+    }
+
+    fn review(&self, started_ms: i64) -> Review {
+        match self.verdict {
+            Verdict::Equal => Review { settled_ms: started_ms, ..Review::default() },
+            Verdict::Different => Review { differed_ms: started_ms, ..Review::default() },
+            verdict => {
+                let undecided =
+                    Undecided { started_ms, is_final: verdict == Verdict::NotVerifiable, reason: self.reason.clone() };
+                Review { undecided: Some(undecided), ..Review::default() }
+            }
+        }
+    }
+}
+
+/// The worst outcome of each source table, among the target tables that it feeds.
+fn outcomes(view: &View, source: &str, sink: &str, tables: &[TableReport]) -> BTreeMap<String, Outcome> {
+    let config = |name| view.config_of(name).unwrap_or_default();
+    let (tolerance, mut outcomes) = (Tolerance::of(&config(source), &config(sink)), BTreeMap::new());
+    for table in tables {
+        let outcome = Outcome::of(table, tolerance);
+        // A table that could not be mapped to a target is listed under its own name.
+        for name in table.source_tables.iter().chain(table.source_tables.is_empty().then_some(&table.table)) {
+            if outcomes.get(name).is_none_or(|known| *known < outcome) {
+                outcomes.insert(name.clone(), outcome.clone());
+            }
+        }
+    }
+    outcomes
+}
+
+fn reviews(source: &str, outcomes: &BTreeMap<String, Outcome>, started_ms: i64) -> Vec<NamedReview> {
+    outcomes.iter().map(|(table, outcome)| ((source.to_owned(), table.clone()), outcome.review(started_ms))).collect()
+}
+
+/// Stores reviews. If that fails, they hold until this worker restarts.
+pub(super) async fn store(view: &View, connector: &str, reviews: Vec<NamedReview>) {
+    if !reviews.is_empty()
+        && let Err(error) = view.statuses.write_notes(vec![view.statuses.reviews.add(connector, reviews)]).await
+    {
+        tracing::warn!(connector, %error, "the review of changed tables could not be stored");
+    }
+}
+
+/// Records a verification that a user or a schedule has started, because an equal table closes its reports.
+pub(in crate::herder) async fn record_verification(view: &View, report: &Report) {
+    let of_source = |source: &String| {
+        let mut outcomes = outcomes(view, source, &report.connector, &report.tables);
+        outcomes.retain(|_, outcome| matches!(outcome.verdict, Verdict::Equal | Verdict::Different));
+        reviews(source, &outcomes, report.started_ms)
+    };
+    store(view, &report.connector, report.sources.iter().flat_map(of_source).collect()).await;
+}
+
+/// A verification of some tables. It never makes the sink itself DEGRADED, because it ignores what [`Tolerance`] allows.
+#[derive(Clone)]
+pub(super) struct Comparison {
+    source: String,
+    sink: String,
+    pub control: Arc<Control>,
+}
+
+impl Comparison {
+    pub(super) fn new(source: &str, sink: &str, request: Request) -> Self {
+        let report = Report { connector: sink.to_owned(), started_ms: RealClock.wall_ms(), ..Report::default() };
+        Self { source: source.to_owned(), sink: sink.to_owned(), control: Arc::new(Control::new(request, report)) }
+    }
+
+    /// Runs on a thread of its own (invariant 10). Records and returns the outcome of each requested table.
+    pub(super) async fn run(self, herder: HerderHandle, schemas: BuiltinRegistry) -> BTreeMap<String, Outcome> {
+        let Self { source, sink, control } = self;
+        let (view, bus, offsets) =
+            (Arc::clone(&herder.view), Arc::clone(&herder.bus), Arc::clone(&herder.offset_store));
+        let services = Services { view, bus, offsets, options: Arc::clone(&herder.options), schemas };
+        let ((sender, receiver), name, run) = (oneshot::channel(), sink.clone(), Arc::clone(&control));
+        // If the thread panics or cannot start, the sender is dropped.
+        drop(levada_env::thread::spawn("verify", move || drop(sender.send(services.verify(&name, &run)))));
+        let result = receiver.await.unwrap_or_else(|_| Err(ConnectorError::fatal("its thread has ended unexpectedly")));
+        let (view, requested) = (&*herder.view, &control.request.tables);
+        let (tables, otherwise) = match result {
+            Ok(tables) => (tables, Outcome::new(Verdict::NotVerifiable, "its rows reach no table of the sink")),
+            // One table that the sink lacks rejects the whole request, which says nothing about the others.
+            Err(error) if error.kind == ErrorKind::Config && requested.len() == 1 => {
+                (Vec::new(), Outcome::new(Verdict::NotVerifiable, &error.message))
+            }
+            Err(error) => (Vec::new(), Outcome::new(Verdict::Inconclusive, &error.message)),
+        };
+        let mut found = outcomes(view, &source, &sink, &tables);
+        let outcome = |table: &String| (table.clone(), found.remove(table).unwrap_or_else(|| otherwise.clone()));
+        let outcomes = requested.iter().map(outcome).collect();
+        if !control.is_cancelled() {
+            store(view, &sink, reviews(&source, &outcomes, control.report().started_ms)).await;
+            clear_differences(view, &sink, &tables).await;
+        }
+        outcomes
+    }
+}
+
+/// Removes the tables that are now equal from the differences of the sink's last verification.
+async fn clear_differences(view: &View, sink: &str, tables: &[TableReport]) {
+    let Some(before) = view.last_verification(sink) else { return };
+    let mut last = before.clone();
+    for table in tables.iter().filter(|table| table.verdict == Verdict::Equal) {
+        last.tables.entry(table.table.clone()).and_modify(|verdict| *verdict = Verdict::Equal);
+    }
+    if last != before
+        && let Err(error) = view.statuses.write_notes(vec![view.statuses.notes.set_result(sink, Some(last))]).await
+    {
+        tracing::warn!(connector = sink, %error, "the result of a comparison could not be stored");
+    }
+}

@@ -1,0 +1,333 @@
+//! Resynchronizes tables: an incremental snapshot sends their rows to every consumer, and a repair then removes the rows that
+//! no longer exist from each sink that keeps them by key.
+
+use super::{
+    comparison::{Comparison, store},
+    consumers::Consumers,
+    watch::find_table,
+};
+use crate::{
+    health::HealthState,
+    herder::{
+        error::HerderError,
+        handle::HerderHandle,
+        resync_model::{Resync, ResyncRequest, ResyncRun, ResyncSink, ResyncTable},
+        table_reports::open_changes,
+        verify_host::deliver,
+    },
+    store::{Review, StatusKey, TableRecord, TaskRequest},
+};
+use levada_connector_api::SourcePartition;
+use levada_converters::BuiltinRegistry;
+use levada_env::{
+    Clock, Instant, RealClock, Rng, SystemRng,
+    time::{self, Duration},
+};
+use levada_verify::{Request, State, Verdict};
+use serde::Deserialize;
+use serde_json::json;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// The tables of one request. Every offset of the source lists those that wait.
+const MAX_TABLES: usize = 1000;
+/// The resynchronizations of one worker at a time (invariant 9).
+const MAX_RUNS: usize = 4;
+/// The time after which the signal is sent again, because its task may have restarted.
+const RESEND: Duration = Duration::from_secs(10);
+/// A repair may wait this long for a sink that is still writing the snapshot.
+const REPAIR_TIMEOUT_MS: u64 = 30 * 24 * 3_600_000;
+
+/// Why a resynchronization was not started, or has ended early.
+#[derive(Debug, thiserror::Error)]
+pub enum ResyncError {
+    /// The request is invalid.
+    #[error(transparent)]
+    Rejected(#[from] HerderError),
+    /// The source cannot read tables now.
+    #[error("Connector {name} is {}; `levada why` says how to make it run", .state.name())]
+    NotRunning {
+        /// The source.
+        name: String,
+        /// Its health.
+        state: HealthState,
+    },
+    /// Other runs have to end first.
+    #[error("A resynchronization of {0} is running, or {MAX_RUNS} are on its worker; wait, or cancel one")]
+    Busy(String),
+    /// The source was deleted, or runs on another worker now.
+    #[error("Connector {0} has left this worker; request the resynchronization again")]
+    Moved(String),
+    /// A user has cancelled it.
+    #[error("It was cancelled. A snapshot that has begun continues until it is stopped")]
+    Cancelled,
+}
+
+/// The member `levada_resync` of the source's position.
+#[derive(Deserialize)]
+struct Confirmation {
+    id: String,
+    done: bool,
+    unread: Vec<String>,
+}
+
+/// The tables that one verification repairs.
+struct Repair {
+    sink: String,
+    /// Whether the sink reads the tables' own topics, and so certainly has them.
+    is_direct: bool,
+    request: Request,
+}
+
+/// A running resynchronization.
+struct Job {
+    herder: HerderHandle,
+    schemas: BuiltinRegistry,
+    run: Arc<ResyncRun>,
+    source: String,
+    /// The source partition of the position.
+    position: SourcePartition,
+    repairs: Vec<Repair>,
+}
+
+impl HerderHandle {
+    /// Starts a resynchronization of a source's tables, or only plans it.
+    pub async fn resync(
+        &self,
+        source: &str,
+        request: ResyncRequest,
+        schemas: BuiltinRegistry,
+    ) -> Result<Resync, ResyncError> {
+        let view = &*self.view;
+        if view.kind(&view.config_of(source)?) != "source" {
+            return Err(HerderError::BadRequest(format!("Connector {source} is not a source")).into());
+        }
+        self.check_running(source)?;
+        let consumers = Consumers::of(view, &self.options, source).await;
+        let records = self.select_tables(source, &request.tables, &consumers).await?;
+        let id = format!("levada-resync-{:016x}", SystemRng.next_u64());
+        let mut report =
+            Resync { id, connector: source.to_owned(), phase: "reading the tables".to_owned(), ..Resync::default() };
+        let (mut repairs, mut topics) = (Vec::<Repair>::new(), BTreeSet::new());
+        for record in &records {
+            let (own, sinks) = (view.statuses.reviews.get(source, source, &record.table), consumers.keyed(record));
+            let has_lost_rows = open_changes(record, &own).iter().any(|change| change.removes_rows);
+            for sink in &sinks {
+                let max_deletes = request.max_deletes.or((has_lost_rows && sink.is_direct).then_some(u64::MAX));
+                let is_alike = |repair: &&mut Repair| {
+                    repair.is_direct
+                        && sink.is_direct
+                        && repair.sink == sink.name
+                        && repair.request.max_deletes == max_deletes
+                };
+                if let Some(repair) = repairs.iter_mut().find(is_alike) {
+                    repair.request.tables.push(record.table.clone());
+                    continue;
+                }
+                let request = Request {
+                    tables: vec![record.table.clone()],
+                    repair: true,
+                    max_deletes,
+                    timeout_ms: Some(REPAIR_TIMEOUT_MS),
+                    ..Request::default()
+                };
+                repairs.push(Repair { sink: sink.name.clone(), is_direct: sink.is_direct, request });
+            }
+            topics.extend(consumers.topics(record));
+            report.tables.push(ResyncTable {
+                table: record.table.clone(),
+                has_lost_rows,
+                sinks: sinks.into_iter().map(|sink| ResyncSink { sink: sink.name, ..ResyncSink::default() }).collect(),
+                other_sinks: consumers.others(record),
+                ..ResyncTable::default()
+            });
+        }
+        report.topics = topics.into_iter().collect();
+        if request.dry_run {
+            return Ok(Resync { state: State::Finished, phase: String::new(), ..report });
+        }
+        let run = Arc::new(ResyncRun { report: report.clone().into(), ..ResyncRun::default() });
+        {
+            let mut runs = view.resyncs.lock();
+            let is_running = |run: &Arc<ResyncRun>| run.report.lock().state == State::Running;
+            runs.retain(|name, run| view.contains(name) || is_running(run));
+            if runs.get(source).is_some_and(is_running)
+                || runs.values().filter(|run| is_running(run)).count() >= MAX_RUNS
+            {
+                return Err(ResyncError::Busy(source.to_owned()));
+            }
+            runs.insert(source.to_owned(), Arc::clone(&run));
+        }
+        let position =
+            records.iter().take(1).map(|record| ("server".to_owned(), record.server.clone().into())).collect();
+        tokio::spawn(Job { herder: self.clone(), schemas, run, source: source.to_owned(), position, repairs }.run());
+        Ok(report)
+    }
+
+    /// Ends a source's resynchronization at its next step. Returns its report, if there is one.
+    pub fn cancel_resync(&self, source: &str) -> Option<Resync> {
+        let run = self.view.resyncs.lock().get(source).cloned()?;
+        let mut control = run.control.lock();
+        control.0 = true;
+        control.1.as_ref().inspect(|repair| repair.cancel());
+        Some(run.report.lock().clone())
+    }
+
+    fn check_running(&self, source: &str) -> Result<(), ResyncError> {
+        let view = &self.view;
+        if self.has_stopped()
+            || !view.contains(source)
+            || !view.workload().owns(&StatusKey::Connector(source.to_owned()))
+        {
+            return Err(ResyncError::Moved(source.to_owned()));
+        }
+        match view.health(source, view.status(source).as_ref(), &view.running_tasks()).1.state {
+            state @ (HealthState::Paused | HealthState::Stopped | HealthState::Failed) => {
+                Err(ResyncError::NotRunning { name: source.to_owned(), state })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The captured tables that a request means.
+    async fn select_tables(
+        &self,
+        source: &str,
+        wanted: &[String],
+        consumers: &Consumers<'_>,
+    ) -> Result<Vec<TableRecord>, HerderError> {
+        let stored = self.offset_store.all(source).await?;
+        let records = stored.iter().filter_map(|(partition, offset)| TableRecord::parse(partition, offset));
+        let records = records.filter(|record| !record.is_gone && consumers.is_current(record));
+        let mut captured: BTreeMap<_, _> = records.map(|record| (record.table.clone(), record)).collect();
+        let invalid = |text: String| HerderError::BadRequest(format!("Connector {source} {text}"));
+        if captured.is_empty() {
+            return Err(invalid(
+                "has stored no tables. Only the built-in PostgreSQL CDC source does, once it streams".to_owned(),
+            ));
+        }
+        if wanted.len() > MAX_TABLES {
+            return Err(invalid(format!("can resynchronize at most {MAX_TABLES} tables at a time")));
+        }
+        let mut names = BTreeSet::new();
+        for table in wanted {
+            let unknown = || {
+                let some: Vec<_> = captured.keys().take(20).map(String::as_str).collect();
+                invalid(format!("captures no table {table}; its tables include {}", some.join(", ")))
+            };
+            names.insert(find_table(table, captured.keys())?.ok_or_else(unknown)?);
+        }
+        if wanted.is_empty() {
+            self.assess_tables(source).await;
+            let reported = self.view.changed_tables(source).into_iter().filter(|report| !report.causes.is_empty());
+            names.extend(reported.take(MAX_TABLES).map(|report| report.table));
+        }
+        let selected: Vec<_> = names.iter().filter_map(|name| captured.remove(name)).collect();
+        if selected.is_empty() {
+            return Err(invalid("reports no table that needs a resynchronization; name one".to_owned()));
+        }
+        Ok(selected)
+    }
+}
+
+/// A pattern that matches only this name.
+fn pattern(name: &str) -> String {
+    let part =
+        |c: char| if c.is_alphanumeric() || !c.is_ascii() { c.to_string() } else { format!("\\x{:02x}", u32::from(c)) };
+    name.chars().map(part).collect()
+}
+
+impl Job {
+    async fn run(self) {
+        let outcome = self.resynchronize().await;
+        self.herder.assess_tables(&self.source).await;
+        let mut report = self.run.report.lock();
+        report.state = if matches!(outcome, Err(ResyncError::Cancelled)) { State::Cancelled } else { State::Finished };
+        (report.phase, report.reason) = (String::new(), outcome.err().map(|error| error.to_string()));
+        let done = report.tables.iter().filter(|table| table.is_done).count();
+        let text = format!("{done} of {} tables were resynchronized", report.tables.len());
+        tracing::info!(connector = self.source, "{text}");
+        self.herder.view.events.add(&self.source, "resync", None, text);
+    }
+
+    async fn resynchronize(&self) -> Result<(), ResyncError> {
+        let (view, source) = (&*self.herder.view, &self.source);
+        let (confirmed_ms, unread) = self.snapshot().await?;
+        let mut unfinished = BTreeSet::from_iter(unread);
+        for table in self.run.report.lock().tables.iter_mut().filter(|table| unfinished.contains(&table.table)) {
+            table.reason =
+                Some("the source could not read it in chunks, which needs a key; its log has the cause".to_owned());
+        }
+        let consumers = Consumers::of(view, &self.herder.options, source).await;
+        for Repair { sink, is_direct, request } in &self.repairs {
+            let comparison =
+                Comparison::new(source, sink, Request { source: consumers.source_to_name(sink), ..request.clone() });
+            self.run.control.lock().1 = Some(Arc::clone(&comparison.control));
+            self.check()?;
+            self.run.report.lock().phase = format!("repairing the copies in sink {sink}");
+            let outcomes = comparison.run(self.herder.clone(), self.schemas.clone()).await;
+            self.check()?;
+            for table in &mut self.run.report.lock().tables {
+                let own = table.sinks.iter_mut().find(|own| own.sink == *sink);
+                let Some((own, outcome)) = own.zip(outcomes.get(&table.table)) else { continue };
+                let is_equal = outcome.verdict == Verdict::Equal;
+                (own.verdict, own.reason) = (Some(outcome.verdict), (!is_equal).then(|| outcome.reason.clone()));
+                // A sink that only may have the table is not verifiable if it does not.
+                if !is_equal && (*is_direct || outcome.verdict != Verdict::NotVerifiable) {
+                    unfinished.insert(table.table.clone());
+                }
+            }
+        }
+        let mut settled = Vec::new();
+        for table in self.run.report.lock().tables.iter_mut().filter(|table| !unfinished.contains(&table.table)) {
+            table.is_done = true;
+            settled.push((
+                (source.clone(), table.table.clone()),
+                Review { settled_ms: confirmed_ms, ..Review::default() },
+            ));
+        }
+        store(view, source, settled).await;
+        Ok(())
+    }
+
+    fn check(&self) -> Result<(), ResyncError> {
+        if self.run.control.lock().0 {
+            return Err(ResyncError::Cancelled);
+        }
+        self.herder.check_running(&self.source)
+    }
+
+    /// Has the source read the tables. Returns when it confirmed the request, and the tables that it skipped.
+    async fn snapshot(&self) -> Result<(i64, Vec<String>), ResyncError> {
+        let Resync { id, tables, .. } = self.run.report.lock().clone();
+        let patterns: Vec<_> = tables.iter().map(|table| pattern(&table.table)).collect();
+        let text = json!({ "type": "execute-snapshot", "data": { "data-collections": patterns } }).to_string();
+        let send = |signal| deliver(&self.herder.view, &TaskRequest { connector: self.source.clone(), signal });
+        let (started, mut sent_at, mut confirmed_ms) = (Instant::now(), None::<Instant>, None);
+        loop {
+            self.check()?;
+            let stored = self.herder.offset_store.get(&self.source, std::slice::from_ref(&self.position)).await;
+            let position = match stored {
+                Ok(stored) => stored.into_iter().flatten().next(),
+                Err(error) if error.is_retriable() => None,
+                Err(error) => return Err(HerderError::from(error).into()),
+            };
+            let confirmation =
+                position.and_then(|position| Confirmation::deserialize(position.get("levada_resync")?).ok());
+            if let Some(Confirmation { done, unread, .. }) = confirmation.filter(|confirmation| confirmation.id == id) {
+                let confirmed_ms = *confirmed_ms.get_or_insert_with(|| RealClock.wall_ms());
+                if done {
+                    return Ok((confirmed_ms, unread));
+                }
+            } else if sent_at.is_none_or(|at| at.elapsed() >= RESEND) {
+                sent_at = Some(Instant::now());
+                send(Some((id.clone(), text.clone())));
+            }
+            // Without a signal, this asks the task to commit.
+            send(None);
+            time::sleep((started.elapsed() / 10).clamp(Duration::from_millis(200), Duration::from_secs(5))).await;
+        }
+    }
+}

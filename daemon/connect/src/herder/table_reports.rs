@@ -1,0 +1,213 @@
+//! Decides what the changes of a source's table mean for its sinks and for its health (ADR 17). Pure.
+
+use crate::{
+    health::{CauseKind, Health, HealthState, shell_word},
+    store::{Certainty, Review, TableChange, TableRecord},
+};
+use serde::{Deserialize, Serialize};
+
+/// The tables that the health names.
+const NAMED_TABLES: usize = 20;
+
+/// The open changes of one table. An element of `GET /v1/connectors/{connector}/table-changes`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ChangedTable {
+    /// Its qualified name.
+    pub table: String,
+    /// The changes that a resynchronization corrects.
+    pub causes: Vec<String>,
+    /// What users should know, but no resynchronization corrects.
+    pub notices: Vec<String>,
+    /// The sinks that keep the table by key and whose copy is out of date.
+    pub outdated_sinks: Vec<String>,
+    /// What is known of each other sink's copy, while that is not found equal.
+    pub remarks: Vec<String>,
+}
+
+/// A sink that keeps a table by key.
+#[derive(Clone, Debug, Default)]
+pub(super) struct KeyedSink {
+    pub name: String,
+    /// Whether it reads the table's own topic. Otherwise the source's transforms may route the rows to it.
+    pub is_direct: bool,
+    /// Whether it allows automatic comparisons.
+    pub compares: bool,
+    pub review: Review,
+}
+
+/// The result for one table.
+#[derive(Debug, Default)]
+pub(super) struct Assessment {
+    /// `None` if there is nothing to report.
+    pub report: Option<ChangedTable>,
+    /// The indexes of the sinks whose copy has to be compared.
+    pub to_compare: Vec<usize>,
+    /// The time of the last open change, if every sink's copy has been found equal since.
+    pub settled_ms: Option<i64>,
+}
+
+/// The changes that a resynchronization would correct, and that are neither dismissed nor corrected. `own` is the source's review.
+pub(super) fn open_changes<'a>(record: &'a TableRecord, own: &Review) -> Vec<&'a TableChange> {
+    let closed_ms = own.settled_ms.max(own.dismissed_ms);
+    record.changes.iter().filter(|change| change.certainty != Certainty::Notice && change.at_ms > closed_ms).collect()
+}
+
+/// Assesses a table for all sinks that keep it by key.
+pub(super) fn assess(record: &TableRecord, own: &Review, sinks: &[KeyedSink]) -> Assessment {
+    let (open, mut assessment) = (open_changes(record, own), Assessment::default());
+    let is_notice = |change: &&TableChange| change.certainty == Certainty::Notice && change.at_ms > own.dismissed_ms;
+    let notices = record.changes.iter().filter(is_notice).map(|change| change.text.clone()).collect();
+    let mut report = ChangedTable { table: record.table.clone(), notices, ..ChangedTable::default() };
+    // The changes after this time are open for some consumer.
+    let mut since_ms = if sinks.is_empty() { i64::MIN } else { i64::MAX };
+    let mut names_possible = false;
+    for (index, KeyedSink { name, is_direct, compares, review }) in sinks.iter().enumerate() {
+        let pending = || open.iter().filter(|change| change.at_ms > review.settled_ms);
+        let worst = pending().map(|change| change.certainty).max();
+        let Some((worst, last_ms)) = worst.zip(pending().map(|change| change.at_ms).max()) else { continue };
+        since_ms = since_ms.min(review.settled_ms);
+        let differs = review.differed_ms > review.settled_ms.max(own.settled_ms).max(own.dismissed_at_ms);
+        let undecided = review.undecided.as_ref().filter(|undecided| undecided.started_ms >= last_ms);
+        let can_compare = *compares && !undecided.is_some_and(|undecided| undecided.is_final);
+        if differs || (*is_direct && (worst == Certainty::Certain || (worst == Certainty::Likely && !can_compare))) {
+            report.outdated_sinks.push(name.clone());
+            names_possible |= worst == Certainty::Possible;
+            continue;
+        }
+        assessment.to_compare.extend(can_compare.then_some(index));
+        if let Some(undecided) = undecided.filter(|_| *is_direct) {
+            report.remarks.push(format!("the copy in sink {name} could not be compared: {}", undecided.reason));
+            names_possible |= worst == Certainty::Possible;
+        } else if can_compare {
+            report.remarks.push(format!("the copy in sink {name} is being compared"));
+        }
+    }
+    let is_named =
+        |change: &&&TableChange| change.at_ms > since_ms && (names_possible || change.certainty != Certainty::Possible);
+    report.causes = open.iter().filter(is_named).map(|change| change.text.clone()).collect();
+    if report.causes.is_empty() {
+        report.remarks.clear();
+    }
+    assessment.settled_ms = open.iter().map(|change| change.at_ms).max().filter(|_| since_ms == i64::MAX);
+    assessment.report = (!report.causes.is_empty() || !report.notices.is_empty()).then_some(report);
+    assessment
+}
+
+/// Adds a source's changed tables to its health (invariant 11).
+pub(super) fn report(source: &str, tables: &[ChangedTable], health: &mut Health) {
+    let (source, mut tables) = (shell_word(source), Vec::from_iter(tables));
+    tables.sort_by_key(|table| (table.outdated_sinks.is_empty(), table.causes.is_empty()));
+    for ChangedTable { table, causes, notices, outdated_sinks, remarks } in tables.iter().take(NAMED_TABLES) {
+        let command = format!("levada resync {source} {}", shell_word(table));
+        if !notices.is_empty() {
+            health
+                .findings
+                .push(format!("table {table}: {}. To dismiss this, run `{command} --dismiss`", notices.join("; ")));
+        }
+        if causes.is_empty() {
+            continue;
+        }
+        let outdated = outdated_sinks.iter().map(|sink| format!("the copy in sink {sink} is out of date"));
+        let facts: Vec<_> = causes.iter().cloned().chain(outdated).chain(remarks.iter().cloned()).collect();
+        let text = format!(
+            "table {table} changed without row events: {}. Run `{command}` to send its rows again, or add --dismiss to accept this",
+            facts.join("; ")
+        );
+        if outdated_sinks.is_empty() {
+            health.findings.push(text);
+        } else {
+            health.causes.push(CauseKind::TableChanged.with(text));
+            if health.state == HealthState::Healthy {
+                health.state = HealthState::Degraded;
+            }
+        }
+    }
+    if let Some(more) = tables.len().checked_sub(NAMED_TABLES).filter(|more| *more > 0) {
+        health
+            .findings
+            .push(format!("{more} more tables have changed; `levada resync {source}` takes all reported tables"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::Undecided;
+    use Certainty::{Certain, Likely, Notice, Possible};
+
+    fn record(certainty: Certainty) -> TableRecord {
+        let change = TableChange { certainty, at_ms: 10, text: "it moved".to_owned(), removes_rows: false };
+        TableRecord { table: "public.a b".to_owned(), changes: vec![change], ..TableRecord::default() }
+    }
+
+    fn sink(review: Review) -> KeyedSink {
+        KeyedSink { name: "copy".to_owned(), is_direct: true, compares: true, review }
+    }
+
+    fn health(assessment: &Assessment) -> Health {
+        let mut health = Health { state: HealthState::Healthy, causes: Vec::new(), findings: Vec::new() };
+        report("shop", assessment.report.as_slice(), &mut health);
+        health
+    }
+
+    /// For each certainty: `D` for DEGRADED, `f` for a finding or `-` for nothing, and `c` if a comparison is due.
+    fn outcomes(own: &Review, sinks: &[KeyedSink]) -> String {
+        let outcome = |certainty| {
+            let assessment = assess(&record(certainty), own, sinks);
+            let shown = match health(&assessment) {
+                Health { state: HealthState::Degraded, .. } => "D",
+                Health { findings, .. } if findings.is_empty() => "-",
+                _ => "f",
+            };
+            format!("{shown}{}", if assessment.to_compare.is_empty() { "" } else { "c" })
+        };
+        [Certain, Likely, Possible, Notice].map(outcome).join(" ")
+    }
+
+    #[test]
+    fn the_health_follows_the_certainty_and_the_comparisons() {
+        let none = Review::default;
+        let undecided = |started_ms, is_final| Review {
+            undecided: Some(Undecided { started_ms, is_final, reason: String::new() }),
+            ..none()
+        };
+        assert_eq!(outcomes(&none(), &[]), "f f - f");
+        for (sink, expected) in [
+            (sink(none()), "D fc -c f"),
+            (sink(Review { settled_ms: 10, ..none() }), "- - - f"),
+            (sink(Review { settled_ms: 9, ..none() }), "D fc -c f"),
+            (sink(Review { differed_ms: 11, ..none() }), "D D D f"),
+            (sink(undecided(11, false)), "D fc fc f"),
+            (sink(undecided(11, true)), "D D f f"),
+            (sink(undecided(9, true)), "D fc -c f"),
+            (KeyedSink { compares: false, ..sink(none()) }, "D D - f"),
+            (KeyedSink { is_direct: false, ..sink(none()) }, "fc fc -c f"),
+            (KeyedSink { is_direct: false, ..sink(undecided(11, true)) }, "f f - f"),
+        ] {
+            assert_eq!(outcomes(&none(), std::slice::from_ref(&sink)), expected, "{sink:?}");
+        }
+    }
+
+    #[test]
+    fn a_dismissal_covers_only_the_changes_and_differences_before_it() {
+        let differed = [sink(Review { differed_ms: 7, ..Review::default() })];
+        let dismissed = |dismissed_ms| Review { dismissed_ms, dismissed_at_ms: dismissed_ms + 3, ..Review::default() };
+        assert_eq!(outcomes(&dismissed(10), &differed), "- - - -");
+        assert_eq!(outcomes(&dismissed(5), &differed), "D fc -c f");
+    }
+
+    #[test]
+    fn a_change_stays_open_until_every_sink_is_equal() {
+        let equal = sink(Review { settled_ms: 12, ..Review::default() });
+        let other = KeyedSink { name: "lake".to_owned(), ..sink(Review::default()) };
+        let assessment = assess(&record(Certain), &Review::default(), &[equal.clone(), other]);
+        assert_eq!(assessment.settled_ms, None);
+        assert_eq!(
+            health(&assessment).cause_messages(),
+            ["table public.a b changed without row events: it moved; the copy in sink lake is out of date. Run \
+              `levada resync shop 'public.a b'` to send its rows again, or add --dismiss to accept this"]
+        );
+        assert_eq!(assess(&record(Certain), &Review::default(), &[equal]).settled_ms, Some(10));
+    }
+}

@@ -1,0 +1,73 @@
+//! `/v1/connectors/{connector}/table-changes` and `/resync`: the tables that changed without row events, and their correction.
+
+use super::{
+    RestState, body,
+    connectors::not_found,
+    error::RestError,
+    extract::{OptionalJsonBody, Params},
+    v1::{ChangedTable, Dismissal, Resync, ResyncRequest},
+};
+use axum::{Json, extract::State, http::StatusCode};
+use levada_connect::schemas::for_converters;
+use std::sync::Arc;
+
+type Result<T, E = RestError> = std::result::Result<T, E>;
+
+/// `GET /v1/connectors/{connector}/table-changes`.
+pub(crate) async fn changes(State(rest): State<RestState>, params: Params) -> Result<Json<Vec<ChangedTable>>> {
+    let (view, name) = (rest.herder.view(), params.get(0));
+    view.contains(name).then(|| Json(view.changed_tables(name))).ok_or_else(|| not_found(name))
+}
+
+/// `POST /v1/connectors/{connector}/table-changes/dismiss`.
+pub(crate) async fn dismiss(
+    State(rest): State<RestState>,
+    params: Params,
+    OptionalJsonBody(body): OptionalJsonBody,
+) -> Result<Json<Dismissal>> {
+    let request: Option<Dismissal> = body::typed(body.unwrap_or_default())?;
+    let tables = rest.herder.dismiss_table_changes(params.get(0), &request.unwrap_or_default().tables).await?;
+    Ok(Json(Dismissal { tables }))
+}
+
+/// `POST /v1/connectors/{connector}/resync`.
+pub(crate) async fn start(
+    State(rest): State<RestState>,
+    params: Params,
+    OptionalJsonBody(body): OptionalJsonBody,
+) -> Result<(StatusCode, Json<Resync>)> {
+    let request = body::typed::<Option<ResyncRequest>>(body.unwrap_or_default())?.unwrap_or_default();
+    let status = if request.dry_run { StatusCode::OK } else { StatusCode::ACCEPTED };
+    let schemas = for_converters(Arc::clone(&rest.schemas), tokio::runtime::Handle::current());
+    let mut resync = Box::pin(rest.herder.resync(params.get(0), request, schemas)).await?;
+    match rest.admin.groups.readers_of(&resync.topics).await {
+        Ok(groups) => {
+            resync.consumer_groups.extend(groups.into_iter().filter(|group| !rest.herder.view().owns_group(group)))
+        }
+        Err(error) => {
+            tracing::warn!(connector = resync.connector, %error, "the consumer groups of its topics are not known")
+        }
+    }
+    Ok((status, Json(resync)))
+}
+
+/// `GET /v1/connectors/{connector}/resync`.
+pub(crate) async fn get(State(rest): State<RestState>, params: Params) -> Result<Json<Resync>> {
+    let name = params.get(0);
+    rest.herder.view().resync_of(name).map(Json).ok_or_else(|| no_resync(&rest, name))
+}
+
+/// `DELETE /v1/connectors/{connector}/resync`.
+pub(crate) async fn cancel(State(rest): State<RestState>, params: Params) -> Result<(StatusCode, Json<Resync>)> {
+    let name = params.get(0);
+    Ok((StatusCode::ACCEPTED, Json(rest.herder.cancel_resync(name).ok_or_else(|| no_resync(&rest, name))?)))
+}
+
+fn no_resync(rest: &RestState, name: &str) -> RestError {
+    if !rest.herder.view().contains(name) {
+        return not_found(name);
+    }
+    RestError::not_found(format!(
+        "Connector {name} has not been resynchronized since its worker started or took it over"
+    ))
+}

@@ -1,0 +1,49 @@
+// The tables of a CDC source that changed without row events: resynchronizing them, and dismissing their reports.
+import { ask, field, fill, h, say, table, toast } from "./dom.js";
+import { get, isAdmin, path, post, remove } from "./api.js";
+
+/** Who receives the rows, and what happens to each copy. */
+const effects = plan => [
+  ...plan.tables.flatMap(one => [`${one.table}: all rows are sent again.`,
+    ...one.sinks.map(({ sink }) => `Sink ${sink}: rows that the source lacks are deleted, ${one.has_lost_rows ? "any number of them" : "up to 1 % of its rows"}.`),
+    ...one.other_sinks.map(sink => `Sink ${sink} receives them too, and cannot be repaired: it does not keep rows by key.`)]),
+  ...(plan.consumer_groups.length ? [`These consumer groups receive the rows too: ${plan.consumer_groups.join(", ")}.`] : [])];
+
+async function confirmResync(name, tables) {
+  const to = path`/v1/connectors/${name}/resync`, plan = await post(to, { tables, dry_run: true });
+  return ask(`Resynchronize ${tables.join(", ")}`, h("ul", {}, effects(plan).map(line => h("li", {}, line))), "Resynchronize", () => post(to, { tables }));
+}
+
+/** Asks which table to resynchronize, and then for confirmation. */
+export async function startResync(name) {
+  const input = h("input", { type: "text", spellcheck: "false", required: true, placeholder: "public.orders" });
+  if (!await ask(`Resynchronize a table of ${name}`, field("Table", input), "Continue", () => true)) return;
+  await confirmResync(name, [input.value.trim()]).catch(error => toast(error.message, true));
+}
+
+const result = one => [`${one.table}: ${one.is_done ? "resynchronized" : "not resynchronized"}`, one.reason,
+  ...one.sinks.filter(({ reason }) => reason).map(({ sink, reason }) => `sink ${sink}: ${reason}`)].filter(Boolean).join("; ");
+
+/** A card that is visible while tables are reported, and after a resynchronization. `update` takes whether the connector is a CDC source. */
+export function tableChangesCard(name, refresh) {
+  const at = path`/v1/connectors/${name}`, failed = error => toast(error.message, true);
+  const about = h("p.soft.small"), body = h("tbody"), changes = table("Changed tables", [["Table"], ["Change"], ["Actions"]], body);
+  const button = (kind, text, action) => h(`button.${kind}`, { type: "button", onclick: () => action().then(refresh, failed) }, text);
+  const cancel = button("admin", "Cancel", () => remove(`${at}/resync`));
+  const row = one => h("tr", {}, h("td", {}, one.table), h("td.wide", {}, [...one.causes, ...one.remarks, ...one.notices].join("; ")),
+    h("td", {}, h("div.row", {}, one.causes.length > 0 && button("admin", "Resynchronize…", () => confirmResync(name, [one.table])),
+      button("operate", "Dismiss", () => post(`${at}/table-changes/dismiss`, { tables: [one.table] })))));
+  const element = h("section.card", { hidden: true, "aria-label": "Table changes" },
+    h("header", {}, h("h2", {}, "Table changes"), h("span.grow"), cancel), changes, h("div.pad", {}, about));
+  let shown = "";
+  return { element, async update(isCdc) {
+    if (!isCdc) return;
+    const [tables, last] = await Promise.all([get(`${at}/table-changes`).catch(() => []), isAdmin() ? get(`${at}/resync`).catch(() => null) : null]);
+    element.hidden = !tables.length && !last;
+    changes.hidden = !tables.length;
+    cancel.hidden = last?.state !== "running";
+    if (JSON.stringify(tables) !== shown) fill(body, tables.map(row));
+    shown = JSON.stringify(tables);
+    say(about, !last ? "" : last.state === "running" ? `Resynchronizing: ${last.phase}` : last.reason ?? last.tables.map(result).join(" · "));
+  } };
+}

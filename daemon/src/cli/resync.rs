@@ -1,0 +1,160 @@
+//! `levada resync`: sends a source's tables again and repairs their copies, or dismisses the reports of their changes.
+
+use super::{
+    CliError, complete,
+    output::{self, Output, Table, painted},
+    remote::{Access, Rest, block_on, decode},
+};
+use clap::Args;
+use clap_complete::ArgValueCandidates;
+use levada_env::time::{self, Duration};
+use levada_rest::v1::{Dismissal, Resync, ResyncRequest, ResyncTable};
+use levada_verify::{State, Verdict};
+use reqwest::Method;
+use serde_json::{Value as Json, json};
+
+const POLL: Duration = Duration::from_millis(300);
+
+/// `levada resync`.
+#[derive(Args, Clone, Debug)]
+#[command(after_help = "Examples:
+  levada resync shop public.orders
+  levada resync shop public.orders --dry-run
+  levada resync shop public.old_orders --dismiss
+
+The exit code is 0 if all tables are resynchronized, 4 if a copy still differs, and 1 otherwise.")]
+pub(super) struct ResyncArgs {
+    /// CDC source connector
+    #[arg(add = ArgValueCandidates::new(complete::connectors))]
+    pub source: String,
+    /// Tables, as schema.table [default: all that `levada why` reports]
+    #[arg(value_name = "TABLE")]
+    pub tables: Vec<String>,
+    /// Most rows to delete from a copy [default: 1 %, or all after a truncation, a swap or a detached partition]
+    #[arg(long, value_name = "ROWS")]
+    pub max_deletes: Option<u64>,
+    /// Only show the sinks and consumer groups that would receive the rows
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    pub yes: bool,
+    /// Close the tables' reports, and send nothing
+    #[arg(long, conflicts_with_all = ["max_deletes", "dry_run"])]
+    pub dismiss: bool,
+    /// Cancel the running resynchronization
+    #[arg(long, conflicts_with_all = ["tables", "max_deletes", "dry_run", "dismiss"])]
+    pub cancel: bool,
+    #[command(flatten)]
+    pub access: Access,
+}
+
+/// Runs `levada resync`.
+pub(super) fn run(arguments: &ResyncArgs) -> Result<(), CliError> {
+    let (rest, format) = (Rest::new(&arguments.access.target()?)?, arguments.access.output);
+    let path = ["v1", "connectors", &arguments.source, "resync"];
+    let post =
+        |path: &[&str], body: Json| block_on(async { Ok(rest.call(Method::POST, path, &[], Some(&body)).await?) });
+    if arguments.cancel {
+        return block_on(async { Ok(rest.call(Method::DELETE, &path, &[], None).await.map(drop)?) });
+    }
+    if arguments.dismiss {
+        let path = ["v1", "connectors", &arguments.source, "table-changes", "dismiss"];
+        let data = post(&path, json!(Dismissal { tables: arguments.tables.clone() }))?;
+        let Dismissal { tables } = decode(&data)?;
+        let list = if tables.is_empty() { "nothing".to_owned() } else { tables.join(", ") };
+        return Output { data, text: format!("Dismissed: {}\n", output::clean(&list)), names: tables }.print(format);
+    }
+    let request = ResyncRequest { tables: arguments.tables.clone(), max_deletes: arguments.max_deletes, dry_run: true };
+    let data = post(&path, json!(request))?;
+    let plan: Resync = decode(&data)?;
+    let (lines, tables) =
+        (effects(&plan, arguments.max_deletes), plan.tables.iter().map(|table| table.table.clone()).collect());
+    if arguments.dry_run {
+        let text = lines.iter().fold(String::new(), |text, line| text + &output::clean(line) + "\n");
+        return Output { data, names: tables, text }.print(format);
+    }
+    output::say(&lines.join("\n"));
+    if !arguments.yes && !output::confirm("Resynchronize?")? {
+        return Err(CliError::runtime("nothing was sent"));
+    }
+    let started = post(&path, json!(ResyncRequest { tables, dry_run: false, ..request }))?;
+    let (data, resync) = block_on(follow(&rest, &path, started))?;
+    let unfinished = resync.tables.iter().filter(|table| !table.is_done);
+    let names: Vec<_> = unfinished.map(|table| table.table.clone()).collect();
+    let is_done = names.is_empty();
+    Output { data, names, text: text(&resync) }.print(format)?;
+    let differs =
+        resync.tables.iter().flat_map(|table| &table.sinks).any(|sink| sink.verdict == Some(Verdict::Different));
+    match resync.reason {
+        Some(reason) => Err(CliError::runtime(reason)),
+        None if is_done => Ok(()),
+        None if differs => {
+            Err(CliError::drift("a copy still differs from its source; `levada verify SINK` lists the rows"))
+        }
+        None => Err(CliError::runtime(
+            "not every copy could be repaired; once it is correct, close the report with --dismiss",
+        )),
+    }
+}
+
+/// Who receives the rows, and what happens to each copy.
+fn effects(plan: &Resync, max_deletes: Option<u64>) -> Vec<String> {
+    let mut lines = Vec::new();
+    for ResyncTable { table, has_lost_rows, sinks, other_sinks, .. } in &plan.tables {
+        lines.push(format!("{table}: all rows are sent again"));
+        let limit = match max_deletes {
+            Some(rows) => format!("up to {rows}"),
+            None if *has_lost_rows => "any number of them".to_owned(),
+            None => "up to 1 % of its rows".to_owned(),
+        };
+        lines.extend(
+            sinks.iter().map(|own| format!("  sink {}: rows that the source lacks are deleted, {limit}", own.sink)),
+        );
+        let unrepaired =
+            |sink| format!("  sink {sink} receives them too, and cannot be repaired: it does not keep rows by key");
+        lines.extend(other_sinks.iter().map(unrepaired));
+    }
+    if !plan.consumer_groups.is_empty() {
+        lines.push(format!("these consumer groups receive the rows too: {}", plan.consumer_groups.join(", ")));
+    }
+    lines
+}
+
+/// Waits for the end of a run. An interrupt leaves it running.
+async fn follow(rest: &Rest, path: &[&str], mut data: Json) -> Result<(Json, Resync), CliError> {
+    let (id, mut phase) = (data["id"].clone(), String::new());
+    loop {
+        let resync: Resync = decode(&data)?;
+        if data["id"] != id {
+            return Err(CliError::runtime("another resynchronization has replaced this one"));
+        }
+        if resync.state != State::Running {
+            return Ok((data, resync));
+        }
+        if resync.phase != phase {
+            output::say(&resync.phase);
+            phase = resync.phase;
+        }
+        time::sleep(POLL).await;
+        data = rest.get(path).await?;
+    }
+}
+
+fn text(resync: &Resync) -> String {
+    let mut rows = Table::new(["TABLE", "SINK", "RESULT", "DETAIL"]);
+    for ResyncTable { table, sinks, reason, is_done, .. } in &resync.tables {
+        let mut row = |sink: &str, result: &str, detail: &Option<String>| {
+            rows.row(
+                [table.clone(), sink.to_owned(), result.to_owned(), detail.clone().unwrap_or_default()].map(Into::into),
+            );
+        };
+        if sinks.is_empty() || reason.is_some() {
+            row("", if *is_done { "sent" } else { "not sent" }, reason);
+        }
+        for own in sinks {
+            row(&own.sink, own.verdict.map_or("not repaired", Verdict::name), &own.reason);
+        }
+    }
+    rows.render(painted())
+}

@@ -1,0 +1,138 @@
+"""Migrations that send no row events: their reports in `levada why`, and `levada resync`. psql is the independent reader."""
+import json
+
+import pytest
+from confluent_kafka import Consumer, TopicPartition
+
+import levada
+import postgres
+from test_verify import Pipeline
+
+FAST = {"status.update.interval.ms": "1000", "publication.autocreate.mode": "filtered", "value.converter.replace.null.with.default": "false"}
+SINK = {"value.converter.replace.null.with.default": "false", "consumer.override.metadata.max.age.ms": "1000"}
+
+
+@pytest.fixture(scope="module")
+def server():
+    with postgres.temporary_server(fsync="off") as server:
+        yield server
+
+
+@pytest.fixture
+def pipe(server, daemons, unique):
+    return Pipeline(server, daemons(), unique("db").replace("-", "_").lower())
+
+
+def create(pipe, *names):
+    pipe.source("".join(f"""CREATE TABLE {name} (id int PRIMARY KEY, a text, n int);
+                            INSERT INTO {name} SELECT g, 'x' || g, g FROM generate_series(1, 5) g;""" for name in names))
+
+
+def wait_for_copies(pipe, *names):
+    query = " UNION ALL ".join(f"SELECT count(*) FROM {name}" for name in names)
+    levada.wait_for(lambda: pipe.server.sql(query, f"{pipe.name}_copy", check=False) == pipe.source(query), 60, "the snapshot is copied")
+
+
+def reports(pipe):
+    return {report["table"].removeprefix("public."): report for report in pipe.rest.get("/v1/connectors/source/table-changes").body}
+
+
+def outdated(pipe):
+    return {table for table, report in reports(pipe).items() if report["outdated_sinks"]}
+
+
+def health(pipe, name="source"):
+    return pipe.rest.get(f"/v1/connectors/{name}/health").body
+
+
+def compared(pipe):
+    """The tables that were compared automatically."""
+    events = pipe.rest.get("/v1/connectors/source/events").body["events"]
+    return {name for event in events if event["kind"] == "verification" for name in event["text"].split(": ")[1].split(", ")}
+
+
+def resync(pipe, code, *words):
+    done = pipe.cli("resync", "source", *words)
+    assert done.returncode == code, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+def test_migrations_are_reported_across_a_crash_until_they_are_resynchronized(pipe):
+    migrations = {
+        "stamped": ("ALTER TABLE stamped ADD at timestamptz NOT NULL DEFAULT now(); INSERT INTO stamped VALUES (9)", "id, at"),
+        "renamed": ("ALTER TABLE renamed RENAME a TO b", "id, b"),
+        "scaled": ("ALTER TABLE scaled ALTER n TYPE int USING n * 100", "id, n"),
+        "emptied": ("TRUNCATE emptied; INSERT INTO emptied VALUES (9)", "id"),
+        "swapped": ("CREATE TABLE x (LIKE swapped INCLUDING ALL); INSERT INTO x VALUES (7); DROP TABLE swapped; ALTER TABLE x RENAME TO swapped", "id")}
+    create(pipe, *migrations)
+    pipe.capture(**FAST)
+    pipe.copy(**SINK)
+    wait_for_copies(pipe, *migrations)
+    pipe.rest.put("/connectors/source/stop")
+    pipe.rest.wait_for_states("source", "STOPPED")
+    assert "is STOPPED" in resync(pipe, 1, "renamed")
+    pipe.source(";".join(sql for sql, _ in migrations.values()))
+    pipe.rest.put("/connectors/source/resume")
+    levada.wait_for(lambda: outdated(pipe) == set(migrations), 90, lambda: f"all are reported: {reports(pipe)}")
+    pipe.node.kill9()
+    pipe.node.start()
+    levada.wait_for(lambda: outdated(pipe) == set(migrations) and health(pipe)["health"] == "DEGRADED", 60, lambda: f"they last: {health(pipe)}")
+    why = pipe.cli("why").stdout
+    assert "column a was renamed to b; the copy in sink sink is out of date. Run `levada resync source public.renamed`" in why
+    assert "captures no table nothing" in resync(pipe, 1, "nothing")
+    assert "1 extra" not in resync(pipe, 0, "renamed")
+    assert "5 extra; it would delete 5 of 6 rows" in resync(pipe, 4, "emptied", "--max-deletes", "2")
+    assert outdated(pipe) == set(migrations) - {"renamed"}
+    resync(pipe, 0)
+    for table, (_, columns) in migrations.items():
+        query = f"SELECT {columns} FROM {table} ORDER BY id"
+        assert pipe.target(query) == pipe.source(query)
+    assert (reports(pipe), health(pipe)["health"], health(pipe, "sink")["health"]) == ({}, "HEALTHY", "HEALTHY")
+    assert "levada_table" not in pipe.rest.get("/connectors/source/offsets").body["offsets"][0]["partition"]
+
+
+def test_maintenance_is_never_reported_and_only_a_rewrite_is_read(pipe):
+    create(pipe, "indexed", "vacuumed", "marker")
+    pipe.capture(**FAST)
+    pipe.copy(**SINK)
+    wait_for_copies(pipe, "indexed", "vacuumed", "marker")
+    pipe.source("CREATE INDEX ON indexed (a); ANALYZE; GRANT SELECT ON indexed TO PUBLIC; ALTER TABLE indexed ADD c int; UPDATE indexed SET c = 1")
+    pipe.source("VACUUM FULL vacuumed")
+    levada.wait_for(lambda: compared(pipe), 60, "the rewritten table is compared")
+    # Comparisons run in turn, so this one ends after the other.
+    pipe.source("ALTER TABLE marker ALTER n TYPE int USING -n")
+
+    def is_marker_reported():
+        assert set(reports(pipe)) <= {"marker"}
+        return outdated(pipe)
+
+    levada.wait_for(is_marker_reported, 90, "a rewrite that changes rows is reported")
+    assert compared(pipe) == {"public.vacuumed", "public.marker"}
+    pipe.verify(0, "--repair")
+    levada.wait_for(lambda: health(pipe)["health"] == "HEALTHY" and not reports(pipe), 60, "an equal verification closes the report")
+
+
+def test_without_a_keyed_sink_changes_are_findings_and_other_consumers_are_named(pipe):
+    create(pipe, "renamed", "dropped")
+    pipe.source("CREATE TABLE keyless (v int); ALTER TABLE keyless REPLICA IDENTITY FULL; INSERT INTO keyless VALUES (1)")
+    pipe.capture(**FAST)
+    pipe.copy("log", **SINK, **{"insert.mode": "insert", "primary.key.mode": "none", "delete.enabled": "false"})
+    wait_for_copies(pipe, "renamed", "dropped", "keyless")
+    reader = Consumer({"bootstrap.servers": pipe.node.bootstrap, "group.id": "billing"})
+    reader.commit(offsets=[TopicPartition("shop.public.renamed", 0, 1)], asynchronous=False)
+    reader.close()
+    pipe.source("ALTER TABLE renamed RENAME a TO b; DROP TABLE dropped")
+    levada.wait_for(lambda: set(reports(pipe)) == {"renamed", "dropped"}, 60, lambda: f"both are reported: {reports(pipe)}")
+    assert health(pipe)["health"] == "HEALTHY" and not compared(pipe)
+    assert "`levada resync source public.dropped --dismiss`" in pipe.cli("why").stdout
+    plan = json.loads(resync(pipe, 0, "--dry-run", "-o", "json"))
+    assert (plan["consumer_groups"], [(table["table"], table["other_sinks"]) for table in plan["tables"]]) == (["billing"], [("public.renamed", ["log"])])
+    assert "sink log receives them too, and cannot be repaired" in resync(pipe, 0, "public.renamed")
+    levada.wait_for(lambda: pipe.target("SELECT count(*) FROM renamed") == "10", 60, "the rows arrive again")
+    assert "needs a key" in resync(pipe, 1, "keyless")
+    resync(pipe, 0, "dropped", "--dismiss")
+    pipe.node.restart()
+    pipe.rest.wait_for_states("source", "RUNNING", "RUNNING")
+    pipe.source("ALTER TABLE keyless RENAME v TO w")
+    levada.wait_for(lambda: "keyless" in reports(pipe), 60, "a later change is reported")
+    assert set(reports(pipe)) == {"keyless"}, "closed reports stay closed"
