@@ -500,13 +500,6 @@ const LOG_KEYS: &[KeyDef] = &[
         "Memory for requests being received and served, over all connections, at least 1 MiB; -1 is the default.",
     ),
     fixed(
-        "record.validation",
-        KeyType::String,
-        Some("full"),
-        Allowed::OneOf(&["structural", "full"]),
-        "How produced batches are validated: full decompresses each batch that clients send and validates its records against its header; structural trusts the header.",
-    ),
-    fixed(
         "quorum.election.timeout.max.ms",
         KeyType::Int,
         Some("5000"),
@@ -519,6 +512,13 @@ const LOG_KEYS: &[KeyDef] = &[
         Some("150"),
         Allowed::Range(50, 600_000),
         "Lower bound of the metadata quorum's election timeout. A voter replaces a silent controller after 300 ms plus one to two times the timeout.",
+    ),
+    fixed(
+        "record.validation",
+        KeyType::String,
+        Some("full"),
+        Allowed::OneOf(&["structural", "full"]),
+        "How produced batches are validated: full decompresses each batch that clients send and validates its records against its header; structural trusts the header.",
     ),
     fixed(
         "replica.catch.up.bytes.per.second",
