@@ -16,7 +16,7 @@ use sqlx::{
     raw_sql,
     sqlite::SqliteRow,
 };
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
 pub(crate) enum Client {
     MySql(MySqlConnection),
@@ -32,6 +32,8 @@ pub(crate) struct Connection {
     pub max_packet_bytes: usize,
     /// MySQL's time zone for the user's SQL, as a literal.
     pub zone: String,
+    /// The offsets of that zone in seconds, by the midnights for which the server was asked. There are at most 50,000.
+    pub daily_offsets: HashMap<i64, i64>,
     pub file: Option<SqliteFile>,
     pub tunnel: Option<Tunnel>,
 }
@@ -66,7 +68,16 @@ pub(crate) struct Cursor<'a> {
 impl Connection {
     pub(crate) fn new(client: Client, backend: Backend, watch: Watch) -> Self {
         // SQLite's limit for one statement.
-        Self { client, watch, backend, max_packet_bytes: 1_000_000_000, zone: String::new(), file: None, tunnel: None }
+        Self {
+            client,
+            watch,
+            backend,
+            max_packet_bytes: 1_000_000_000,
+            zone: String::new(),
+            daily_offsets: HashMap::new(),
+            file: None,
+            tunnel: None,
+        }
     }
 
     /// Fails if SQLite's file has been deleted or replaced.

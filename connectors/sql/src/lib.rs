@@ -8,6 +8,7 @@ mod column_type;
 mod connection;
 mod endpoint;
 mod error;
+mod instants;
 mod literal;
 mod query;
 mod session_zone;

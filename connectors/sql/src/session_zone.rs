@@ -10,7 +10,7 @@ use crate::{
 };
 use levada_connector_kit::{Zone, jdbc::JdbcUrl};
 
-/// The variable with the session's offset from UTC in seconds, after [`fixed_offset_sql`].
+/// Stands for the zone's offset in seconds at the instant of the literal before it. [`crate::instants`] replaces it.
 pub(crate) const OFFSET: &str = "@levada_utc_offset";
 pub(crate) const UTC: &str = "'+00:00'";
 /// MySQL's error for a zone that it does not know.
@@ -51,7 +51,7 @@ pub(crate) fn declared_rules(url: &JdbcUrl) -> Option<Zone> {
 /// Notes the zone for the user's SQL in a new connection, and switches the session to UTC.
 pub(crate) async fn prepare(connection: &mut Connection, url: &JdbcUrl, server_zone: String) -> Result<()> {
     connection.zone = literal::string(connection.backend, &forced(url).unwrap_or(server_zone));
-    let sql = format!("SET time_zone = {}; SET time_zone = {UTC}, {OFFSET} = 0", connection.zone);
+    let sql = format!("SET time_zone = {}; SET time_zone = {UTC}", connection.zone);
     match connection.run("the session's time zone cannot be set", sql).await {
         Err(error) if error.code() == Some(UNKNOWN_ZONE) => Err(Error::setup(
             URL_KEY,
@@ -59,16 +59,6 @@ pub(crate) async fn prepare(connection: &mut Connection, url: &JdbcUrl, server_z
         )),
         done => done.map(drop),
     }
-}
-
-/// Statements that switch to the current offset of the connection's zone. In a zone with daylight saving time, no literal could
-/// name the instants of the repeated hour.
-pub(crate) fn fixed_offset_sql(connection: &Connection) -> String {
-    format!(
-        "SET time_zone = {}; SET {OFFSET} = TIMESTAMPDIFF(SECOND, UTC_TIMESTAMP(), NOW()); \
-         SET time_zone = CONCAT(IF({OFFSET} < 0, '-', '+'), TIME_FORMAT(SEC_TO_TIME(ABS({OFFSET})), '%H:%i'))",
-        connection.zone
-    )
 }
 
 /// The expression for a `TIMESTAMP` column's value in UTC, whatever the session's zone. A zero date becomes the epoch, which such a

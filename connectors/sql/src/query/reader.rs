@@ -1,12 +1,12 @@
 //! Reads the targets of a task in turn, each once per poll interval, on one connection.
 
-use super::{clock, describe, rowid::NewestRows, select::Select, source};
+use super::{clock, describe, numbering, rowid::NewestRows, select::Select, source};
 use crate::{
     connection::Connection,
     error::{Class, Error, Result},
 };
 use levada_connector_api::{Bytes, ConnectorError, Problem};
-use levada_connector_kit::jdbc::query::{Delivery, DeliveryError, Instant, Job, ReaderInput, Upper};
+use levada_connector_kit::jdbc::query::{Delivery, DeliveryError, Instant, Job, Mode, ReaderInput, Upper};
 use std::{cell::RefCell, mem};
 use tokio::time;
 
@@ -71,7 +71,8 @@ pub(super) async fn run(mut input: ReaderInput) -> Result<()> {
                 return Err(error);
             }
         }
-        let problems = jobs.iter().flat_map(|running| [&running.problem, &running.newest.problem]).flatten();
+        let missed = |job| numbering::problem(&input.settings, job, input.context.connector());
+        let problems = jobs.iter().flat_map(|running| [running.problem.clone(), missed(&running.job)]).flatten();
         input.problems.set("tables", problems.take(MAX_PROBLEMS).map(Problem::degraded).collect());
     }
 }
@@ -135,13 +136,16 @@ async fn read(
         return Ok(Some(connection));
     }
     newest.prepare(&mut connection, &mut select, &mut job.position).await?;
+    numbering::prepare(&mut connection, &mut select, &mut job.position).await?;
     *is_unsaved |= job.position != before;
 
     let (start, newest) = (job.position, RefCell::new(newest));
+    let mark = numbering::mark(start).filter(|_| settings.mode == Mode::Incrementing);
     let decode = |row: &Bytes| {
-        let decoded = select.decode(row)?;
-        if let Some((_, position)) = &decoded {
+        let mut decoded = select.decode(row)?;
+        if let Some((_, position)) = &mut decoded {
             newest.borrow_mut().insert(*position);
+            position.row_digest = mark.or(position.row_digest);
         }
         Ok(decoded)
     };

@@ -4,7 +4,10 @@
 //! digests of those rows, and continues after the newest one that is unchanged. An update of such a row looks the same, so that
 //! row is delivered again.
 
-use super::select::{Select, digest};
+use super::{
+    numbering,
+    select::{Select, digest},
+};
 use crate::{catalog, connection::Connection, error::Result, literal};
 use levada_connector_kit::jdbc::{
     Backend,
@@ -20,8 +23,6 @@ const MAX_ROWS: usize = 1000;
 #[derive(Default)]
 pub(super) struct NewestRows {
     digests: BTreeMap<i64, i64>,
-    /// Why rows may have been missed.
-    pub problem: Option<String>,
 }
 
 impl NewestRows {
@@ -40,23 +41,26 @@ impl NewestRows {
         position: &mut Position,
     ) -> Result<()> {
         let target = select.target;
-        let Some(table) = target.table.as_ref().filter(|_| select.is_by_rowid()) else { return Ok(()) };
+        let Some(table) = target.table.as_ref().filter(|_| select.is_by_counter() && connection.is_sqlite()) else {
+            return Ok(());
+        };
         let ddl = catalog::version(connection, &TableName { schema: None, name: table.name.clone() }).await?;
         select.has_digests = !ddl.unwrap_or_default().to_ascii_uppercase().contains("AUTOINCREMENT");
         let Some(last) = position.incrementing else { return Ok(()) };
         if select.has_digests {
-            return self.rewind(connection, select, position, last).await;
+            // A mark takes the place of the last row's digest.
+            let mark = numbering::mark(*position);
+            if mark.is_some() {
+                position.row_digest = self.digests.get(&last).copied();
+            }
+            self.rewind(connection, select, position, last).await?;
+            position.row_digest = mark.into_iter().chain(position.row_digest).min();
+            return Ok(());
         }
         let sql =
             format!("SELECT seq FROM sqlite_sequence WHERE name = {}", literal::string(Backend::Sqlite, &table.name));
         let counter = connection.rows(&target.action(), sql).await?.first().and_then(|row| row.number(0));
-        self.problem = counter.filter(|counter| *counter < last).map(|counter| {
-            format!(
-                "{target} has numbered its rows up to {counter}, but those up to {last} count as read: it was recreated or restored, \
-                 and its new rows are not read. Reset the connector's offsets"
-            )
-        });
-        Ok(())
+        numbering::follow_counter(connection, select, position, counter.unwrap_or(0)).await.map(drop)
     }
 
     async fn rewind(
@@ -86,14 +90,9 @@ impl NewestRows {
             None => {
                 let sql = select.greatest_id_below(oldest);
                 let below = connection.rows(&select.target.action(), sql).await?.first().and_then(|row| row.number(0));
-                if let Some(id) = below {
-                    self.problem = Some(format!(
-                        "the newest rows of {} were deleted or changed, and SQLite reuses their ids, so rows up to id {id} may \
-                         have been missed. Declare the key with AUTOINCREMENT, and reset the offsets or restart the task",
-                        select.target
-                    ));
-                }
-                (Some(below.unwrap_or(oldest.saturating_sub(1).min(0))), None)
+                let mut below_oldest = Position::default();
+                numbering::set_mark(&mut below_oldest, below.unwrap_or(0));
+                (Some(below.unwrap_or(oldest.saturating_sub(1).min(0))), below_oldest.row_digest)
             }
         };
         self.digests.retain(|id, _| Some(*id) <= position.incrementing);

@@ -1,6 +1,6 @@
 //! The SQL of one read, and the decoding of its rows into values and positions.
 
-use super::{mapping::Field, source};
+use super::{mapping::Field, numbering, source};
 use crate::{
     catalog::Column,
     column_type::Kind,
@@ -27,6 +27,9 @@ pub(super) struct Select<'a> {
     pub keys: Keys,
     /// Whether positions have a digest of their row.
     pub has_digests: bool,
+    /// A digest of a MySQL table's creation time, if positions have a stamp.
+    pub creation: Option<i64>,
+    columns_digest: u32,
     columns: &'a [Column],
     fields: Vec<Field>,
     schema: Arc<Schema>,
@@ -101,6 +104,10 @@ impl<'a> Select<'a> {
             target,
             keys,
             has_digests: false,
+            creation: None,
+            columns_digest: columns
+                .iter()
+                .fold(0, |crc, column| crc32c::crc32c_append(crc, column.kind.declared.as_bytes())),
             columns,
             fields,
             schema: Arc::new(schema),
@@ -119,10 +126,16 @@ impl<'a> Select<'a> {
         self.fields.len()
     }
 
-    /// Whether new rows are found by SQLite's rowid alone.
-    pub(super) fn is_by_rowid(&self) -> bool {
-        let is_rowid = |column: &Column| column.numbered && self.keys.incrementing.as_ref() == Some(&column.name);
-        self.is_sqlite() && self.settings.mode == Mode::Incrementing && self.columns.iter().any(is_rowid)
+    /// Whether new rows are found by SQLite's rowid or an `AUTO_INCREMENT` column alone.
+    pub(super) fn is_by_counter(&self) -> bool {
+        let is_counted = |column: &Column| column.numbered && self.keys.incrementing.as_ref() == Some(&column.name);
+        self.settings.mode == Mode::Incrementing && self.columns.iter().any(is_counted)
+    }
+
+    /// The digest of a row for its position, if the table needs one.
+    pub(super) fn digest(&self, row: &[u8]) -> Option<i64> {
+        let stamp = self.creation.map(|creation| numbering::stamp(creation, self.columns_digest, row));
+        stamp.or_else(|| self.has_digests.then(|| digest(row, self.width())))
     }
 
     /// Whether a row's time may depend on the session's time zone.
@@ -142,15 +155,34 @@ impl<'a> Select<'a> {
 
     /// A position's time as a literal to compare with.
     pub(super) fn literal(&self, instant: Instant) -> String {
-        let Some((time, zone)) = &self.time else { return String::new() };
-        let local = Instant::of_micros(time::to_local(zone, instant.micros()));
+        self.local_literal(self.local(instant, time::to_local))
+    }
+
+    fn local(&self, instant: Instant, convert: fn(&Zone, i64) -> i64) -> Instant {
+        let zone = self.time.as_ref().filter(|_| instant > ZERO_DATE);
+        zone.map_or(instant, |(_, zone)| Instant::of_micros(convert(zone, instant.micros())))
+    }
+
+    /// The column's value at a position. A time that its zone skips has the instant of another one, so `row_digest` holds it.
+    fn local_position(&self, position: Position) -> Position {
+        let local = |instant: Instant| {
+            let is_same = |local: &i64| {
+                self.time.as_ref().is_some_and(|(_, zone)| time::to_utc(zone, *local) == instant.micros())
+            };
+            position.row_digest.filter(is_same).map_or_else(|| self.local(instant, time::to_local), Instant::of_micros)
+        };
+        Position { timestamp: position.timestamp.map(local), ..position }
+    }
+
+    fn local_literal(&self, local: Instant) -> String {
+        let Some((time, _)) = &self.time else { return String::new() };
         let (millis, scaled) = (local.millis(), time::count_as_millis(local.millis()));
-        match instant {
+        match local {
             // Earlier releases stored a count of seconds as if it were milliseconds.
             _ if self.is_sqlite() && scaled > millis => format!("iif(typeof({time}) = 'integer', {scaled}, {millis})"),
             _ if self.is_sqlite() => millis.to_string(),
-            _ if instant <= ZERO_DATE && self.keys.has_local_time() => "'0000-00-00 00:00:00'".to_owned(),
-            _ if instant <= ZERO_DATE => "'1970-01-01 00:00:00'".to_owned(),
+            _ if local <= ZERO_DATE && self.keys.has_local_time() => "'0000-00-00 00:00:00'".to_owned(),
+            _ if local <= ZERO_DATE => "'1970-01-01 00:00:00'".to_owned(),
             _ => format!("'{}'", local.text()),
         }
     }
@@ -188,10 +220,13 @@ impl<'a> Select<'a> {
         let clauses = |upper| {
             query::conditions(
                 self.settings.mode,
-                (&compared, &|instant| self.literal(instant)),
+                (&compared, &|local| self.local_literal(local)),
                 incrementing,
-                position,
-                upper,
+                self.local_position(position),
+                match upper {
+                    Upper::Time(upper) => Upper::Time(self.local(upper, time::to_settled_local)),
+                    other => other,
+                },
             )
         };
         let mut conditions = clauses(upper);
@@ -200,7 +235,7 @@ impl<'a> Select<'a> {
             (Some((time, _)), Upper::Time(upper), _) if self.is_sqlite() => {
                 let is_local =
                     format!("typeof({time}) = 'text' AND {time} NOT GLOB '*Z' AND {time} NOT GLOB '*[-+]??:??'");
-                let local = Instant::of_micros(time::to_local(&self.zone, upper.micros()));
+                let local = Instant::of_micros(time::to_settled_local(&self.zone, upper.micros()));
                 conditions = clauses(Upper::Open);
                 conditions.filters.push(format!(
                     "{compared} < iif({is_local}, {}, {})",
@@ -222,7 +257,7 @@ impl<'a> Select<'a> {
     /// A row's value and its position. `None` for a row without a position, which is never read.
     pub(super) fn decode(&self, row: &[u8]) -> Result<Option<(Value, Position)>> {
         let (target, mut keys) = (self.target, Cell::all(row).skip(self.width()));
-        let row_digest = self.has_digests.then(|| digest(row, self.width()));
+        let row_digest = self.digest(row);
         let mut position = Position { in_server_zone: self.is_in_server_zone(), row_digest, ..Position::default() };
         if let Some((_, zone)) = &self.time {
             let local = match keys.next().unwrap_or(Cell::Null) {
@@ -237,7 +272,9 @@ impl<'a> Select<'a> {
             position.timestamp = Some(if local == ZERO_DATE.micros() {
                 ZERO_DATE
             } else {
-                Instant::of_micros(time::to_utc(zone, local))
+                let utc = time::to_utc(zone, local);
+                position.row_digest = (time::to_local(zone, utc) != local).then_some(local);
+                Instant::of_micros(utc)
             });
         }
         if self.incrementing.is_some() {

@@ -79,7 +79,16 @@ impl NumericColumn {
         if !stored.is_finite() {
             return Err(out_of_range());
         }
-        let loss = || format!("type {} would round it", if is_narrow { "FLOAT" } else { "DOUBLE" });
+        let loss = || {
+            if self.is_sqlite {
+                format!(
+                    "SQLite stores it as a float in a column of type {}, which would round it",
+                    self.column.declared
+                )
+            } else {
+                format!("type {} would round it", if is_narrow { "FLOAT" } else { "DOUBLE" })
+            }
+        };
         let is_same_float = match self.origin {
             Origin::Digits => false,
             Origin::Float32 => true,

@@ -3,10 +3,9 @@
 use super::{script::Step, target::Target};
 use crate::{
     catalog::Table,
-    column_type::Kind,
     connection::Connection,
     error::{Error, Result},
-    session_zone,
+    instants,
 };
 use levada_connector_api::TopicPartition;
 use levada_connector_kit::jdbc::sink::batch;
@@ -18,21 +17,14 @@ pub(super) type Batch<'w, 'r> = batch::Batch<'w, 'r, Target>;
 pub(super) async fn begin(
     connection: &mut Connection,
     batch: &Batch<'_, '_>,
-    tables: &[Arc<Table>],
+    _tables: &[Arc<Table>],
     offsets: &[(TopicPartition, i64)],
 ) -> Result<()> {
     batch.flush_reports()?;
     if connection.is_sqlite() {
         connection.begin().await?;
     } else {
-        let has_instants =
-            tables.iter().flat_map(|table| &table.columns).any(|column| column.kind.kind == Kind::Timestamp);
-        let zone = if has_instants {
-            session_zone::fixed_offset_sql(connection)
-        } else {
-            format!("SET time_zone = {}", connection.zone)
-        };
-        connection.run("a transaction cannot begin", format!("{zone}; BEGIN")).await?;
+        connection.run("a transaction cannot begin", format!("SET time_zone = {}; BEGIN", connection.zone)).await?;
     }
     batch.advance(connection, offsets).await
 }
@@ -59,7 +51,7 @@ pub(super) async fn finish(connection: &mut Connection, tables: &[Arc<Table>]) -
 
 async fn run(connection: &mut Connection, table: &Table, sql: Vec<u8>) -> Result<u64> {
     let sql = String::from_utf8(sql).map_err(|_| Error::Record("a value is not valid UTF-8".to_owned()))?;
-    connection.run(&format!("table {} cannot be written", table.name), sql).await
+    instants::run(connection, &format!("table {} cannot be written", table.name), sql).await
 }
 
 /// Fails if one of the tables has been altered.

@@ -34,6 +34,7 @@ mod mysql_traps;
 mod query;
 mod query_types;
 mod records;
+mod recreated;
 mod replay;
 mod round_trip;
 mod sink;

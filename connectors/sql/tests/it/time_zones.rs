@@ -8,6 +8,8 @@ scenarios!(
     the_url_sets_the_zone_of_the_session,
     offsets_from_a_session_in_utc_neither_skip_nor_repeat_rows,
     instants_of_a_repeated_hour_stay_distinct,
+    triggers_see_the_offset_of_each_season,
+    a_skipped_or_repeated_local_hour_loses_no_rows,
     defaults_of_a_target_use_the_clock_of_the_server,
 );
 
@@ -102,6 +104,45 @@ fn instants_of_a_repeated_hour_stay_distinct(database: &Database) {
         assert!(matches!(&read[0].value, Value::Struct(row) if row.values == [Value::Int32(id), at]), "{read:?}");
     }
     run.expect_nothing();
+}
+
+/// Uses the zone of the previous scenario.
+fn triggers_see_the_offset_of_each_season(database: &Database) {
+    database.sql(
+        "CREATE TABLE t (id INT PRIMARY KEY, at TIMESTAMP NULL, name TEXT, seen CHAR(5));
+         CREATE TRIGGER g BEFORE INSERT ON t FOR EACH ROW SET NEW.seen = DATE_FORMAT(NEW.at, '%H:%i')",
+    );
+    let name = "(';@levada_utc_offset";
+    let times =
+        [(1_720_000_000, "11:46"), (1_729_990_200, "02:50"), (1_729_991_400, "02:10"), (1_735_000_000, "01:26")];
+    let row = |(id, (seconds, _)): (i32, (i64, &str))| {
+        let at = named("at", logical::TIMESTAMP, SchemaType::Int64, Value::Int64(seconds * 1000));
+        record(id.into(), &[int("id", id)], &[at, text("name", name)])
+    };
+    database.try_sink(&UPSERT).unwrap().put(&(0..).zip(times).map(row).collect::<Vec<_>>()).unwrap();
+    let expected = times.map(|(seconds, seen)| format!("{seconds}|{seen}|{name}"));
+    assert_eq!(database.sql("SELECT UNIX_TIMESTAMP(at), seen, name FROM t ORDER BY id"), expected);
+}
+
+fn a_skipped_or_repeated_local_hour_loses_no_rows(database: &Database) {
+    set_zone(database, "+05:00");
+    database.sql("CREATE TABLE t (id INT, at DATETIME NOT NULL)");
+    let (offsets, now) = (Offsets::default(), database.sql("SELECT UNIX_TIMESTAMP()")[0].parse::<i64>().unwrap());
+    // The delay sets the clock to 02:40 before it is turned back, and then to 02:40 after that.
+    for (clock, rows, expected) in [
+        (1_729_989_600, "(1, '2024-03-31 02:30:00')", &[1][..]),
+        (1_729_989_600, "(2, '2024-03-31 03:10:00'), (4, '2024-10-27 02:30:00')", &[2]),
+        (1_729_993_200, "(3, '2024-10-27 02:10:00')", &[3, 4]),
+    ] {
+        database.sql(&format!("INSERT INTO t VALUES {rows}"));
+        let delay = ((now - clock) * 1000).to_string();
+        let keys = [KEYS[0], KEYS[1], ("db.timezone", "Europe/Berlin"), ("timestamp.delay.interval.ms", &delay)];
+        let mut run = database.source(&keys, &offsets);
+        assert_eq!(ids(&run.take(expected.len()).unwrap()), expected);
+        run.expect_nothing();
+        run.commit().unwrap();
+        run.stop();
+    }
 }
 
 fn defaults_of_a_target_use_the_clock_of_the_server(database: &Database) {
