@@ -5,7 +5,7 @@ use super::{
     columns::{self, Column},
     config::{Mode, Settings},
     fence::{self, Fence},
-    obstacle::Obstacles,
+    obstacle::{self, Obstacles},
     rows::Plan,
     statement::{self, Keys, Time, Upper},
     tables::{self, Target},
@@ -19,7 +19,7 @@ use crate::{
     stall_probe::{self, ProbeTarget},
 };
 use levada_connector_api::{Bytes, ErrorKind, Problem, SourceTaskContext};
-use levada_connector_kit::jdbc::query::{Batch, Delivery, DeliveryError, Job};
+use levada_connector_kit::jdbc::query::{Batch, Delivery, DeliveryError, Job, Position};
 use std::sync::{Arc, atomic::Ordering, mpsc::SyncSender};
 use tokio::time::Instant;
 
@@ -104,8 +104,10 @@ impl Reader {
             if !std::mem::take(&mut job.has_more) {
                 job.due = Instant::now() + self.settings.poll_interval;
             }
-            let problems = jobs.iter().flat_map(|job| job.obstacles.texts()).take(MAX_PROBLEMS).map(Problem::degraded);
-            self.problems.set("tables", problems.collect());
+            let missed =
+                jobs.iter().filter_map(|job| obstacle::missed(&self.settings, &job.job, self.context.connector()));
+            let problems = missed.chain(jobs.iter().flat_map(|job| job.obstacles.texts()).map(str::to_owned));
+            self.problems.set("tables", problems.take(MAX_PROBLEMS).map(Problem::degraded).collect());
         }
     }
 
@@ -157,6 +159,15 @@ impl Reader {
         if !zone::upgrade(&sql, &self.settings, (&running.job.target, &keys), &mut running.job.position).await? {
             self.sql = Some(sql);
             return Ok(());
+        }
+        match obstacle::restarted(&sql, &self.settings, &running.job, &keys).await {
+            Ok(None) => {}
+            Ok(Some(position)) => {
+                (running.job.position, running.fence) = (position, Fence::default());
+                self.send(Batch { target: index, records: Vec::new(), checkpoint: Some((0, position)) })?;
+            }
+            // The role may lack the permission for the sequence.
+            Err(error) => tracing::debug!(%error, "the table's sequence can't be inspected"),
         }
         let upper = running.fence.upper(&sql, &self.settings, &keys, &running.job.target).await?;
         if let Some(since) = running.fence.held_back() {
@@ -232,7 +243,11 @@ impl Reader {
         let list = plan.list();
         let query =
             format!("COPY (SELECT {list} FROM {} AS _q{conditions} {}) TO STDOUT", target.from, settings.suffix);
-        let decode = |line: &Bytes| plan.decode(target, line).map(Some);
+        let mark = obstacle::mark(settings, *position);
+        let decode = |line: &Bytes| {
+            let (value, position) = plan.decode(target, line)?;
+            Ok(Some((value, Position { row_digest: mark.or(position.row_digest), ..position })))
+        };
         let mut delivery = Delivery::new(settings, (index, target), position, &self.out, decode);
         let action = target.action();
         let copied = sql.copy_out(&action, &query, async |line| {

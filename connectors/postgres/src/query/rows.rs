@@ -24,6 +24,7 @@ pub(super) struct Plan {
     extra: Vec<String>,
     has_time: bool,
     has_id: bool,
+    has_skipped_time: bool,
     in_server_zone: bool,
     /// Columns of unsupported types.
     pub left_out: Vec<String>,
@@ -47,9 +48,11 @@ impl Plan {
         let time = Time::new(keys, &settings.zone, settings.utc);
         let (has_time, has_id) = (!keys.times.is_empty(), keys.incrementing.is_some());
         let extra = has_time.then(|| time.in_utc()).into_iter();
-        let extra = extra.chain(keys.incrementing.as_deref().map(column)).collect();
+        let skipped = time.skipped();
+        let has_skipped_time = skipped.is_some();
+        let extra = extra.chain(keys.incrementing.as_deref().map(column)).chain(skipped).collect();
         let in_server_zone = settings.may_compute_times() && keys.has_local_time();
-        Self { schema: Arc::new(schema), fields, extra, has_time, has_id, in_server_zone, left_out }
+        Self { schema: Arc::new(schema), fields, extra, has_time, has_id, has_skipped_time, in_server_zone, left_out }
     }
 
     /// The select list.
@@ -86,6 +89,10 @@ impl Plan {
             let cell = cells.next().ok_or_else(misfit)?;
             let number = std::str::from_utf8(cell).ok().and_then(|text| text.parse().ok());
             position.incrementing = Some(number.ok_or_else(no_number)?);
+        }
+        if self.has_skipped_time {
+            // The cell is null for all other times.
+            position.row_digest = cells.next().and_then(|cell| instant::parse(cell).ok()).map(instant::Instant::micros);
         }
         Ok((Value::structure(Arc::clone(&self.schema), values), position))
     }

@@ -54,6 +54,29 @@ impl<'a> Time<'a> {
         }
     }
 
+    /// The expression for a local time that the zone skips in spring. Such a time has the instant of another one, so a position
+    /// keeps it in `row_digest`.
+    pub(super) fn skipped(&self) -> Option<String> {
+        let (time, zone) = (self.compared(), literal(self.zone));
+        (!self.keys.times.is_empty() && self.local() && !self.utc)
+            .then(|| format!("NULLIF({time}, ({time} AT TIME ZONE {zone}) AT TIME ZONE {zone})"))
+    }
+
+    /// As [`Self::literal`], but the skipped local time if `instant` is that of `position`.
+    fn literal_at(&self, instant: Instant, position: Position) -> String {
+        let usual = self.literal(instant);
+        let skipped = position.row_digest.filter(|_| position.timestamp == Some(instant) && self.skipped().is_some());
+        // An offset that was edited may no longer belong to that time.
+        skipped.filter(|local| local.abs_diff(instant.micros()) < 86_400_000_000).map_or_else(
+            || usual.clone(),
+            |local| {
+                let local = format!("TIMESTAMP '{}'", Instant::of_micros(local).text());
+                let (utc, stored) = (to_utc(&local, self.zone), instant.text());
+                format!("(CASE WHEN {utc} = TIMESTAMP '{stored}' THEN {local} ELSE {usual} END)")
+            },
+        )
+    }
+
     /// A literal to compare with [`Self::compared`].
     pub(super) fn literal(&self, instant: Instant) -> String {
         let utc = format!("TIMESTAMP '{}'", instant.text());
@@ -68,8 +91,14 @@ impl<'a> Time<'a> {
 /// The `WHERE` and `ORDER BY` clauses for the rows after `position` and up to `upper`.
 pub(super) fn conditions(mode: Mode, time: &Time<'_>, position: Position, upper: Upper) -> String {
     let incrementing = time.keys.incrementing.as_deref().map(column).unwrap_or_default();
-    query::conditions(mode, (&time.compared(), &|instant| time.literal(instant)), &incrementing, position, upper)
-        .to_string()
+    query::conditions(
+        mode,
+        (&time.compared(), &|instant| time.literal_at(instant, position)),
+        &incrementing,
+        position,
+        upper,
+    )
+    .to_string()
 }
 
 #[cfg(test)]

@@ -50,10 +50,11 @@ fn reports_open_transactions_locks_and_restarted_sequences() {
     open.commit();
     well(&mut run);
     server.sql("TRUNCATE t RESTART IDENTITY; INSERT INTO t DEFAULT VALUES");
-    reported(&mut run, Severity::Degraded, "numbers its rows from 1 on in column id, and those up to 11 count as read");
+    reported(&mut run, Severity::Degraded, "rows up to id 1 may have been missed");
     server.sql("SELECT setval('t_id_seq', 20); INSERT INTO t DEFAULT VALUES");
     assert_eq!(row(&run.take(1).unwrap()[0])["id"], 21);
-    well(&mut run);
+    run.expect_nothing();
+    reported(&mut run, Severity::Degraded, "rows up to id 1 may have been missed");
     server.sql("DROP TABLE t");
     reported(&mut run, Severity::Degraded, "is skipped");
     run.stop();

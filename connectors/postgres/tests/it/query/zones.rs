@@ -43,3 +43,25 @@ fn an_offset_from_a_session_in_utc_neither_skips_nor_repeats_rows() {
         server.query(&keys, &offsets).expect_nothing();
     }
 }
+
+#[test]
+fn a_skipped_or_repeated_local_hour_loses_no_rows() {
+    let (server, offsets) = (Server::start(), Offsets::default());
+    server.sql("ALTER DATABASE d SET timezone = 'Europe/Berlin'; CREATE TABLE t (id int, at timestamp NOT NULL)");
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    // The delay sets the clock to 02:40 before it is turned back, and then to 02:40 after that.
+    for (clock, rows, expected) in [
+        (1_729_989_600, "(1, '2024-03-31 02:30')", &[1][..]),
+        (1_729_989_600, "(2, '2024-03-31 03:10'), (4, '2024-10-27 02:30')", &[2]),
+        (1_729_993_200, "(3, '2024-10-27 02:10')", &[3, 4]),
+    ] {
+        server.sql(&format!("INSERT INTO t VALUES {rows}"));
+        let delay = ((now - clock) * 1000).to_string();
+        let keys = [KEYS[0], KEYS[1], ("db.timezone", "Europe/Berlin"), ("timestamp.delay.interval.ms", &delay)];
+        let mut run = server.query(&keys, &offsets);
+        assert_eq!(ids(&run.take(expected.len()).unwrap()), expected);
+        run.expect_nothing();
+        run.commit().unwrap();
+        run.stop();
+    }
+}
