@@ -276,7 +276,7 @@ impl Histories {
                 }
             }
             Continuity::Gap => {
-                changes.push(Change::new(Likely, "gap", "some of its changes are missing from the stream"))
+                changes.push(Change::new(Likely, "gap", "some of its changes are missing from the stream"));
             }
         }
         changes

@@ -42,10 +42,10 @@ pub(crate) async fn start(
     let mut resync = Box::pin(rest.herder.resync(params.get(0), request, schemas)).await?;
     match rest.admin.groups.readers_of(&resync.topics).await {
         Ok(groups) => {
-            resync.consumer_groups.extend(groups.into_iter().filter(|group| !rest.herder.view().owns_group(group)))
+            resync.consumer_groups.extend(groups.into_iter().filter(|group| !rest.herder.view().owns_group(group)));
         }
         Err(error) => {
-            tracing::warn!(connector = resync.connector, %error, "the consumer groups of its topics are not known")
+            tracing::warn!(connector = resync.connector, %error, "the consumer groups of its topics are not known");
         }
     }
     Ok((status, Json(resync)))

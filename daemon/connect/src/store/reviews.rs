@@ -56,7 +56,9 @@ pub(crate) type NamedReview = ((String, String), Review);
 
 /// The replayed reviews, by connector. Records are merged, so two workers that write at once lose nothing.
 #[derive(Default)]
-pub(crate) struct Reviews(RwLock<BTreeMap<String, BTreeMap<(String, String), Review>>>);
+pub(crate) struct Reviews(RwLock<BTreeMap<String, OfConnector>>);
+
+type OfConnector = BTreeMap<(String, String), Review>;
 
 impl Reviews {
     /// Applies a record of the status topic, if it has reviews.

@@ -77,7 +77,9 @@ impl<'a> Change<'a> {
                 let before = old.map(|old| table.decode(old.row, owner, None)).transpose()?;
                 let after = table.decode(cells, owner, before.as_ref().filter(|_| is_full))?;
                 if let Some(held) = held {
-                    before.iter().for_each(|row| held.drop_row(table, row));
+                    if let Some(row) = &before {
+                        held.drop_row(table, row);
+                    }
                     held.update_row(table, &after);
                 }
                 let incomplete = capture.incomplete.check(table, cells, &after);
