@@ -5,7 +5,7 @@ use super::{
     ApplyArgs, ConfigArgs, CreateArgs, Saving, Waiting, Wanted, deployed, diff,
     lifecycle::{self, Step},
     plan::{Action, Plan},
-    validate, wait,
+    sink_topics, validate, wait,
 };
 use crate::cli::{
     CliError,
@@ -125,6 +125,7 @@ async fn reconcile(
     if !deletions.is_empty() {
         // A replacement that an earlier run created is unchanged now, and may still be failing.
         wait_for_all(rest, &unchanged, waiting).await?;
+        sink_topics::check(rest, definitions, &changed, waiting).await?;
     }
     for plan in deletions {
         lifecycle::perform(rest, Step::Delete, &plan.name).await?;

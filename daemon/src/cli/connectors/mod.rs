@@ -12,6 +12,7 @@ mod plan;
 mod preview;
 mod secrets;
 mod show;
+mod sink_topics;
 mod validate;
 mod wait;
 

@@ -81,6 +81,7 @@ pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waitin
         let poll = assess(found.as_ref(), wanted);
         let is_cdc = found.as_ref().is_some_and(is_cdc_source);
         let snapshot = found.as_ref().and_then(|found| found.progress.clone()).filter(|_| wanted == Wanted::Running);
+        let is_degraded = found.as_ref().is_some_and(|found| found.health == "DEGRADED");
         let status =
             found.map_or_else(|| "deleted".to_owned(), |found| [vec![found.health], found.causes].concat().join("; "));
         if status != reported || (snapshot.is_some() && reported_at.elapsed() >= PROGRESS_INTERVAL) {
@@ -93,8 +94,9 @@ pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waitin
         failed = if poll == Poll::Failed { failed + 1 } else { 0 };
         let is_last_poll = Instant::now() + POLL_INTERVAL > end;
         if failed >= FAILED_POLLS || (failed > 0 && is_last_poll) {
+            let outcome = if is_degraded { "is degraded" } else { "has failed" };
             return Err(CliError::runtime(format!(
-                "{name} has failed; `levada why {name}` shows the cause and the fix"
+                "{name} {outcome}; `levada why {name}` shows the cause and the fix"
             )));
         }
         match snapshot.filter(|snapshot| snapshot.phase == "snapshot") {

@@ -53,8 +53,9 @@ fn a_mistake_in_any_file_changes_nothing() {
     cli.run("connectors apply git", 0);
     cli.define("a", "  batch.size: 8\n");
     cli.define("b", "  tasks.max: many\nstate: stopped\n");
-    cli.define("c", "  batch.size: few\n");
+    cli.define("c", "  batch.size: ${env:FEW}\n");
     let error = cli.run("connectors apply git", 2).err;
+    assert_has(&error, "batch.size has ${env:FEW}");
     assert!(error.contains("b: tasks.max") && error.contains("c: batch.size"), "{error}");
     assert_eq!(cli.run("connectors diff git -o name", 4).out, "a\nb\nc\n");
     assert_eq!(cli.json("connectors diff git", 4)[1]["state"]["old"], "running");
@@ -84,8 +85,11 @@ fn nothing_is_pruned_until_the_wait_has_succeeded() {
         assert_eq!(cli.run("connectors -o name", 0).out, "new\nold\n");
     }
     sink("out.txt");
-    assert_eq!(cli.run("connectors apply git --prune --wait -o name", 0).out, "new\nold\n");
-    assert_eq!(cli.run("connectors -o name", 0).out, "new\n");
+    assert_has(&cli.run("connectors apply git --prune --wait", 1).err, "new has no topic to read");
+    assert_eq!(cli.run("connectors -o name", 0).out, "new\nold\n");
+    cli.define("t", "");
+    assert_eq!(cli.run("connectors apply git --prune --wait -o name", 0).out, "t\nold\n");
+    assert_eq!(cli.run("connectors -o name", 0).out, "new\nt\n");
 }
 
 #[test]
