@@ -153,13 +153,13 @@ impl RaftNetworkFactory<Types> for Connections {
 }
 
 impl Connection {
-    /// After a failed call, sends heartbeats for up to `patience` until the member responds. Encoding entries or a
+    /// After a failed call, sends heartbeats for up to `timeout` until the member responds. Encoding entries or a
     /// snapshot again and again for a member that is down would keep the leader busy.
-    async fn reconnect(&self, vote: Vote<NodeId>, patience: Duration) -> Result<(), Unreachable> {
+    async fn reconnect(&self, vote: Vote<NodeId>, timeout: Duration) -> Result<(), Unreachable> {
         if !self.is_down {
             return Ok(());
         }
-        let end = Instant::now() + patience;
+        let end = Instant::now() + timeout;
         while let Err(error) = self.peers.call(&self.member, PeerRequest::heartbeat(vote), CALL_TIMEOUT).await {
             if Instant::now() >= end {
                 return Err(Unreachable::new(&error));
