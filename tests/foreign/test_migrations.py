@@ -79,7 +79,7 @@ def test_migrations_are_reported_across_a_crash_until_they_are_resynchronized(pi
     levada.wait_for(lambda: outdated(pipe) == set(migrations) and health(pipe)["health"] == "DEGRADED", 60, lambda: f"they last: {health(pipe)}")
     why = pipe.cli("why").stdout
     assert "column a was renamed to b; the copy in sink sink is out of date. Run `levada resync source public.renamed`" in why
-    assert "captures no table nothing" in resync(pipe, 1, "nothing")
+    assert "captures no table nothing" in resync(pipe, 2, "nothing")
     assert "1 extra" not in resync(pipe, 0, "renamed")
     assert "5 extra; it would delete 5 of 6 rows" in resync(pipe, 4, "emptied", "--max-deletes", "2")
     assert outdated(pipe) == set(migrations) - {"renamed"}

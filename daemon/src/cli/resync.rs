@@ -22,7 +22,7 @@ const POLL: Duration = Duration::from_millis(300);
   levada resync shop public.orders --dry-run
   levada resync shop public.old_orders --dismiss
 
-The exit code is 0 if all tables are resynchronized, 4 if a copy still differs, and 1 otherwise.")]
+The exit code is 0 if all tables are resynchronized, 4 if a copy still differs, 2 for an invalid request, and 1 otherwise.")]
 pub(super) struct ResyncArgs {
     /// CDC source connector
     #[arg(add = ArgValueCandidates::new(complete::connectors))]
