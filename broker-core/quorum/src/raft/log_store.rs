@@ -92,6 +92,8 @@ pub(super) struct LogStore {
     /// When the vote last changed, or the log was opened.
     voted: watch::Sender<Instant>,
     timing: Arc<Timing>,
+    /// The last entry of the snapshot on disk, if purges wait for it.
+    snapshot: Option<watch::Receiver<Option<LogId<NodeId>>>>,
 }
 
 fn failed(subject: ErrorSubject<NodeId>, verb: ErrorVerb) -> impl FnOnce(io::Error) -> StorageError<NodeId> {
@@ -106,12 +108,26 @@ impl LogStore {
         let inner = on_disk(env, move |disk| load(disk, &path)).await?;
         let (dir, inner) = (Arc::new(dir.to_owned()), Arc::new(Mutex::new(inner)));
         let voted = watch::Sender::new(Instant::now());
-        Ok(Self { env: env.clone(), dir, inner, writing: Arc::default(), voted, timing: Arc::default() })
+        Ok(Self {
+            env: env.clone(),
+            dir,
+            inner,
+            writing: Arc::default(),
+            voted,
+            timing: Arc::default(),
+            snapshot: None,
+        })
     }
 
     /// Reports the duration of each write to `timing`.
     pub(super) fn measured_by(self, timing: Arc<Timing>) -> Self {
         Self { timing, ..self }
+    }
+
+    /// Makes each purge wait until the snapshot on disk has the entries. `openraft` starts to purge while a snapshot
+    /// from the leader is still being installed. After a crash in between, the member could never start again.
+    pub(super) fn purging_after(self, snapshot: watch::Receiver<Option<LogId<NodeId>>>) -> Self {
+        Self { snapshot: Some(snapshot), ..self }
     }
 
     /// The stored vote, and when it last changed. Raft acts on a new vote only after it is returned here.
@@ -406,6 +422,12 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn purge(&mut self, log_id: LogId<NodeId>) -> Result<(), StorageError<NodeId>> {
+        if let Some(snapshot) = &mut self.snapshot
+            && snapshot.wait_for(|last| last.is_some_and(|last| last.index >= log_id.index)).await.is_err()
+        {
+            let error = io::Error::other("the metadata snapshot cannot be written");
+            return Err(failed(ErrorSubject::Snapshot(None), ErrorVerb::Write)(error));
+        }
         let _in_order = self.writing.lock().await;
         {
             let mut inner = self.inner.lock();

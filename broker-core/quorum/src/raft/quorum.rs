@@ -99,7 +99,7 @@ impl RaftQuorum {
         let log = LogStore::open(env, &options.dir).await?.measured_by(options.timing.clone());
         log.forget_leadership(options.id);
         let machine = StateMachine::open(env, &options.dir, first, options.start).await?;
-        let applied = machine.applied();
+        let (log, applied) = (log.purging_after(machine.stored_snapshot()), machine.applied());
         let vote_lease_ms = VOTE_LEASE.as_millis() as u64;
         let config = Config {
             cluster_name: "levada".to_owned(),

@@ -103,20 +103,23 @@ impl Applied {
 struct SnapshotFile {
     env: Env,
     path: PathBuf,
-    /// The last entry of the snapshot that this start wrote last. Locked during a write.
-    written: tokio::sync::Mutex<Option<LogId<NodeId>>>,
+    /// Held during a write.
+    writing: tokio::sync::Mutex<()>,
+    /// The last entry of the snapshot in the file.
+    stored: watch::Sender<Option<LogId<NodeId>>>,
 }
 
 impl SnapshotFile {
     /// Replaces the file, unless it has a later snapshot. One may arrive from the leader while another is being built.
     async fn store(&self, last: Option<LogId<NodeId>>, bytes: Vec<u8>) -> io::Result<Vec<u8>> {
-        let mut written = self.written.lock().await;
-        if last < *written {
+        let _one_at_a_time = self.writing.lock().await;
+        if last < *self.stored.borrow() {
             return Ok(bytes);
         }
-        *written = last;
         let path = self.path.clone();
-        on_disk(&self.env, move |disk| disk.write_file_atomic(&path, &bytes).map(|()| bytes)).await
+        let bytes = on_disk(&self.env, move |disk| disk.write_file_atomic(&path, &bytes).map(|()| bytes)).await?;
+        self.stored.send_replace(last);
+        Ok(bytes)
     }
 }
 
@@ -165,12 +168,18 @@ impl StateMachine {
             }
             None => (first, None, StoredMembership::default()),
         };
-        let file = Arc::new(SnapshotFile { env: env.clone(), path, written: tokio::sync::Mutex::default() });
+        let (writing, stored) = (tokio::sync::Mutex::default(), watch::Sender::new(last));
+        let file = Arc::new(SnapshotFile { env: env.clone(), path, writing, stored });
         Ok(Self { file, applied: Applied::new(image, start), last, membership })
     }
 
     pub(super) fn applied(&self) -> Arc<Applied> {
         self.applied.clone()
+    }
+
+    /// Subscribes to the last entry of the snapshot on disk.
+    pub(super) fn stored_snapshot(&self) -> watch::Receiver<Option<LogId<NodeId>>> {
+        self.file.stored.subscribe()
     }
 
     fn apply_one(&mut self, entry: Entry<Types>) -> io::Result<Outcome> {

@@ -236,6 +236,32 @@ async fn a_late_member_gets_a_snapshot_and_restarts_from_it() {
     assert_eq!(start(&net, &machine, 2, MetadataImage::default()).await.image(), first.image());
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_member_that_crashes_before_it_has_stored_a_received_snapshot_starts_again() {
+    let (net, machine) = (Arc::new(Net::default()), SimEnv::new(2));
+    let first = start(&net, &SimEnv::new(1), 1, MetadataImage::default()).await;
+    first.found(1, member(1)).await.unwrap();
+    let late = start(&net, &machine, 2, MetadataImage::default()).await;
+    first.add_observer(2, member(2)).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    net.cut.lock().insert(member(2).address);
+    for number in 0..70 {
+        add(&first, &format!("t-{number}")).await.unwrap();
+    }
+    sleep(Duration::from_secs(1)).await;
+    machine.disk.faults(|faults| faults.deny = Some("snapshot.tmp".to_owned()));
+    net.cut.lock().clear();
+    sleep(Duration::from_secs(10)).await;
+    assert!(net.snapshots.load(Ordering::Relaxed) > 0 && late.failure().is_some());
+    machine.disk.faults(|faults| faults.deny = None);
+    let machine = machine.crash();
+    late.shutdown().await;
+    let late = start(&net, &machine, 2, MetadataImage::default()).await;
+    add(&first, "last").await.unwrap();
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!(late.image(), first.image());
+}
+
 /// Three voters that have just received a heartbeat from their leader, which is the first.
 async fn three_voters(net: &Arc<Net>) -> [Arc<RaftQuorum>; 3] {
     three_voters_with_leader_on(net, &SimEnv::new(1)).await
