@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::{Range, RangeInclusive};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +16,8 @@ use crate::topic_partition::TopicPartition;
 
 /// The interval at which reads log a range that is still unreadable.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
-/// The maximum number of ranges that are listed. Further ones are only logged.
+/// With this many ranges listed, further ones are only logged. Holes are always listed, because readers and elections
+/// would treat a replica with an unlisted one as intact (invariant 1).
 const MAX_LISTED: usize = 1000;
 
 /// Why records are not served.
@@ -71,11 +73,19 @@ pub struct Loss {
     pub cause: String,
 }
 
+/// The partition, the first offset, and whether the range is unreadable. A read error must not replace a hole.
+type Key = (TopicPartition, i64, bool);
+
+/// The keys of a partition's losses that begin at `first` to `last`.
+fn keys(partition: &TopicPartition, first: i64, last: i64) -> RangeInclusive<Key> {
+    (partition.clone(), first, false)..=(partition.clone(), last.max(first), true)
+}
+
 /// The known losses of a node.
 #[derive(Debug)]
 pub(super) struct Losses {
     clock: Arc<dyn Clock>,
-    found: Mutex<BTreeMap<(TopicPartition, i64), (Loss, Instant)>>,
+    found: Mutex<BTreeMap<Key, (Loss, Instant)>>,
     has_unreadable: AtomicBool,
     /// Whether anything was ever reported. It lets fetches on a healthy node skip the lock.
     has_any: AtomicBool,
@@ -87,13 +97,14 @@ impl Losses {
         Arc::new(Self { clock: Arc::clone(clock), found: Mutex::default(), has_unreadable, has_any })
     }
 
-    /// Logs and lists a loss, unless it is listed already.
+    /// Logs and lists a loss, unless it is listed already. A hole that has grown replaces the ones that it covers.
     pub(super) fn report(&self, loss: Loss) {
         let now = self.clock.now();
-        let key = (loss.partition.clone(), loss.from);
+        let key = (loss.partition.clone(), loss.from, loss.kind == LossKind::Unreadable);
         let mut found = self.found.lock();
         if let Some((known, at)) = found.get(&key)
             && known.kind == loss.kind
+            && (!loss.kind.is_hole() || known.to >= loss.to)
             && (loss.kind != LossKind::Unreadable || now.duration_since(*at) < REPORT_INTERVAL)
         {
             return;
@@ -110,7 +121,15 @@ impl Losses {
             LossKind::Inherited => "the leader has lost records; consumers skip them",
         };
         tracing::error!(%partition, from, to, path = %path.display(), %cause, "{what}");
-        if found.len() < MAX_LISTED || found.contains_key(&key) {
+        if kind.is_hole() {
+            let inside = found.range(keys(partition, *from, *to - 1));
+            let covered = inside.filter(|(_, (known, _))| known.kind == *kind && known.to <= *to);
+            let covered: Vec<Key> = covered.map(|(key, _)| key.clone()).collect();
+            for key in &covered {
+                found.remove(key);
+            }
+        }
+        if kind.is_hole() || found.len() < MAX_LISTED || found.contains_key(&key) {
             found.insert(key, (loss, now));
         }
     }
@@ -121,7 +140,7 @@ impl Losses {
             return;
         }
         let mut found = self.found.lock();
-        found.retain(|(of, _), (loss, _)| {
+        found.retain(|(of, ..), (loss, _)| {
             let over = of == partition && loss.kind == LossKind::Unreadable && loss.from < to && from < loss.to;
             if over {
                 tracing::info!(%partition, from = loss.from, to = loss.to, "records can be read again");
@@ -134,14 +153,14 @@ impl Losses {
 
     /// Drops the losses of a deleted partition.
     pub(super) fn forget(&self, partition: &TopicPartition) {
-        self.found.lock().retain(|(of, _), _| of != partition);
+        self.found.lock().retain(|(of, ..), _| of != partition);
     }
 
     /// Drops the inherited losses whose markers a truncation to `end` removes. Returns whether there were any.
     pub(super) fn truncated(&self, partition: &TopicPartition, end: i64) -> bool {
         let mut found = self.found.lock();
         let before = found.len();
-        found.retain(|(of, _), (loss, _)| of != partition || loss.kind != LossKind::Inherited || loss.to <= end);
+        found.retain(|(of, ..), (loss, _)| of != partition || loss.kind != LossKind::Inherited || loss.to <= end);
         found.len() < before
     }
 
@@ -151,8 +170,18 @@ impl Losses {
             return Vec::new();
         }
         let found = self.found.lock();
-        let losses = found.range((partition.clone(), i64::MIN)..=(partition.clone(), i64::MAX));
+        let losses = found.range(keys(partition, i64::MIN, i64::MAX));
         losses.map(|(_, (loss, _))| loss).filter(|loss| loss.kind != LossKind::Unreadable).cloned().collect()
+    }
+
+    /// The first hole of a partition that ends after `offset`.
+    pub(super) fn first_hole_after(&self, partition: &TopicPartition, offset: i64) -> Option<Range<i64>> {
+        if !self.has_any.load(Ordering::Acquire) {
+            return None;
+        }
+        let found = self.found.lock();
+        let mut losses = found.range(keys(partition, i64::MIN, i64::MAX)).map(|(_, (loss, _))| loss);
+        losses.find(|loss| loss.kind.is_hole() && loss.to > offset).map(|loss| loss.from..loss.to)
     }
 
     /// All known losses, ordered by partition and offset.

@@ -22,9 +22,7 @@ impl Scrubber {
     }
 
     pub(super) fn first_hole_after(&self, offset: i64) -> Option<std::ops::Range<i64>> {
-        let offset = offset.max(self.offsets.start());
-        let losses = self.context.dir.losses().lasting(self.context.name());
-        losses.into_iter().find(|loss| loss.kind.is_hole() && loss.to > offset).map(|loss| loss.from..loss.to)
+        self.context.dir.losses().first_hole_after(self.context.name(), offset.max(self.offsets.start()))
     }
 
     pub(super) fn distrust(&self, offset: i64) {

@@ -89,7 +89,7 @@ impl<'a> Repair<'a> {
     /// Keeps a replica that is being loaded from fetching if its log has lost records.
     pub(super) async fn hold_back_if_incomplete(&self, partition: &Partition) {
         let log = partition.log();
-        if is_marked(log) || with_losses(self.logs).contains(log.topic_partition()) {
+        if is_marked(log) || partition.roles.needs_repair() {
             partition.roles.await_repair();
             mark(log).await;
         }

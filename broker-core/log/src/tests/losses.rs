@@ -287,3 +287,38 @@ async fn a_corrupt_log_start_offset_deletes_nothing_after_a_clean_shutdown() {
         assert_values(&open(&sim.crash().env()).await.get(&partition()).unwrap(), 13, 80).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_hole_is_known_however_many_other_losses_the_node_has() {
+    let sim = machine(11, true).await;
+    let (base, path) = &segments(&sim)[1];
+    sim.disk.edit(path, |content| content[70] ^= 4).unwrap();
+    let log = open(&sim.env()).await.get(&partition()).unwrap();
+    for index in 0..1000 {
+        let (partition, path, cause) = (TopicPartition::new("other", index), PathBuf::new(), String::new());
+        let loss = Loss { partition, kind: LossKind::Missing, from: 0, to: 1, path, cause };
+        log.parts.context.dir.losses().report(loss);
+    }
+    assert_all_but(&log, *base..base + 1, 80).await;
+    assert_eq!(log.first_hole_after(0), Some(*base..base + 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hole_stays_known_after_a_read_error_and_grows_with_the_damage() {
+    let sim = machine(12, true).await;
+    let (base, path) = &segments(&sim)[1];
+    let size = batch_of(&[value(*base)], *base).len();
+    sim.disk.edit(path, |content| content[70] ^= 4).unwrap();
+    let manager = open(&sim.env()).await;
+    let log = manager.get(&partition()).unwrap();
+    assert_all_but(&log, *base..base + 1, 80).await;
+    sim.disk.faults(|faults| faults.fail_reads = 100);
+    read_from(&log, base + 1, 700).await.unwrap_err();
+    sim.disk.faults(|faults| faults.fail_reads = 0);
+    assert_all_but(&log, *base..base + 1, 80).await;
+    assert_eq!(only(&manager), (LossKind::Damaged, *base, base + 1, path.clone()));
+    sim.disk.edit(path, |content| content[size + 70] ^= 4).unwrap();
+    log.distrust(*base);
+    assert_all_but(&log, *base..base + 2, 80).await;
+    assert_eq!(only(&manager), (LossKind::Damaged, *base, base + 2, path.clone()));
+}
