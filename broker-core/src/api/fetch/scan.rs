@@ -59,6 +59,8 @@ struct Reading {
     capacity: u64,
     /// There is no batch from the wanted offset on.
     is_at_gap: bool,
+    /// The base offset of the first stored batch that was read.
+    first_offset: i64,
     /// An exclusive upper bound of the offsets that were read.
     end_bound: i64,
 }
@@ -156,7 +158,9 @@ impl Fetch {
             }
         }
         if self.read_committed {
-            let start = wanted.fetch_offset;
+            // A transaction whose marker is lost must not be listed after the hole. The consumer would see no end of
+            // it, and would skip the producer's committed records.
+            let start = wanted.fetch_offset.max(reading.first_offset);
             let aborted = if reading.records.is_empty() {
                 Vec::new()
             } else {
@@ -242,6 +246,7 @@ async fn read(
         // At least 1, because a batch of any size is returned if the response has no other.
         capacity: max_bytes.saturating_sub(bytes).max(1) as u64,
         is_at_gap: bytes == 0 && !read.more,
+        first_offset: read.first_offset,
         end_bound: read.end_bound,
         records: records(read, partition.log()),
     })

@@ -478,3 +478,35 @@ fn a_transaction_is_visible_whole_or_not_at_all_over_many_seeds() {
         run(seed, seed % 3 == 0);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_abort_marker_hides_no_committed_record() {
+    let mut world = World::new(1, false).await;
+    let mut producer = world.services.transactions.init("a", 60_000, None).await.unwrap();
+    let mut batch_size = 0;
+    for (value, committed) in [("bad", false), ("end", true)] {
+        let mut batch = RecordBatchBuilder::new(Vec::new());
+        batch.set_producer(producer.id, producer.epoch, 0);
+        batch.set_transactional(true);
+        batch.append(world.services.env.clock.wall_ms(), None, Some(value.as_bytes()), []).unwrap();
+        let batch = batch.finish();
+        batch_size = batch.len();
+        let partition_data = vec![produce::PartitionProduceData { index: 0, records: Some(batch.into()) }];
+        let topic_data =
+            vec![produce::TopicProduceData { name: "t".to_owned(), topic_id: world.topic, partition_data }];
+        let write = ProduceRequest { transactional_id: Some("a".to_owned()), acks: -1, timeout_ms: 30_000, topic_data };
+        assert_eq!(ask(world.services.clone(), false, write).await.responses[0].partition_responses[0].error_code, 0);
+        let (producer_id, producer_epoch) = (producer.id, producer.epoch);
+        let end = EndTxnRequest { transactional_id: "a".to_owned(), producer_id, producer_epoch, committed };
+        let ended = ask(world.services.clone(), false, end).await;
+        producer = Producer { id: ended.producer_id, epoch: ended.producer_epoch };
+        sleep(Duration::from_secs(1)).await;
+    }
+    let partition = world.services.replicas.partition(TopicRef::Name("t"), 0).await.unwrap();
+    let segment = partition.log().dir().join("00000000000000000000.log");
+    world.services.logs.shutdown().await;
+    world.crash().await;
+    world.sim.disk.edit(&segment, |bytes| bytes[batch_size + 65] ^= 1).unwrap();
+    assert_eq!(world.visible().await, ["end"]);
+    assert_eq!(world.services.logs.losses().len(), 1);
+}
