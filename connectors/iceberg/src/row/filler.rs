@@ -13,10 +13,13 @@ pub(super) fn is_carried(event: &Event<'_>, old: Datum<'_>, value: Datum<'_>) ->
     if key.value.is_null() {
         return true;
     }
-    // Without a schema, the columns' defaults are not known.
-    let connector = Datum::new(event.source(), None).member("connector").map(|connector| connector.value);
-    if old.schema.is_none() && matches!(connector, Some(Value::String(name)) if *name == "postgresql") {
-        return false;
+    let source = Datum::new(event.source(), None);
+    if matches!(source.member("connector").map(|it| it.value), Some(Value::String(name)) if *name == "postgresql") {
+        // Debezium gives `source.snapshot` a default. If that is missing, the converter has dropped those of the columns
+        // too, as Protobuf and JSON without a schema do.
+        let has_defaults = source.member("snapshot").and_then(|it| it.schema).is_some_and(|it| it.default.is_some());
+        // The other columns prove nothing, because `REPLICA IDENTITY USING INDEX` sends some of them.
+        return has_defaults && !may_be_filler(value);
     }
     // One real value outside the key shows that the row is whole. A flattened row proves nothing in this way, because
     // it may have added fields.

@@ -238,18 +238,20 @@ impl Mapper {
         }
         let is_whole_key = self.id_columns.len() == 1 && !record_key.value.is_null() && !record_key.is_object();
         if let Some(key) = self.key_of_object(event.row, keys)? {
-            match self.check_carried(event, event.row, keys) {
-                Ok(()) => return Ok(key),
-                Err(reason) if !is_whole_key => return Err(reason),
-                Err(_) => {}
-            }
+            // A record key without fields may be any column, so it only confirms a value that it equals.
+            return match self.check_carried(event, event.row, keys) {
+                Err(reason) if !is_whole_key || self.whole_key(record_key, keys) != Ok(key) => Err(reason),
+                _ => Ok(key),
+            };
         }
         if let Some(key) = self.key_of_object(record_key, keys)? {
             return Ok(key);
         }
-        if is_whole_key {
-            let value = id_value(record_key, &self.schema.fields[self.id_columns[0]], keys)?;
-            return Ok(self.hasher.key([&value]));
+        // If an envelope's old row has null in the id column, the record key is another column.
+        if is_whole_key
+            && !(event.is_envelope && event.row.member(&self.schema.fields[self.id_columns[0]].name).is_some())
+        {
+            return self.whole_key(record_key, keys);
         }
         let names: Vec<_> = self.id_fields().into_iter().map(|field| field.name).collect();
         Err(Rejection::new(format!(
@@ -257,6 +259,12 @@ impl Mapper {
              REPLICA IDENTITY to FULL",
             names.join(", ")
         )))
+    }
+
+    /// The key of the row whose only id column has the value of the record key.
+    fn whole_key(&mut self, record_key: Datum<'_>, keys: &Keys) -> Result<Key, Rejection> {
+        let value = id_value(record_key, &self.schema.fields[self.id_columns[0]], keys)?;
+        Ok(self.hasher.key([&value]))
     }
 
     /// Rejects an old row whose value of an id column may be a filler, which would match no row or a wrong one.

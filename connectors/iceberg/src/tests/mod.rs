@@ -4,6 +4,7 @@ mod changes;
 mod configuration;
 mod exactly_once;
 mod faults;
+mod fillers;
 mod fixture;
 mod isolation;
 mod model;
