@@ -173,15 +173,20 @@ class Glue:
     """Checks signatures and the condition of an update, which moto ignores, and injects a fault into every other update."""
 
     def __init__(self):
-        self.lock, self.conflicts = threading.Lock(), 0
-        self.remaining = [step for fault in (self.overtaken, self.applied_but_500, self.resent, self.lost) for step in (None, fault)]
+        self.lock, self.conflicts, self.delayed = threading.Lock(), 0, None
+        faults = (self.overtaken, self.applied_but_500, self.resent, self.lost, self.resent_while_in_flight)
+        self.remaining = [*(step for fault in faults for step in (None, fault)), None]
 
     def __call__(self, request):
         if not request.is_signed_with(iceberg_readers.S3_SECRET, "glue", iceberg_readers.S3_REGION):
             return Response.of(400, {"__type": "InvalidSignatureException"})
         with self.lock:
             if request.headers["x-amz-target"] != "AWSGlue.UpdateTable":
-                return request.forward()
+                response = request.forward()
+                if self.delayed:
+                    self.update(self.delayed)
+                    self.delayed = None
+                return response
             fault = self.remaining.pop(0) if self.remaining else None
             return (fault or self.update)(request)
 
@@ -214,6 +219,11 @@ class Glue:
     def resent(self, request):
         self.update(request)
         return self.update(request)
+
+    def resent_while_in_flight(self, request):
+        """The second request conflicts with the first, which is applied after the sink has looked for it."""
+        self.delayed = request
+        return Response.of(400, {"__type": "ConcurrentModificationException"})
 
     def lost(self, _):
         return Response(503)

@@ -224,6 +224,10 @@ impl Catalog for GlueCatalog {
                     if current.follows(&location) {
                         return Ok(self.loaded(current.location, current.metadata));
                     }
+                    // The update that it conflicts with is not visible yet, and may be this one, if it was resent.
+                    if current.entry["VersionId"] == version {
+                        return Err(unknown(&"the table's version has not changed yet"));
+                    }
                     // Only a log that reaches back to the base would show this commit.
                     if !current.follows(&base.location) {
                         return Err(unknown(&"the table has changed many times since"));
