@@ -1,7 +1,7 @@
 //! A commit whose outcome is unknown. It is sent again unchanged, so that retries leave no further files behind.
 
 use levada_iceberg::{
-    DataFile, Staged, Table, TableUpdate,
+    DataFile, Snapshot, Staged, Table, TableUpdate,
     catalog::{Catalog, CatalogError, LoadedTable, TableIdent},
 };
 use std::time::{Duration, Instant};
@@ -29,9 +29,7 @@ impl Pending {
         let (commit, metadata) = (&pending.staged.commit, table.metadata());
         let Some(TableUpdate::AddSnapshot { snapshot }) = commit.updates.first() else { return Ok(None) };
         if metadata.last_sequence_number >= snapshot.sequence_number {
-            // Only another snapshot with its sequence number proves that it failed. It may also have expired.
-            let holder = metadata.snapshots.iter().find(|other| other.sequence_number == snapshot.sequence_number);
-            if holder.is_some_and(|holder| holder.snapshot_id != snapshot.snapshot_id) {
+            if has_failed(snapshot, &metadata.snapshots) {
                 table.delete_files(&pending.files);
                 table.discard(pending.staged);
             }
@@ -45,5 +43,32 @@ impl Pending {
             *slot = Some(pending);
         }
         outcome.map(Some)
+    }
+}
+
+/// Only another snapshot with its sequence number proves that a commit has failed, because its own may have expired.
+/// Java's catalogs accept a used sequence number for a snapshot without a parent, so for that there is no proof.
+fn has_failed(own: &Snapshot, snapshots: &[Snapshot]) -> bool {
+    own.parent_snapshot_id.is_some()
+        && snapshots.iter().all(|other| other.snapshot_id != own.snapshot_id)
+        && snapshots.iter().any(|other| other.sequence_number == own.sequence_number)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shared_sequence_number_proves_failure_only_of_an_absent_snapshot_with_a_parent() {
+        let snapshot = |snapshot_id, parent_snapshot_id| Snapshot {
+            snapshot_id,
+            parent_snapshot_id,
+            sequence_number: 1,
+            ..Snapshot::default()
+        };
+        assert!(has_failed(&snapshot(1, Some(9)), &[snapshot(2, Some(9))]));
+        assert!(!has_failed(&snapshot(1, Some(9)), &[]));
+        assert!(!has_failed(&snapshot(1, Some(9)), &[snapshot(2, None), snapshot(1, Some(9))]));
+        assert!(!has_failed(&snapshot(1, None), &[snapshot(2, None)]));
     }
 }
