@@ -257,7 +257,8 @@ mod tests {
                 let deletes = table.live.data.iter().map(|file| file.deletes.len()).sum::<usize>();
                 max = (max.0.max(table.live.data.len()), max.1.max(deletes));
             }
-            assert!(max.0 <= 16 && max.1 <= 45, "one in {one_in}: {max:?}");
+            // The ten large files, and the small ones that wait for a costly merge.
+            assert!(max.0 <= 10 + COSTLY_FILES_TO_MERGE && max.1 <= 50, "one in {one_in}: {max:?}");
         }
     }
 

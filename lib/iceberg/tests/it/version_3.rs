@@ -47,6 +47,30 @@ fn an_upgraded_table_gets_one_vector_for_each_file_and_keeps_its_row_ids() {
 }
 
 #[test]
+fn a_puffin_file_stays_until_its_last_vector_is_replaced() {
+    let mut fixture = Fixture::key_value(0, &[("format-version", "3"), ("history.expire.max-snapshot-age-ms", "0")]);
+    fixture.upsert(MAIN_BRANCH, (0..3).map(|id| (id, 0)));
+    fixture.upsert(MAIN_BRANCH, (3..6).map(|id| (id, 0)));
+    // Java writes the vectors of several data files into one file.
+    let mut change = fixture.prepare(MAIN_BRANCH, &[(0, None), (3, None)].into());
+    let local = |file: &DataFile| file.path.trim_start_matches("file:").to_owned();
+    let (shared, contents) =
+        (local(&change.added[0]), [0, 1].map(|at| std::fs::read(local(&change.added[at])).unwrap()));
+    std::fs::write(&shared, contents.concat()).unwrap();
+    let (shift, blob) = (contents[0].len() as u64, change.added[1].blob.clone().unwrap());
+    change.added[1].path = change.added[0].path.clone();
+    change.added[1].blob = Some(blob.start + shift..blob.end + shift);
+    fixture.commit(MAIN_BRANCH, change);
+    for (id, left) in [(1, &[2, 4, 5][..]), (4, &[2, 5][..])] {
+        fixture.commit(MAIN_BRANCH, fixture.prepare(MAIN_BRANCH, &[(id, None)].into()));
+        let options = Maintenance { rewrite: false, ..fixture.options(MAIN_BRANCH) };
+        fixture.table.maintain(&fixture.catalog, &fixture.ident, &options).unwrap();
+        assert_eq!(fixture.rows(MAIN_BRANCH).into_keys().collect::<Vec<_>>(), left);
+        assert_eq!(std::fs::exists(&shared).unwrap(), id == 1);
+    }
+}
+
+#[test]
 fn a_scan_returns_the_live_rows_of_its_snapshot() {
     for version in ["2", "3"] {
         let mut fixture = Fixture::key_value(0, &[("format-version", version)]);
