@@ -21,8 +21,12 @@ use levada_connector_api::{
     verify::{Column, Kind, Row, SourceCheck, SourceTable, StoredOffsets, Symptom},
 };
 use serde_json::{Value as Json, json};
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::mpsc, thread};
 use tokio::runtime::Runtime;
+
+/// The limits of a batch of lines between the two threads of a scan (invariant 9).
+const BATCH_LINES: usize = 1024;
+const BATCH_BYTES: usize = 1 << 20;
 
 /// Opens a session for each call, because minutes may pass between two calls.
 pub(crate) struct Verifier {
@@ -49,6 +53,38 @@ async fn open(config: &SourceConfig) -> Result<Database<'_>> {
     let database = Database::open(config).await?;
     database.sql.execute("the session can't be prepared", READ_ONLY).await?;
     Ok(database)
+}
+
+/// Reads on a second thread. `each` runs outside the runtime, because a sink or a converter may block on a runtime of its own.
+fn read_lines(
+    runtime: &Runtime,
+    config: &SourceConfig,
+    read: &PagedRead<'_>,
+    each: &mut dyn FnMut(&Bytes) -> api::Result<()>,
+) -> api::Result<()> {
+    let (sender, batches) = mpsc::sync_channel::<Vec<Bytes>>(1);
+    let produce = move || {
+        let (mut lines, mut bytes) = (Vec::new(), 0);
+        let send = |lines: Vec<Bytes>| sender.send(lines).map_err(|_| Error::Stopped);
+        let take = |line: &Bytes| {
+            bytes += line.len();
+            lines.push(line.clone());
+            if lines.len() < BATCH_LINES.min(read.page_rows) && bytes < BATCH_BYTES {
+                return Ok(());
+            }
+            bytes = 0;
+            send(std::mem::take(&mut lines))
+        };
+        runtime.block_on(Box::pin(async { read.run(&open(config).await?.sql, take).await }))?;
+        send(lines)
+    };
+    thread::scope(|scope| {
+        let reader = thread::Builder::new().name("verify-read".to_owned()).spawn_scoped(scope, produce);
+        let reader = reader.map_err(|error| ConnectorError::retriable("no thread can be started").caused_by(error))?;
+        let taken = batches.into_iter().flatten().try_for_each(|line| each(&line));
+        let outcome = reader.join().map_err(|_| ConnectorError::fatal("the scan panicked"))?;
+        taken.and(outcome.map_err(ConnectorError::from))
+    })
 }
 
 fn find<'a>(tables: &'a HashMap<String, (TableInfo, Table)>, name: &str) -> Result<&'a (TableInfo, Table)> {
@@ -142,19 +178,12 @@ impl SourceCheck for Verifier {
         }
         let columns = names.iter().map(|name| identifier(name)).collect::<Vec<_>>().join(", ");
         let read = PagedRead { columns, from: &from, condition: info.published.rows.as_deref(), key, page_rows };
-        let mut failure = None;
-        let take = |line: &Bytes| {
+        read_lines(&self.runtime, &self.config, &read, &mut |line| {
             let decoded = table.decode_line(line).map_err(|error| Error::Data(error.to_string()))?;
             let mut row = Row::with_capacity(names.len(), line.len());
             split_line(line, &mut row);
-            each(output.emitter.read(table, decoded, &moment), row).map_err(|error| {
-                failure = Some(error);
-                Error::Stopped
-            })
-        };
-        let config = &self.config;
-        let outcome = self.runtime.block_on(Box::pin(async { read.run(&open(config).await?.sql, take).await }));
-        failure.map_or(outcome.map_err(ConnectorError::from), Err)
+            each(output.emitter.read(table, decoded, &moment), row)
+        })
     }
 
     fn example(&mut self, name: &str) -> api::Result<SourceRecord> {
