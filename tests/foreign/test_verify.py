@@ -1,6 +1,8 @@
 """`levada verify` on real databases. psql, the MariaDB client, SQLite and DuckDB are the independent readers."""
 import contextlib
 import json
+import os
+import pty
 import sqlite3
 import subprocess
 import time
@@ -60,11 +62,11 @@ class Pipeline:
         assert response.status in (200, 201), response
         self.rest.wait_for_states(name, "RUNNING", "RUNNING")
 
-    def capture(self, **more):
-        self.create("source", {"connector.class": "PostgresSource", "topic.prefix": "shop", "plugin.name": "pgoutput", "slot.name": self.name,
+    def capture(self, name="source", **more):
+        self.create(name, {"connector.class": "PostgresSource", "topic.prefix": "shop", "plugin.name": "pgoutput", "slot.name": self.name,
                                "database.hostname": "127.0.0.1", "database.port": str(self.server.port), "database.user": "postgres",
                                "database.dbname": self.name, **more})
-        levada.wait_for(lambda: self.rest.get("/connectors/source/topics").body["source"]["topics"], 60, "the source writes")
+        levada.wait_for(lambda: self.rest.get(f"/connectors/{name}/topics").body[name]["topics"], 60, "the source writes")
 
     def copy(self, name="sink", **more):
         self.create(name, {"connector.class": "PostgresSink", "topics.regex": r"shop\.public\..*", "connection.username": "postgres",
@@ -172,9 +174,10 @@ def test_it_compares_through_transforms_and_avro_and_hides_masked_values(pipe):
     pipe.capture(**avro, **{"column.mask.with.3.chars": "public.items.big"})
     apache = "org.apache.kafka.connect.transforms"
     pipe.copy(**avro, **{
-        "collection.name.format": "${topic}", "transforms": "flat,rename,mask,route",
+        "collection.name.format": "${topic}", "transforms": "flat,rename,cast,mask,route",
         "transforms.flat.type": "io.debezium.transforms.ExtractNewRecordState", "transforms.flat.add.fields": "op,source.lsn",
         "transforms.rename.type": f"{apache}.ReplaceField$Value", "transforms.rename.renames": "price:cost",
+        "transforms.cast.type": f"{apache}.Cast$Value", "transforms.cast.spec": "ratio:int32,ok:string",
         "transforms.mask.type": f"{apache}.MaskField$Value", "transforms.mask.fields": "name", "transforms.mask.replacement": "x",
         "transforms.route.type": f"{apache}.RegexRouter", "transforms.route.regex": r".*\.(.*)", "transforms.route.replacement": "our_$1"})
     tables = pipe.verify(0)
@@ -220,6 +223,80 @@ def test_tables_without_a_key_change_logs_and_skipped_records_never_count_as_equ
     small = pipe.verify(4, sink="strict")["small"]
     assert rows(small) == [("missing", "9", [])]
     assert "levada dlq list strict" in small["causes"][0]
+
+
+def test_the_rows_of_a_source_outside_the_run_are_neither_judged_nor_deleted(pipe):
+    pipe.source("""CREATE TABLE north (id int PRIMARY KEY); INSERT INTO north VALUES (1), (2);
+                   CREATE TABLE south (id int PRIMARY KEY); INSERT INTO south VALUES (3)""")
+    route = {"transforms": "route", "transforms.route.type": "org.apache.kafka.connect.transforms.RegexRouter",
+             "transforms.route.regex": ".*th", "transforms.route.replacement": "shop.public.all"}
+    for name in ("north", "south"):
+        pipe.capture(name, **route, **{"table.include.list": f"public.{name}", "slot.name": f"{pipe.name}_{name}"})
+    pipe.copy(**{"collection.name.format": "shards"})
+    assert pipe.verify(0)["shards"]["source_tables"] == ["public.north", "public.south"]
+    shards = pipe.verify(1, "--source", "north", "--repair", "--max-deletes", "5")["shards"]
+    assert (shards["verdict"], shards["repair"]) == ("inconclusive", None)
+    assert pipe.target("SELECT count(*) FROM shards") == "3"
+
+
+def test_it_needs_only_select_and_honours_the_publication_and_soft_deletes(pipe):
+    pipe.source(f"""{ITEMS}; CREATE ROLE {pipe.name} LOGIN REPLICATION; GRANT SELECT ON items TO {pipe.name};
+                    CREATE PUBLICATION dbz_publication FOR TABLE items (id, name, price) WHERE (id <= 200)""")
+    pipe.capture(**{"database.user": pipe.name, "publication.autocreate.mode": "disabled"})
+    pipe.copy(**{"collection.name.format": "items", "transforms": "flat", "transforms.flat.type": "io.debezium.transforms.ExtractNewRecordState",
+                 "transforms.flat.delete.tombstone.handling.mode": "rewrite"})
+    pipe.source("DELETE FROM items WHERE id = 7")
+    assert pipe.verify(0)["items"]["target_rows"] == 199
+    assert pipe.target("SELECT __deleted FROM items WHERE id = 7") == "true"
+    pipe.target("UPDATE items SET price = -1 WHERE id = 8")
+    assert pipe.verify(0, "--ignore-column", "price")["items"]["ignored_columns"][0]["column"] == "price"
+    pipe.source("ALTER TABLE items ENABLE ROW LEVEL SECURITY")
+    assert pipe.verify(1)["items"]["verdict"] != "equal"
+
+
+def test_at_a_terminal_it_shows_its_progress_and_asks_before_a_repair(pipe):
+    pipe.source(ITEMS)
+    pipe.capture()
+    pipe.copy()
+    pipe.copy("other", **{"collection.name.format": "other"})
+    pipe.verify(0)
+    pipe.target(DAMAGE.format("items"))
+    ours, theirs = pty.openpty()
+    command, shown = [levada.BINARY, "verify", "sink", "--repair", "--timeout", "150s", "--url", pipe.node.rest_url], b""
+    with subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs) as process, open(ours, "r+b", buffering=0) as terminal:
+        os.close(theirs)
+        while b"Repair?" not in shown:
+            shown += terminal.read(4096)
+        assert pipe.target("SELECT name FROM items WHERE id = 110") == "wrong"
+        terminal.write(b"y\n")
+        # The read fails when the command has closed the terminal.
+        with contextlib.suppress(OSError):
+            while more := terminal.read(4096):
+                shown += more
+    assert process.returncode == 0, shown
+    assert all(text in shown for text in (b"[####", b"different id=110: name", b"including other", b"3 sent again")), shown
+    assert b"wrong" not in shown
+    pipe.assert_same("items")
+
+
+@pytest.mark.long
+def test_a_truncation_a_new_column_a_timeout_and_a_pause_are_inconclusive(pipe):
+    pipe.source(ITEMS)
+    pipe.capture(**{"skipped.operations": "none"})
+    pipe.copy(**{"truncate.enabled": "true", "verify.table.changes": "false"})
+    path = "/v1/connectors/sink/verifications"
+    assert "timeout of 1000 ms expired" in pipe.cli("verify", "sink", "--timeout", "1s", "--rows-per-second", "1").stderr
+    for change in ("ALTER TABLE items ADD COLUMN more int; UPDATE items SET more = 1", "TRUNCATE items"):
+        assert pipe.rest.call("POST", path, {"rows_per_second": 100}).status == 202
+        levada.wait_for(lambda: "reading source" in pipe.rest.get(path).body["phase"], 150, "the source is read")
+        pipe.source(change)
+        levada.wait_for(lambda: pipe.rest.get(path).body["state"] != "running", 150, "the run ends")
+        assert pipe.rest.get(path).body["verdict"] == "inconclusive", pipe.rest.get(path)
+        pipe.verify(0)
+    pipe.rest.put("/connectors/sink/pause")
+    pipe.rest.wait_for_states("sink", "PAUSED", "PAUSED")
+    pipe.source("INSERT INTO items (id) VALUES (1)")
+    assert "connector sink does not catch up: it is PAUSED" in pipe.cli("verify", "sink").stderr
 
 
 def test_a_repair_after_a_lost_slot_includes_the_deletes(pipe):
@@ -311,6 +388,19 @@ def test_restarts_and_crashes_cause_no_false_alarm_and_a_run_can_be_cancelled(pi
         levada.wait_for(lambda: pipe.rest.get(path).body["state"] == "cancelled", 60, "the run is cancelled")
     pipe.verify(0)
     pipe.assert_same("items")
+
+
+@pytest.mark.long
+def test_under_writes_it_finds_a_duplicate_and_reports_that_no_event_removes_it(pipe, tmp_path):
+    pipe.source(ITEMS)
+    pipe.capture()
+    pipe.copy()
+    pipe.verify(0)
+    # A parent's unique index does not cover its children.
+    pipe.target("CREATE TABLE more () INHERITS (items); INSERT INTO more SELECT * FROM items WHERE id = 150")
+    with pipe.load(tmp_path):
+        items = pipe.verify(4, "--repair")["items"]
+    assert (rows(items), items["repair"]["not_repairable"]) == ([("duplicated", "150", [])], 1)
 
 
 @pytest.mark.long

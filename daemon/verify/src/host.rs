@@ -49,6 +49,9 @@ pub trait Host {
     /// Whether the sink consumes a topic.
     fn subscribes(&self, topic: &str) -> bool;
 
+    /// Whether a source connector that is not part of this run has written a topic of the sink.
+    fn has_other_source(&self, topic: &str) -> bool;
+
     /// The position of the sink's group in each partition of its topics.
     fn positions(&self) -> Result<Vec<GroupPosition>>;
 

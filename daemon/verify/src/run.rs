@@ -183,6 +183,7 @@ fn discover(run: &mut Comparison<'_>) -> Result<()> {
             let name = table_of(&effect).unwrap_or(topic);
             let table = run.tables.named(name);
             let table = &mut run.tables.all[table];
+            table.is_shared |= host.has_other_source(topic);
             if is_routed && is_own(topic) {
                 // The scan may find the rows that are routed there.
                 table.report.source_tables.push(format!("topic {topic}"));
@@ -212,6 +213,7 @@ fn add_feed(run: &mut Comparison<'_>, probed: Probed) {
     let unstable =
         "its key, its table or a filter depends on an event's operation, time or position, as in a change log";
     let obstacle = obstacle.or_else(|| probed.is_unstable.then(|| unstable.to_owned()));
+    let is_shared = probed.topics.iter().any(|topic| run.sink.host.has_other_source(topic));
     run.feeds.push(probed.feed);
     let none =
         [Effect::Rejected(None, "none of its rows reaches the target, so its table there is not known".to_owned())];
@@ -228,6 +230,7 @@ fn add_feed(run: &mut Comparison<'_>, probed: Probed) {
         }
         let table = &mut run.tables.all[table];
         table.feeds.insert(index);
+        table.is_shared |= is_shared;
         table.is_open = table.report.reason.is_none();
         if let Some(reason) = obstacle {
             table.give_up(Verdict::NotVerifiable, reason);

@@ -65,7 +65,7 @@ impl Services {
         let mut consumer = options.map_err(unusable)?.consumer;
         consumer.excluded_topics = self.options.policy.restrictions.reserved_topics();
         let bus = self.bus.for_connector(&sink.config).unwrap_or_else(|| Arc::clone(&self.bus));
-        let mut host = Worker { services: self, bus, consumer, sink, sources: Vec::new() };
+        let mut host = Worker { services: self, bus, consumer, sink, sources: Vec::new(), shared_topics: Vec::new() };
         host.open_target()?;
         let of_kind = |kind: &str| {
             let is_of_kind =
@@ -73,8 +73,8 @@ impl Services {
             let shares_topic = |other: &String| self.view.topics(other).iter().any(|topic| host.subscribes(topic));
             self.view.names().into_iter().filter(is_of_kind).filter(shares_topic).collect::<Vec<_>>()
         };
-        let (names, other_sinks) =
-            (control.request.source.clone().map_or_else(|| of_kind("source"), |one| vec![one]), of_kind("sink"));
+        let (mut writers, other_sinks) = (of_kind("source"), of_kind("sink"));
+        let names = control.request.source.clone().map_or_else(|| writers.clone(), |one| vec![one]);
         let (mut sources, mut rejection) = (Vec::new(), None);
         for name in names {
             let connector = self.connector(&name, &registry)?;
@@ -94,6 +94,9 @@ impl Services {
                 unusable("no source connector has written the sink's topics; name one with --source")
             }));
         }
+        writers.retain(|name| sources.iter().all(|source| source.name != *name));
+        let written = writers.iter().flat_map(|name| self.view.topics(name));
+        host.shared_topics = written.filter(|topic| host.subscribes(topic)).collect();
         control.update(|report| {
             (report.sources, report.other_sinks) =
                 (sources.iter().map(|source| source.name.clone()).collect(), other_sinks);
@@ -160,6 +163,8 @@ struct Worker<'a> {
     consumer: ConsumerOptions,
     sink: Connector,
     sources: Vec<Connector>,
+    /// The sink's topics that sources outside this run have written.
+    shared_topics: Vec<String>,
 }
 
 impl Worker<'_> {
@@ -200,6 +205,10 @@ impl Host for Worker<'_> {
         let ConsumerOptions { topics, topics_regex, .. } = &self.consumer;
         topics.iter().any(|own| own == topic)
             || topics_regex.as_ref().is_some_and(|regex| regex.matches(topic).unwrap_or(false))
+    }
+
+    fn has_other_source(&self, topic: &str) -> bool {
+        self.shared_topics.iter().any(|shared| shared == topic)
     }
 
     fn positions(&self) -> Result<Vec<GroupPosition>> {
