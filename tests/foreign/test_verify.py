@@ -419,3 +419,26 @@ def test_in_a_cluster_the_tasks_and_the_client_may_be_on_different_nodes(server,
         assert pipe.verify(0, "--repair")["items"]["repair"]["sent"] == 3
     pipe.verify(0)
     pipe.assert_same("items")
+
+
+def test_a_repair_stops_no_sink_deletes_no_right_row_and_bypasses_no_override(pipe):
+    pipe.source("""CREATE TABLE users (id int PRIMARY KEY, email text); INSERT INTO users VALUES (1, 'a'), (2, 'b');
+                   CREATE TABLE names (id text PRIMARY KEY); INSERT INTO names VALUES ('Bob');
+                   CREATE TABLE hidden (id int PRIMARY KEY, v text); INSERT INTO hidden VALUES (1, 'secret');
+                   CREATE TABLE spans (id int PRIMARY KEY, v numeric[]); INSERT INTO spans VALUES (1, '{0.12345678901234567891}')""")
+    pipe.target("CREATE EXTENSION citext; CREATE TABLE names (id citext PRIMARY KEY); CREATE TABLE users (id int PRIMARY KEY, email text UNIQUE)")
+    pipe.capture(**{"decimal.handling.mode": "double", "snapshot.select.statement.overrides": "public.hidden",
+                    "snapshot.select.statement.overrides.public.hidden": "SELECT id, 'x'::text AS v FROM public.hidden"})
+    pipe.copy()
+    pipe.copy("appender", **{"insert.mode": "insert", "topics.regex": r"shop\.public\.users", "collection.name.format": "appended"})
+    assert [ignored["column"] for ignored in pipe.verify(0)["spans"]["ignored_columns"]] == ["v"]
+    pipe.verify(0, sink="appender")
+    pipe.target("""UPDATE users SET email = 'c' WHERE id = 1; UPDATE users SET email = 'a' WHERE id = 2; UPDATE users SET email = 'b' WHERE id = 1;
+                   UPDATE names SET id = 'bob'; DELETE FROM hidden; UPDATE appended SET email = 'c'""")
+    tables = pipe.verify(4, "--repair", "--max-deletes", "1")
+    assert (tables["names"]["verdict"], pipe.target("TABLE names")) == ("equal", "Bob")
+    assert (tables["hidden"]["repair"]["not_repairable"], pipe.target("SELECT count(*) FROM hidden")) == (1, "0")
+    assert (tables["users"]["verdict"], tables["users"]["repair"]["sent"]) == ("different", 2)
+    assert "insert.mode=upsert" in pipe.verify(4, "--repair", sink="appender")["appended"]["repair"]["reason"]
+    for sink in ("sink", "appender"):
+        pipe.rest.wait_for_states(sink, "RUNNING", "RUNNING")

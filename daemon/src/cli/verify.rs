@@ -104,9 +104,9 @@ pub(super) fn run(arguments: &VerifyArgs) -> Result<(), CliError> {
         _ if report.state == State::Cancelled => Err(CliError::runtime("the verification was cancelled")),
         (Verdict::Equal, _) => Ok(()),
         (Verdict::Different, _) if arguments.repair => Err(CliError::drift("the target still differs from its source")),
-        (Verdict::Different, _) => {
-            Err(CliError::drift("the target differs from its source; --repair sends the rows again"))
-        }
+        (Verdict::Different, _) => Err(CliError::drift(
+            "the target differs from its source; --repair corrects missing, extra and different rows",
+        )),
         (verdict, Some(reason)) => Err(CliError::runtime(format!("{}: {reason}", verdict.name()))),
         (verdict, None) => Err(CliError::runtime(format!("not every table was compared: {}", verdict.name()))),
     }

@@ -115,14 +115,15 @@ fn interval(text: &str, out: &mut Vec<u8>) -> Option<()> {
 pub(crate) struct Comparer(Vec<u8>, Vec<u8>);
 
 impl Comparer {
-    /// Whether the target's value means something else. False if the two types cannot be compared, like a date and a number.
+    /// Whether the target's value means something else. `None` if the two types cannot be compared, like a date and a number.
     #[inline]
-    pub(crate) fn is_altered(&mut self, from: &Kind, source: &[u8], to: &Kind, target: &[u8]) -> bool {
+    pub(crate) fn is_altered(&mut self, from: &Kind, source: &[u8], to: &Kind, target: &[u8]) -> Option<bool> {
         use Kind::{
-            Boolean, Bytes, Float32, Float64, Interval, Json, Number, Other, PaddedText, Text, Time, Timestamp,
+            Boolean, Bytes, Float32, Float64, Interval, Json, LocalTimestamp, Number, Other, PaddedText, Text, Time,
+            Timestamp,
         };
         if source == target && (from == to || !matches!(to, Float32 | Float64)) {
-            return false;
+            return Some(false);
         }
         let shortest = match (from, to, std::str::from_utf8(target)) {
             (Float32, ..) => None,
@@ -146,9 +147,14 @@ impl Comparer {
             | (Bytes, Bytes) => from,
             (Text, Text | PaddedText | Number) => to,
             (Other(one), Other(other)) if one == other => from,
-            _ => return false,
+            // The zone is not known here, but no zone changes the fraction of a second.
+            (Timestamp, LocalTimestamp) => {
+                let fraction = |text| Some(timestamp(std::str::from_utf8(text).ok()?)?.rem_euclid(1_000_000_000));
+                return (fraction(source)? != fraction(target)?).then_some(true);
+            }
+            _ => return None,
         };
-        normal(kind, source, &mut self.0) != normal(kind, target, &mut self.1)
+        Some(normal(kind, source, &mut self.0) != normal(kind, target, &mut self.1))
     }
 }
 
@@ -191,10 +197,14 @@ mod tests {
         let altered = |from, source: &str, to, target: &str| {
             Comparer::default().is_altered(&from, source.as_bytes(), &to, target.as_bytes())
         };
-        assert!(altered(Kind::Number, "1.005", Kind::Number, "1.01"));
-        assert!(altered(Kind::Number, "0.12345678901234567891", Kind::Float64, "0.12345678901234567891"));
-        assert!(!altered(Kind::Number, "1.10", Kind::Float64, "1.1"));
-        assert!(!altered(Kind::Float32, "1.1", Kind::Float64, "1.100000023841858"));
-        assert!(!altered(Kind::Timestamp, "1970-01-02", Kind::Number, "1"));
+        assert_eq!(altered(Kind::Number, "1.005", Kind::Number, "1.01"), Some(true));
+        let long = "0.12345678901234567891";
+        assert_eq!(altered(Kind::Number, long, Kind::Float64, long), Some(true));
+        assert_eq!(altered(Kind::Number, "1.10", Kind::Float64, "1.1"), Some(false));
+        assert_eq!(altered(Kind::Float32, "1.1", Kind::Float64, "1.100000023841858"), Some(false));
+        assert_eq!(altered(Kind::Timestamp, "1970-01-02", Kind::Number, "1"), None);
+        let local = |text| altered(Kind::Timestamp, "2024-01-01 10:00:00.123456", Kind::LocalTimestamp, text);
+        assert_eq!(local("2024-01-01 11:00:00.123"), Some(true));
+        assert_eq!(local("2024-01-01 11:00:00.123456"), None);
     }
 }

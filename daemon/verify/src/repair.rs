@@ -10,12 +10,12 @@ use crate::{
     round::Comparison,
     tables::{Table, Tables},
 };
-use levada_connector_api::{ErrorKind, Result, TaskSignal, verify::Effect};
-use levada_env::{Instant, Rng, SystemRng, time::Duration};
-use std::{
-    cell::Cell,
-    collections::{BTreeMap, HashMap},
+use levada_connector_api::{
+    ErrorKind, Result, TaskSignal,
+    verify::{Effect, Symptom},
 };
+use levada_env::{Instant, Rng, SystemRng, time::Duration};
+use std::{cell::Cell, collections::BTreeMap};
 
 /// The limits of one signal.
 const SIGNAL_KEYS: usize = 4096;
@@ -33,14 +33,40 @@ struct Keys {
     bytes: usize,
 }
 
+/// The steps of a repair.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    /// The rows that only the target has.
+    Deletes,
+    /// The rows that the source has.
+    Writes,
+}
+
 /// Repairs the tables that differ. Returns what was done for each.
 pub(crate) fn repair(run: &mut Comparison<'_>) -> Result<BTreeMap<usize, RepairReport>> {
-    let Comparison { control, sink, feeds, tables, repairs, .. } = run;
-    let log = Log { host: sink.host, control };
+    let (control, tables) = (run.control, &run.tables);
+    // A sink that cannot change a row would append or reject the events.
+    let obstacle = run.sink.target.causes(&Symptom::Different).into_iter().next();
     let differing = tables.all.iter().enumerate().filter(|(_, table)| !table.report.differences.is_empty());
     let mut reports: BTreeMap<_, _> =
-        differing.map(|(index, table)| (index, plan(table, control.request.max_deletes))).collect();
-    let mut waiting: HashMap<(usize, usize), Keys> = HashMap::new();
+        differing.map(|(index, table)| (index, plan(table, control.request.max_deletes, obstacle.as_ref()))).collect();
+    // The target may take an extra key for a missing one, as under a case-insensitive collation, so deletes come first.
+    send_all(run, Step::Deletes, &mut reports)?;
+    if reports.values().any(|report| report.sent > 0) {
+        Log { host: run.sink.host, control }.barrier(run.sources)?;
+    }
+    send_all(run, Step::Writes, &mut reports)?;
+    for report in reports.values_mut().filter(|report| report.reason.is_none()) {
+        report.not_repairable = report.found.values().sum::<u64>().saturating_sub(report.sent);
+    }
+    Ok(reports)
+}
+
+/// Sends the keys of one step.
+fn send_all(run: &mut Comparison<'_>, step: Step, reports: &mut BTreeMap<usize, RepairReport>) -> Result<()> {
+    let Comparison { control, sink, feeds, tables, repairs, .. } = run;
+    let log = Log { host: sink.host, control };
+    let mut waiting: BTreeMap<(usize, usize), Keys> = BTreeMap::new();
     control.set_phase("repairing".to_owned());
     let mut previous = None;
     repairs.grouped(&mut |entry| {
@@ -54,6 +80,9 @@ pub(crate) fn repair(run: &mut Comparison<'_>) -> Result<BTreeMap<usize, RepairR
         let (Detail { cells, source }, table) = (Detail::decode(entry.detail), &tables.all[entry.table]);
         let derive = |feed: &usize| Some((*feed, source_key(&feeds[*feed], table, &cells)?));
         let is_seen = source.is_some();
+        if is_seen != (step == Step::Writes) {
+            return Ok(());
+        }
         // With several source tables, a delete through one of them could remove a row that another has just written.
         let only_feed = table.feeds.first().filter(|_| table.feeds.len() == 1);
         let Some((feed, key)) = source.or_else(|| only_feed.and_then(derive)) else { return Ok(()) };
@@ -72,18 +101,17 @@ pub(crate) fn repair(run: &mut Comparison<'_>) -> Result<BTreeMap<usize, RepairR
     for ((table, feed), keys) in waiting {
         reports.entry(table).or_default().sent += send(&feeds[feed], keys, sink, tables, log)?;
     }
-    for report in reports.values_mut().filter(|report| report.reason.is_none()) {
-        report.not_repairable = report.found.values().sum::<u64>().saturating_sub(report.sent);
-    }
-    Ok(reports)
+    Ok(())
 }
 
 /// The report before a repair. It has a reason if the table must not be repaired.
-fn plan(table: &Table, max_deletes: Option<u64>) -> RepairReport {
+fn plan(table: &Table, max_deletes: Option<u64>, obstacle: Option<&String>) -> RepairReport {
     let (found, rows) = (table.report.differences.clone(), table.report.target_rows);
     let (deletes, limit) = (found.get(&Difference::Extra).copied().unwrap_or(0), max_deletes.unwrap_or(rows / 100));
     let reason = if table.layout.key_columns == 0 {
         Some("the table has no key".to_owned())
+    } else if obstacle.is_some() {
+        obstacle.cloned()
     } else if deletes > limit {
         Some(format!(
             "it would delete {deletes} of {rows} rows, and the limit is {limit}. Check that this is the right database, then \

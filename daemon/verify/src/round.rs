@@ -259,8 +259,15 @@ impl Round {
                 let symptom = match (original.get(origin), row.get(column)) {
                     (Cell::Null, Cell::Text(_)) => Symptom::NullReplaced,
                     (Cell::Text(_), Cell::Null) => Symptom::ValueChanged(from.clone()),
-                    (Cell::Text(one), Cell::Text(other)) if self.comparer.is_altered(from, one, &to.kind, other) => {
-                        Symptom::ValueChanged(from.clone())
+                    (Cell::Text(one), Cell::Text(other)) => {
+                        match self.comparer.is_altered(from, one, &to.kind, other) {
+                            Some(true) => Symptom::ValueChanged(from.clone()),
+                            Some(false) => continue,
+                            None => {
+                                table.converted.insert(binding.places[column]);
+                                continue;
+                            }
+                        }
                     }
                     _ => continue,
                 };

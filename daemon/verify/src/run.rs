@@ -279,6 +279,10 @@ fn reports_of(run: &Comparison<'_>) -> Vec<TableReport> {
             reason: "the source's events lack it".to_owned(),
         };
         report.ignored_columns.extend(feeds().flat_map(|feed| &feed.table.omitted).map(omitted));
+        report.ignored_columns.extend(table.converted.iter().map(|column| IgnoredColumn {
+            column: table.layout.columns[*column].name.clone(),
+            reason: "its type differs from the source's, so it was checked only against the source's events".to_owned(),
+        }));
         let is_filtered =
             run.sink.stages.has_transforms() || feeds().any(|feed| feed.source.lock().stages.has_transforms());
         let may_be_skipped = [Difference::Missing, Difference::Different, Difference::Rejected];

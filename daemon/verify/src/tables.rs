@@ -34,6 +34,8 @@ pub(crate) struct Table {
     pub unmasked: BTreeSet<usize>,
     /// Those of them that a transform changes in some rows after all.
     pub transformed: BTreeSet<usize>,
+    /// Those of them whose type cannot be compared with the source's.
+    pub converted: BTreeSet<usize>,
     /// The indexes of its source tables.
     pub feeds: BTreeSet<usize>,
     /// Whether the next round has to read it.
@@ -174,6 +176,7 @@ impl Tables {
                 ignored: Vec::new(),
                 unmasked: BTreeSet::new(),
                 transformed: BTreeSet::new(),
+                converted: BTreeSet::new(),
                 feeds: BTreeSet::new(),
                 is_open: false,
                 is_shared: false,

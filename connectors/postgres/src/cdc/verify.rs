@@ -118,7 +118,8 @@ fn describe(capture: &Capture, info: &TableInfo, table: &Table) -> SourceTable {
     described.name = id.to_string();
     described.columns = names.iter().map(column).collect();
     described.fields = (0..names.len()).map(|place| table.unmasked_field(place).map(str::to_owned)).collect();
-    if planner.has_order(info, table) {
+    // A repair reads the table itself, so it would send the values that an override hides.
+    if planner.has_order(info, table) && planner.override_of(id).is_none() {
         described.key =
             planner.key_of(info).iter().filter_map(|key| names.iter().position(|name| name == key)).collect();
     }

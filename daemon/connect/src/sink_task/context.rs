@@ -11,7 +11,7 @@ use bytes::Bytes;
 use levada_bus::ConsumedRecord;
 use levada_connector_api::{
     ConnectorError, ErrorKind, OutputRecord, OutputTopic, Problem, Progress, RawHeader, Result, SinkRecord,
-    SinkTaskContext, TopicPartition,
+    SinkTaskContext, TopicPartition, verify::REPAIR_HEADER,
 };
 use levada_converters::{Converter, HeaderConverter};
 use parking_lot::Mutex;
@@ -156,6 +156,12 @@ impl SinkTaskContext for Context {
         let failed = FailedRecord { stage: Stage::TaskPut, class: SINK_TASK, position };
         let now = shared.runtime.clock.wall_ms();
         if !self.reports.errors.tolerates(&shared.id, &shared.metrics, &failed, &error, now) {
+            // A repair only repeats a row, and the comparison that follows it reports the row again. A constraint that rejects
+            // it must not stop the stream.
+            if record.headers.iter().any(|header| &*header.key == REPAIR_HEADER) {
+                tracing::warn!(connector = %shared.id.connector, record = failed.position, "the target rejected a repair");
+                return Ok(());
+            }
             // A reported record has failed permanently, even if the task marks the error as retriable.
             let kind = if error.kind == ErrorKind::Retriable { ErrorKind::Data } else { error.kind };
             return Err(ConnectorError { kind, ..error });
