@@ -179,6 +179,9 @@ def test_it_compares_through_transforms_and_avro_and_hides_masked_values(pipe):
         "transforms.rename.type": f"{apache}.ReplaceField$Value", "transforms.rename.renames": "price:cost",
         "transforms.cast.type": f"{apache}.Cast$Value", "transforms.cast.spec": "ratio:int32,ok:string",
         "transforms.mask.type": f"{apache}.MaskField$Value", "transforms.mask.fields": "name", "transforms.mask.replacement": "x",
+        # MaskField rejects tombstones.
+        "transforms.mask.predicate": "deleted", "transforms.mask.negate": "true", "predicates": "deleted",
+        "predicates.deleted.type": f"{apache}.predicates.RecordIsTombstone",
         "transforms.route.type": f"{apache}.RegexRouter", "transforms.route.regex": r".*\.(.*)", "transforms.route.replacement": "our_$1"})
     tables = pipe.verify(0)
     assert sorted(tables) == ["our_empty", "our_items"]
