@@ -34,7 +34,11 @@ pub(crate) fn assign(
     count: usize,
     factor: usize,
 ) -> Vec<Vec<i32>> {
+    // The first replicas are fixed, so all of them count before any other is placed.
     let mut held: BTreeMap<i32, usize> = BTreeMap::new();
+    for id in brokers.iter().cycle().skip(start).take(count) {
+        *held.entry(*id).or_default() += 1;
+    }
     let mut replicas_of = |turn: usize| {
         let mut replicas = Vec::with_capacity(factor);
         for ring in [brokers, spare] {
@@ -50,7 +54,7 @@ pub(crate) fn assign(
                 replicas.push(next);
             }
         }
-        for id in &replicas {
+        for id in replicas.iter().skip(1) {
             *held.entry(*id).or_default() += 1;
         }
         replicas
