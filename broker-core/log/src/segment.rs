@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
-use levada_env::{Disk, DiskFile, OpenOptions};
+use levada_env::{Disk, DiskFile, Instant, OpenOptions};
 use levada_wire::records::BatchHeader;
 use parking_lot::Mutex;
 
@@ -60,6 +60,8 @@ pub(super) struct Segment {
     holes: Mutex<Arc<Vec<Hole>>>,
     /// Byte ranges whose checksums have been verified.
     verified: Mutex<Vec<(u64, u64)>>,
+    /// When those ranges last expired.
+    verified_since: Mutex<Instant>,
     /// The wall time at which the segment was created or loaded.
     pub(super) created_ms: i64,
 }
@@ -108,6 +110,7 @@ impl Segment {
             detached: AtomicBool::new(false),
             holes: Mutex::default(),
             verified: Mutex::default(),
+            verified_since: Mutex::new(Instant::now()),
             created_ms: now_ms,
         }
     }

@@ -9,7 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use levada_env::DiskFile;
+use levada_env::{DiskFile, time::Duration};
 use levada_wire::records::{BatchHeader, HEADER_LEN, MAGIC_OFFSET, RecordError};
 
 use super::{HeaderScan, Hole, LOG_SUFFIX, ScannedBatch, Segment, parse_file_name};
@@ -23,6 +23,8 @@ const SEARCH_BYTES: usize = 1 << 20;
 const VERIFY_BYTES: u64 = 1 << 20;
 /// The number of verified ranges remembered per segment, since consumers read at different positions.
 const VERIFIED_RANGES: usize = 16;
+/// How long bytes that were verified or written are served without another check. For so long, they are in the page cache.
+const TRUST: Duration = Duration::from_secs(30);
 
 /// Whether an error means corrupt or missing bytes, as opposed to a failure to read them.
 pub(crate) fn is_damage(error: &io::Error) -> bool {
@@ -118,9 +120,10 @@ impl Segment {
         Ok(successor.is_some_and(|base| expected_last < base && base <= header.last_offset()))
     }
 
-    /// Verifies the checksums of the batches in `from..to` of the file, unless they were verified before or written by
-    /// this process. Their offsets must ascend, up to `next_base`, where the next segment begins.
+    /// Verifies the checksums of the batches in `from..to` of the file, unless they were verified or written
+    /// recently. Their offsets must ascend, up to `next_base`, where the next segment begins.
     pub(crate) fn verify(&self, from: u64, to: u64, next_base: Option<i64>) -> io::Result<()> {
+        self.expire_verified();
         if self.verified.lock().iter().any(|known| known.0 <= from && to <= known.1) {
             return Ok(());
         }
@@ -159,6 +162,17 @@ impl Segment {
         others.insert(0, merged);
         *verified = others;
         Ok(())
+    }
+
+    /// Ends the trust in all present bytes, once in each period. Bytes that are appended later stay trusted.
+    fn expire_verified(&self) {
+        let mut since = self.verified_since.lock();
+        if since.elapsed() >= TRUST {
+            *since = levada_env::Instant::now();
+            let mut verified = self.verified.lock();
+            let is_written_here = verified.iter().any(|known| known.1 == u64::MAX);
+            *verified = Vec::from_iter(is_written_here.then(|| (self.size(), u64::MAX)));
+        }
     }
 
     /// Makes the next reads verify their batches again.

@@ -322,3 +322,17 @@ async fn a_hole_stays_known_after_a_read_error_and_grows_with_the_damage() {
     assert_all_but(&log, *base..base + 2, 80).await;
     assert_eq!(only(&manager), (LossKind::Damaged, *base, base + 2, path.clone()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn damage_to_records_that_were_written_and_read_earlier_is_not_served() {
+    let sim = SimEnv::new(13);
+    let manager = open(&sim.env()).await;
+    let log = manager.create(partition(), Some(ID), small_segments()).await.unwrap();
+    fill(&log, 0, 80).await;
+    assert_all_but(&log, 0..0, 80).await;
+    let (base, path) = &segments(&sim)[1];
+    sim.disk.edit(path, |content| content[70] ^= 4).unwrap();
+    levada_env::time::sleep(std::time::Duration::from_secs(31)).await;
+    assert_all_but(&log, *base..base + 1, 80).await;
+    assert_eq!(only(&manager), (LossKind::Damaged, *base, base + 1, path.clone()));
+}
