@@ -346,7 +346,8 @@ def test_an_iceberg_target_is_committed_on_demand_and_repaired(pipe, tmp_path):
     pipe.source(ITEMS)
     pipe.capture()
     warehouse = iceberg_readers.Warehouse(str(tmp_path / "lake"))
-    pipe.create("sink", {"connector.class": "IcebergSink", "topics": "shop.public.items", "iceberg.tables": "shop.items",
+    pipe.create("sink", {"connector.class": "IcebergSink", "topics": "shop.public.items",
+                         "iceberg.tables.dynamic-enabled": "true", "iceberg.tables.name-template": "shop.${source.table}",
                          "iceberg.tables.auto-create-enabled": "true", **warehouse.sink_keys()})
     with pipe.load(tmp_path):
         pipe.verify(0)

@@ -76,6 +76,11 @@ impl Verifier {
         Ok(Self { catalog: settings.catalog.open(Arc::new(()))?, settings, tables: HashMap::new(), text: Vec::new() })
     }
 
+    fn is_delete_of(&self, earlier: &SinkRecord, record: &SinkRecord) -> bool {
+        earlier.key == record.key
+            && Event::of(earlier, &self.settings.keys).is_ok_and(|event| event.action == Action::Delete)
+    }
+
     fn load(&self, name: &str) -> Result<Option<LoadedTable>, Failure> {
         match self.catalog.load_table(&TableIdent::parse(name).map_err(Rejection::new)?) {
             Err(CatalogError::NotFound(_)) => Ok(None),
@@ -202,6 +207,10 @@ impl TargetCheck for Verifier {
             });
             let (event, names) = match routed {
                 Ok(routed) => routed,
+                // As in the task, the tombstone after a delete event needs no route.
+                Err(_) if record.value.is_null() && index > 0 && self.is_delete_of(&records[index - 1], record) => {
+                    continue;
+                }
                 Err(reason) => {
                     effects.push((index, Effect::Rejected(None, reason.to_string())));
                     continue;
