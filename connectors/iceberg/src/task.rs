@@ -519,7 +519,21 @@ impl Running {
 
     /// Returns the lowered group offsets to commit. If there are none, fails so that the task restarts immediately.
     fn offer_rewind(&mut self) -> Result<Vec<(TopicPartition, i64, String)>> {
-        let lowered = self.rewind.iter().flat_map(|rewind| &rewind.offsets).filter_map(|(slot, offset)| {
+        // A restored catalog rolls many tables back at once. Finding them one by one would cost a restart for each.
+        let mut offsets: Vec<_> = self.rewind.iter().flat_map(|rewind| rewind.offsets.clone()).collect();
+        let total = self.tables.len();
+        for (done, lane) in self.tables.values_mut().enumerate() {
+            self.services.report_step("loading", done, total);
+            lane.table.mark_stale();
+            match lane.table.load(&self.services, &self.assignment) {
+                Err(Failure::Rewind(more)) => offsets.extend(more),
+                Err(Failure::Task(error)) if error.kind == ErrorKind::Retriable => break,
+                _ => {}
+            }
+        }
+        offsets.sort_unstable();
+        offsets.dedup_by_key(|(slot, _)| *slot);
+        let lowered = offsets.iter().filter_map(|(slot, offset)| {
             let owned = self.assignment.get(*slot).filter(|owned| owned.group > Some(*offset))?;
             // After a seek in `open`, the runtime accepts no offset beyond the records consumed since that seek.
             let allowed = if owned.acknowledged > 0 { owned.acknowledged } else { i64::MAX };

@@ -118,6 +118,27 @@ fn a_rollback_is_written_again_also_with_dynamic_routing() {
 }
 
 #[test]
+fn tables_that_were_rolled_back_together_need_one_restart() {
+    let (warehouse, mut group) = (Warehouse::new(), GroupOffsets::new());
+    let head = |name| warehouse.table(name).unwrap().metadata().head("main").unwrap().snapshot_id;
+    let mut run = warehouse.start(&[("iceberg.tables", "db.a,db.b")], &group);
+    deliver(&mut run, 0..2, &mut group);
+    let early = head("db.b");
+    deliver(&mut run, 2..4, &mut group);
+    let late = head("db.a");
+    deliver(&mut run, 4..6, &mut group);
+    warehouse.roll_back("db.a", late);
+    warehouse.roll_back("db.b", early);
+    run.put(&numbers(6..7)).unwrap();
+    assert!(run.commit(&mut group).unwrap_err().message.contains("rolled back"));
+    assert_eq!(offset(&group), 2);
+    deliver(&mut warehouse.start(&[("iceberg.tables", "db.a,db.b")], &group), 2..7, &mut group);
+    for name in ["db.a", "db.b"] {
+        assert_eq!(warehouse.rows(name), ["0", "1", "2", "3", "4", "5", "6"]);
+    }
+}
+
+#[test]
 fn a_dropped_or_replaced_table_fails_the_task() {
     for (is_replaced, message) in [(false, "dropped"), (true, "replaced")] {
         let (warehouse, mut group) = (Warehouse::new(), GroupOffsets::new());
