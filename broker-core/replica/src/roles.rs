@@ -156,7 +156,9 @@ impl Roles {
 
     pub(super) fn check_skippable(&self, first: i64, last: i64) -> Result<(), ReplicaError> {
         let hole = self.log.first_hole_after(first).filter(|hole| hole.start <= last);
-        if hole.is_some_and(|hole| self.is_held_elsewhere(&hole)) { Err(ReplicaError::NotLeader) } else { Ok(()) }
+        // The losses of a log that was set aside during the read are no longer listed.
+        let is_unsafe = self.is_gone() || hole.is_some_and(|hole| self.is_held_elsewhere(&hole));
+        if is_unsafe { Err(ReplicaError::NotLeader) } else { Ok(()) }
     }
 
     /// Whether the records that this log has lost should be on another candidate for leadership, or on a follower that

@@ -83,15 +83,10 @@ impl Segment {
             losses.push((next, to, format!("{cause}; bytes {position} to {end}")));
             (position, next) = (end, to.unwrap_or(next));
         }
-        {
-            let mut known = self.holes.lock();
-            if **known == holes {
-                return Ok(false);
-            }
-            *known = Arc::new(holes);
+        if *self.holes() == holes {
+            return Ok(false);
         }
-        *self.indexes.lock() = None;
-        self.while_attached(|files| files.remove())?;
+        // The losses are listed first. Another reader may skip a hole as soon as it is known, and must find its loss (invariant 1).
         for (from, to, cause) in losses {
             let to = to.or_else(|| self.next_base()).unwrap_or(self.known_end.load(Ordering::Relaxed).max(from + 1));
             // A hole after the last batch of a complete segment loses no record.
@@ -100,6 +95,9 @@ impl Segment {
                 self.dir.losses().report(Loss { partition, kind: LossKind::Damaged, from, to, path, cause });
             }
         }
+        *self.holes.lock() = Arc::new(holes);
+        *self.indexes.lock() = None;
+        self.while_attached(|files| files.remove())?;
         write_losses(&*self.disk, &self.dir);
         Ok(true)
     }
