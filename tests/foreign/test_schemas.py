@@ -23,7 +23,6 @@ import connect
 import levada
 import postgres
 import test_s3
-from test_cluster import cluster  # noqa: F401
 from test_s3 import bucket, store  # noqa: F401
 
 AVRO = "io.confluent.connect.avro.AvroConverter"

@@ -21,7 +21,7 @@ ITEMS = f"""CREATE TABLE items (id int PRIMARY KEY, name text, price numeric(10,
               raw bytea, doc jsonb, big text);
             INSERT INTO items SELECT n, 'it''s \\ ' || n, n / 8.0, now(), current_date - n, n % 2 = 0, n / 7.0, decode(md5(n::text), 'hex'),
               jsonb_build_object('n', n), CASE WHEN n <= 20 THEN {LARGE} END FROM generate_series(1, 300) n"""
-# Row 1 changes every millisecond and has a TOAST value. Rows from 100 to 199 are never changed.
+# Row 1 changes in every transaction and has a TOAST value. Rows from 100 to 199 are never changed.
 LOAD = """\\set n random(200, 290)
 UPDATE items SET ratio = ratio + 1 WHERE id = 1;
 \\if :n < 206
@@ -91,9 +91,9 @@ class Pipeline:
         assert self.source(query) == self.target(query)
 
     @contextlib.contextmanager
-    def load(self, directory):
+    def load(self, directory, per_second=100):
         (directory / "load.sql").write_text(LOAD)
-        command = [f"{postgres.BIN}/pgbench", "-n", "-h127.0.0.1", f"-p{self.server.port}", "-Upostgres", "-R1000", "-T600",
+        command = [f"{postgres.BIN}/pgbench", "-n", "-h127.0.0.1", f"-p{self.server.port}", "-Upostgres", f"-R{per_second}", "-T600",
                    "-f", str(directory / "load.sql"), self.name]
         with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
             try:
@@ -117,8 +117,10 @@ def test_under_writes_it_finds_exactly_the_damaged_rows_and_repairs_them(pipe, t
     pipe.source(ITEMS)
     pipe.capture()
     pipe.copy()
-    with pipe.load(tmp_path):
+    with pipe.load(tmp_path, per_second=1000):
         assert pipe.verify(0)["items"]["verdict"] == "equal"
+    # Each round reads the changes of the previous one, and a development build barely reads 1,000 in a second.
+    with pipe.load(tmp_path):
         pipe.target(DAMAGE.format("items"))
         items = pipe.verify(4, "--show-values")["items"]
         assert rows(items) == DAMAGED
