@@ -329,6 +329,7 @@ async fn damage_to_records_that_were_written_and_read_earlier_is_not_served() {
     let manager = open(&sim.env()).await;
     let log = manager.create(partition(), Some(ID), small_segments()).await.unwrap();
     fill(&log, 0, 80).await;
+    forget_tail(&log);
     assert_all_but(&log, 0..0, 80).await;
     let (base, path) = &segments(&sim)[1];
     sim.disk.edit(path, |content| content[70] ^= 4).unwrap();
