@@ -202,7 +202,9 @@ def test_java_clients_get_in_or_learn_why_not_as_from_apache_kafka(node, tmp_pat
         }
     for name, (text, _) in clients.items():
         (tmp_path / name).write_text(text)
-    done = subprocess.run([*java_command("Logins"), *(tmp_path / name for name in clients)], capture_output=True, text=True, timeout=120,
+    # The JVM's first handshake loads its TLS classes, which can outlast a client's timeout. Only a name's last result counts.
+    names = ["foreign", *clients]
+    done = subprocess.run([*java_command("Logins"), *(tmp_path / name for name in names)], capture_output=True, text=True, timeout=120,
                           preexec_fn=levada.die_with_parent)
     assert done.returncode == 0, done.stderr
     # Between them the clients write a log of their own.
