@@ -80,7 +80,7 @@ pub(super) async fn write(
         // The index after the write that is running.
         let mut reached = reduced;
         let attempt = async {
-            transaction::begin(connection, batch, tables, offsets).await?;
+            transaction::begin(connection, batch, offsets).await?;
             transaction::run_steps(connection, steps(target, connection, &writes[..reduced], true)?).await?;
             for write in writes[reduced..].chunks(1) {
                 reached += 1;

@@ -17,7 +17,6 @@ pub(super) type Batch<'w, 'r> = batch::Batch<'w, 'r, Target>;
 pub(super) async fn begin(
     connection: &mut Connection,
     batch: &Batch<'_, '_>,
-    _tables: &[Arc<Table>],
     offsets: &[(TopicPartition, i64)],
 ) -> Result<()> {
     batch.flush_reports()?;

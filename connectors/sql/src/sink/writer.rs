@@ -116,7 +116,7 @@ async fn commit(
     if steps.is_empty() && offsets.is_empty() {
         return Ok(());
     }
-    begin(connection, batch, tables, offsets).await?;
+    begin(connection, batch, offsets).await?;
     run_steps(connection, steps).await?;
     finish(connection, tables).await
 }
