@@ -23,6 +23,11 @@ impl SqliteFile {
         Self { database: identity(&path), wal: identity(&wal_path), path, wal_path }
     }
 
+    /// The database's inode. Unlike its device, it is the same after a reboot.
+    pub(crate) fn inode(&self) -> Option<u64> {
+        self.database.map(|(_, inode)| inode)
+    }
+
     /// Fails if the file has been deleted or replaced.
     pub(crate) fn check(&self) -> Result<()> {
         if identity(&self.path) == self.database {

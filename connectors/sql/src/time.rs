@@ -74,14 +74,6 @@ pub(crate) fn to_local(zone: &Zone, micros: i64) -> i64 {
     micros.saturating_add(zone.offset_ms(micros.div_euclid(1000)) * 1000)
 }
 
-/// The earliest local time that the clock of `zone` shows from this instant on. It is not the current one during the first pass of
-/// a repeated hour.
-pub(crate) fn to_settled_local(zone: &Zone, micros: i64) -> i64 {
-    let offset_in = |millis: i64| zone.offset_ms(micros.div_euclid(1000) + millis);
-    let shift = (offset_in(0) - offset_in(DAY_MICROS / 1000)).max(0);
-    micros.saturating_add(offset_in(shift) * 1000)
-}
-
 /// Converts a local time in `zone` to an instant.
 pub(crate) fn to_utc(zone: &Zone, local_micros: i64) -> i64 {
     local_micros - zone.offset_at_local_ms(local_micros.div_euclid(1000)) * 1000

@@ -2,7 +2,7 @@
 //!
 //! The connector, its tasks and its offsets are in `levada_connector_kit::jdbc::query`. When the [`reader`] polls a
 //! table, [`columns`] describes the result, [`mapping`] chooses the schemas, [`fence`] finds the safe upper bound,
-//! [`statement`] builds the SQL, and [`rows`] decodes the output of COPY.
+//! [`probe`] looks for a recreated table, [`statement`] builds the SQL, and [`rows`] decodes the output of COPY.
 
 mod blocking;
 mod check;
@@ -13,6 +13,7 @@ mod fence;
 mod instant;
 mod mapping;
 mod obstacle;
+mod probe;
 mod reader;
 mod rows;
 mod statement;

@@ -11,7 +11,7 @@ use crate::{
     error::Result,
     net::{Sql, literal},
 };
-use levada_connector_kit::jdbc::query::{Job, Position};
+use levada_connector_kit::jdbc::query::Job;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -73,27 +73,9 @@ impl Obstacles {
     }
 }
 
-/// The negated id up to which rows may have been missed. It is stored in the offset, so that the report outlasts a restart.
-pub(super) fn mark(settings: &Settings, position: Position) -> Option<i64> {
-    position.row_digest.filter(|digest| *digest < 0 && settings.mode == Mode::Incrementing)
-}
-
-/// The report for a marked position.
-pub(super) fn missed(settings: &Settings, job: &Job, connector: &str) -> Option<String> {
-    let id = mark(settings, job.position)?.unsigned_abs();
-    Some(format!(
-        "{} was recreated or its sequence was reset, so rows up to id {id} may have been missed. Run `levada offsets reset \
-         {connector} --stop` to read all tables again. To read only this table again, set \"incrementing\" in its offset to 0 and \
-         remove \"row_digest\" with `levada offsets set`; removing only \"row_digest\" dismisses this report",
-        job.target
-    ))
-}
-
-/// The marked position at the table's sequence, if the sequence and all rows lie before the job's position.
-pub(super) async fn restarted(sql: &Sql, settings: &Settings, job: &Job, keys: &Keys) -> Result<Option<Position>> {
-    let last = job.position.incrementing.filter(|last| Some(*last) != settings.initial.incrementing);
-    let (Mode::Incrementing, Some(last), Some(column), Some(_)) =
-        (settings.mode, last, &keys.incrementing, &job.target.table)
+/// The last value of the table's sequence, if it and all rows lie before the job's position.
+pub(super) async fn restarted(sql: &Sql, settings: &Settings, job: &Job, keys: &Keys) -> Result<Option<i64>> {
+    let (Some(last), Some(column), Some(_)) = (job.last_read_id(settings), &keys.incrementing, &job.target.table)
     else {
         return Ok(None);
     };
@@ -105,11 +87,7 @@ pub(super) async fn restarted(sql: &Sql, settings: &Settings, job: &Job, keys: &
         literal(column)
     );
     let row = sql.row(&job.target.action(), &query).await?;
-    Ok(row.as_ref().and_then(|row| row.get(0)?.parse::<i64>().ok()).map(|counter| Position {
-        incrementing: Some(counter),
-        row_digest: Some(mark(settings, job.position).unwrap_or(0).min(-counter)),
-        ..job.position
-    }))
+    Ok(row.as_ref().and_then(|row| row.get(0)?.parse().ok()))
 }
 
 /// Whether there are rows after the position and up to `upper`.

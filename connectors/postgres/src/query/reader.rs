@@ -6,6 +6,7 @@ use super::{
     config::{Mode, Settings},
     fence::{self, Fence},
     obstacle::{self, Obstacles},
+    probe::TargetProbe,
     rows::Plan,
     statement::{self, Keys, Time, Upper},
     tables::{self, Target},
@@ -19,7 +20,7 @@ use crate::{
     stall_probe::{self, ProbeTarget},
 };
 use levada_connector_api::{Bytes, ErrorKind, Problem, SourceTaskContext};
-use levada_connector_kit::jdbc::query::{Batch, Delivery, DeliveryError, Job, Position};
+use levada_connector_kit::jdbc::query::{Batch, Delivery, DeliveryError, Job};
 use std::sync::{Arc, atomic::Ordering, mpsc::SyncSender};
 use tokio::time::Instant;
 
@@ -104,8 +105,7 @@ impl Reader {
             if !std::mem::take(&mut job.has_more) {
                 job.due = Instant::now() + self.settings.poll_interval;
             }
-            let missed =
-                jobs.iter().filter_map(|job| obstacle::missed(&self.settings, &job.job, self.context.connector()));
+            let missed = jobs.iter().flat_map(|job| job.job.problems(self.context.connector()));
             let problems = missed.chain(jobs.iter().flat_map(|job| job.obstacles.texts()).map(str::to_owned));
             self.problems.set("tables", problems.take(MAX_PROBLEMS).map(Problem::degraded).collect());
         }
@@ -152,24 +152,17 @@ impl Reader {
         let mut sql = self.session().await?;
         let mut known = None;
         if self.settings.mode != Mode::Bulk {
-            known = Some(self.describe(&sql, &running.job.target).await?.1);
+            known = Some(self.describe(&sql, &running.job.target).await?);
         }
-        let keys = known.unwrap_or_default();
+        let (columns, keys) = known.unwrap_or_default();
         self.begin(&sql, index, running, &keys).await?;
         if !zone::upgrade(&sql, &self.settings, (&running.job.target, &keys), &mut running.job.position).await? {
             self.sql = Some(sql);
             return Ok(());
         }
-        match obstacle::restarted(&sql, &self.settings, &running.job, &keys).await {
-            Ok(None) => {}
-            Ok(Some(position)) => {
-                (running.job.position, running.fence) = (position, Fence::default());
-                self.send(Batch { target: index, records: Vec::new(), checkpoint: Some((0, position)) })?;
-            }
-            // The role may lack the permission for the sequence.
-            Err(error) => tracing::debug!(%error, "the table's sequence can't be inspected"),
-        }
         let upper = running.fence.upper(&sql, &self.settings, &keys, &running.job.target).await?;
+        // After the fence, so that the fingerprint covers every row that this poll reads.
+        let is_readable = self.check_numbering(&sql, index, running, (&columns, &keys)).await?;
         if let Some(since) = running.fence.held_back() {
             self.context.warn(&format!(
                 "{} waits for a transaction that has been open for {} seconds; end it, or set wait.for.transactions=false \
@@ -178,7 +171,7 @@ impl Reader {
                 since.as_secs()
             ));
         }
-        if let Some(upper) = upper.filter(|upper| *upper != Upper::Nothing) {
+        if let Some(upper) = upper.filter(|upper| is_readable && *upper != Upper::Nothing) {
             sql = match self.copy(sql, index, running, upper).await? {
                 Some(sql) => sql,
                 None => return Ok(()),
@@ -193,6 +186,34 @@ impl Reader {
         Ok(())
     }
 
+    /// Follows or reports a table whose ids have restarted. Returns whether the table may be read in this poll.
+    async fn check_numbering(
+        &self,
+        sql: &Sql,
+        index: usize,
+        running: &mut Running,
+        (columns, keys): (&[Column], &Keys),
+    ) -> Result<bool> {
+        let (settings, Running { job, fence, .. }) = (&*self.settings, running);
+        let Some(id) = &keys.incrementing else { return Ok(true) };
+        let survey = job.survey(settings, &mut TargetProbe { sql, settings, target: &job.target, columns, id }).await?;
+        let counter = obstacle::restarted(sql, settings, job, keys).await.unwrap_or_else(|error| {
+            // The role may lack the permission for the sequence.
+            tracing::debug!(%error, "the table's sequence can't be inspected");
+            None
+        });
+        let (is_readable, known) = (counter.is_none() && !survey.is_empty(), job.numbering.clone());
+        if let Some(counter) = counter {
+            job.follow_counter(counter);
+            *fence = Fence::default();
+        }
+        job.apply(settings, survey);
+        if counter.is_some() || job.numbering != known {
+            self.send(job.state_batch(settings, index, counter.is_some()))?;
+        }
+        Ok(is_readable)
+    }
+
     /// Sets the start position of a job that has no offset.
     async fn begin(&self, sql: &Sql, index: usize, running: &mut Running, keys: &Keys) -> Result<()> {
         let (settings, job) = (&*self.settings, &mut running.job);
@@ -205,8 +226,7 @@ impl Reader {
         }
         job.position.timestamp = Some(zone::position_at(sql, settings, keys, fence::clock(sql).await?).await?);
         // Stored immediately, so that a restart before the first row does not start at a later time.
-        let checkpoint = Some((0, running.job.position));
-        self.send(Batch { target: index, records: Vec::new(), checkpoint })
+        self.send(job.state_batch(settings, index, true))
     }
 
     async fn describe(&self, sql: &Sql, target: &Target) -> Result<(Vec<Column>, Keys)> {
@@ -243,11 +263,7 @@ impl Reader {
         let list = plan.list();
         let query =
             format!("COPY (SELECT {list} FROM {} AS _q{conditions} {}) TO STDOUT", target.from, settings.suffix);
-        let mark = obstacle::mark(settings, *position);
-        let decode = |line: &Bytes| {
-            let (value, position) = plan.decode(target, line)?;
-            Ok(Some((value, Position { row_digest: mark.or(position.row_digest), ..position })))
-        };
+        let decode = |line: &Bytes| plan.decode(target, line).map(Some);
         let mut delivery = Delivery::new(settings, (index, target), position, &self.out, decode);
         let action = target.action();
         let copied = sql.copy_out(&action, &query, async |line| {

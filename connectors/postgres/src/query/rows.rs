@@ -92,7 +92,7 @@ impl Plan {
         }
         if self.has_skipped_time {
             // The cell is null for all other times.
-            position.row_digest = cells.next().and_then(|cell| instant::parse(cell).ok()).map(instant::Instant::micros);
+            position.skipped_local_time = cells.next().and_then(|cell| instant::parse(cell).ok());
         }
         Ok((Value::structure(Arc::clone(&self.schema), values), position))
     }

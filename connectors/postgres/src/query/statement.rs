@@ -55,7 +55,7 @@ impl<'a> Time<'a> {
     }
 
     /// The expression for a local time that the zone skips in spring. Such a time has the instant of another one, so a position
-    /// keeps it in `row_digest`.
+    /// keeps it separately.
     pub(super) fn skipped(&self) -> Option<String> {
         let (time, zone) = (self.compared(), literal(self.zone));
         (!self.keys.times.is_empty() && self.local() && !self.utc)
@@ -65,12 +65,13 @@ impl<'a> Time<'a> {
     /// As [`Self::literal`], but the skipped local time if `instant` is that of `position`.
     fn literal_at(&self, instant: Instant, position: Position) -> String {
         let usual = self.literal(instant);
-        let skipped = position.row_digest.filter(|_| position.timestamp == Some(instant) && self.skipped().is_some());
+        let skipped =
+            position.skipped_local_time.filter(|_| position.timestamp == Some(instant) && self.skipped().is_some());
         // An offset that was edited may no longer belong to that time.
-        skipped.filter(|local| local.abs_diff(instant.micros()) < 86_400_000_000).map_or_else(
+        skipped.filter(|local| local.micros().abs_diff(instant.micros()) < 86_400_000_000).map_or_else(
             || usual.clone(),
             |local| {
-                let local = format!("TIMESTAMP '{}'", Instant::of_micros(local).text());
+                let local = format!("TIMESTAMP '{}'", local.text());
                 let (utc, stored) = (to_utc(&local, self.zone), instant.text());
                 format!("(CASE WHEN {utc} = TIMESTAMP '{stored}' THEN {local} ELSE {usual} END)")
             },

@@ -12,7 +12,7 @@ use crate::{
 };
 use levada_connector_kit::{
     Zone,
-    jdbc::query::{LocalClock, Position},
+    jdbc::query::{LocalClock, Position, settled},
 };
 
 const ACTION: &str = "the server's time zone can't be read";
@@ -23,15 +23,10 @@ pub(super) async fn position_at(sql: &Sql, settings: &Settings, keys: &Keys, at:
         return Ok(at);
     }
     let local = local_clock(sql, settings, at).await?.position(settings);
-    Ok(if keys.times.iter().any(|time| time.zoned) { local.min(at) } else { settled(settings, local) })
-}
-
-/// Stays before a repeated hour during its first pass, because rows of the second pass can still get earlier local times.
-fn settled(settings: &Settings, at: Instant) -> Instant {
-    let Ok(zone) = Zone::named(&settings.zone) else { return at };
-    let offset_in = |millis: i64| zone.offset_ms(at.millis() + millis);
-    let shift = (offset_in(0) - offset_in(86_400_000)).max(0);
-    Instant::of_micros(at.micros().saturating_add((offset_in(shift) - offset_in(0)) * 1000))
+    if keys.times.iter().any(|time| time.zoned) {
+        return Ok(local.min(at));
+    }
+    Ok(Zone::named(&settings.zone).map_or(local, |zone| settled(&zone, local)))
 }
 
 /// Describes how `db.timezone` contradicts the server, if that matters for the target.

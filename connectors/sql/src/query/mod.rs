@@ -1,14 +1,15 @@
 //! The query source for MySQL, MariaDB and SQLite.
 //!
 //! For each poll, [`describe`] finds the columns of a table or query, [`mapping`] their schemas, and [`select`] writes the SQL and
-//! decodes its rows, which [`reader`] streams to the task. [`clock`] bounds the timestamp modes, [`numbering`] notices
-//! a recreated table, and [`rowid`] finds the rows that reuse an id in SQLite.
+//! decodes its rows, which [`reader`] streams to the task. [`clock`] bounds the timestamp modes, [`counter`] and
+//! [`probe`] notice a recreated table, and [`rowid`] finds the rows that reuse an id in SQLite.
 
 mod clock;
+mod counter;
 mod describe;
 mod driver;
 mod mapping;
-mod numbering;
+mod probe;
 mod reader;
 mod rowid;
 mod select;

@@ -1,12 +1,12 @@
 //! Reads the targets of a task in turn, each once per poll interval, on one connection.
 
-use super::{clock, describe, numbering, rowid::NewestRows, select::Select, source};
+use super::{clock, counter, describe, probe::TargetProbe, rowid::NewestRows, select::Select, source};
 use crate::{
     connection::Connection,
     error::{Class, Error, Result},
 };
 use levada_connector_api::{Bytes, ConnectorError, Problem};
-use levada_connector_kit::jdbc::query::{Delivery, DeliveryError, Instant, Job, Mode, ReaderInput, Upper};
+use levada_connector_kit::jdbc::query::{Delivery, DeliveryError, Instant, Job, Numbering, ReaderInput, Upper};
 use std::{cell::RefCell, mem};
 use tokio::time;
 
@@ -19,6 +19,8 @@ struct Running {
     due: time::Instant,
     /// Whether the position has changed without a row, and must be stored.
     is_unsaved: bool,
+    /// The numbering that the task has.
+    sent: Numbering,
     newest: NewestRows,
     /// That the table is missing, or that its time zone is in doubt.
     problem: Option<String>,
@@ -26,7 +28,8 @@ struct Running {
 
 /// Reads until something fails.
 pub(super) async fn run(mut input: ReaderInput) -> Result<()> {
-    let running = |job| Running {
+    let running = |job: Job| Running {
+        sent: job.numbering.clone(),
         job,
         due: time::Instant::now(),
         is_unsaved: false,
@@ -34,7 +37,7 @@ pub(super) async fn run(mut input: ReaderInput) -> Result<()> {
         problem: None,
     };
     let mut jobs: Vec<_> = mem::take(&mut input.jobs).into_iter().map(running).collect();
-    let mut kept = None;
+    let (mut kept, mut has_innodb_ids) = (None, None);
     loop {
         let Some((index, running)) = jobs.iter_mut().enumerate().min_by_key(|(_, running)| running.due) else {
             return std::future::pending().await;
@@ -47,7 +50,7 @@ pub(super) async fn run(mut input: ReaderInput) -> Result<()> {
                 None => connect(&input).await?,
             };
             input.problems.set("connection", Vec::new());
-            Box::pin(read(&input, connection, index, running)).await
+            Box::pin(read(&input, connection, index, running, &mut has_innodb_ids)).await
         };
         match read.await {
             Ok(None) => {}
@@ -71,8 +74,8 @@ pub(super) async fn run(mut input: ReaderInput) -> Result<()> {
                 return Err(error);
             }
         }
-        let missed = |job| numbering::problem(&input.settings, job, input.context.connector());
-        let problems = jobs.iter().flat_map(|running| [running.problem.clone(), missed(&running.job)]).flatten();
+        let connector = input.context.connector();
+        let problems = jobs.iter().flat_map(|of| of.problem.clone().into_iter().chain(of.job.problems(connector)));
         input.problems.set("tables", problems.take(MAX_PROBLEMS).map(Problem::degraded).collect());
     }
 }
@@ -103,8 +106,9 @@ async fn read(
     mut connection: Connection,
     index: usize,
     running: &mut Running,
+    has_innodb_ids: &mut Option<bool>,
 ) -> Result<Option<Connection>> {
-    let (settings, Running { job, is_unsaved, newest, problem, .. }) = (&*input.settings, running);
+    let (settings, Running { job, is_unsaved, sent, newest, problem, .. }) = (&*input.settings, running);
     let (target, action) = (job.target.clone(), job.target.action());
     connection.check_file()?;
     let now = if settings.mode.uses_timestamp() { Some(clock::now(&mut connection).await?) } else { None };
@@ -135,33 +139,40 @@ async fn read(
     if !clock::upgrade(&mut connection, &select, &mut job.position).await? {
         return Ok(Some(connection));
     }
-    newest.prepare(&mut connection, &mut select, &mut job.position).await?;
-    numbering::prepare(&mut connection, &mut select, &mut job.position).await?;
+    newest.prepare(&mut connection, &mut select, job).await?;
     *is_unsaved |= job.position != before;
+    let mut probe = TargetProbe { connection: &mut connection, select: &select, has_innodb_ids };
+    let survey = job.survey(settings, &mut probe).await?;
+    counter::follow(&mut connection, &select, job).await?;
+    *is_unsaved |= job.position != before;
+    let is_empty = survey.is_empty();
+    job.apply(settings, survey);
+    let state = (*is_unsaved || job.numbering != *sent).then(|| job.state_batch(settings, index, *is_unsaved));
 
     let (start, newest) = (job.position, RefCell::new(newest));
-    let mark = numbering::mark(start).filter(|_| settings.mode == Mode::Incrementing);
     let decode = |row: &Bytes| {
-        let mut decoded = select.decode(row)?;
-        if let Some((_, position)) = &mut decoded {
+        let decoded = select.decode(row)?;
+        if let Some((_, position)) = &decoded {
             newest.borrow_mut().insert(*position);
-            position.row_digest = mark.or(position.row_digest);
         }
         Ok(decoded)
     };
     let mut delivery = Delivery::new(settings, (index, &target), &mut job.position, &input.out, decode);
-    if *is_unsaved {
-        delivery.start_at(index, start);
+    if let Some(state) = state {
+        delivery.start_with(state);
     }
-    let (mut rows, mut is_complete) = (connection.query(&action, select.sql(start, upper)), true);
-    while is_complete && let Some(row) = rows.next().await? {
-        is_complete = delivery.push(&row.to_bytes()).map_err(undelivered)?;
+    let mut is_complete = true;
+    if !is_empty {
+        let mut rows = connection.query(&action, select.sql(start, upper));
+        while is_complete && let Some(row) = rows.next().await? {
+            is_complete = delivery.push(&row.to_bytes()).map_err(undelivered)?;
+        }
     }
-    drop(rows);
     run_in_sqlite(&mut connection, &action, "COMMIT").await?;
     let connection = is_complete.then_some(connection);
     delivery.finish().map_err(undelivered)?;
     *is_unsaved = false;
+    sent.clone_from(&job.numbering);
     Ok(connection)
 }
 

@@ -4,14 +4,10 @@
 //! digests of those rows, and continues after the newest one that is unchanged. An update of such a row looks the same, so that
 //! row is delivered again.
 
-use super::{
-    numbering,
-    select::{Select, digest},
-};
-use crate::{catalog, connection::Connection, error::Result, literal};
+use super::select::{Select, digest};
+use crate::{catalog, connection::Connection, error::Result};
 use levada_connector_kit::jdbc::{
-    Backend,
-    query::{Position, Upper},
+    query::{Job, Position, Upper},
     sink::naming::TableName,
 };
 use std::collections::BTreeMap;
@@ -33,12 +29,12 @@ impl NewestRows {
         }
     }
 
-    /// Prepares a read in the open transaction: enables digests if the table reuses ids, and moves `position` before such rows.
+    /// Prepares a read in the open transaction: enables digests if the table reuses ids, and moves the job before such rows.
     pub(super) async fn prepare(
         &mut self,
         connection: &mut Connection,
         select: &mut Select<'_>,
-        position: &mut Position,
+        job: &mut Job,
     ) -> Result<()> {
         let target = select.target;
         let Some(table) = target.table.as_ref().filter(|_| select.is_by_counter() && connection.is_sqlite()) else {
@@ -46,30 +42,18 @@ impl NewestRows {
         };
         let ddl = catalog::version(connection, &TableName { schema: None, name: table.name.clone() }).await?;
         select.has_digests = !ddl.unwrap_or_default().to_ascii_uppercase().contains("AUTOINCREMENT");
-        let Some(last) = position.incrementing else { return Ok(()) };
-        if select.has_digests {
-            // A mark takes the place of the last row's digest.
-            let mark = numbering::mark(*position);
-            if mark.is_some() {
-                position.row_digest = self.digests.get(&last).copied();
-            }
-            self.rewind(connection, select, position, last).await?;
-            position.row_digest = mark.into_iter().chain(position.row_digest).min();
-            return Ok(());
-        }
-        let sql =
-            format!("SELECT seq FROM sqlite_sequence WHERE name = {}", literal::string(Backend::Sqlite, &table.name));
-        let counter = connection.rows(&target.action(), sql).await?.first().and_then(|row| row.number(0));
-        numbering::follow_counter(connection, select, position, counter.unwrap_or(0)).await.map(drop)
+        let Some(last) = job.position.incrementing.filter(|_| select.has_digests) else { return Ok(()) };
+        self.rewind(connection, select, job, last).await
     }
 
     async fn rewind(
         &mut self,
         connection: &mut Connection,
         select: &Select<'_>,
-        position: &mut Position,
+        job: &mut Job,
         last: i64,
     ) -> Result<()> {
+        let Job { position, numbering, .. } = job;
         let top = digests(connection, select, last, last).await?.remove(&last);
         // No digest can be compared after a column was added or dropped, or in an offset that has none.
         let is_unchanged =
@@ -90,9 +74,10 @@ impl NewestRows {
             None => {
                 let sql = select.greatest_id_below(oldest);
                 let below = connection.rows(&select.target.action(), sql).await?.first().and_then(|row| row.number(0));
-                let mut below_oldest = Position::default();
-                numbering::set_mark(&mut below_oldest, below.unwrap_or(0));
-                (Some(below.unwrap_or(oldest.saturating_sub(1).min(0))), below_oldest.row_digest)
+                if let Some(below) = below.filter(|below| *below > 0) {
+                    numbering.mark_missed(below);
+                }
+                (Some(below.unwrap_or(oldest.saturating_sub(1).min(0))), None)
             }
         };
         self.digests.retain(|id, _| Some(*id) <= position.incrementing);

@@ -1,6 +1,6 @@
 //! The SQL of one read, and the decoding of its rows into values and positions.
 
-use super::{mapping::Field, numbering, source};
+use super::{mapping::Field, source};
 use crate::{
     catalog::Column,
     column_type::Kind,
@@ -27,9 +27,6 @@ pub(super) struct Select<'a> {
     pub keys: Keys,
     /// Whether positions have a digest of their row.
     pub has_digests: bool,
-    /// A digest of a MySQL table's creation time, if positions have a stamp.
-    pub creation: Option<i64>,
-    columns_digest: u32,
     columns: &'a [Column],
     fields: Vec<Field>,
     schema: Arc<Schema>,
@@ -37,7 +34,8 @@ pub(super) struct Select<'a> {
     pub zone: Zone,
     /// The expression for a row's timestamp, and its time zone.
     time: Option<(String, Zone)>,
-    incrementing: Option<String>,
+    /// The expression for the incrementing column.
+    pub incrementing: Option<String>,
 }
 
 /// The columns that identify new rows, or all findings about them.
@@ -104,10 +102,6 @@ impl<'a> Select<'a> {
             target,
             keys,
             has_digests: false,
-            creation: None,
-            columns_digest: columns
-                .iter()
-                .fold(0, |crc, column| crc32c::crc32c_append(crc, column.kind.declared.as_bytes())),
             columns,
             fields,
             schema: Arc::new(schema),
@@ -132,10 +126,18 @@ impl<'a> Select<'a> {
         self.settings.mode == Mode::Incrementing && self.columns.iter().any(is_counted)
     }
 
-    /// The digest of a row for its position, if the table needs one.
-    pub(super) fn digest(&self, row: &[u8]) -> Option<i64> {
-        let stamp = self.creation.map(|creation| numbering::stamp(creation, self.columns_digest, row));
-        stamp.or_else(|| self.has_digests.then(|| digest(row, self.width())))
+    /// The columns other than the id, each as its name and type, and an expression for the start of its value.
+    pub(super) fn fingerprint_columns(&self) -> Vec<(String, String)> {
+        let described = |(field, of): (&Field, &Column)| {
+            let value = field.select(column(self.settings.url.backend, &of.name));
+            let is_long = matches!(of.kind.kind, Kind::Text | Kind::Blob);
+            (
+                format!("{} {}", of.name, of.kind.declared),
+                if is_long { format!("SUBSTR({value}, 1, 1000)") } else { value },
+            )
+        };
+        let all = self.fields.iter().zip(self.columns);
+        all.filter(|(_, of)| self.keys.incrementing.as_ref() != Some(&of.name)).map(described).collect()
     }
 
     /// Whether a row's time may depend on the session's time zone.
@@ -163,13 +165,13 @@ impl<'a> Select<'a> {
         zone.map_or(instant, |(_, zone)| Instant::of_micros(convert(zone, instant.micros())))
     }
 
-    /// The column's value at a position. A time that its zone skips has the instant of another one, so `row_digest` holds it.
+    /// The column's value at a position. A time that its zone skips has the instant of another one, so it is kept separately.
     fn local_position(&self, position: Position) -> Position {
         let local = |instant: Instant| {
-            let is_same = |local: &i64| {
-                self.time.as_ref().is_some_and(|(_, zone)| time::to_utc(zone, *local) == instant.micros())
+            let is_same = |local: &Instant| {
+                self.time.as_ref().is_some_and(|(_, zone)| time::to_utc(zone, local.micros()) == instant.micros())
             };
-            position.row_digest.filter(is_same).map_or_else(|| self.local(instant, time::to_local), Instant::of_micros)
+            position.skipped_local_time.filter(is_same).unwrap_or_else(|| self.local(instant, time::to_local))
         };
         Position { timestamp: position.timestamp.map(local), ..position }
     }
@@ -224,7 +226,7 @@ impl<'a> Select<'a> {
                 incrementing,
                 self.local_position(position),
                 match upper {
-                    Upper::Time(upper) => Upper::Time(self.local(upper, time::to_settled_local)),
+                    Upper::Time(upper) => Upper::Time(self.local(upper, to_settled_local)),
                     other => other,
                 },
             )
@@ -235,7 +237,7 @@ impl<'a> Select<'a> {
             (Some((time, _)), Upper::Time(upper), _) if self.is_sqlite() => {
                 let is_local =
                     format!("typeof({time}) = 'text' AND {time} NOT GLOB '*Z' AND {time} NOT GLOB '*[-+]??:??'");
-                let local = Instant::of_micros(time::to_settled_local(&self.zone, upper.micros()));
+                let local = Instant::of_micros(to_settled_local(&self.zone, upper.micros()));
                 conditions = clauses(Upper::Open);
                 conditions.filters.push(format!(
                     "{compared} < iif({is_local}, {}, {})",
@@ -257,7 +259,7 @@ impl<'a> Select<'a> {
     /// A row's value and its position. `None` for a row without a position, which is never read.
     pub(super) fn decode(&self, row: &[u8]) -> Result<Option<(Value, Position)>> {
         let (target, mut keys) = (self.target, Cell::all(row).skip(self.width()));
-        let row_digest = self.digest(row);
+        let row_digest = self.has_digests.then(|| digest(row, self.width()));
         let mut position = Position { in_server_zone: self.is_in_server_zone(), row_digest, ..Position::default() };
         if let Some((_, zone)) = &self.time {
             let local = match keys.next().unwrap_or(Cell::Null) {
@@ -273,7 +275,7 @@ impl<'a> Select<'a> {
                 ZERO_DATE
             } else {
                 let utc = time::to_utc(zone, local);
-                position.row_digest = (time::to_local(zone, utc) != local).then_some(local);
+                position.skipped_local_time = (time::to_local(zone, utc) != local).then_some(Instant::of_micros(local));
                 Instant::of_micros(utc)
             });
         }
@@ -299,6 +301,11 @@ impl<'a> Select<'a> {
         }
         Ok(Some((Value::structure(Arc::clone(&self.schema), values), position)))
     }
+}
+
+/// Converts an upper bound to local time.
+fn to_settled_local(zone: &Zone, micros: i64) -> i64 {
+    time::to_local(zone, query::settled(zone, Instant::of_micros(micros)).micros())
 }
 
 /// A condition on a `TIMESTAMP` column that every row from `first` on meets. The server compares local times, so if its clock is

@@ -1,6 +1,6 @@
 //! Collects the rows of one poll into batches, each with the position that it reaches.
 
-use super::{Mode, Position, Settings, Target};
+use super::{Mode, Numbering, Position, Settings, Target};
 use levada_connector_api::{SourceRecord, Value};
 
 /// The approximate size limit of a batch. A batch always holds at least one row.
@@ -15,6 +15,8 @@ pub struct Batch {
     pub records: Vec<SourceRecord>,
     /// A number of records, and the position that is reached after them.
     pub checkpoint: Option<(usize, Position)>,
+    /// The numbering to store with this checkpoint and all later ones, if it has changed.
+    pub numbering: Option<Numbering>,
 }
 
 /// Collects rows into batches.

@@ -4,6 +4,7 @@
 //! lie hours in the future, where it no longer protects late commits, or hours in the past.
 
 use super::{Instant, Settings, Target};
+use crate::Zone;
 
 /// An instant, with the offsets from UTC that two time zones have at that instant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +39,14 @@ impl LocalClock {
             )
         })
     }
+}
+
+/// The instant whose local time is the earliest that the clock of `zone` shows from `at` on. That is `at`, except during the first
+/// pass of a repeated hour, because rows of the second pass can still get earlier local times.
+pub fn settled(zone: &Zone, at: Instant) -> Instant {
+    let offset_in = |millis: i64| zone.offset_ms(at.millis() + millis);
+    let shift = (offset_in(0) - offset_in(86_400_000)).max(0);
+    Instant::of_micros(at.micros().saturating_add((offset_in(shift) - offset_in(0)) * 1000))
 }
 
 /// `+05:30`.

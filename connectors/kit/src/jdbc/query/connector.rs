@@ -1,7 +1,7 @@
 //! The query source connector in each dialect. It assigns tables to tasks.
 
 use super::{
-    Dialect, Job, Position, QueryDriver, Sample, Settings, Target, check,
+    Dialect, Job, QueryDriver, Sample, Settings, Target, check,
     driver::run_blocking,
     monitor::{Known, Monitor},
     offset, query_text, tables,
@@ -122,7 +122,7 @@ impl SourceConnector for QuerySource {
             if !offset::is_known(partition) {
                 return Err(rejected("its partition has neither `table` nor `query`"));
             }
-            Position::from_offset(offset).map_err(|reason| rejected(&reason))?;
+            offset::parse(offset).map_err(|reason| rejected(&reason.to_string()))?;
         }
         Ok(true)
     }
@@ -137,8 +137,7 @@ impl SourceConnector for QuerySource {
                     driver.tables(&settings).await?.into_iter().map(|table| Target::table(&settings, table)).collect()
                 }
             };
-            let mut jobs: Vec<_> =
-                targets.into_iter().map(|target| Job { target, position: Position::default(), begun: false }).collect();
+            let mut jobs: Vec<_> = targets.into_iter().map(|target| Job::new(target, None)).collect();
             // A connector that begins at the current time has no rows yet.
             jobs.retain_mut(|job| !job.begin(&settings));
             driver.sample(&settings, &jobs, &mut sample).await

@@ -64,9 +64,9 @@ impl<'a, E, D: Fn(&Bytes) -> Result<Option<(Value, Position)>, E>> Delivery<'a, 
         Self { decode, out, position, gathering, waiting: None, spool, max_spool_bytes, last: None }
     }
 
-    /// Stores a position before the first row.
-    pub fn start_at(&mut self, index: usize, position: Position) {
-        self.waiting = Some(Batch { target: index, records: Vec::new(), checkpoint: Some((0, position)) });
+    /// Sends a batch before the first row.
+    pub fn start_with(&mut self, batch: Batch) {
+        self.waiting = Some(batch);
     }
 
     /// Accepts a row without blocking. Returns false if the row was not accepted because the spool is full. The caller must

@@ -4,8 +4,8 @@
 //! reads.
 //!
 //! Invariants: an offset covers only rows that were delivered before it, including all rows with its timestamp;
-//! partitions and offsets match those of the Java connectors byte for byte; memory use does not grow with a table's
-//! size; no query stays open while the task does not accept records.
+//! partitions and offsets match those of the Java connectors, apart from members that those ignore; memory use does not
+//! grow with a table's size; no query stays open while the task does not accept records.
 
 mod batch;
 mod check;
@@ -15,19 +15,22 @@ mod config;
 mod connector;
 mod delivery;
 mod driver;
+mod fingerprint;
 mod instant;
 mod job;
 mod monitor;
+mod numbering;
 mod offset;
 mod query_text;
 mod spool;
 mod statement;
+mod survey;
 mod tables;
 mod task;
 
 pub use batch::Batch;
 pub use check::{check_tables, target_key};
-pub use clock::LocalClock;
+pub use clock::{LocalClock, settled};
 pub use columns::{Candidate, Finding, Role, keys};
 pub use config::{
     ColumnNames, Dialect, Granularity, Initial, Isolation, Mode, NumericForm, NumericMapping, Other, Settings,
@@ -36,8 +39,11 @@ pub use config::{
 pub(super) use connector::QuerySource;
 pub use delivery::{Delivery, DeliveryError};
 pub use driver::{Pending, QueryDriver, ReaderInput, Sample};
+pub use fingerprint::Identity;
 pub use instant::Instant;
-pub use job::Job;
+pub use job::{Job, Surveyed};
+pub use numbering::Numbering;
 pub use offset::Position;
 pub use statement::{Clauses, Keys, TimeColumn, Upper, conditions};
+pub use survey::{Cells, Probe};
 pub use tables::Target;

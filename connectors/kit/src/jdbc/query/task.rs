@@ -1,8 +1,8 @@
 //! The query source's task. It delivers the reader's batches, and starts a new reader when one ends.
 
 use super::{
-    Batch, Dialect, Job, Position, QueryDriver, ReaderInput, Settings, Target, config::without_effect, query_text,
-    target_key,
+    Batch, Dialect, Job, Mode, Numbering, QueryDriver, ReaderInput, Settings, Target, config::without_effect, offset,
+    query_text, target_key,
 };
 use crate::{
     jdbc::{
@@ -46,10 +46,8 @@ impl QuerySourceTask {
 
 /// The position up to which a target's rows were delivered.
 struct Progress {
-    target: Target,
+    job: Job,
     partition: Arc<SourcePartition>,
-    position: Position,
-    begun: bool,
 }
 
 struct Running {
@@ -121,8 +119,10 @@ impl SourceTask for QuerySourceTask {
             Some(query) => vec![Target::query(&settings, query)],
             None => tables_of(&config)?.into_iter().map(|table| Target::table(&settings, table)).collect(),
         };
-        let targets =
-            targets.into_iter().map(|target| Progress::load(target, &*context)).collect::<Result<Vec<_>>>()?;
+        let targets = targets
+            .into_iter()
+            .map(|target| Progress::load(&settings, target, &*context))
+            .collect::<Result<Vec<_>>>()?;
         let of_task = Arc::clone(&context);
         let problems = Arc::new(Problems::new(move |all| of_task.set_problems(all)));
         if targets.is_empty() {
@@ -155,16 +155,22 @@ impl SourceTask for QuerySourceTask {
 
 impl Progress {
     /// Loads the target's stored offset.
-    fn load(target: Target, context: &dyn SourceTaskContext) -> Result<Self> {
+    fn load(settings: &Settings, target: Target, context: &dyn SourceTaskContext) -> Result<Self> {
         let stored = context.offsets(&target.partitions)?.into_iter().flatten().find(|offset| !offset.is_empty());
-        let position = stored.as_ref().map(Position::from_offset).transpose().map_err(|reason| {
+        let stored = stored.as_ref().map(offset::parse).transpose().map_err(|reason| {
             ConnectorError::config(format!(
                 "the stored offset of {target} can't be used: {reason}. Reset it by DELETE /connectors/{}/offsets",
                 context.connector()
             ))
         })?;
         let partition = Arc::new(target.partitions.first().cloned().unwrap_or_default());
-        Ok(Self { target, partition, position: position.unwrap_or_default(), begun: position.is_some() })
+        let mut job = Job::new(target, stored);
+        if settings.mode != Mode::Incrementing {
+            job.numbering = Numbering::default();
+        } else if !settings.has_fingerprints {
+            job.numbering.fingerprint = None;
+        }
+        Ok(Self { job, partition })
     }
 }
 
@@ -208,8 +214,7 @@ impl Running {
     fn start(&self) -> Result<Reading> {
         let (out, batches) = mpsc::sync_channel(BATCHES);
         let (stop, stopped) = watch::channel(false);
-        let job = |of: &Progress| Job { target: of.target.clone(), position: of.position, begun: of.begun };
-        let jobs = self.targets.iter().map(job).collect();
+        let jobs = self.targets.iter().map(|of| of.job.clone()).collect();
         let input = ReaderInput {
             settings: Arc::clone(&self.settings),
             context: Arc::clone(&self.context),
@@ -225,11 +230,16 @@ impl Running {
     }
 
     fn handed_over(&mut self, batch: Batch) -> SourceBatch {
-        let Batch { target, records, checkpoint } = batch;
+        let Batch { target, records, checkpoint, numbering } = batch;
         let mut checkpoints = Vec::new();
-        if let (Some((after, position)), Some(of)) = (checkpoint, self.targets.get_mut(target)) {
-            (of.position, of.begun) = (position, true);
-            checkpoints.push(Checkpoint::new(after, Arc::clone(&of.partition), position.to_offset()));
+        if let Some(Progress { job, partition }) = self.targets.get_mut(target) {
+            if let Some(numbering) = numbering {
+                job.numbering = numbering;
+            }
+            if let Some((after, position)) = checkpoint {
+                (job.position, job.begun) = (position, true);
+                checkpoints.push(Checkpoint::new(after, Arc::clone(partition), offset::of(position, &job.numbering)));
+            }
         }
         SourceBatch { records, checkpoints }
     }

@@ -8,6 +8,7 @@ mod modes;
 mod names;
 mod preview;
 mod queries;
+mod recreated;
 mod type_table;
 mod world;
 mod zones;

@@ -49,7 +49,7 @@ fn incrementing_mode_resumes_after_the_last_row() {
     assert_eq!(ids(&records), [-5, 1, 2, 3, 4, 5, 6, 7, 8, 9], "the serial column is found");
     run.poll_until(|run| run.pending.last().is_some_and(|last| last.offset["incrementing"] == 9));
     run.commit().unwrap();
-    assert_eq!(stored(&offsets, "public.t"), json!({"incrementing": 9}));
+    assert_eq!(stored(&offsets, "public.t")["incrementing"], 9);
     server.sql("INSERT INTO t (name) VALUES ('next'); UPDATE t SET name = 'changed' WHERE id = 1");
     assert_eq!(ids(&run.take(1).unwrap()), [10], "an update is not seen in this mode");
     run.stop();

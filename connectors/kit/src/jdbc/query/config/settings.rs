@@ -75,6 +75,8 @@ pub struct Settings {
     pub delay: Duration,
     /// Whether to wait for transactions in progress.
     pub wait: bool,
+    /// Whether `mode=incrementing` takes fingerprints.
+    pub has_fingerprints: bool,
     /// The SQL that is appended to each query.
     pub suffix: String,
     /// Isolation of the reading transaction.
@@ -175,6 +177,7 @@ impl Settings {
             initial: Initial::default(),
             delay: keys.delay,
             wait: keys.wait,
+            has_fingerprints: keys.has_fingerprints,
             suffix: String::new(),
             isolation: Isolation::Default,
             utc: ["UTC", "Etc/UTC", "Z", "GMT", "UCT"].iter().any(|utc| utc.eq_ignore_ascii_case(&keys.zone)),

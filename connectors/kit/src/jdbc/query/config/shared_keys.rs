@@ -224,6 +224,10 @@ pub(crate) struct SharedKeys {
     /// higher id or timestamp. New rows are delayed while writing transactions stay open. PostgreSQL only.
     #[config(key = "wait.for.transactions", default = "true", group = "Levada")]
     pub wait: bool,
+    /// With `mode=incrementing`, whether each poll compares the first and the last row with those of the previous poll, to
+    /// report a recreated table whose new ids count as read.
+    #[config(key = "fingerprint.enabled", default = "true", importance = "low", group = "Levada")]
+    pub has_fingerprints: bool,
     /// How `numeric` columns without a precision are represented: `decimal` (a Decimal of scale 127), `whole` (a
     /// Decimal of scale 0; a fractional value is an error), `string` or `double`. The default matches the Java
     /// connector: `decimal` for Confluent's, `whole` for Aiven's.

@@ -1,0 +1,62 @@
+//! Follows and reports a table that assigns ids which count as read, because it was recreated, truncated or restored.
+//!
+//! While the table's counter is below the position, the job goes back to the counter. All other cases show in the table's
+//! fingerprint. The id up to which rows may have been missed is stored in the offset, so the report lasts until the user changes that.
+
+use super::fingerprint::Fingerprint;
+use std::fmt::Display;
+
+/// The result of a survey.
+#[derive(Debug)]
+pub(super) enum Survey {
+    /// No fingerprint is wanted, or the ids are not integers, which the read reports.
+    Skipped,
+    /// The database rejected a query, for this reason.
+    Rejected(String),
+    Taken {
+        fingerprint: Fingerprint,
+        /// Whether rows up to the position may never have been read.
+        has_unread_rows: bool,
+    },
+}
+
+/// What an offset of `mode=incrementing` says about the rows before it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Numbering {
+    /// The id up to which rows may have been missed.
+    pub(super) missed_up_to: Option<i64>,
+    pub(super) fingerprint: Option<Fingerprint>,
+}
+
+impl Numbering {
+    /// Records that rows up to `id` may have been missed.
+    pub fn mark_missed(&mut self, id: i64) {
+        self.missed_up_to = self.missed_up_to.max(Some(id));
+    }
+
+    /// Applies a survey. `last_read_id` is the position after the table's counter was checked.
+    pub(super) fn apply(&mut self, survey: Survey, last_read_id: Option<i64>) {
+        let Survey::Taken { mut fingerprint, has_unread_rows } = survey else { return };
+        if let Some(id) = last_read_id.filter(|_| has_unread_rows) {
+            self.mark_missed(id);
+        }
+        let is_new_table = self.fingerprint.as_ref().is_some_and(|known| known.identity != fingerprint.identity);
+        // The rows of a restore may still be loading. They must be compared with the old ones.
+        if is_new_table && fingerprint.ids.is_none() {
+            return;
+        }
+        fingerprint.vacant_up_to = last_read_id.filter(|id| fingerprint.ids.is_none_or(|ids| ids.last < *id));
+        self.fingerprint = Some(fingerprint);
+    }
+
+    /// The report for the health, if rows may have been missed.
+    pub(super) fn report(&self, target: &dyn Display, connector: &str) -> Option<String> {
+        let id = self.missed_up_to?;
+        Some(format!(
+            "{target} was recreated or restored, or has reused ids, so rows up to id {id} may have been missed. Run `levada \
+             offsets reset {connector} --stop` to read all tables again. To read only this table again, set \"incrementing\" in \
+             its offset to 0 and remove \"missed_up_to\" with `levada offsets set`; removing only \"missed_up_to\" dismisses this \
+             report"
+        ))
+    }
+}

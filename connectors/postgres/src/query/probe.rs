@@ -1,0 +1,86 @@
+//! PostgreSQL's part of a fingerprint: the identity of the tables behind a target, and the text of its rows.
+
+use super::{columns::Column, config::Settings, mapping, statement::column, tables::Target};
+use crate::{
+    error::{Error, Result},
+    net::Sql,
+};
+use levada_connector_kit::jdbc::query::{Cells, Identity, Probe};
+use tokio_postgres::SimpleQueryRow;
+
+pub(super) struct TargetProbe<'a> {
+    pub sql: &'a Sql,
+    pub settings: &'a Settings,
+    pub target: &'a Target,
+    pub columns: &'a [Column],
+    /// The name of the incrementing column.
+    pub id: &'a str,
+}
+
+impl Probe for TargetProbe<'_> {
+    type Error = Error;
+
+    fn id(&self) -> String {
+        column(self.id)
+    }
+
+    fn columns(&self) -> Vec<(String, String)> {
+        let is_compared = |of: &&Column| of.name != self.id && mapping::field(self.settings, of).is_some();
+        let described = |of: &Column| {
+            (
+                format!("{} {} {}", of.name, of.kind.name(), of.modifier),
+                format!("left({}::text, 1000)", column(&of.name)),
+            )
+        };
+        self.columns.iter().filter(is_compared).map(described).collect()
+    }
+
+    async fn identity(&mut self) -> Result<Identity> {
+        let action = self.target.action();
+        let ids = self.sql.describe(&action, &format!("SELECT {} FROM {} AS _q", self.id(), self.target.from)).await?;
+        // A computed id has no table.
+        let origin = ids.columns().first().and_then(tokio_postgres::Column::table_oid).unwrap_or(0);
+        match self.sql.row(&action, &identity_query(origin)).await {
+            Ok(row) => {
+                let field = |index| row.as_ref().and_then(|row| row.get(index)).unwrap_or_default();
+                Ok(Identity::new(field(0), field(1) == "t"))
+            }
+            // A PostgreSQL-compatible server may lack these catalogs or functions.
+            Err(error) if error.code().is_some() => {
+                tracing::debug!(%error, "the table's identity can't be read");
+                Ok(Identity::new(&origin.to_string(), false))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn rows(&mut self, sql: String) -> Result<Vec<Cells>> {
+        let cells = |row: &SimpleQueryRow| (0..row.len()).map(|index| row.get(index).map(Vec::from)).collect();
+        Ok(self.sql.rows(&self.target.action(), &sql).await?.iter().map(cells).collect())
+    }
+
+    fn is_rejection(error: &Error) -> bool {
+        // Data exceptions, errors that functions raise, and a column that was dropped since it was described.
+        error.code().is_some_and(|code| code.starts_with("22") || code.starts_with("P0") || code == "42703")
+    }
+}
+
+/// Describes a relation, the relations behind it if it is a view, and their sequences.
+///
+/// `TRUNCATE` and `ALTER SEQUENCE RESTART` change a file node. Another cluster can have the same OIDs, and a failover or
+/// point-in-time recovery keeps them but starts a timeline. Partitions are left out, because they come and go routinely.
+fn identity_query(origin: u32) -> String {
+    format!(
+        "WITH RECURSIVE r (oid) AS (SELECT {origin}::oid UNION SELECT n.oid FROM r, LATERAL (\
+         SELECT d.refobjid FROM pg_rewrite w JOIN pg_depend d ON d.classid = 'pg_rewrite'::regclass AND d.objid = w.oid \
+         WHERE w.ev_class = r.oid AND d.refclassid = 'pg_class'::regclass \
+         UNION ALL SELECT d.objid FROM pg_depend d JOIN pg_sequence s ON s.seqrelid = d.objid \
+         WHERE d.classid = 'pg_class'::regclass AND d.refclassid = 'pg_class'::regclass AND d.refobjid = r.oid) AS n (oid)) \
+         SELECT concat_ws(' ', \
+         string_agg(concat(c.oid, ':', CASE WHEN c.relkind IN ('r', 'S') THEN c.relfilenode END), ' ' ORDER BY c.oid), \
+         (SELECT system_identifier FROM pg_control_system()), \
+         CASE WHEN NOT pg_is_in_recovery() THEN left(pg_walfile_name(pg_current_wal_lsn()), 8) END), \
+         bool_or(c.relkind = 'r') AND bool_and(c.relkind IN ('r', 'v', 'm', 'S') AND NOT c.relhassubclass) \
+         FROM r JOIN pg_class c ON c.oid = r.oid"
+    )
+}

@@ -1,0 +1,128 @@
+//! The part of a fingerprint that depends on the database: the identity of the tables behind a target, and the bytes of its rows.
+
+use super::select::Select;
+use crate::{
+    connection::{Cell, Connection, Row},
+    error::{Class, Error, Result},
+    literal,
+    sqlite_file::SqliteFile,
+};
+use levada_connector_kit::jdbc::{
+    Backend,
+    query::{Cells, Identity, Probe},
+};
+use std::collections::BTreeSet;
+
+/// InnoDB scans all of its tables to find one, so their ids are not read on a server with more.
+const MAX_INNODB_TABLES: i64 = 200;
+
+pub(super) struct TargetProbe<'a> {
+    pub connection: &'a mut Connection,
+    pub select: &'a Select<'a>,
+    /// Whether InnoDB's table ids are read, once that is decided. It needs the `PROCESS` privilege.
+    pub has_innodb_ids: &'a mut Option<bool>,
+}
+
+impl Probe for TargetProbe<'_> {
+    type Error = Error;
+
+    fn id(&self) -> String {
+        self.select.incrementing.clone().unwrap_or_default()
+    }
+
+    fn columns(&self) -> Vec<(String, String)> {
+        self.select.fingerprint_columns()
+    }
+
+    async fn identity(&mut self) -> Result<Identity> {
+        if !self.connection.is_sqlite() {
+            return self.mysql_identity().await;
+        }
+        // A table has no id of its own, but all DDL changes the schema's version.
+        let version = self.run("PRAGMA main.schema_version".to_owned()).await?.first().and_then(|row| row.number(0));
+        let inode = self.connection.file.as_ref().and_then(SqliteFile::inode);
+        Ok(Identity::new(&format!("{} {}", version.unwrap_or(0), inode.unwrap_or(0)), false))
+    }
+
+    async fn rows(&mut self, sql: String) -> Result<Vec<Cells>> {
+        let bytes = |cell: Cell<'_>| match cell {
+            Cell::Null => None,
+            Cell::Integer(number) => Some(number.to_string().into_bytes()),
+            Cell::Real(number) => Some(number.to_string().into_bytes()),
+            Cell::Bytes(bytes) => Some(bytes.to_vec()),
+        };
+        Ok(self.run(sql).await?.iter().map(|row| Cell::all(&row.to_bytes()).map(bytes).collect()).collect())
+    }
+
+    fn is_rejection(error: &Error) -> bool {
+        // SQLite reports a failed function with its generic code.
+        matches!(error, Error::Database { class: Class::Row | Class::Permanent, .. } | Error::Database { code: 1, .. })
+    }
+}
+
+impl TargetProbe<'_> {
+    async fn run(&mut self, sql: String) -> Result<Vec<Row>> {
+        self.connection.rows(&self.select.target.action(), sql).await
+    }
+
+    /// The server, and the creation times and InnoDB ids of the tables. Only the id changes with `TRUNCATE`. The tables of a query
+    /// or view are those of its database whose names occur in its text.
+    async fn mysql_identity(&mut self) -> Result<Identity> {
+        let (target, backend) = (self.select.target, self.connection.backend);
+        let (schema, mut names) = match &target.table {
+            Some(table) => (literal::string(backend, &table.schema), BTreeSet::from([table.name.clone()])),
+            None => ("DATABASE()".to_owned(), words(&target.from)),
+        };
+        let named = |columns: &str, catalog: &str, names: &BTreeSet<String>| {
+            let names: Vec<_> = names.iter().map(|name| literal::string(backend, name)).collect();
+            format!(
+                "SELECT {columns} FROM information_schema.{catalog} WHERE table_schema = {schema} AND table_name IN ({}) \
+                 ORDER BY table_name",
+                names.join(", ")
+            )
+        };
+        const FACTS: &str = "table_name, table_type, CONCAT_WS(' ', @@server_id, create_time)";
+        let mut tables = self.run(named(FACTS, "tables", &names)).await?;
+        let has_view = tables.iter().any(|table| table.text(1) == "VIEW");
+        if has_view {
+            let views = self.run(named("view_definition", "views", &names)).await?;
+            names.extend(views.iter().flat_map(|view| words(&view.text(0))));
+            tables = self.run(named(FACTS, "tables", &names)).await?;
+        }
+        let paths =
+            tables.iter().map(|table| format!("CONCAT({schema}, '/', {})", literal::string(backend, &table.text(0))));
+        let ids = self.innodb_ids(paths.collect()).await?;
+        let is_complete = target.table.is_some() && !has_view && !ids.is_empty();
+        let facts: Vec<_> = tables.iter().map(|table| table.text(2)).chain(ids.iter().map(|id| id.text(0))).collect();
+        Ok(Identity::new(&facts.join(" "), is_complete))
+    }
+
+    /// The ids of the tables with these paths; none if they are not available.
+    async fn innodb_ids(&mut self, paths: Vec<String>) -> Result<Vec<Row>> {
+        if self.has_innodb_ids.is_none() {
+            let count = self.select_from_innodb("COUNT(*)", "").await?.first().and_then(|row| row.number(0));
+            *self.has_innodb_ids = Some(count.is_some_and(|count| (1..=MAX_INNODB_TABLES).contains(&count)));
+        }
+        if paths.is_empty() || *self.has_innodb_ids == Some(false) {
+            return Ok(Vec::new());
+        }
+        self.select_from_innodb("table_id", &format!("WHERE name IN ({}) ORDER BY table_id", paths.join(", "))).await
+    }
+
+    async fn select_from_innodb(&mut self, list: &str, clauses: &str) -> Result<Vec<Row>> {
+        let catalog = if self.connection.backend == Backend::MySql { "innodb_tables" } else { "innodb_sys_tables" };
+        match self.run(format!("SELECT {list} FROM information_schema.{catalog} {clauses}")).await {
+            Err(error @ Error::Database { .. }) if error.class() != Class::Transient => {
+                tracing::debug!(%error, "InnoDB's table ids cannot be read");
+                Ok(Vec::new())
+            }
+            rows => rows,
+        }
+    }
+}
+
+/// The words of a statement that can be table names without special characters.
+fn words(sql: &str) -> BTreeSet<String> {
+    let words = sql.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    words.filter(|word| (1..=64).contains(&word.len())).map(str::to_owned).collect()
+}
