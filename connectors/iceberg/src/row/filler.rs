@@ -13,6 +13,14 @@ pub(super) fn is_carried(event: &Event<'_>, old: Datum<'_>, value: Datum<'_>) ->
     if key.value.is_null() {
         return true;
     }
+    if !event.is_envelope {
+        // A flattened row does not name its source, and may have added fields. Only a default that has survived in its
+        // schema shows that the converter keeps them, so that a column's default can be recognized.
+        let has_default = |(_, other): (&str, Datum<'_>)| {
+            other.schema.and_then(|schema| schema.default.as_ref()).is_some_and(|default| !default.is_null())
+        };
+        return old.members().any(has_default) && !may_be_filler(value);
+    }
     let source = Datum::new(event.source(), None);
     if matches!(source.member("connector").map(|it| it.value), Some(Value::String(name)) if *name == "postgresql") {
         // Debezium gives `source.snapshot` a default. If that is missing, the converter has dropped those of the columns
@@ -21,10 +29,9 @@ pub(super) fn is_carried(event: &Event<'_>, old: Datum<'_>, value: Datum<'_>) ->
         // The other columns prove nothing, because `REPLICA IDENTITY USING INDEX` sends some of them.
         return has_defaults && !may_be_filler(value);
     }
-    // One real value outside the key shows that the row is whole. A flattened row proves nothing in this way, because
-    // it may have added fields.
+    // One real value outside the key shows that the row is whole.
     let is_real = |(name, other): (&str, Datum<'_>)| key.member(name).is_none() && !may_be_filler(other);
-    !may_be_filler(value) || (event.is_envelope && key.is_object() && old.members().any(is_real))
+    !may_be_filler(value) || (key.is_object() && old.members().any(is_real))
 }
 
 fn may_be_filler(datum: Datum<'_>) -> bool {

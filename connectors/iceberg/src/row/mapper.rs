@@ -277,8 +277,8 @@ impl Mapper {
             None => Ok(()),
             Some(index) => Err(Rejection::new(format!(
                 "id column `{}` is not in the record key, and the event's old row may have only a filler for it; use the \
-                 primary key as the id columns, which need not include partition columns, or set the source table's \
-                 REPLICA IDENTITY to FULL and iceberg.tables.full-before-image=true",
+                 primary key as the id columns, which need not include partition columns, or set \
+                 iceberg.tables.full-before-image=true if deletes carry the whole old row, as with REPLICA IDENTITY FULL",
                 self.schema.fields[index].name
             ))),
         }

@@ -146,7 +146,8 @@ fn tabulars_keys_upsert_and_delete() {
     write(&mut run, vec![plain(json!("2"), json!(null))]);
     assert_eq!(warehouse.rows(TABLE), ["1|c"]);
     let warehouse = Warehouse::new();
-    let mut run = warehouse.start(&[id, ("iceberg.tables.cdc-field", "_cdc.op")], &GroupOffsets::new());
+    let keys = [id, ("iceberg.tables.cdc-field", "_cdc.op"), ("iceberg.tables.full-before-image", "true")];
+    let mut run = warehouse.start(&keys, &GroupOffsets::new());
     let rows = [(1, "I"), (2, "I"), (1, "update"), (2, "D")];
     write(&mut run, rows.map(|(id, op)| plain(json!(null), json!({ "id": id, "_cdc": { "op": op } }))).into());
     assert_eq!(warehouse.rows(TABLE), ["1|(update)"]);

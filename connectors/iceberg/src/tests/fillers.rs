@@ -54,3 +54,40 @@ fn a_delete_removes_its_own_row_or_is_rejected() {
         assert_eq!(run.context.reported().is_empty(), is_applied, "{case}");
     }
 }
+
+/// The flattened delete of row 2, with a schema. `default` is that of `region`.
+fn flattened(default: Option<&str>, region: &str) -> SinkRecord {
+    let string =
+        |default: Option<&str>| Schema { default: default.map(Value::string), ..Schema::new(SchemaType::String) };
+    let fields = [("id", Schema::new(SchemaType::Int32)), ("region", string(default)), ("__op", string(None))];
+    let schema = Arc::new(Schema::structure(fields.map(|(name, schema)| (name, Arc::new(schema)))));
+    let value = Value::structure(Arc::clone(&schema), vec![Value::Int32(2), Value::string(region), Value::string("d")]);
+    SinkRecord { value, value_schema: Some(schema), ..change("d", 2, "", "", 0) }
+}
+
+#[test]
+fn a_flattened_delete_removes_its_own_row_or_is_rejected() {
+    let row =
+        |id: i32, region: &str, op: &str| plain(json!({ "id": id }), json!({ "id": id, "region": region, "__op": op }));
+    for (case, delete, is_full, is_applied) in [
+        ("a default without a schema", row(2, "eu", "d"), "false", false),
+        ("a default that the converter has dropped", flattened(None, "eu"), "false", false),
+        ("the default", flattened(Some("eu"), "eu"), "false", false),
+        ("a value that is not the default", flattened(Some("eu"), "us"), "false", true),
+        ("a declared full image", row(2, "us", "d"), "true", true),
+    ] {
+        let warehouse = Warehouse::new();
+        let keys = [
+            ("iceberg.tables.default-id-columns", "region"),
+            ("iceberg.tables.cdc-field", "__op"),
+            ("iceberg.tables.full-before-image", is_full),
+        ];
+        let mut run = warehouse.start(&keys, &GroupOffsets::new());
+        run.context.tolerate_errors();
+        write(&mut run, vec![row(1, "eu", "c"), row(2, "us", "c"), delete]);
+        assert_eq!(warehouse.rows(TABLE), ["1|eu|c", "2|us|c"][..2 - usize::from(is_applied)], "{case}");
+        let names_the_fix =
+            |(_, reason): &(_, String)| reason.contains("`region`") && reason.contains("full-before-image=true");
+        assert_eq!(run.context.reported().iter().any(names_the_fix), !is_applied, "{case}");
+    }
+}
