@@ -62,6 +62,12 @@ pub trait SinkConnector: Send + Sync {
         Ok(None)
     }
 
+    /// The defaults that the configuration's `preset` key selects, for keys of the connector and of the worker. The worker
+    /// adds those that the configuration lacks. Called without `start`, and before the configuration is validated.
+    fn preset_defaults(&self, _config: &Config) -> Config {
+        Config::new()
+    }
+
     /// Releases the resources that `start` acquired.
     fn stop(&mut self) {}
 }

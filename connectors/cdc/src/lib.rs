@@ -8,6 +8,7 @@ mod change;
 mod diff;
 mod history;
 mod identity;
+pub mod mirror;
 #[cfg(test)]
 mod tests;
 

@@ -1,6 +1,7 @@
 //! Recognizes Debezium's change events, and the values that they omit.
 
 use levada_connector_api::{Schema, SchemaType, SinkRecord};
+pub use levada_connector_cdc::mirror;
 pub use levada_formats::unavailable::{HEADER as UNSENT, Placeholder};
 
 /// Whether values of a schema are Debezium's change events.
