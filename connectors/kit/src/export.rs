@@ -68,6 +68,11 @@ impl<C, const INDEX: usize> SourceConnector for Source<C, INDEX> {
         self.0.preview(config, limits)
     }
 
+    /// The C interface has no call for presets.
+    fn preset_defaults(&self, _config: &Config) -> Config {
+        Config::new()
+    }
+
     /// A library is called through the C interface, which has no calls for a verification.
     fn verifier(&self, _config: &Config) -> Result<Option<Box<dyn levada_connector_api::verify::SourceCheck>>> {
         Ok(None)
@@ -107,6 +112,11 @@ impl<C, const INDEX: usize> SinkConnector for Sink<C, INDEX> {
         limits: &PreviewLimits,
     ) -> Result<Option<Vec<PlannedWrite>>> {
         self.0.preview(config, records, limits)
+    }
+
+    /// The C interface has no call for presets.
+    fn preset_defaults(&self, _config: &Config) -> Config {
+        Config::new()
     }
 
     /// A library is called through the C interface, which has no calls for a verification.
