@@ -5,6 +5,7 @@
 
 mod announcement;
 mod description;
+pub mod follow;
 mod reload;
 
 pub use announcement::{announced_schema, announcement};
