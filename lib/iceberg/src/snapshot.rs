@@ -41,6 +41,20 @@ impl Table {
         self.stage_replacing(branch, change, &HashSet::new(), now_ms)
     }
 
+    /// Like [`Self::stage`], for a snapshot that replaces all files of `branch` with those of the branch `source`. Unlike a
+    /// fast-forward, it adds none of the source's snapshots to the history of `branch`.
+    pub fn stage_overwrite(&self, branch: &str, source: &str, change: Change, now_ms: i64) -> Result<Staged> {
+        let missing = || Error::Conflict(format!("branch {source:?} was removed"));
+        let head = self.metadata.head(source).ok_or_else(missing)?.snapshot_id;
+        let (live, mut seen) = (self.live_files_at(head)?, HashSet::new());
+        let files = live.data.iter().flat_map(|live| std::iter::once(&live.file).chain(&live.deletes));
+        let added = files.filter(|file| seen.insert(file.id())).map(|file| DataFile::clone(file)).collect();
+        let change = Change { added, remove_all: true, source_snapshot_id: Some(head), ..change };
+        let mut staged = self.stage(branch, &change, now_ms)?;
+        staged.commit.require_unmoved(&self.metadata, source);
+        Ok(staged)
+    }
+
     /// Deletes the manifests of a commit that was certainly not applied. Its data and delete files remain.
     pub fn discard(&self, staged: Staged) {
         self.delete_locations(staged.written.iter().map(String::as_str));
@@ -61,7 +75,9 @@ impl Table {
             return Err(Error::Invalid(format!("{branch:?} is a tag, which cannot be committed to; choose a branch")));
         }
         let age_ms = |file: &DataFile| file_name::age_ms(&file.path, &metadata.table_uuid, now_ms);
-        if let Some(file) = change.added.iter().find(|file| age_ms(file) > Some(MAX_COMMIT_AGE_MS)) {
+        let is_too_old =
+            |file: &&DataFile| change.source_snapshot_id.is_none() && age_ms(file) > Some(MAX_COMMIT_AGE_MS);
+        if let Some(file) = change.added.iter().find(is_too_old) {
             return Err(Error::Conflict(format!("{} is so old that it may have been removed as an orphan", file.path)));
         }
         let parent = self.base(branch)?;

@@ -7,6 +7,7 @@ use std::{
 };
 
 const ENGINE: (&str, &str) = ("engine-name", "levada");
+const SOURCE_SNAPSHOT: &str = "source-snapshot-id";
 
 /// What a file contributes to a count.
 type Measure = fn(&DataFile) -> u64;
@@ -58,6 +59,9 @@ pub(crate) fn of(
     let mut set = |key: &str, value: &dyn ToString| summary.insert(key.to_owned(), value.to_string());
     set("operation", &operation);
     set(ENGINE.0, &ENGINE.1);
+    if let Some(id) = change.source_snapshot_id {
+        set(SOURCE_SNAPSHOT, &id);
+    }
     set("engine-version", &env!("CARGO_PKG_VERSION"));
     let changed = change.added.iter().chain(removed.iter().map(Arc::as_ref));
     set("changed-partition-count", &changed.map(|file| (file.spec_id, &file.partition)).collect::<HashSet<_>>().len());
@@ -89,5 +93,5 @@ pub(crate) fn of(
 pub(crate) fn is_ours(snapshot: &Snapshot) -> bool {
     // A cherry-picked snapshot may copy the summary of its source, so it does not count.
     snapshot.summary.get(ENGINE.0).is_some_and(|name| name == ENGINE.1)
-        && !snapshot.summary.contains_key("source-snapshot-id")
+        && !snapshot.summary.contains_key(SOURCE_SNAPSHOT)
 }

@@ -6,7 +6,7 @@ use crate::{
 };
 use serde::Serialize;
 use serde_json::Value as Json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// In `set-current-schema`, the schema that the same commit added.
 const LAST_ADDED: i32 = -1;
@@ -109,12 +109,20 @@ pub struct Commit {
 impl Commit {
     /// No updates yet. Requires that the table is the same, and that `refs` have not moved.
     pub(crate) fn on<'a>(metadata: &TableMetadata, refs: impl IntoIterator<Item = &'a str>) -> Self {
-        let mut requirements = vec![TableRequirement::AssertTableUuid { uuid: metadata.table_uuid.clone() }];
-        requirements.extend(refs.into_iter().map(|name| TableRequirement::AssertRefSnapshotId {
-            name: name.to_owned(),
-            snapshot_id: metadata.head_id(name),
-        }));
-        Self { requirements, updates: Vec::new() }
+        let requirements = vec![TableRequirement::AssertTableUuid { uuid: metadata.table_uuid.clone() }];
+        let mut commit = Self { requirements, updates: Vec::new() };
+        for name in refs {
+            commit.require_unmoved(metadata, name);
+        }
+        commit
+    }
+
+    pub(crate) fn require_unmoved(&mut self, metadata: &TableMetadata, name: &str) {
+        let unmoved =
+            TableRequirement::AssertRefSnapshotId { name: name.to_owned(), snapshot_id: metadata.head_id(name) };
+        if !self.requirements.contains(&unmoved) {
+            self.requirements.push(unmoved);
+        }
     }
 
     /// Replaces the current schema. New fields must have ids above the table's `last_column_id`.
@@ -133,6 +141,39 @@ impl Commit {
             TableUpdate::SetCurrentSchema { schema_id: LAST_ADDED },
         ];
         Ok(commit)
+    }
+
+    /// Gives this commit's snapshot a schema, which is added to the table if it is new. Unless it `is_current`, readers
+    /// keep the schema that they have, and only its field ids are reserved.
+    pub fn use_schema(&mut self, metadata: &TableMetadata, schema: &Schema, is_current: bool) -> Result<()> {
+        let id = metadata.schema_id_for(schema);
+        let Self { requirements, mut updates } = Self::set_schema(metadata, schema.clone())?;
+        if id != metadata.next_schema_id() {
+            updates = vec![TableUpdate::SetCurrentSchema { schema_id: id }];
+        }
+        if !is_current || id == metadata.current_schema_id {
+            updates.pop();
+        }
+        for update in &mut self.updates {
+            if let TableUpdate::AddSnapshot { snapshot } = update {
+                snapshot.schema_id = Some(id);
+            }
+        }
+        self.updates.splice(..0, updates);
+        self.requirements.retain(|own| !requirements.contains(own));
+        self.requirements.extend(requirements);
+        Ok(())
+    }
+
+    /// Also removes a branch, with its snapshots after the sequence number `base`. Their files become orphans, unless
+    /// another snapshot has them.
+    pub fn remove_branch(&mut self, metadata: &TableMetadata, branch: &str, base: i64) {
+        self.require_unmoved(metadata, branch);
+        self.updates.push(TableUpdate::RemoveSnapshotRef { ref_name: branch.to_owned() });
+        let is_named = |id: i64| metadata.refs.iter().any(|(name, other)| name != branch && other.snapshot_id == id);
+        let own = metadata.ancestors(branch).take_while(|it| it.sequence_number > base && !is_named(it.snapshot_id));
+        // Older Java catalogs accept only one id in an update.
+        self.updates.extend(own.map(|it| TableUpdate::RemoveSnapshots { snapshot_ids: vec![it.snapshot_id] }));
     }
 
     /// Changes table properties, provided that `branch` has not moved.
@@ -219,6 +260,14 @@ impl TableMetadata {
         Ok(next)
     }
 
+    /// The id that a schema has in this table, or that it gets when it is added.
+    pub fn schema_id_for(&self, schema: &Schema) -> i32 {
+        let identifiers = |schema: &Schema| schema.identifier_field_ids.iter().copied().collect::<BTreeSet<_>>();
+        let is_same = |known: &&Schema| known.fields == schema.fields && identifiers(known) == identifiers(schema);
+        let known = self.schema().ok().into_iter().chain(&self.schemas).find(is_same);
+        known.map_or_else(|| self.next_schema_id(), |known| known.schema_id)
+    }
+
     fn next_schema_id(&self) -> i32 {
         self.schemas.iter().map(|schema| schema.schema_id.saturating_add(1)).max().unwrap_or(0)
     }
@@ -226,12 +275,10 @@ impl TableMetadata {
     fn add_schema(&mut self, schema: &Schema, last_column_id: i32) -> Result<i32> {
         schema.validate()?;
         self.last_column_id = self.last_column_id.max(last_column_id).max(schema.highest_field_id());
-        let same = |it: &&Schema| it.fields == schema.fields && it.identifier_field_ids == schema.identifier_field_ids;
-        if let Some(known) = self.schemas.iter().find(same) {
-            return Ok(known.schema_id);
+        let schema_id = self.schema_id_for(schema);
+        if schema_id == self.next_schema_id() {
+            self.schemas.push(Schema { schema_id, ..schema.clone() });
         }
-        let schema_id = self.next_schema_id();
-        self.schemas.push(Schema { schema_id, ..schema.clone() });
         Ok(schema_id)
     }
 

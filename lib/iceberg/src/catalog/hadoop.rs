@@ -194,6 +194,22 @@ impl Catalog for HadoopCatalog {
         Err(CatalogError::Conflict(format!("other writers keep changing the table {table}")))
     }
 
+    /// Only the metadata moves. It refers to the existing files by their absolute paths, so they stay where they are.
+    fn rename_table(&self, from: &TableIdent, to: &TableIdent) -> Result<(), CatalogError> {
+        let (source, location) = (self.location(from)?, self.location(to)?);
+        let (_, metadata) = self.current(from, &source)?;
+        if Versions::new(&*self.storage, &location).list()?.is_empty() {
+            let moved = TableMetadata { location: location.clone(), metadata_log: Vec::new(), ..metadata.clone() };
+            self.append(&location, None, &moved)?;
+        }
+        // On a file system that ignores case, both names may denote one directory.
+        let moved = self.load_table(to)?.metadata;
+        if moved.table_uuid != metadata.table_uuid {
+            return Err(CatalogError::Conflict(format!("the table {to} already exists")));
+        }
+        if moved.location == metadata.location { Ok(()) } else { self.drop_table(from) }
+    }
+
     fn drop_table(&self, table: &TableIdent) -> Result<(), CatalogError> {
         let existed = Versions::new(&*self.storage, &self.location(table)?).delete_all()?;
         if existed { Ok(()) } else { Err(self.missing(table)) }

@@ -50,6 +50,13 @@ pub trait Catalog: Debug + Send + Sync {
         updates: &[TableUpdate],
     ) -> Result<LoadedTable, CatalogError>;
 
+    /// Gives a table another name, in an existing namespace. If another table has that name, the error is
+    /// [`CatalogError::Conflict`].
+    ///
+    /// Only a REST catalog does this atomically. In the others, a failure can leave the table under both names. Nothing
+    /// may then be committed to `from` until a repeated call has succeeded.
+    fn rename_table(&self, from: &TableIdent, to: &TableIdent) -> Result<(), CatalogError>;
+
     /// Removes a table from the catalog. Its data files remain.
     fn drop_table(&self, table: &TableIdent) -> Result<(), CatalogError>;
 

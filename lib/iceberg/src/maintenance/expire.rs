@@ -5,7 +5,7 @@ use super::{
     step::{Maintenance, Step},
 };
 use crate::{
-    Commit, Error, Result, Snapshot, TableMetadata, TableUpdate, catalog::CatalogError, manifest::Manifest,
+    Commit, Error, Result, Snapshot, TableMetadata, TableUpdate, catalog::CatalogError, file_name, manifest::Manifest,
     properties::Properties, storage::StorageError, summary,
 };
 use std::{
@@ -59,12 +59,15 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Files that were imported from elsewhere are not the table's to delete.
+    /// Files that were imported from elsewhere are not the table's to delete. Those that it wrote before a rename gave it
+    /// another location are recognized by their names.
     fn owns(&self, location: &str) -> bool {
         let root = self.table.metadata.location.trim_end_matches('/');
         let [data, metadata] = ["data", "metadata"].map(|kind| self.table.properties().directory(root, kind));
         let is_below = |directory: &str| location.strip_prefix(directory).is_some_and(|rest| rest.starts_with('/'));
-        [root, &data, &metadata].into_iter().any(is_below) && location.split('/').all(|segment| segment != "..")
+        let has_written = file_name::age_ms(location, &self.table.metadata.table_uuid, self.options.now_ms).is_some();
+        (has_written || [root, &data, &metadata].into_iter().any(is_below))
+            && location.split('/').all(|segment| segment != "..")
     }
 
     /// The data files, manifests and manifest lists of `expired` that no snapshot of the current metadata references.

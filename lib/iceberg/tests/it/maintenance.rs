@@ -249,6 +249,10 @@ impl Catalog for Delaying<'_> {
         self.0.create_table(table, new)
     }
 
+    fn rename_table(&self, from: &TableIdent, to: &TableIdent) -> Result<(), CatalogError> {
+        self.0.rename_table(from, to)
+    }
+
     fn drop_table(&self, table: &TableIdent) -> Result<(), CatalogError> {
         self.0.drop_table(table)
     }

@@ -245,6 +245,24 @@ impl Catalog for GlueCatalog {
         Err(CatalogError::Conflict(format!("other writers keep changing the table {table}")))
     }
 
+    /// Glue cannot rename, so a new entry points to the same metadata file, and the old one is deleted.
+    fn rename_table(&self, from: &TableIdent, to: &TableIdent) -> Result<(), CatalogError> {
+        let (reference, Current { entry, location, metadata }) = (self.reference(to)?, self.current(from)?);
+        let definition = table_input(&to.name, &metadata, &location, &entry);
+        let input = json!({"DatabaseName": reference["DatabaseName"], "TableInput": definition});
+        match self.api.call("CreateTable", &to.to_string(), Effect::Commit, input) {
+            Ok(_) | Err(CatalogError::Conflict(_)) => {}
+            Err(error) => return Err(error),
+        }
+        let renamed = self.current(to)?;
+        if renamed.metadata.table_uuid != metadata.table_uuid {
+            return Err(CatalogError::Conflict(format!("the table {to} already exists")));
+        }
+        // Glue ignores case, so both names may denote one entry.
+        let is_same = ["DatabaseName", "Name"].iter().all(|part| renamed.entry[part] == entry[part]);
+        if is_same { Ok(()) } else { self.drop_table(from) }
+    }
+
     fn drop_table(&self, table: &TableIdent) -> Result<(), CatalogError> {
         self.api.call("DeleteTable", &table.to_string(), Effect::Repeatable, self.reference(table)?).map(drop)
     }

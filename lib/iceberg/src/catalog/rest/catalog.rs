@@ -60,6 +60,10 @@ fn post<'a>(operation: &'a str, url: Url, body: &Json) -> Request<'a> {
     Request { method: Method::POST, body: body.to_string().into(), ..Request::get(operation, url) }
 }
 
+fn identifier(table: &TableIdent) -> Json {
+    json!({"namespace": table.namespace, "name": table.name})
+}
+
 impl RestCatalog {
     pub(in crate::catalog) fn new(
         settings: &RestSettings,
@@ -214,8 +218,7 @@ impl Catalog for RestCatalog {
         updates: &[TableUpdate],
     ) -> Result<LoadedTable, CatalogError> {
         let (url, operation) = (self.table_url(table)?, format!("committing to {table}"));
-        let identifier = json!({"namespace": table.namespace, "name": table.name});
-        let body = json!({"identifier": identifier, "requirements": requirements, "updates": updates});
+        let body = json!({"identifier": identifier(table), "requirements": requirements, "updates": updates});
         match self.session.fetch(&Request { effect: Effect::Commit, ..post(&operation, url.clone(), &body) }) {
             Ok(TableResponse { metadata, metadata_location, .. }) => Ok(LoadedTable {
                 metadata: Arc::new(metadata),
@@ -225,6 +228,14 @@ impl Catalog for RestCatalog {
             Err(conflict @ CatalogError::Conflict(_)) => self.verify_conflict(table, &body, conflict),
             Err(error) => Err(error),
         }
+    }
+
+    fn rename_table(&self, from: &TableIdent, to: &TableIdent) -> Result<(), CatalogError> {
+        from.check().and(to.check())?;
+        let body = json!({"source": identifier(from), "destination": identifier(to)});
+        let operation = format!("renaming {from} to {to}");
+        self.storages.lock().remove(from);
+        self.session.execute(&Request { effect: Effect::Commit, ..post(&operation, self.routes()?.rename(), &body) })
     }
 
     fn drop_table(&self, table: &TableIdent) -> Result<(), CatalogError> {

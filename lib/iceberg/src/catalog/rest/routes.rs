@@ -58,6 +58,10 @@ impl Routes {
         self.at(&format!("namespaces/{}/tables", self.levels(namespace)))
     }
 
+    pub(super) fn rename(&self) -> Url {
+        self.at("tables/rename")
+    }
+
     pub(super) fn table(&self, table: &TableIdent) -> Url {
         self.at(&format!("namespaces/{}/tables/{}", self.levels(&table.namespace), encoded(&table.name)))
     }
