@@ -4,6 +4,7 @@ use crate::{
     config::{self, Settings},
     doctor,
     error::Failure,
+    mirror::{RELOAD_BRANCH, State},
     offsets::{self, Offsets},
     preview,
     table::now_ms,
@@ -61,8 +62,7 @@ impl SinkConnector for IcebergSink {
 
     fn alter_offsets(&self, config: &Config, changes: &[OffsetChange]) -> Result<bool> {
         let settings = Settings::read(config)?;
-        let (catalog, connector) =
-            (settings.catalog.open(Arc::new(()))?, config.get("name").map_or("", |name| name.trim()));
+        let (catalog, connector) = (settings.catalog.open(Arc::new(()))?, name(config));
         let tables = if settings.keys.dynamic {
             catalog.list_tables()?
         } else {
@@ -79,9 +79,17 @@ impl SinkConnector for IcebergSink {
         Ok(Some(preview::plan(&Settings::read(config)?, records)))
     }
 
-    fn verifier(&self, config: &Config) -> Result<Option<Box<dyn levada_connector_api::verify::TargetCheck>>> {
-        Ok(Some(Box::new(crate::verify::Verifier::new(Settings::read(config)?)?)))
+    fn preset_defaults(&self, config: &Config) -> Config {
+        config::preset_defaults(config)
     }
+
+    fn verifier(&self, config: &Config) -> Result<Option<Box<dyn levada_connector_api::verify::TargetCheck>>> {
+        Ok(Some(Box::new(crate::verify::Verifier::new(Settings::read(config)?, name(config))?)))
+    }
+}
+
+fn name(config: &Config) -> &str {
+    config.get("name").map_or("", |name| name.trim())
 }
 
 /// Commits a snapshot without files. A table that has no offsets of this connector is left alone.
@@ -103,6 +111,9 @@ fn alter_table_offsets(
             loaded => loaded?,
         };
         let metadata = &loaded.metadata;
+        let is_reloading = State::read(metadata)
+            .is_ok_and(|state| state.is_some_and(|state| state.owner.connector == connector && state.reload.is_some()));
+        let branch = if is_reloading { RELOAD_BRANCH } else { branch };
         let mut offsets = match Offsets::read(metadata, branch, &key) {
             Ok(offsets) if offsets == Offsets::default() => return Ok(()),
             Ok(offsets) => offsets,

@@ -2,7 +2,7 @@
 
 use crate::{config::Keys, datum::Datum, error::Rejection};
 use levada_connector_api::{SinkRecord, Value};
-use levada_connector_kit::debezium::{is_about_capture, is_envelope};
+use levada_connector_kit::debezium::{is_about_capture, is_envelope, mirror::announced_schema};
 
 /// The effect on a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +19,9 @@ pub(crate) enum Action {
     Tombstone,
     /// Deletes all rows.
     Truncate,
-    /// No effect: the record is a heartbeat, a transaction marker or a logical message.
+    /// Brings a mirrored table's new row schema, or begins or ends its reload.
+    Announce,
+    /// No effect: the record is a heartbeat, a transaction marker, a logical message, or an announcement for other sinks.
     Skip,
 }
 
@@ -42,7 +44,12 @@ impl<'a> Event<'a> {
         let plain = Self::plain(record);
         let value = plain.row;
         if value.value.is_null() {
-            return Ok(Self { action: Action::Tombstone, ..plain });
+            let action = match announced_schema(&record.headers) {
+                None => Action::Tombstone,
+                Some(_) if keys.is_mirror() => Action::Announce,
+                Some(_) => Action::Skip,
+            };
+            return Ok(Self { action, ..plain });
         }
         if !value.is_object() {
             return Err(Rejection::new(
@@ -127,6 +134,11 @@ impl<'a> Event<'a> {
     pub(crate) fn field(&self, path: &str) -> Option<Datum<'a>> {
         let find = |datum: Datum<'a>| datum.path(path).filter(|found| !found.value.is_null());
         find(Self::plain(self.record).row).or_else(|| find(self.row))
+    }
+
+    /// Whether it is a row that a snapshot has read.
+    pub(crate) fn is_snapshot(&self) -> bool {
+        self.is_envelope && !self.may_be_incomplete
     }
 
     pub(crate) fn has_row(&self) -> bool {

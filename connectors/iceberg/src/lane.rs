@@ -5,15 +5,16 @@
 //! those (invariant 7). Once the table works again, the task reads from there, and only this table gets the records.
 
 use crate::{
-    assignment::{Assignment, Slot},
+    assignment::{Assignment, Owned, Slot},
     config::Keys,
     error::Failure,
     event::Event,
-    table::{Services, TableSink, detached},
+    table::{Mirror, Services, TableSink, detached},
 };
 use levada_backoff::Backoff;
 use levada_connector_api::{ConnectorError, ErrorKind, SinkRecord};
 use std::{
+    borrow::Cow,
     collections::BTreeMap,
     ops::Range,
     time::{Duration, Instant},
@@ -43,6 +44,8 @@ pub(crate) fn is_confined(error: &ConnectorError) -> bool {
 /// A table and its position in the task's records.
 pub(crate) struct Lane {
     pub table: TableSink,
+    /// Set with `preset=mirror`, where the lane belongs to a topic and its table can change its name.
+    mirror: Option<Mirror>,
     pub outage: Option<Outage>,
     /// The first skipped offset of each partition. While there is one, the table skips all records.
     missed: BTreeMap<Slot, i64>,
@@ -54,7 +57,32 @@ pub(crate) struct Lane {
 
 impl Lane {
     pub(crate) fn new(table: TableSink) -> Self {
-        Self { table, outage: None, missed: BTreeMap::new(), blocked: None, replays: BTreeMap::new() }
+        Self { table, mirror: None, outage: None, missed: BTreeMap::new(), blocked: None, replays: BTreeMap::new() }
+    }
+
+    /// The lane of a partition's topic.
+    pub(crate) fn mirroring(owned: &Owned, services: &Services) -> Self {
+        let (mirror, table) = Mirror::new(owned, services);
+        Self { mirror: Some(mirror), ..Self::new(table) }
+    }
+
+    /// What follows the word "table" in messages. `key` is the lane's key in the task.
+    pub(crate) fn name<'a>(&self, key: &'a str) -> Cow<'a, str> {
+        self.mirror.as_ref().map_or(Cow::Borrowed(key), |mirror| mirror.name(&self.table).into())
+    }
+
+    /// Gives an event to the table.
+    pub(crate) fn accept(
+        &mut self,
+        event: &Event<'_>,
+        slot: Slot,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        match &mut self.mirror {
+            Some(mirror) => mirror.accept(&mut self.table, event, slot, services, assignment),
+            None => self.table.accept(event, slot, services, assignment),
+        }
     }
 
     /// Whether the table takes a record now. If it skips the record, that is noted.
@@ -91,8 +119,9 @@ impl Lane {
             Some(Outage { kind: error.kind, message: error.message, failures: failures.saturating_add(1), retry_at });
     }
 
+    /// Whether [`Self::commit`] has work that does not depend on new records.
     pub(crate) fn is_retry_due(&self, now: Instant) -> bool {
-        self.retry_at().is_some_and(|retry_at| retry_at <= now)
+        self.retry_at().or_else(|| self.mirror.as_ref()?.due_at).is_some_and(|retry_at| retry_at <= now)
     }
 
     /// `None` unless the table is failing.
@@ -119,8 +148,11 @@ impl Lane {
     /// Commits the buffer and offers the blocked record again. Returns whether a snapshot was created.
     pub(crate) fn commit(&mut self, services: &Services, assignment: &Assignment) -> Result<bool, Failure> {
         let has_committed = self.table.commit(services, assignment)?;
-        if let Some((slot, record)) = &self.blocked {
-            match self.table.accept(&Event::of(record, &services.settings.keys)?, *slot, services, assignment) {
+        if let Some(mirror) = &mut self.mirror {
+            mirror.resume(&mut self.table, services, assignment)?;
+        }
+        if let Some((slot, record)) = self.blocked.clone() {
+            match self.accept(&Event::of(&record, &services.settings.keys)?, slot, services, assignment) {
                 // A rejection is reported when the record is read again.
                 Ok(()) | Err(Failure::Record(_)) => {}
                 Err(failure) => return Err(failure),

@@ -6,7 +6,8 @@
 //! 3. `table` buffers the rows of one table and commits them. `index` finds the rows that they replace.
 //! 4. `offsets` are stored in the same commit, which makes delivery exactly once without a coordinator.
 //!
-//! `lane` keeps the failure of one table from stopping the others.
+//! `lane` keeps the failure of one table from stopping the others. With `preset=mirror`, `mirror` decides how a table follows
+//! its source.
 
 mod assignment;
 mod config;
@@ -17,6 +18,7 @@ mod error;
 mod event;
 mod index;
 mod lane;
+mod mirror;
 mod offsets;
 mod preview;
 mod route;

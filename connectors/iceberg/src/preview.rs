@@ -4,11 +4,13 @@ use crate::{
     config::Settings,
     error::{Failure, Rejection},
     event::{Action, Event},
+    mirror::{Layout, Rules, Shapes, table_name},
     route::Router,
     row::{Effect, Mapper, hazards, schema},
 };
 use levada_connector_api::{PlannedWrite, SinkRecord};
-use levada_iceberg::catalog::TableIdent;
+use levada_connector_kit::debezium::mirror::Reload;
+use levada_iceberg::{Schema, catalog::TableIdent};
 use std::fmt::Write as _;
 
 /// Groups the records by table and effect.
@@ -43,13 +45,16 @@ fn describe(
     has_changes: &mut bool,
 ) -> Result<Vec<(String, String)>, Rejection> {
     let (event, mut router) = (Event::of(record, &settings.keys)?, Router::default());
+    if settings.keys.is_mirror() {
+        return describe_mirrored(settings, &event).map(|described| vec![described]);
+    }
     *has_changes |= event.is_envelope;
     let tables = match router.route(&settings.routing, &event) {
         Ok(tables) if event.action != Action::Skip => tables,
         Err(reason) if event.action != Action::Skip && !(event.action == Action::Tombstone && *has_changes) => {
             return Err(reason);
         }
-        _ => return Ok(vec![(String::new(), "-- The record is skipped.".to_owned())]),
+        _ => return Ok(vec![skipped()]),
     };
     let deletes = *has_changes || settings.keys.upsert || !settings.keys.cdc_field.is_empty();
     let detail = |table: &str| match event.action {
@@ -69,13 +74,62 @@ fn describe(
     described.collect()
 }
 
+fn skipped() -> (String, String) {
+    (String::new(), "-- The record is skipped.".to_owned())
+}
+
+fn describe_mirrored(settings: &Settings, event: &Event<'_>) -> Result<(String, String), Rejection> {
+    let (keys, mark) = (&settings.keys, Reload::of(&event.record.headers));
+    if matches!(event.action, Action::Skip | Action::Tombstone) || mark == Some(Reload::Skip) {
+        return Ok(skipped());
+    }
+    let shape = Shapes::default().of(event).map_err(|error| Rejection::new(error.message))?;
+    let (topic, description) = (event.record.original_topic(), &shape.description);
+    let name = table_name(&settings.routing, topic, &description.schema, &description.name).to_string();
+    let rules = Rules { keys, is_created: true, is_empty: true, last_field_id: 0 };
+    let followed = Layout::follow(None, &Schema::default(), &shape, rules)?;
+    let mut mapper = Mapper::new(Schema::default(), "", &[], keys);
+    mapper.set_identity(&followed.schema, followed.layout.identity());
+    mapper.set_names(followed.layout.names(&shape, &followed.schema, keys));
+    let action = match (event.action, mark) {
+        (Action::Announce, Some(Reload::Begin)) => "BEGIN a reload".to_owned(),
+        (Action::Announce, Some(_)) => "REPLACE all rows with those of the reload".to_owned(),
+        (Action::Announce, None) => "FOLLOW the source table's name and columns".to_owned(),
+        _ => match mapper.map(event, keys)? {
+            Effect::Append => "APPEND the row".to_owned(),
+            Effect::Upsert { .. } => format!("UPSERT the row by {}", id_names(&mapper)),
+            Effect::Delete { .. } => format!("DELETE the row by {}", id_names(&mapper)),
+            Effect::DeleteOne(_) if event.has_row() => "UPDATE one row that equals the old row".to_owned(),
+            Effect::DeleteOne(_) => "DELETE one row that equals the old row".to_owned(),
+            Effect::Truncate => "DELETE all rows".to_owned(),
+        },
+    };
+    let detail = format!("{};\n{action}", creation(settings, &name, &followed.schema, event));
+    Ok((name, detail))
+}
+
 fn describe_row(settings: &Settings, name: &str, event: &Event<'_>) -> Result<String, Failure> {
-    let (keys, table, mut text) = (&settings.keys, settings.table(name), String::new());
+    let (keys, table) = (&settings.keys, settings.table(name));
     if !keys.auto_create {
         let action = if event.action == Action::Append { "APPEND" } else { "UPSERT" };
         return Ok(format!("{action} the row, converted to the table's columns"));
     }
-    let (schema, spec) = schema::create(event, keys, table)?;
+    let (schema, _) = schema::create(event, keys, table)?;
+    let text = creation(settings, name, &schema, event);
+    let mut mapper = Mapper::new(schema, "", &table.id_columns, keys);
+    if mapper.map(event, keys)? == Effect::Append {
+        return Ok(text + ";\nAPPEND the row");
+    }
+    Ok(format!("{text};\nUPSERT the row by {}", id_names(&mapper)))
+}
+
+fn id_names(mapper: &Mapper) -> String {
+    mapper.id_fields().into_iter().map(|field| field.name).collect::<Vec<_>>().join(", ")
+}
+
+/// The statement that would create a table, after notes on its columns.
+fn creation(settings: &Settings, name: &str, schema: &Schema, event: &Event<'_>) -> String {
+    let (keys, table, mut text) = (&settings.keys, settings.table(name), String::new());
     let columns = schema
         .fields
         .iter()
@@ -93,14 +147,9 @@ fn describe_row(settings: &Settings, name: &str, event: &Event<'_>) -> Result<St
         "-- If the table does not exist:\nCREATE TABLE {name} (\n{}\n)",
         columns.collect::<Vec<_>>().join(",\n")
     );
-    if !spec.fields.is_empty() {
+    if !table.partition_by.is_empty() {
         let terms = table.partition_by.iter().map(|term| format!("{}({})", term.transform, term.column));
         let _ = write!(text, " PARTITIONED BY ({})", terms.collect::<Vec<_>>().join(", "));
     }
-    let mut mapper = Mapper::new(schema, "", &table.id_columns, keys);
-    if mapper.map(event, keys)? == Effect::Append {
-        return Ok(text + ";\nAPPEND the row");
-    }
-    let ids: Vec<_> = mapper.id_fields().into_iter().map(|field| field.name).collect();
-    Ok(format!("{text};\nUPSERT the row by {}", ids.join(", ")))
+    text
 }

@@ -83,10 +83,11 @@ impl SinkTask for IcebergTask {
                 .open(Arc::new(Watch { context: Arc::clone(&context), problems: Arc::clone(&problems) }))?,
         };
         let pages = Arc::new(Pages::new(settings.spill_directory()));
-        let (names, status) = Default::default();
-        let services = Arc::new(Services { settings, catalog, context, pages, names, status });
+        let (names, directory, spare_indexes, status) = Default::default();
+        let services =
+            Arc::new(Services { settings, catalog, context, pages, names, directory, spare_indexes, status });
         let mut tables = BTreeMap::new();
-        for name in &services.settings.keys.tables {
+        for name in services.settings.keys.tables.iter().filter(|_| !services.settings.keys.is_mirror()) {
             let table = TableSink::new(name, &services).map_err(|reason| ConnectorError::config(reason.to_string()))?;
             tables.insert(Arc::from(name.as_str()), Lane::new(table));
         }
@@ -137,6 +138,11 @@ impl SinkTask for IcebergTask {
         Some((interval / 4).clamp(Duration::from_millis(50), Duration::from_secs(1)))
     }
 
+    /// A mirror also has work without records: it reports the problems of idle tables, and retries their renames.
+    fn idle_put_interval(&self) -> Option<Duration> {
+        self.running.as_ref()?.services.settings.keys.is_mirror().then_some(Duration::from_secs(5))
+    }
+
     fn is_movable(&self) -> bool {
         true
     }
@@ -163,6 +169,7 @@ struct Running {
     problems: Arc<Problems>,
     assignment: Assignment,
     router: Router,
+    /// By table name, or by topic with `preset=mirror`.
     tables: BTreeMap<Arc<str>, Lane>,
     schedule: Schedule,
     /// While this is set, records are ignored and no offset advances.
@@ -176,12 +183,26 @@ impl Running {
     fn add(&mut self, added: &Committed) -> Slot {
         self.forget(&added.partition);
         self.tables.values_mut().for_each(|lane| lane.table.mark_stale());
-        self.assignment.add(added, self.services.context.topic_id(&added.partition.topic))
+        let slot = self.assignment.add(added, self.services.context.topic_id(&added.partition.topic));
+        if let Some(owned) = self.assignment.get(slot).filter(|_| self.services.settings.keys.is_mirror()) {
+            // The topic's previous owner may have created or renamed its table.
+            self.services.directory.lock().clear();
+            let topic = Arc::clone(&added.partition.topic);
+            self.tables.entry(topic).or_insert_with(|| Lane::mirroring(owned, &self.services));
+        }
+        slot
     }
 
     fn forget(&mut self, partition: &TopicPartition) {
         let Some(slot) = self.assignment.remove(partition) else { return };
         self.tables.values_mut().for_each(|lane| lane.forget(slot));
+        let has_topic = || self.assignment.iter().any(|(_, owned)| owned.partition.topic == partition.topic);
+        if self.services.settings.keys.is_mirror()
+            && !has_topic()
+            && let Some(lane) = self.tables.remove(&partition.topic)
+        {
+            lane.table.retire(&self.services);
+        }
         self.offered.clear();
         if let Some(rewind) = &mut self.rewind {
             rewind.offsets.retain(|(other, _)| *other != slot);
@@ -192,7 +213,7 @@ impl Running {
     /// it already contains.
     fn open(&mut self, added: &[Committed]) -> Result<()> {
         let slots: Vec<Slot> = added.iter().map(|added| self.add(added)).collect();
-        if self.services.settings.keys.dynamic || slots.is_empty() {
+        if self.services.settings.keys.dynamic || self.services.settings.keys.is_mirror() || slots.is_empty() {
             return Ok(());
         }
         let mut seeks = BTreeMap::<Slot, i64>::new();
@@ -315,7 +336,12 @@ impl Running {
     /// read again goes only to the tables that have missed it.
     fn distribute(&mut self, event: &Event<'_>, slot: Slot, is_replay: bool) -> Result<Option<ConnectorError>> {
         let (services, has_several) = (&*self.services, self.has_several_tables());
-        let names = match self.router.route(&services.settings.routing, event) {
+        let names = if services.settings.keys.is_mirror() {
+            Ok(std::slice::from_ref(event.record.original_topic()))
+        } else {
+            self.router.route(&services.settings.routing, event)
+        };
+        let names = match names {
             Ok(names) => names,
             Err(reason) => return Ok((!is_replay).then(|| ConnectorError::data(reason.to_string()))),
         };
@@ -336,17 +362,19 @@ impl Running {
             if !lane.admits(slot, event.record.offset, is_replay) {
                 continue;
             }
-            match lane.table.accept(event, slot, services, &self.assignment) {
-                Ok(()) => {}
-                Err(failure @ Failure::Record(_)) => rejection = rejection.or_else(|| Some(failure.of_table(name))),
-                Err(Failure::Rewind(offsets)) => {
-                    self.rewind = Some(Rewind { offsets, message: Failure::Rewind(Vec::new()).of_table(name).message });
+            let Err(failure) = lane.accept(event, slot, services, &self.assignment) else { continue };
+            let table = lane.name(name);
+            match failure {
+                Failure::Record(_) => rejection = rejection.or_else(|| Some(failure.of_table(table))),
+                Failure::Rewind(offsets) => {
+                    self.rewind =
+                        Some(Rewind { offsets, message: Failure::Rewind(Vec::new()).of_table(table).message });
                     services.context.request_commit();
                     return Ok(None);
                 }
-                Err(failure) => {
+                Failure::Task(_) => {
                     let (error, failing) =
-                        (failure.of_table(name), self.tables.values().filter(|it| it.is_skipping()).count());
+                        (failure.of_table(table), self.tables.values().filter(|it| it.is_skipping()).count());
                     let is_confined = has_several && lane::is_confined(&error) && failing < MAX_MISSING_TABLES;
                     let Some(lane) = self.tables.get_mut(name).filter(|_| is_confined) else { return Err(error) };
                     tracing::warn!(connector = services.context.connector(), %error, "a table skips its records");
@@ -361,7 +389,7 @@ impl Running {
 
     /// Whether anything is gained if the task continues without one of its tables.
     fn has_several_tables(&self) -> bool {
-        self.tables.len() > 1 || self.services.settings.keys.dynamic
+        self.tables.len() > 1 || self.services.settings.keys.dynamic || self.services.settings.keys.is_mirror()
     }
 
     /// Fails the task if every table has an error that a retry is unlikely to fix.
@@ -394,9 +422,8 @@ impl Running {
         }
         let (services, started) = (&*self.services, Instant::now());
         let (keeps_metadata, mut waits) = (self.tables.len() <= MAX_CACHED_TABLES, self.maintainer.is_idle());
-        let is_wanted = |lane: &Lane| match lane.outage {
-            Some(_) => lane.is_retry_due(started),
-            None => is_due && lane.table.buffered_records() > 0,
+        let is_wanted = |lane: &Lane| {
+            lane.is_retry_due(started) || (lane.outage.is_none() && is_due && lane.table.buffered_records() > 0)
         };
         let mut lanes: Vec<_> = self.tables.iter_mut().filter(|(_, lane)| is_wanted(lane)).collect();
         lanes.sort_by_key(|(_, lane)| lane.retry_at());
@@ -406,6 +433,7 @@ impl Running {
             services.report_step("committing", done, total);
             let attempted = Instant::now();
             let outcome = lane.commit(services, &self.assignment);
+            let name = &*lane.name(name);
             if !keeps_metadata {
                 lane.table.release_metadata();
             }
@@ -584,15 +612,16 @@ impl Running {
             ))
         });
         self.problems.set("tables", tables().flat_map(|(_, table)| table.findings()).cloned().chain(failed).collect());
-        let item = |(name, table): (&Arc<str>, &TableSink)| {
+        let item = |(name, lane): (&Arc<str>, &Lane)| {
+            let table = &lane.table;
             let (done, buffered) = (table.committed_records, table.buffered_records() as u64);
             ItemProgress {
-                name: name.to_string(),
+                name: lane.name(name).into_owned(),
                 rows: Done { done, total: Some(done + buffered) },
                 finished: buffered == 0,
             }
         };
-        let items: Vec<_> = tables().filter(|(_, table)| table.exists()).map(item).collect();
+        let items: Vec<_> = self.tables.iter().filter(|(_, lane)| lane.table.exists()).map(item).collect();
         let gauges = [
             ("iceberg_buffered_records", tables().map(|(_, table)| table.buffered_records()).sum::<usize>() as u64),
             ("iceberg_buffered_bytes", self.buffered_bytes() as u64),

@@ -4,6 +4,7 @@ use crate::{
     config::Settings,
     error::{Failure, Rejection},
     event::{Action, Event},
+    mirror::{Directory, Layout as MirrorLayout, Owner, Rules, Shape, Shapes, State, table_name},
     route::Router,
     row::{self, Mapper, codec, schema},
 };
@@ -11,6 +12,7 @@ use levada_connector_api::{
     ConnectorError, Result, SinkRecord, Value,
     verify::{Cell, Column, Effect, Kind, Layout, Row, TargetCheck},
 };
+use levada_connector_kit::debezium::mirror::Reload;
 use levada_iceberg::{
     Error, Field, MAIN_BRANCH, Schema, Table, Type,
     catalog::{Catalog, CatalogError, LoadedTable, TableIdent},
@@ -64,16 +66,88 @@ struct Known {
     layouts: HashMap<Vec<usize>, Arc<Layout>>,
 }
 
+/// The table of a mirrored topic, as it was at its first use.
+struct Mirrored {
+    name: Arc<str>,
+    ident: TableIdent,
+    state: State,
+    last_field_id: i32,
+    /// The shape that the table's mapper is set up for.
+    bound: Option<Arc<Shape>>,
+}
+
 pub(crate) struct Verifier {
     settings: Settings,
+    connector: String,
+    directory: Directory,
+    topics: HashMap<Arc<str>, (Shapes, Option<Mirrored>)>,
     catalog: Arc<dyn Catalog>,
     tables: HashMap<Arc<str>, Known>,
     text: Vec<u8>,
 }
 
 impl Verifier {
-    pub(crate) fn new(settings: Settings) -> Result<Self> {
-        Ok(Self { catalog: settings.catalog.open(Arc::new(()))?, settings, tables: HashMap::new(), text: Vec::new() })
+    pub(crate) fn new(settings: Settings, connector: &str) -> Result<Self> {
+        let (catalog, connector) = (settings.catalog.open(Arc::new(()))?, connector.to_owned());
+        let (directory, topics, tables, text) = Default::default();
+        Ok(Self { settings, connector, directory, topics, catalog, tables, text })
+    }
+
+    /// Finds the table of a mirrored event, and sets its mapper up with the columns that the sink would give it.
+    fn bind(&mut self, event: &Event<'_>) -> Result<Arc<str>, Failure> {
+        let (topic, keys) = (event.record.original_topic(), &self.settings.keys);
+        let (shapes, mirrored) = self.topics.entry(Arc::clone(topic)).or_default();
+        let shape = shapes.of(event).map_err(|error| Rejection::new(error.message))?;
+        let mirrored = match mirrored {
+            Some(mirrored) => mirrored,
+            absent => {
+                let wanted =
+                    table_name(&self.settings.routing, topic, &shape.description.schema, &shape.description.name);
+                let owner = Owner { connector: self.connector.clone(), topic: topic.to_string(), topic_id: None };
+                let (ident, loaded) = match self.directory.find(&*self.catalog, &owner, Some(&wanted))? {
+                    Some((ident, loaded)) => (ident, Some(loaded)),
+                    None => (wanted.clone(), load(&*self.catalog, &wanted)?),
+                };
+                let metadata = loaded.as_ref().map(|loaded| &*loaded.metadata);
+                let state = metadata.map(State::read).transpose()?.flatten().filter(|state| state.owner.is(&owner));
+                let (name, stored) =
+                    (Arc::from(ident.to_string()), metadata.map(|it| it.schema().cloned()).transpose()?);
+                let mapper = Mapper::new(Schema::default(), "", &[], keys);
+                self.tables.insert(Arc::clone(&name), Known { mapper, stored, layouts: HashMap::new() });
+                let last_field_id = metadata.map_or(0, |metadata| metadata.last_column_id);
+                absent.insert(Mirrored { name, ident, state: state.unwrap_or_default(), last_field_id, bound: None })
+            }
+        };
+        let is_bound = mirrored.bound.as_ref().is_some_and(|bound| Arc::ptr_eq(bound, &shape));
+        if let Some(known) = self.tables.get_mut(&mirrored.name).filter(|_| !is_bound) {
+            let (State { layout, is_created, .. }, schema) =
+                (&mirrored.state, known.stored.clone().unwrap_or_default());
+            let (layout, schema) = match layout {
+                Some(layout) if shape.description.version < layout.description.version => (layout.clone(), schema),
+                stored => {
+                    let rules =
+                        Rules { keys, is_created: *is_created, is_empty: false, last_field_id: mirrored.last_field_id };
+                    MirrorLayout::follow(stored.as_ref(), &schema, &shape, rules).map(|it| (it.layout, it.schema))?
+                }
+            };
+            known.mapper.set_identity(&schema, layout.identity());
+            known.mapper.set_names(layout.names(&shape, &schema, keys));
+            known.layouts.clear();
+            mirrored.bound = Some(shape);
+        }
+        Ok(Arc::clone(&mirrored.name))
+    }
+
+    /// The effect of a record with `preset=mirror`. The records of a reload have none until it ends.
+    fn mirrored_effect(&mut self, record: &SinkRecord) -> Result<Option<Effect>, Failure> {
+        let event = Event::of(record, &self.settings.keys)?;
+        if matches!(event.action, Action::Announce | Action::Skip | Action::Tombstone)
+            || Reload::of(&record.headers).is_some()
+        {
+            return Ok(None);
+        }
+        let name = self.bind(&event)?;
+        self.effect(&name, &event)
     }
 
     fn is_delete_of(&self, earlier: &SinkRecord, record: &SinkRecord) -> bool {
@@ -82,9 +156,9 @@ impl Verifier {
     }
 
     fn load(&self, name: &str) -> Result<Option<LoadedTable>, Failure> {
-        match self.catalog.load_table(&TableIdent::parse(name).map_err(Rejection::new)?) {
-            Err(CatalogError::NotFound(_)) => Ok(None),
-            loaded => Ok(Some(loaded?)),
+        match self.topics.values().filter_map(|(_, it)| it.as_ref()).find(|mirrored| *mirrored.name == *name) {
+            Some(mirrored) => load(&*self.catalog, &mirrored.ident),
+            None => load(&*self.catalog, &TableIdent::parse(name).map_err(Rejection::new)?),
         }
     }
 
@@ -104,14 +178,14 @@ impl Verifier {
             return Ok(None);
         };
         let has_column = |name: &str| mapper.schema().fields.iter().any(|field| field.name == name);
-        if has_column("op") && has_column("after") && event.row.member("op").is_none() {
+        if !keys.is_mirror() && has_column("op") && has_column("after") && event.row.member("op").is_none() {
             return Ok(Some(Effect::NotVerifiable(
                 name.to_string(),
                 "it stores whole change events, as a change log".to_owned(),
             )));
         }
         let mut effect = mapper.map(event, keys)?;
-        if mapper.unknown_fields().is_some() {
+        if !keys.is_mirror() && mapper.unknown_fields().is_some() {
             // The table lacks a column, which then differs from the value that the sink would add.
             let last_id = mapper.schema().highest_field_id();
             if let Some(evolved) = schema::evolve(mapper.schema(), last_id, event.row, keys)? {
@@ -122,19 +196,21 @@ impl Verifier {
         }
         let (ids, unavailable) = match &effect {
             row::Effect::Truncate => return Ok(Some(Effect::Truncate(name.to_string()))),
-            row::Effect::Append => (&[][..], &[][..]),
+            row::Effect::Append | row::Effect::DeleteOne(_) => (&[][..], &[][..]),
             row::Effect::Upsert { unavailable, .. } => (mapper.id_columns(), &unavailable[..]),
             row::Effect::Delete { .. } => (mapper.id_columns(), &[][..]),
         };
         let (fields, mut columns) = (&mapper.schema().fields, ids.to_vec());
-        if event.has_row() {
-            let find = |(name, _)| crate::datum::find_column(fields, name, keys.case_insensitive);
+        // Without a key, the mapper has the whole deleted row.
+        let has_values = event.has_row() || mapper.is_keyless();
+        if has_values {
+            let find = |(name, _)| mapper.column_of(name, keys);
             columns.extend(event.row.members().filter_map(find).filter(|column| !ids.contains(column)));
         }
-        let deleted = if event.has_row() { Vec::new() } else { mapper.deleted_ids(event, keys)? };
+        let deleted = if has_values { Vec::new() } else { mapper.deleted_ids(event, keys)? };
         let mut row = Row::with_capacity(columns.len(), 16 * columns.len());
         for (place, column) in columns.iter().enumerate() {
-            let value = if event.has_row() { mapper.row().get(*column) } else { deleted.get(place) };
+            let value = if has_values { mapper.row().get(*column) } else { deleted.get(place) };
             if unavailable.contains(&fields[*column].id) {
                 row.push(Cell::Unchanged);
             } else {
@@ -161,6 +237,9 @@ impl Verifier {
             return Err(ConnectorError::fatal("it was created or altered during the run").into());
         }
         let Some((loaded, schema)) = loaded.as_ref().zip(schema) else { return Ok(()) };
+        if self.settings.keys.is_mirror() && State::read(&loaded.metadata)?.is_some_and(|it| it.reload.is_some()) {
+            return Err(ConnectorError::retriable("it is being reloaded").into());
+        }
         let table = Table::new(
             Arc::clone(&loaded.metadata),
             Arc::clone(&loaded.storage),
@@ -201,6 +280,14 @@ impl TargetCheck for Verifier {
     fn project(&mut self, records: &[SinkRecord]) -> Result<Vec<(usize, Effect)>> {
         let (mut effects, mut router) = (Vec::with_capacity(records.len()), Router::default());
         for (index, record) in records.iter().enumerate() {
+            if self.settings.keys.is_mirror() {
+                match self.mirrored_effect(record) {
+                    Ok(effect) => effects.extend(effect.map(|effect| (index, effect))),
+                    Err(Failure::Record(reason)) => effects.push((index, Effect::Rejected(None, reason.to_string()))),
+                    Err(failure) => return Err(failure.of_table(format_args!("of topic {}", record.original_topic()))),
+                }
+                continue;
+            }
             let routed = Event::of(record, &self.settings.keys).and_then(|event| match event.action {
                 Action::Skip => Ok((event, Vec::new())),
                 _ => Ok((event, router.route(&self.settings.routing, &event)?.to_vec())),
@@ -231,6 +318,13 @@ impl TargetCheck for Verifier {
 
     fn scan(&mut self, layout: &Layout, _page_rows: usize, each: &mut dyn FnMut(&Row) -> Result<()>) -> Result<()> {
         self.read(layout, each).map_err(|failure| failure.of_table(&layout.table))
+    }
+}
+
+fn load(catalog: &dyn Catalog, ident: &TableIdent) -> Result<Option<LoadedTable>, Failure> {
+    match catalog.load_table(ident) {
+        Err(CatalogError::NotFound(_)) => Ok(None),
+        loaded => Ok(Some(loaded?)),
     }
 }
 

@@ -25,9 +25,22 @@ pub(crate) enum Mapping {
     String,
 }
 
+/// A set of defaults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
+pub(crate) enum Preset {
+    /// The defaults of Apache's sink.
+    None,
+    /// Each table follows a table of the source database.
+    Mirror,
+}
+
 /// The keys as they are given.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(crate) struct Keys {
+    /// With `mirror`, each topic of a CDC source with the same preset feeds one table, which follows the source table's name,
+    /// columns and key. It also changes the defaults of other keys. Specific to Levada.
+    #[config(key = "preset", default = "none", importance = "high", group = "Tables")]
+    pub preset: Preset,
     /// Destination tables, as `namespace.table`. Required unless `iceberg.tables.dynamic-enabled` is `true`.
     #[config(key = "iceberg.tables", default = "", importance = "high", group = "Tables")]
     pub tables: Vec<String>,
@@ -59,6 +72,14 @@ pub(crate) struct Keys {
     /// Whether columns are added, made optional and widened as records require.
     #[config(key = "iceberg.tables.evolve-schema-enabled", default = "false", importance = "high", group = "Tables")]
     pub evolve: bool,
+    /// With `preset=mirror`: whether a column that the source has dropped or replaced is dropped from a table that the sink
+    /// created. Otherwise it stays, and is renamed if its name is needed. Specific to Levada.
+    #[config(key = "iceberg.tables.drop-columns-enabled", default = "true", importance = "low", group = "Tables")]
+    pub drops_columns: bool,
+    /// With `preset=mirror`: whether the sink continues a table that another connector has mirrored into. That connector
+    /// then stops writing to it. Specific to Levada.
+    #[config(key = "iceberg.tables.takeover-enabled", default = "false", importance = "low", group = "Tables")]
+    pub takes_over: bool,
     /// Whether all columns of a new table are optional, except its id columns.
     #[config(key = "iceberg.tables.schema-force-optional", default = "false", group = "Tables")]
     pub force_optional: bool,
@@ -145,4 +166,10 @@ pub(crate) struct Keys {
     /// deleted. Specific to Levada.
     #[config(key = "iceberg.maintenance.expire-enabled", default = "true", group = "Commits")]
     pub expire: bool,
+}
+
+impl Keys {
+    pub(crate) fn is_mirror(&self) -> bool {
+        self.preset == Preset::Mirror
+    }
 }

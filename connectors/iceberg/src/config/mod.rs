@@ -3,8 +3,10 @@
 mod catalog_keys;
 mod keys;
 mod partition_by;
+mod preset;
 mod settings;
 
 pub(crate) use keys::{EpochUnit, Keys, Mapping};
 pub(crate) use partition_by::PartitionBy;
-pub(crate) use settings::{Routing, Settings, TableSettings, TemplatePart, advice, config_def};
+pub(crate) use preset::defaults as preset_defaults;
+pub(crate) use settings::{Routing, SOURCE_SCHEMA, Settings, TableSettings, TemplatePart, advice, config_def};

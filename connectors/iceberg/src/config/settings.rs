@@ -3,6 +3,7 @@
 use super::{
     Keys, PartitionBy,
     catalog_keys::{self, CATALOG_PREFIX, IGNORED},
+    preset,
 };
 use levada_connector_api::{
     Config, ConfigDef, ConnectorConfig,
@@ -23,6 +24,9 @@ const ROUTE_FIELD: &str = "iceberg.tables.route-field";
 const CREATE_PROPERTIES: &str = "iceberg.tables.auto-create-props.";
 const WRITE_PROPERTIES: &str = "iceberg.tables.write-props.";
 const TEMPLATE: &str = "iceberg.tables.name-template";
+/// The fields that a mirror's template can use.
+pub(crate) const SOURCE_SCHEMA: &str = "source.schema";
+const SOURCE_TABLE: &str = "source.table";
 
 /// How records find their tables.
 pub(crate) enum Routing {
@@ -59,6 +63,8 @@ pub(crate) struct Settings {
     pub catalog: CatalogConfig,
     pub create_properties: BTreeMap<String, String>,
     pub write_properties: BTreeMap<String, String>,
+    /// Whether `errors.tolerance` lets the task continue without a rejected record.
+    pub tolerates_errors: bool,
     defaults: TableSettings,
     overrides: BTreeMap<String, TableSettings>,
 }
@@ -79,7 +85,13 @@ pub(crate) fn config_def() -> ConfigDef {
 impl Settings {
     pub(crate) fn read(config: &Config) -> Result<Self, ConfigErrors> {
         declared().check(config)?;
-        let (keys, mut errors) = (Keys::parse(config)?, Vec::new());
+        let (mut keys, mut errors) = (Keys::parse(config)?, Vec::new());
+        if keys.is_mirror() {
+            errors = preset::conflicts(&keys, config);
+            // A mirrored table has only one partition.
+            keys.unordered_truncate = true;
+        }
+        let tolerates_errors = config.get("errors.tolerance").is_some_and(|it| it.trim().eq_ignore_ascii_case("all"));
         let routing = routing(&keys, config, &mut errors);
         let defaults = TableSettings {
             id_columns: keys.id_columns.clone(),
@@ -111,9 +123,16 @@ impl Settings {
         let local = LocalAccess { check: local_files::check, open: local_files::open };
         let catalog = CatalogConfig::parse(&below(config, CATALOG_PREFIX), local).map_err(|found| errors.extend(found));
         match catalog {
-            Ok(catalog) if errors.is_empty() => {
-                Ok(Self { keys, routing, catalog, create_properties, write_properties, defaults, overrides })
-            }
+            Ok(catalog) if errors.is_empty() => Ok(Self {
+                keys,
+                routing,
+                catalog,
+                create_properties,
+                write_properties,
+                tolerates_errors,
+                defaults,
+                overrides,
+            }),
             _ => Err(ConfigErrors(errors)),
         }
     }
@@ -195,10 +214,16 @@ fn routing(keys: &Keys, config: &Config, errors: &mut Vec<KeyError>) -> Routing 
         if template.is_empty() {
             return Routing::Field(field.clone());
         }
-        return Routing::Template(parse_template(template).unwrap_or_else(|| {
+        let parts = parse_template(template).unwrap_or_else(|| {
             reject(TEMPLATE, "a variable is empty or not closed; write ${topic}, or a field such as ${source.table}");
             Vec::new()
-        }));
+        });
+        let is_other =
+            |part: &_| matches!(part, TemplatePart::Field(name) if name != SOURCE_SCHEMA && name != SOURCE_TABLE);
+        if keys.is_mirror() && parts.iter().any(is_other) {
+            reject(TEMPLATE, "with preset=mirror, use only ${topic}, ${source.schema} and ${source.table}");
+        }
+        return Routing::Template(parts);
     }
     if !template.is_empty() {
         reject(TEMPLATE, "it needs iceberg.tables.dynamic-enabled=true");

@@ -40,7 +40,7 @@ impl ColumnError {
 impl From<ColumnError> for Rejection {
     fn from(ColumnError { reason, kind, mut path }: ColumnError) -> Self {
         path.reverse();
-        Self::new(format!("column `{}` of type {kind}: {reason}", path.join(".")))
+        Self::new(format!("column `{}` of type {kind}: {reason}", path.join(".").replace('\0', "")))
     }
 }
 

@@ -17,7 +17,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use levada_connector_api::Value;
 use levada_connector_kit::debezium::{Placeholder, unsent};
 use levada_iceberg::{Field, Schema};
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 const SET_ID_COLUMNS: &str = "set iceberg.tables.default-id-columns or iceberg.table.NAME.id-columns";
 
@@ -39,13 +39,29 @@ pub(crate) enum Effect {
         /// Set if this is the delete of a key change.
         move_id: Option<MoveId>,
     },
+    /// Deletes one of the rows that equal the event's old row, in a table without a key. An update then appends its row.
+    DeleteOne(Key),
     Truncate,
+}
+
+/// What identifies the rows of a mirrored table, as field ids.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Identity {
+    Key(Vec<i32>),
+    /// The table has no key, and several rows may be equal in all of these fields.
+    Row(Vec<i32>),
 }
 
 /// The conversion to one table.
 #[derive(Debug)]
 pub(crate) struct Mapper {
     schema: Arc<Schema>,
+    /// The schema's fields under the names that they have in records.
+    named: Vec<Field>,
+    /// Those names by field id, unless they are the columns' own.
+    names: Option<BTreeMap<i32, String>>,
+    /// Set if the source declares the id columns.
+    identity: Option<Identity>,
     columns: Columns,
     configured_ids: Vec<String>,
     /// The indexes of the id columns. Empty until an event needs them. Once set, they always refer to the same fields.
@@ -64,6 +80,9 @@ impl Mapper {
         let placeholder = Placeholder::new(&keys.placeholder);
         Self {
             columns: Columns::new(&schema.fields),
+            named: schema.fields.clone(),
+            names: None,
+            identity: None,
             schema: Arc::new(schema),
             configured_ids: configured_ids.to_vec(),
             id_columns: Vec::new(),
@@ -79,9 +98,45 @@ impl Mapper {
     pub(crate) fn set_schema(&mut self, schema: &Schema) -> bool {
         let position = |old: &Field| schema.fields.iter().position(|new| new.id == old.id);
         let Some(id_columns) = self.id_fields().iter().map(position).collect() else { return false };
-        (self.id_columns, self.columns) = (id_columns, Columns::new(&schema.fields));
-        self.schema = Arc::new(schema.clone());
+        (self.id_columns, self.schema) = (id_columns, Arc::new(schema.clone()));
+        self.name_fields();
         true
+    }
+
+    /// Switches to another schema and other id columns. Returns whether the keys of rows stay the same.
+    pub(crate) fn set_identity(&mut self, schema: &Schema, identity: Identity) -> bool {
+        let (before, Identity::Key(wanted) | Identity::Row(wanted)) = (self.id_field_ids(), &identity);
+        let position = |id: &i32| schema.fields.iter().position(|field| field.id == *id);
+        self.id_columns = wanted.iter().filter_map(position).collect();
+        (self.schema, self.identity) = (Arc::new(schema.clone()), Some(identity));
+        self.name_fields();
+        self.id_field_ids() == before
+    }
+
+    /// Sets the record field that each column is written from, by field id. The other columns get no value.
+    pub(crate) fn set_names(&mut self, names: BTreeMap<i32, String>) {
+        self.names = Some(names);
+        self.name_fields();
+    }
+
+    fn name_fields(&mut self) {
+        self.named.clone_from(&self.schema.fields);
+        if let Some(names) = &self.names {
+            for field in &mut self.named {
+                // No column name of a source has a NUL character.
+                field.name = names.get(&field.id).cloned().unwrap_or_else(|| format!("{}\0", field.name));
+            }
+        }
+        self.columns = Columns::new(&self.named);
+    }
+
+    /// The index of the column that a record's field is written to.
+    pub(crate) fn column_of(&self, field: &str, keys: &Keys) -> Option<usize> {
+        find_column(&self.named, field, keys.case_insensitive)
+    }
+
+    pub(crate) fn is_keyless(&self) -> bool {
+        matches!(self.identity, Some(Identity::Row(_)))
     }
 
     pub(crate) fn schema(&self) -> &Arc<Schema> {
@@ -100,6 +155,10 @@ impl Mapper {
 
     pub(crate) fn id_fields(&self) -> Vec<Field> {
         self.id_columns.iter().map(|index| self.schema.fields[*index].clone()).collect()
+    }
+
+    pub(crate) fn id_field_ids(&self) -> Vec<i32> {
+        self.id_columns.iter().map(|index| self.schema.fields[*index].id).collect()
     }
 
     pub(crate) fn id_columns(&self) -> &[usize] {
@@ -130,7 +189,9 @@ impl Mapper {
         self.unknown = None;
         let is_keyed = match event.action {
             Action::Truncate => return Ok(Effect::Truncate),
-            Action::Append | Action::Skip => false,
+            Action::Append | Action::Announce | Action::Skip => false,
+            _ if self.is_keyless() => return self.map_keyless(event, keys),
+            _ if self.identity.is_some() => true,
             _ => self.find_id_columns(event, keys)?,
         };
         if !is_keyed && !matches!(event.action, Action::Append | Action::Insert) {
@@ -166,6 +227,23 @@ impl Mapper {
         Ok(Effect::Upsert { key, replaces, unavailable, move_id })
     }
 
+    fn map_keyless(&mut self, event: &Event<'_>, keys: &Keys) -> Result<Effect, Rejection> {
+        let mut effect = Effect::Append;
+        if event.action != Action::Insert {
+            if !event.before.is_object() {
+                return Err(Rejection::new(
+                    "the table has no key, and the event has no old row; set the source table's REPLICA IDENTITY to FULL",
+                ));
+            }
+            self.convert(&Event { row: event.before, ..*event }, false, keys)?;
+            effect = Effect::DeleteOne(self.hasher.key(self.id_columns.iter().map(|index| &self.row[*index])));
+        }
+        if event.has_row() {
+            self.convert(event, false, keys)?;
+        }
+        Ok(effect)
+    }
+
     fn other_key(&mut self, event: &Event<'_>, keys: &Keys) -> Option<Key> {
         let header = event.other_key()?;
         // A header converter that infers types parses the base64 of a binary key as a string.
@@ -182,12 +260,11 @@ impl Mapper {
         };
         let is_unavailable = may_be_incomplete.then_some(&is_unavailable as IsUnavailable<'_>);
         let mut conversion = Conversion { keys, unknown: None, rounded: Vec::new() };
-        let result =
-            self.columns.convert(&self.schema.fields, event.row, is_unavailable, &mut conversion, &mut self.row);
+        let result = self.columns.convert(&self.named, event.row, is_unavailable, &mut conversion, &mut self.row);
         self.unknown = conversion.unknown;
         // Rounding could give two rows the same id.
         let mut ids = self.id_columns.iter().map(|index| &self.schema.fields[*index]);
-        if let Some(field) = ids.find(|field| conversion.rounded.contains(&field.id)) {
+        if let Some(field) = ids.find(|field| !self.is_keyless() && conversion.rounded.contains(&field.id)) {
             return Err(ColumnError::new(Misfit::Scale, field).into());
         }
         Ok(result?)
@@ -273,7 +350,13 @@ impl Mapper {
             self.id_member(event.key(), *index, keys).is_none()
                 && self.id_member(old, *index, keys).is_some_and(|value| !filler::is_carried(event, old, value))
         };
-        match self.id_columns.iter().copied().filter(|_| !keys.has_full_before).find(is_doubtful) {
+        match self
+            .id_columns
+            .iter()
+            .copied()
+            .filter(|_| !keys.has_full_before && self.identity.is_none())
+            .find(is_doubtful)
+        {
             None => Ok(()),
             Some(index) => Err(Rejection::new(format!(
                 "id column `{}` is not in the record key, and the event's old row may have only a filler for it; use the \
@@ -293,7 +376,7 @@ impl Mapper {
     }
 
     fn id_member<'a>(&self, object: Datum<'a>, index: usize, keys: &Keys) -> Option<Datum<'a>> {
-        let fields = &self.schema.fields;
+        let fields = &self.named;
         let inexact = || object.members().find(|(name, _)| find_column(fields, name, true) == Some(index));
         let member = object.member(&fields[index].name);
         let member = member.or_else(|| if keys.case_insensitive { inexact().map(|(_, member)| member) } else { None });

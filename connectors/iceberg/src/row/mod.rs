@@ -14,5 +14,5 @@ mod scalar;
 pub(crate) mod schema;
 
 pub(crate) use key::{Key, KeyHasher, KeyMap, MoveId};
-pub(crate) use mapper::{Effect, Mapper};
+pub(crate) use mapper::{Effect, Identity, Mapper};
 pub(crate) use project::project;

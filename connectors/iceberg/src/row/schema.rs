@@ -49,6 +49,12 @@ pub(crate) fn create(
         identifiers.clear();
     }
     let schema = Schema::new(fields, identifiers);
+    let spec = partition_spec(&schema, keys, table)?;
+    Ok((schema, spec))
+}
+
+/// Checks the schema of a new table, and returns its partitioning.
+pub(crate) fn partition_spec(schema: &Schema, keys: &Keys, table: &TableSettings) -> Result<PartitionSpec, Failure> {
     schema.validate().map_err(Rejection::new)?;
     let invalid = |reason: String| {
         ConnectorError::config(format!(
@@ -61,8 +67,14 @@ pub(crate) fn create(
         let source = source.ok_or_else(|| invalid(format!("the record has no field `{}`", term.column)))?;
         terms.push((source.id, term.transform.clone()));
     }
-    let spec = PartitionSpec::new(&schema, &terms).map_err(|error| invalid(error.to_string()))?;
-    Ok((schema, spec))
+    Ok(PartitionSpec::new(schema, &terms).map_err(|error| invalid(error.to_string()))?)
+}
+
+/// A new optional column for values of `schema`. Its ids follow `last_id`, and its own is the highest.
+pub(crate) fn column(name: &str, schema: &connect::Schema, last_id: i32, keys: &Keys) -> Result<Field, Rejection> {
+    let mut builder = Builder { keys, last_id, keeps_required: false, identifiers: &[] };
+    let field = builder.new_field(name, Datum::of_type(schema), 1)?;
+    field.ok_or_else(|| Rejection::new(format!("field `{name}` is a struct without fields; exclude its column")))
 }
 
 /// Evolves `schema` so that it can hold `row`. Returns `None` if no change is needed, or if no supported change helps.
@@ -255,6 +267,9 @@ impl Builder<'_> {
                 NativeType::Timestamp(_, Clock::Local) => Type::Timestamp,
                 NativeType::Date | NativeType::Uuid => Type::Date,
             }),
+            Logical::Decimal(DecimalField::Fixed(scale)) if self.keys.is_mirror() && is_too_wide(schema, scale) => {
+                Some(Type::String)
+            }
             Logical::Decimal(DecimalField::Fixed(scale)) => Some(decimal(scale)),
             Logical::Decimal(DecimalField::Variable) if self.keys.variable_decimal_type == Mapping::String => {
                 Some(Type::String)
@@ -267,6 +282,12 @@ impl Builder<'_> {
             }
         }
     }
+}
+
+/// Whether a decimal is declared with more digits than Iceberg's have.
+fn is_too_wide(schema: &connect::Schema, scale: i32) -> bool {
+    let precision = schema.parameters.get("connect.decimal.precision").and_then(|text| text.parse::<i64>().ok());
+    precision.is_some_and(|precision| precision.saturating_sub(scale.min(0).into()) > DIGITS.into())
 }
 
 /// The elements of an array or the values of an object. If they have a schema, a null with that schema comes first.

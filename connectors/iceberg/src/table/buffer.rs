@@ -26,6 +26,8 @@ pub(super) enum Kind {
     Append,
     Upsert,
     Delete,
+    /// Deletes one of the rows with its key, in a table whose rows may be equal.
+    DeleteOne,
     Truncate,
     /// The record was passed to the error handling during a commit. Only its offset is stored.
     Rejected,

@@ -327,7 +327,13 @@ impl Target {
                 record.original_topic(),
                 record.partition
             ));
-            services.context.report(record, error)?;
+            // A mirror's source sends such an update while a resynchronization has yet to bring the row.
+            if self.mirror.is_some() {
+                services.context.warn(&format!("table {}: {}", self.ident, error.message));
+                self.incomplete_column.get_or_init(|| names);
+            } else {
+                services.context.report(record, error)?;
+            }
             operation.kind = Kind::Rejected;
         }
         Ok(())

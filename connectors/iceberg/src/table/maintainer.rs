@@ -1,7 +1,10 @@
 //! Maintains a task's tables on a second thread, in the order in which they asked, so that every table gets its turn.
 
 use super::{Services, now_ms, target::Target};
-use levada_iceberg::{Error, Maintenance, Table, catalog::TableIdent};
+use levada_iceberg::{
+    Error, Maintenance, Table,
+    catalog::{CatalogError, TableIdent},
+};
 use parking_lot::{Condvar, Mutex};
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -59,7 +62,8 @@ impl Maintainer {
     /// Queues one step for a table. A table that is already queued keeps its place.
     pub(super) fn request(&mut self, target: &Target) {
         let keys = &self.shared.services.settings.keys;
-        if !keys.rewrite && !keys.expire {
+        // A rewrite would read and write the rows of a reload with the schema that readers still have.
+        if (!keys.rewrite && !keys.expire) || target.is_reloading() {
             return;
         }
         let job = Job {
@@ -117,7 +121,8 @@ impl Shared {
             let ident = job.ident.clone();
             // A failure loses no data, so it is only reported.
             let failure = match catch_unwind(AssertUnwindSafe(|| self.maintain(job, was_waiting))) {
-                Ok(Ok(()) | Err(Error::Cancelled)) => None,
+                // A table that is gone was renamed, or else its next commit reports that.
+                Ok(Ok(()) | Err(Error::Cancelled | Error::Catalog(CatalogError::NotFound(_)))) => None,
                 Ok(Err(error)) => Some(format!("table {ident}: {error}")),
                 Err(_) => Some(format!("table {ident}: an internal error occurred; see the log")),
             };

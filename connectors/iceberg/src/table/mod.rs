@@ -8,17 +8,21 @@
 mod buffer;
 mod commit;
 mod maintainer;
+mod mirror;
 mod moves;
 mod pending;
 mod plan;
+mod rename;
 mod services;
 mod sink;
 mod target;
+mod transition;
 mod turns;
 mod write;
 
 pub(crate) use buffer::detached;
 pub(crate) use levada_iceberg::now_ms;
 pub(crate) use maintainer::Maintainer;
+pub(crate) use mirror::Mirror;
 pub(crate) use services::Services;
 pub(crate) use sink::TableSink;

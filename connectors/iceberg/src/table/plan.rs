@@ -79,7 +79,7 @@ impl Found {
 }
 
 pub(super) fn is_keyed(operation: &Operation) -> bool {
-    matches!(operation.kind, Kind::Upsert | Kind::Delete)
+    matches!(operation.kind, Kind::Upsert | Kind::Delete | Kind::DeleteOne)
 }
 
 /// The operations that a plan considers, with their indexes. They start after the last truncate among the first `ready`
@@ -113,6 +113,10 @@ pub(super) fn keys_to_find(operations: &[Operation], ready: usize) -> Vec<Key> {
 /// committed row.
 pub(super) fn plan(operations: &[Operation], ready: usize, found: &Found) -> Plan {
     let mut plan = Plan { truncates: operations[..ready].iter().any(is_truncate), ..Plan::default() };
+    if operations.iter().any(|operation| operation.kind == Kind::DeleteOne) {
+        plan_keyless(effective(operations, ready), found, &mut plan);
+        return plan;
+    }
     let is_ready = |index: u32| (index as usize) < ready;
     // `last` has the last ready upsert or delete of each key. `ahead` has each key's row after the waiting operations,
     // or `None` if that row is deleted or unknown.
@@ -185,6 +189,27 @@ pub(super) fn plan(operations: &[Operation], ready: usize, found: &Found) -> Pla
         plan.deletes.entry(file).or_default().insert(position.into());
     }
     plan
+}
+
+/// Plans the operations of a table without a key, none of which waits. Equal rows are interchangeable, so a delete
+/// cancels a buffered row if it can.
+fn plan_keyless<'a>(operations: impl Iterator<Item = (u32, &'a Operation)>, found: &Found, plan: &mut Plan) {
+    // For each key, its buffered rows and the number of its committed rows that are deleted.
+    let mut keys = KeyMap::<(Vec<u32>, usize)>::default();
+    for (index, operation) in operations {
+        let (buffered, deleted) = keys.entry(operation.key).or_default();
+        if operation.kind == Kind::Append {
+            buffered.push(index);
+        } else if operation.kind == Kind::DeleteOne && buffered.pop().is_none() {
+            let next = found.live.get(found.live.partition_point(|entry| entry.key < operation.key) + *deleted);
+            if let Some(Entry { location, .. }) = next.filter(|entry| entry.key == operation.key) {
+                plan.deletes.entry(location.file).or_default().insert(location.position.into());
+                *deleted += 1;
+            }
+        }
+    }
+    plan.rows.operations = keys.into_values().flat_map(|(buffered, _)| buffered).collect();
+    plan.rows.operations.sort_unstable();
 }
 
 #[cfg(test)]

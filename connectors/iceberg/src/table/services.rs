@@ -1,6 +1,10 @@
 //! What all tables of a task share.
 
-use crate::{config::Settings, index::Pages};
+use crate::{
+    config::Settings,
+    index::{KeyIndex, Pages},
+    mirror::Directory,
+};
 use levada_connector_api::{Done, Progress, SinkTaskContext};
 use levada_iceberg::catalog::{Catalog, TableIdent};
 use parking_lot::Mutex;
@@ -14,6 +18,11 @@ pub(crate) struct Services {
     pub pages: Arc<Pages>,
     /// The table name that the task uses for each table UUID and branch.
     pub names: Mutex<BTreeMap<(String, String), TableIdent>>,
+    /// Finds the tables of mirrored topics.
+    pub directory: Mutex<Directory>,
+    /// The key indexes of mirrored tables whose topics were revoked, by table UUID and with the ids of their id columns.
+    /// Every new topic causes a rebalance, after which most topics return.
+    pub spare_indexes: Mutex<BTreeMap<String, (Vec<i32>, KeyIndex)>>,
     /// The task's last report between commits.
     pub status: Mutex<Progress>,
 }

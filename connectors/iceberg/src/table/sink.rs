@@ -10,6 +10,7 @@ use crate::{
     config::{Keys, Routing, TableSettings},
     error::{Failure, Rejection},
     event::{Action, Event},
+    mirror::Tracked,
     row::{Effect, Key, Mapper, hazards, schema},
 };
 use levada_connector_api::{self as connect, ConnectorError, Problem, SinkRecord};
@@ -52,10 +53,10 @@ impl Mismatches {
 
 /// One table of a task, which need not exist yet.
 pub(crate) struct TableSink {
-    ident: TableIdent,
-    settings: TableSettings,
+    pub(super) ident: TableIdent,
+    pub(super) settings: TableSettings,
     /// Boxed, because it is moved out and back for each record.
-    target: Option<Box<Target>>,
+    pub(super) target: Option<Box<Target>>,
     /// Whether the table must be loaded before the next record.
     is_stale: bool,
     missing_since: Option<Instant>,
@@ -66,16 +67,20 @@ pub(crate) struct TableSink {
     /// The schemas of the last record and of the table when they were examined for hazards.
     examined: Option<(Option<Arc<connect::Schema>>, Arc<Schema>)>,
     /// The problems to report for this table, by subject.
-    findings: BTreeMap<&'static str, Problem>,
+    pub(super) findings: BTreeMap<&'static str, Problem>,
     /// Records that this task has committed, or found committed by another.
     pub committed_records: u64,
 }
 
 impl TableSink {
     pub(crate) fn new(name: &str, services: &Services) -> Result<Self, Rejection> {
-        Ok(Self {
-            ident: TableIdent::parse(name).map_err(Rejection::new)?,
-            settings: services.settings.table(name).clone(),
+        Ok(Self::of(TableIdent::parse(name).map_err(Rejection::new)?, services))
+    }
+
+    pub(super) fn of(ident: TableIdent, services: &Services) -> Self {
+        Self {
+            settings: services.settings.table(&ident.to_string()).clone(),
+            ident,
             target: None,
             is_stale: true,
             missing_since: None,
@@ -85,7 +90,7 @@ impl TableSink {
             examined: None,
             findings: BTreeMap::new(),
             committed_records: 0,
-        })
+        }
     }
 
     pub(crate) fn exists(&self) -> bool {
@@ -163,6 +168,13 @@ impl TableSink {
         dropped
     }
 
+    /// Keeps only the key index, in case the task gets the table again.
+    pub(crate) fn retire(self, services: &Services) {
+        if let Some(target) = self.target {
+            services.spare_indexes.lock().insert(target.uuid, (target.mapper.id_field_ids(), target.index));
+        }
+    }
+
     /// Frees the metadata and cached manifests. The key index stays.
     pub(crate) fn release_metadata(&mut self) {
         if let Some(target) = &mut self.target {
@@ -178,9 +190,11 @@ impl TableSink {
                 target.reload(services, assignment)?;
                 self.is_stale = false;
             }
+            // Only its `Mirror` knows which table it is.
+            None if services.settings.keys.is_mirror() => {}
             None if self.missing_since.is_some_and(|since| since.elapsed() < MISSING_FOR) => {}
             None => match services.catalog.load_table(&self.ident) {
-                Ok(loaded) => self.adopt(loaded, services, assignment)?,
+                Ok(loaded) => self.adopt(loaded, None, services, assignment)?,
                 Err(CatalogError::NotFound(_)) => self.missing_since = Some(Instant::now()),
                 Err(error) => return Err(error.into()),
             },
@@ -188,8 +202,15 @@ impl TableSink {
         Ok(())
     }
 
-    fn adopt(&mut self, loaded: LoadedTable, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
-        let target = Target::new(self.ident.clone(), &self.settings, &loaded, services)?;
+    pub(super) fn adopt(
+        &mut self,
+        loaded: LoadedTable,
+        mirror: Option<Tracked>,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        let target = Target::new(self.ident.clone(), &self.settings, &loaded, mirror, services)?;
+        self.is_stale = true;
         self.target.insert(Box::new(target)).refresh(loaded, services, assignment)?;
         self.is_stale = false;
         Ok(())
@@ -218,11 +239,10 @@ impl TableSink {
                 self.create(event, services, assignment)?;
             }
         }
-        let target = self.target.as_deref();
-        let offset = event.record.offset;
-        if target.and_then(|target| target.cursors.get(&slot)).is_some_and(|cursor| offset < cursor.next) {
-            return self.check_skipped(event.record, slot, assignment);
+        if self.has_record(event.record, slot, assignment)? {
+            return Ok(());
         }
+        let target = self.target.as_deref();
         // A table that mirrors a source table can also have the columns of an envelope, so its columns alone do not
         // decide.
         let is_log = |target: &Target| {
@@ -239,6 +259,15 @@ impl TableSink {
         let result = self.buffer(&mut target, event, slot, services, assignment);
         self.target = Some(target);
         result
+    }
+
+    /// Whether a record is committed or buffered already.
+    pub(super) fn has_record(&self, record: &SinkRecord, slot: Slot, assignment: &Assignment) -> Result<bool, Failure> {
+        let cursor = self.target.as_ref().and_then(|target| target.cursors.get(&slot));
+        if cursor.is_none_or(|cursor| record.offset >= cursor.next) {
+            return Ok(false);
+        }
+        self.check_skipped(record, slot, assignment).map(|()| true)
     }
 
     /// Fails if a record below the table's offset is not the one that was written. A broker that is restored from a
@@ -286,24 +315,35 @@ impl TableSink {
         Mapper::new(schema.clone(), "", &self.settings.id_columns, &settings.keys).map(event, &settings.keys)?;
         let mut properties = settings.create_properties.clone();
         default_properties(&mut properties);
-        let new = NewTable { schema, spec, properties };
+        let loaded = self.create_in_catalog(&NewTable { schema, spec, properties }, services)?;
+        let is_empty = loaded.metadata.snapshots.is_empty();
+        self.adopt(loaded, None, services, assignment)?;
+        if is_empty {
+            self.note_late_creation(services, assignment);
+        }
+        Ok(())
+    }
+
+    /// Creates the table, or loads it if another task was first.
+    pub(super) fn create_in_catalog(&self, new: &NewTable, services: &Services) -> Result<LoadedTable, Failure> {
         // A principal may have permission to create tables but not namespaces, so this error counts only if creating
         // the table fails too.
         let namespace = services.catalog.create_namespace(&self.ident.namespace);
-        let loaded = match (services.catalog.create_table(&self.ident, &new), namespace) {
-            (Ok(loaded), _) => loaded,
-            (Err(CatalogError::Conflict(_)), _) => services.catalog.load_table(&self.ident)?,
-            (Err(_), Err(error)) | (Err(error), Ok(())) => return Err(error.into()),
-        };
+        match (services.catalog.create_table(&self.ident, new), namespace) {
+            (Ok(loaded), _) => Ok(loaded),
+            (Err(CatalogError::Conflict(_)), _) => Ok(services.catalog.load_table(&self.ident)?),
+            (Err(_), Err(error)) | (Err(error), Ok(())) => Err(error.into()),
+        }
+    }
+
+    fn note_late_creation(&mut self, services: &Services, assignment: &Assignment) {
         let has_skipped = assignment.iter().any(|(_, owned)| owned.start > Some(0));
-        let is_empty = loaded.metadata.snapshots.is_empty();
-        self.adopt(loaded, services, assignment)?;
         // With routing, only the consumer group's offset metadata shows that earlier records went to a table of this
         // name.
         let has_existed = self.target.as_ref().is_some_and(|target| {
             assignment.iter().any(|(_, owned)| owned.table_offsets.contains_key(&target.fingerprint))
         });
-        if is_empty && (has_existed || (has_skipped && matches!(settings.routing, Routing::All(_)))) {
+        if has_existed || (has_skipped && matches!(services.settings.routing, Routing::All(_))) {
             let text = format!(
                 "table {} was created after the connector had begun to read, so it lacks earlier records; to write \
                  them, stop the connector and run `levada offsets reset`",
@@ -311,7 +351,6 @@ impl TableSink {
             );
             self.findings.insert("created", Problem::note(text));
         }
-        Ok(())
     }
 
     fn buffer(
@@ -357,6 +396,20 @@ impl TableSink {
                 ))
             });
         }
+        self.push(target, effect, event, slot, keys, assignment)
+    }
+
+    /// Buffers the operations of an event that the target's mapper has just mapped to `effect`.
+    pub(super) fn push(
+        &mut self,
+        target: &mut Target,
+        effect: Effect,
+        event: &Event<'_>,
+        slot: Slot,
+        keys: &Keys,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        let record = event.record;
         self.examine(target, event, keys);
         let (row, schema) = (target.mapper.row(), target.mapper.schema());
         if event.has_row() && !matches!(&effect, Effect::Upsert { unavailable, .. } if !unavailable.is_empty()) {
@@ -381,6 +434,12 @@ impl TableSink {
                 target.buffer.push_row(upsert, row, schema);
             }
             Effect::Delete { key, move_id } => target.buffer.push(operation(Kind::Delete, key, move_id)),
+            Effect::DeleteOne(key) => {
+                target.buffer.push(operation(Kind::DeleteOne, key, None));
+                if event.has_row() {
+                    target.buffer.push_row(operation(Kind::Append, Key::default(), None), row, schema);
+                }
+            }
             Effect::Truncate if !keys.unordered_truncate && has_other_sources(target, slot, assignment) => {
                 return Err(Failure::Record(Rejection::new(
                     "a truncate event has no order relative to the records of the table's other topic partitions, so it \
@@ -473,7 +532,15 @@ impl TableSink {
             );
             self.findings.insert("waiting", Problem::degraded(text));
         }
-        if let Some(column) = target.incomplete_column.take() {
+        let incomplete = target.incomplete_column.take();
+        if let Some(column) = incomplete.as_ref().filter(|_| target.mirror.is_some()) {
+            let text = format!(
+                "table {}: an update omitted unchanged large values of `{column}` that the table did not have yet. A \
+                 resynchronization brings them; check the result with `levada verify`",
+                self.ident
+            );
+            self.findings.insert("incomplete", Problem::note(text));
+        } else if let Some(column) = incomplete {
             let text = format!(
                 "table {} has null instead of unchanged large values of `{column}`, which the previous versions of the \
                  rows lack, as after a column was renamed; take a snapshot of the source table, then restart this \

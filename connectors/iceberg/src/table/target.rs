@@ -6,12 +6,13 @@ use crate::{
     config::TableSettings,
     error::{Failure, Rejection, restart},
     index::KeyIndex,
+    mirror::{RELOAD_BRANCH, Tracked},
     offsets::{self, Offsets},
     row::Mapper,
 };
 use levada_connector_api::{ConnectorError, TopicPartition};
 use levada_iceberg::{
-    Partitioner, Table,
+    Partitioner, Table, TableMetadata,
     catalog::{CatalogError, LoadedTable, TableIdent},
 };
 use std::{
@@ -32,7 +33,10 @@ pub(super) struct Cursor {
 
 pub(super) struct Target {
     pub ident: TableIdent,
+    /// The branch that rows are committed to. During a reload, it is not the configured one.
     pub branch: String,
+    /// Set with `preset=mirror`.
+    pub mirror: Option<Tracked>,
     pub offsets_key: String,
     pub uuid: String,
     /// Identifies the table and branch in the consumer group's offset metadata.
@@ -69,6 +73,7 @@ impl Target {
         ident: TableIdent,
         settings: &TableSettings,
         loaded: &LoadedTable,
+        mirror: Option<Tracked>,
         services: &Services,
     ) -> Result<Self, Failure> {
         loaded.metadata.check_version()?;
@@ -77,7 +82,7 @@ impl Target {
         // name would drop the other's buffered records.
         let mut names = services.names.lock();
         let other = names.entry((uuid.clone(), settings.branch.clone())).or_insert_with(|| ident.clone());
-        if *other != ident {
+        if *other != ident && mirror.is_none() {
             let reason = format!("it is the same table as {other}; route the records of one table by one name");
             return Err(Rejection::new(reason).into());
         }
@@ -86,6 +91,7 @@ impl Target {
             turns: Turns::of(uuid),
             ident,
             branch: settings.branch.clone(),
+            mirror,
             offsets_key: offsets::key(services.context.connector(), &settings.branch),
             uuid: loaded.metadata.table_uuid.clone(),
             table: None,
@@ -110,10 +116,21 @@ impl Target {
         })
     }
 
-    /// Loads the table again.
-    pub(super) fn reload(&mut self, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+    pub(super) fn is_reloading(&self) -> bool {
+        self.mirror.as_ref().is_some_and(|mirror| mirror.state.reload.is_some())
+    }
+
+    /// Loads the table again. Returns its metadata as the catalog has it.
+    pub(super) fn reload(
+        &mut self,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<Arc<TableMetadata>, Failure> {
         match services.catalog.load_table(&self.ident) {
-            Ok(loaded) => self.refresh(loaded, services, assignment),
+            Ok(loaded) => {
+                let metadata = Arc::clone(&loaded.metadata);
+                self.refresh(loaded, services, assignment).map(|()| metadata)
+            }
             Err(CatalogError::NotFound(_)) => Err(gone("dropped or renamed")),
             Err(error) => Err(error.into()),
         }
@@ -126,9 +143,22 @@ impl Target {
         services: &Services,
         assignment: &Assignment,
     ) -> Result<(), Failure> {
-        let LoadedTable { metadata, storage, .. } = loaded;
+        let LoadedTable { mut metadata, storage, .. } = loaded;
         if metadata.table_uuid != self.uuid {
             return Err(gone("replaced by another table of the same name"));
+        }
+        let mut keeps_keys = true;
+        if let Some(mirror) = &mut self.mirror {
+            let has_changed = mirror.refresh(&mut metadata)?;
+            self.branch = if mirror.state.reload.is_some() { RELOAD_BRANCH } else { &mirror.branch }.to_owned();
+            if let Some(layout) = mirror.state.active().filter(|_| has_changed) {
+                keeps_keys = self.mapper.set_identity(metadata.schema()?, layout.identity());
+            }
+            if !keeps_keys {
+                let spare = services.spare_indexes.lock().remove(&self.uuid);
+                let spare = spare.filter(|(ids, _)| *ids == self.mapper.id_field_ids());
+                self.index = spare.map_or_else(|| KeyIndex::new(Arc::clone(&services.pages)), |(_, index)| index);
+            }
         }
         let (shared, properties) = (Arc::clone(&metadata), &services.settings.write_properties);
         match &mut self.table {
@@ -153,6 +183,9 @@ impl Target {
         self.buffer.retain(|operation| {
             cursors.get(&operation.slot).is_some_and(|cursor| cursor.committed <= Some(operation.offset))
         });
+        if !keeps_keys && !self.buffer.operations.is_empty() {
+            return Err(restart("one of its id columns was dropped".to_owned()).into());
+        }
         self.was_replaced |= offsets.is_replaced;
         if offsets.sequence() != self.offsets.sequence() {
             self.offsets_changed_at = Instant::now();

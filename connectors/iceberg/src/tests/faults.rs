@@ -5,7 +5,7 @@ use levada_iceberg::{
     catalog::{Catalog, CatalogError, HadoopCatalog, LoadedTable, NewTable, TableIdent},
 };
 use parking_lot::Mutex;
-use std::{collections::VecDeque, fmt, path::Path};
+use std::{collections::VecDeque, fmt, fs, path::Path};
 
 /// What happens to one commit.
 pub(super) enum Fault {
@@ -29,6 +29,8 @@ pub(super) struct FaultyCatalog {
     pub faults: Mutex<VecDeque<Fault>>,
     /// A table whose commits all fail with this error.
     pub broken: Mutex<Option<(TableIdent, CatalogError)>>,
+    /// Whether a rename fails after it has created the new name.
+    pub interrupts_renames: Mutex<bool>,
     delayed: Mutex<Option<Request>>,
 }
 
@@ -38,6 +40,7 @@ impl FaultyCatalog {
             inner: HadoopCatalog::in_directory(directory),
             faults: Mutex::default(),
             broken: Mutex::default(),
+            interrupts_renames: Mutex::default(),
             delayed: Mutex::default(),
         }
     }
@@ -97,6 +100,17 @@ impl Catalog for FaultyCatalog {
 
     fn create_table(&self, table: &TableIdent, new: &NewTable) -> Result<LoadedTable, CatalogError> {
         self.inner.create_table(table, new)
+    }
+
+    fn rename_table(&self, from: &TableIdent, to: &TableIdent) -> Result<(), CatalogError> {
+        if !*self.interrupts_renames.lock() {
+            return self.inner.rename_table(from, to);
+        }
+        let file = self.inner.load_table(from)?.metadata_location.unwrap();
+        let content = fs::read(&file).unwrap();
+        self.inner.rename_table(from, to)?;
+        fs::write(file, content).unwrap();
+        Err(CatalogError::Unavailable("the store is down".to_owned()))
     }
 
     fn drop_table(&self, table: &TableIdent) -> Result<(), CatalogError> {

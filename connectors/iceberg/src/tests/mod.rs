@@ -7,6 +7,7 @@ mod faults;
 mod fillers;
 mod fixture;
 mod isolation;
+mod mirror;
 mod model;
 mod readme;
 mod schemas;

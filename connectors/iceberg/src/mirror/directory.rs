@@ -1,0 +1,73 @@
+//! Finds the table of a topic. A record's name for it is only a hint, because the table may have an earlier or a later one.
+
+use super::{Owner, State};
+use levada_iceberg::{
+    catalog::{Catalog, CatalogError, LoadedTable, TableIdent},
+    parallel,
+};
+
+/// Tables that are loaded at a time. Each load holds a table's metadata in memory.
+const LOADS: usize = 8;
+
+/// The mirrored tables of a catalog, which are listed when a hint fails.
+#[derive(Debug, Default)]
+pub(crate) struct Directory(Option<Vec<(TableIdent, Owner)>>);
+
+impl Directory {
+    /// Must be called when a table may have been created or renamed, and is going to be searched for.
+    pub(crate) fn clear(&mut self) {
+        self.0 = None;
+    }
+
+    pub(crate) fn find(
+        &mut self,
+        catalog: &dyn Catalog,
+        owner: &Owner,
+        hint: Option<&TableIdent>,
+    ) -> Result<Option<(TableIdent, LoadedTable)>, CatalogError> {
+        let load_own = |ident: &TableIdent| -> Result<_, CatalogError> {
+            let own = load_mirrored(catalog, ident)?.filter(|(_, other)| other.is(owner));
+            Ok(own.map(|(loaded, _)| (ident.clone(), loaded)))
+        };
+        if let Some(found) = hint.map(load_own).transpose()?.flatten() {
+            return Ok(Some(found));
+        }
+        let listed = match &mut self.0 {
+            Some(listed) => listed,
+            absent => absent.insert(list(catalog)?),
+        };
+        let Some((ident, _)) = listed.iter().find(|(_, other)| other.is(owner)) else { return Ok(None) };
+        // A table that was listed and now cannot be read must not count as missing.
+        let (ident, loaded) = (ident.clone(), catalog.load_table(ident));
+        match loaded {
+            Ok(loaded) if owner_of(&loaded).is_some_and(|other| other.is(owner)) => Ok(Some((ident, loaded))),
+            Ok(_) | Err(CatalogError::NotFound(_)) => {
+                self.clear();
+                Err(CatalogError::Conflict(format!(
+                    "the table {ident} was renamed or dropped during the search for it"
+                )))
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+fn list(catalog: &dyn Catalog) -> Result<Vec<(TableIdent, Owner)>, CatalogError> {
+    let owners = parallel::try_map(catalog.list_tables()?, LOADS, |ident| {
+        Ok::<_, CatalogError>(load_mirrored(catalog, &ident)?.map(|(_, owner)| (ident, owner)))
+    })?;
+    Ok(owners.into_iter().flatten().collect())
+}
+
+/// `None` also for a table that this connector may not read, and so has not written.
+fn load_mirrored(catalog: &dyn Catalog, ident: &TableIdent) -> Result<Option<(LoadedTable, Owner)>, CatalogError> {
+    match catalog.load_table(ident) {
+        Ok(loaded) => Ok(owner_of(&loaded).map(|owner| (loaded, owner))),
+        Err(error) if error.is_transient() => Err(error),
+        Err(_) => Ok(None),
+    }
+}
+
+fn owner_of(loaded: &LoadedTable) -> Option<Owner> {
+    Some(State::read(&loaded.metadata).ok()??.owner)
+}

@@ -1,0 +1,142 @@
+//! What a mirrored table stores about its source, in one table property. It is a stored format. Pure.
+
+use super::Layout;
+use crate::error::Failure;
+use levada_connector_api::ConnectorError;
+use levada_iceberg::TableMetadata;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+const PROPERTY: &str = "levada.mirror";
+/// The branch that collects the rows of a reload.
+pub(crate) const RELOAD_BRANCH: &str = "levada-reload";
+
+/// The connector and the topic that feed a table.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Owner {
+    pub connector: String,
+    pub topic: String,
+    pub topic_id: Option<String>,
+}
+
+impl Owner {
+    /// Whether both are the same. A topic id that is not known equals any other.
+    pub(crate) fn is(&self, other: &Self) -> bool {
+        self.has_names_of(other) && self.topic_id.as_ref().zip(other.topic_id.as_ref()).is_none_or(|(a, b)| a == b)
+    }
+
+    pub(crate) fn has_names_of(&self, other: &Self) -> bool {
+        self.connector == other.connector && self.topic == other.topic
+    }
+}
+
+/// A reload in progress.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Reloading {
+    /// The layout and the schema of the new rows.
+    pub layout: Layout,
+    pub schema_id: i32,
+    /// The offset of the record that began it.
+    pub offset: i64,
+    /// The table's highest field id before it.
+    pub last_field_id: i32,
+    /// The table's last sequence number before its branch was created.
+    pub sequence: i64,
+}
+
+/// The content of the property.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct State {
+    pub owner: Owner,
+    /// Whether the sink created the table.
+    pub is_created: bool,
+    /// The newest schema and name of the source table.
+    pub source: Option<(String, String)>,
+    /// The namespace and name before the last rename, which an interrupted rename leaves in the catalog.
+    pub former_name: Option<(Vec<String>, String)>,
+    /// The layout of the rows that readers see.
+    pub layout: Option<Layout>,
+    pub reload: Option<Reloading>,
+    /// The offset of the record that brought the newest layout.
+    pub changed_at: i64,
+    /// Records below this offset have no effect on today's rows, and may not fit today's columns.
+    pub superseded_below: i64,
+    /// Why the table may differ from its source until it is resynchronized.
+    pub warning: Option<String>,
+}
+
+impl State {
+    /// `None` if no mirror has written to the table. A reload whose branch was removed is forgotten. The table's offsets
+    /// are then those from before it, so it is read again.
+    pub(crate) fn read(metadata: &TableMetadata) -> Result<Option<Self>, ConnectorError> {
+        let Some(text) = metadata.properties.get(PROPERTY) else { return Ok(None) };
+        let mut state: Self = serde_json::from_str(text).map_err(|error| {
+            ConnectorError::fatal(format!(
+                "its property {PROPERTY} is not valid: {error}; remove it, and run `levada resync`"
+            ))
+        })?;
+        state.reload.take_if(|_| metadata.head(RELOAD_BRANCH).is_none());
+        Ok(Some(state))
+    }
+
+    /// The table property that stores it.
+    pub(crate) fn property(&self) -> (String, String) {
+        (PROPERTY.to_owned(), serde_json::to_string(self).unwrap_or_default())
+    }
+
+    /// The layout that records are written in.
+    pub(crate) fn active(&self) -> Option<&Layout> {
+        self.reload.as_ref().map(|reload| &reload.layout).or(self.layout.as_ref())
+    }
+}
+
+/// A table's state as of its last load.
+#[derive(Debug)]
+pub(crate) struct Tracked {
+    /// It has no layout until the first commit of this owner.
+    pub state: State,
+    /// The branch that readers use.
+    pub branch: String,
+    /// Grows when the state or the schema changes.
+    pub generation: u64,
+    schema_id: Option<i32>,
+    /// The owner that the table had when it was taken over, until the first commit.
+    replaced: Option<Owner>,
+}
+
+impl Tracked {
+    pub(crate) fn new(owner: Owner, replaced: Option<Owner>, branch: String) -> Self {
+        Self { state: State { owner, ..State::default() }, branch, generation: 0, schema_id: None, replaced }
+    }
+
+    /// Reads the state, and returns whether it or the schema has changed. During a reload, the current schema of
+    /// `metadata` becomes that of the new rows.
+    pub(crate) fn refresh(&mut self, metadata: &mut Arc<TableMetadata>) -> Result<bool, Failure> {
+        let unowned = || State { owner: self.state.owner.clone(), ..State::default() };
+        let state = match State::read(metadata)? {
+            None => unowned(),
+            Some(state) if state.owner.is(&self.state.owner) => {
+                self.replaced = None;
+                state
+            }
+            Some(state) if Some(&state.owner) == self.replaced.as_ref() => {
+                State { is_created: state.is_created, ..unowned() }
+            }
+            Some(State { owner, .. }) => {
+                return Err(Failure::Task(ConnectorError::fatal(format!(
+                    "connector {} has taken it over for topic {}; give each table its own name with \
+                     iceberg.tables.name-template, and restart this connector",
+                    owner.connector, owner.topic
+                ))));
+            }
+        };
+        if let Some(reload) = &state.reload {
+            Arc::make_mut(metadata).current_schema_id = reload.schema_id;
+        }
+        let has_changed = state != self.state || self.schema_id != Some(metadata.current_schema_id);
+        (self.state, self.schema_id) = (state, Some(metadata.current_schema_id));
+        self.generation += u64::from(has_changed);
+        Ok(has_changed)
+    }
+}

@@ -1,0 +1,332 @@
+//! Takes the events of one topic with `preset=mirror`: finds or creates its table, and lets it follow the source before
+//! each event is buffered.
+
+use super::{
+    Services, TableSink, rename,
+    transition::{Current, clears_warning},
+};
+use crate::{
+    assignment::{Assignment, Owned, Slot},
+    error::Failure,
+    event::{Action, Event},
+    mirror::{Layout, Owner, Rules, Shape, Shapes, State, Tracked, table_name},
+    row::schema,
+};
+use levada_connector_api::{ConnectorError, Problem};
+use levada_connector_kit::debezium::mirror::Reload;
+use levada_iceberg::{
+    Schema,
+    catalog::{CatalogError, LoadedTable, NewTable, TableIdent},
+    default_properties,
+};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The commits that one record may need, including those that conflict.
+const MAX_STEPS: usize = 12;
+/// How often a table tries to take a name that is not available.
+const RENAME_INTERVAL: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 5 });
+
+/// The link between a topic and its table.
+pub(crate) struct Mirror {
+    owner: Owner,
+    shapes: Shapes,
+    /// The shape that the table's mapper is set up for, with the generation of the table's state.
+    bound: Option<(Arc<Shape>, u64)>,
+    /// The generation for which the table's name was last checked.
+    named: Option<u64>,
+    /// When [`Self::resume`] should be called, also without a record.
+    pub due_at: Option<Instant>,
+    /// Whether the consumer group has read from the topic before.
+    has_begun: bool,
+}
+
+impl Mirror {
+    /// The link, and a table that has no name yet.
+    pub(crate) fn new(owned: &Owned, services: &Services) -> (Self, TableSink) {
+        let (connector, topic) = (services.context.connector().to_owned(), owned.partition.topic.to_string());
+        let has_begun = owned.start > Some(0);
+        let mirror = Self {
+            owner: Owner { connector, topic, topic_id: owned.topic_id.clone() },
+            shapes: Shapes::default(),
+            bound: None,
+            named: None,
+            due_at: has_begun.then(Instant::now),
+            has_begun,
+        };
+        (mirror, TableSink::of(TableIdent { namespace: Vec::new(), name: String::new() }, services))
+    }
+
+    pub(crate) fn name(&self, table: &TableSink) -> String {
+        if table.ident.name.is_empty() { format!("of topic {}", self.owner.topic) } else { table.ident.to_string() }
+    }
+
+    /// Finds an existing table, so that its problems are reported while it is idle, and retries its rename.
+    pub(crate) fn resume(
+        &mut self,
+        table: &mut TableSink,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        if self.due_at.is_none_or(|due_at| due_at > Instant::now()) {
+            return Ok(());
+        }
+        if !table.exists() {
+            self.find(table, None, services, assignment)?;
+        }
+        table.load(services, assignment)?;
+        self.named = None;
+        self.settle(table, services, assignment)
+    }
+
+    /// Buffers an event's operation. A record that does not fit stops this table, unless errors are tolerated.
+    pub(crate) fn accept(
+        &mut self,
+        table: &mut TableSink,
+        event: &Event<'_>,
+        slot: Slot,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        match self.take(table, event, slot, services, assignment) {
+            Err(Failure::Record(reason)) if !services.settings.tolerates_errors => {
+                Err(Failure::Task(ConnectorError::fatal(format!(
+                    "the record at offset {} of topic {} does not fit: {reason}. To skip it, set errors.tolerance=all",
+                    event.record.offset, self.owner.topic
+                ))))
+            }
+            outcome => outcome,
+        }
+    }
+
+    fn take(
+        &mut self,
+        table: &mut TableSink,
+        event: &Event<'_>,
+        slot: Slot,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        let (record, keys, mark) = (event.record, &services.settings.keys, Reload::of(&event.record.headers));
+        // A tombstone only repeats its delete event.
+        if mark == Some(Reload::Skip) || event.action == Action::Tombstone {
+            return Ok(());
+        }
+        if record.partition != 0 {
+            return Err(Failure::Task(ConnectorError::config(format!(
+                "topic {} has several partitions, so its changes have no order; preset=mirror needs a topic with one",
+                self.owner.topic
+            ))));
+        }
+        let shape = self.shapes.of(event)?;
+        if !table.exists() {
+            self.attach(table, &shape, services, assignment)?;
+        }
+        table.load(services, assignment)?;
+        if !self.prepare(table, event, slot, &shape, services, assignment)? || event.action == Action::Announce {
+            return Ok(());
+        }
+        let Some(mut target) = table.target.take() else { return Ok(()) };
+        let effect = target.mapper.map(event, keys).map_err(Failure::from);
+        let outcome = effect.and_then(|effect| table.push(&mut target, effect, event, slot, keys, assignment));
+        table.target = Some(target);
+        outcome
+    }
+
+    /// Commits the transitions that an event needs, and sets the mapper up for it. Returns whether it is to be written.
+    fn prepare(
+        &mut self,
+        table: &mut TableSink,
+        event: &Event<'_>,
+        slot: Slot,
+        shape: &Arc<Shape>,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<bool, Failure> {
+        let (record, keys, mark) = (event.record, &services.settings.keys, Reload::of(&event.record.headers));
+        for _ in 0..MAX_STEPS {
+            self.settle(table, services, assignment)?;
+            let Some(tracked) = tracked(table) else { return Ok(false) };
+            let (state, generation) = (&tracked.state, tracked.generation);
+            let is_ignored =
+                record.offset < state.superseded_below || (mark == Some(Reload::Row) && state.reload.is_none());
+            if is_ignored || table.has_record(record, slot, assignment)? {
+                return Ok(false);
+            }
+            let is_bound =
+                self.bound.as_ref().is_some_and(|bound| Arc::ptr_eq(&bound.0, shape) && bound.1 == generation);
+            if is_bound && mark == state.reload.as_ref().map(|_| Reload::Row) && !clears_warning(state, event) {
+                return Ok(true);
+            }
+            let Some(target) = table.target.as_deref_mut() else { return Ok(false) };
+            let (next, metadata) = (target.cursors.get(&slot).map(|it| it.next), target.reload(services, assignment)?);
+            let has_moved = target.cursors.get(&slot).map(|cursor| cursor.next) != next;
+            let Some(tracked) = target.mirror.as_ref().filter(|it| it.generation == generation && !has_moved) else {
+                continue;
+            };
+            match Current::new(target, &metadata, keys)?.next(event, slot, shape)? {
+                Some(_) if !target.buffer.operations.is_empty() => drop(table.commit(services, assignment)?),
+                Some(transition) => {
+                    transition.commit(target, &metadata, Some((slot, record.offset)), services, assignment)?;
+                }
+                None => {
+                    let names = tracked.state.active().map(|layout| layout.names(shape, target.mapper.schema(), keys));
+                    target.mapper.set_names(names.unwrap_or_default());
+                    self.bound = Some((Arc::clone(shape), generation));
+                    return Ok(true);
+                }
+            }
+        }
+        Err(ConnectorError::retriable(
+            "it could not follow its source, because its commits conflict or have no response",
+        )
+        .into())
+    }
+
+    /// After a change of the table's state, reports its warning and gives it its source's name.
+    fn settle(&mut self, table: &mut TableSink, services: &Services, assignment: &Assignment) -> Result<(), Failure> {
+        let Some(tracked) = tracked(table) else {
+            self.due_at = None;
+            return Ok(());
+        };
+        if self.named == Some(tracked.generation) {
+            return Ok(());
+        }
+        let State { source, warning, .. } = tracked.state.clone();
+        let wanted = source
+            .as_ref()
+            .map(|(schema, name)| table_name(&services.settings.routing, &self.owner.topic, schema, name));
+        let mut obstacle = None;
+        if let Some(wanted) = wanted.filter(|wanted| *wanted != table.ident) {
+            table.commit(services, assignment)?;
+            let Some(target) = table.target.as_deref_mut().filter(|target| target.buffer.operations.is_empty()) else {
+                return Err(ConnectorError::retriable("it is renamed once its records are committed").into());
+            };
+            match rename::rename(target, &wanted, services, assignment) {
+                Ok(None) => table.ident = wanted,
+                // Stopping could block a later rename in this topic that the name's holder is waiting for.
+                Ok(Some(reason)) => {
+                    let (name, topic) = (&table.ident, &self.owner.topic);
+                    obstacle = Some(format!(
+                        "table {name} has the rows of topic {topic}, and cannot take the name {wanted} yet: {reason}, or \
+                         change iceberg.tables.name-template"
+                    ));
+                }
+                Err(failure) => {
+                    services.directory.lock().clear();
+                    (table.target, self.due_at) = (None, Some(Instant::now()));
+                    return Err(failure);
+                }
+            }
+        }
+        self.due_at = obstacle.as_ref().map(|_| Instant::now() + RENAME_INTERVAL);
+        self.named = self::tracked(table).map(|tracked| tracked.generation);
+        let name = source.map_or_else(|| "TABLE".to_owned(), |(schema, name)| format!("{schema}.{name}"));
+        let warning = warning.map(|text| format!("table {}: {text}. Run `levada resync SOURCE {name}`", table.ident));
+        for (subject, text) in [("name", obstacle), ("warning", warning)] {
+            table.findings.remove(subject);
+            table.findings.extend(text.map(|text| (subject, Problem::degraded(text))));
+        }
+        Ok(())
+    }
+
+    /// Opens the table that the topic has fed before, if there is one.
+    fn find(
+        &mut self,
+        table: &mut TableSink,
+        hint: Option<&TableIdent>,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        let found = services.directory.lock().find(&*services.catalog, &self.owner, hint)?;
+        let Some((ident, loaded)) = found else { return Ok(()) };
+        table.ident = ident;
+        self.open(table, loaded, None, services, assignment)?;
+        let completed = table.target.as_ref().map_or(Ok(()), |target| rename::complete(target, &*services.catalog));
+        completed.map_err(|error| {
+            table.target = None;
+            ConnectorError::retriable(format!("its rename could not be completed: {error}")).into()
+        })
+    }
+
+    fn open(
+        &mut self,
+        table: &mut TableSink,
+        loaded: LoadedTable,
+        replaced: Option<Owner>,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        (self.bound, self.named) = (None, None);
+        let tracked = Tracked::new(self.owner.clone(), replaced, table.settings.branch.clone());
+        table.adopt(loaded, Some(tracked), services, assignment)
+    }
+
+    /// Opens the topic's table, adopts the one with the source's name, or creates it.
+    fn attach(
+        &mut self,
+        table: &mut TableSink,
+        shape: &Shape,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        let (settings, description) = (&services.settings, &shape.description);
+        let wanted = table_name(&settings.routing, &self.owner.topic, &description.schema, &description.name);
+        table.ident = wanted.clone();
+        self.find(table, Some(&wanted), services, assignment)?;
+        if table.exists() {
+            return Ok(());
+        }
+        table.settings = settings.table(&wanted.to_string()).clone();
+        let mut loaded = self.load_or_create(table, shape, services)?;
+        let other = |loaded: &LoadedTable| {
+            State::read(&loaded.metadata).map(|state| state.map(|it| it.owner).filter(|it| !it.is(&self.owner)))
+        };
+        // In a backlog, either topic may have a rename ahead that frees the name. Until then, `settle` reports it.
+        if other(&loaded)?.is_some_and(|it| it.connector == self.owner.connector && it.topic != self.owner.topic) {
+            table.ident.name = format!("{}_levada_{:08x}", wanted.name, xxh3_64(self.owner.topic.as_bytes()) as u32);
+            loaded = self.load_or_create(table, shape, services)?;
+        }
+        let replaced = other(&loaded)?;
+        if let Some(other) = replaced.as_ref().filter(|it| !it.has_names_of(&self.owner) && !settings.keys.takes_over) {
+            return Err(Failure::Task(ConnectorError::config(format!(
+                "connector {} mirrors topic {} into it; choose other names with iceberg.tables.name-template, or set \
+                 iceberg.tables.takeover-enabled=true if that connector was removed",
+                other.connector, other.topic
+            ))));
+        }
+        self.open(table, loaded, replaced, services, assignment)
+    }
+
+    fn load_or_create(&self, table: &TableSink, shape: &Shape, services: &Services) -> Result<LoadedTable, Failure> {
+        let keys = &services.settings.keys;
+        match services.catalog.load_table(&table.ident) {
+            Err(CatalogError::NotFound(_)) if keys.auto_create => {}
+            Err(CatalogError::NotFound(_)) => {
+                let reason = "it does not exist; create it, or set iceberg.tables.auto-create-enabled=true";
+                return Err(ConnectorError::retriable(reason).into());
+            }
+            loaded => return Ok(loaded?),
+        }
+        let rules = Rules { keys, is_created: true, is_empty: true, last_field_id: 0 };
+        let followed = Layout::follow(None, &Schema::default(), shape, rules);
+        let schema = followed.map_err(|reason| ConnectorError::fatal(reason.to_string()))?.schema;
+        let spec = schema::partition_spec(&schema, keys, &table.settings)?;
+        let mut properties = services.settings.create_properties.clone();
+        default_properties(&mut properties);
+        // The catalog may assign other field ids, so the layout is stored with the first commit.
+        let warning = self
+            .has_begun
+            .then(|| "it was created after the connector had begun to read, so it may lack rows".to_owned());
+        properties
+            .extend([State { owner: self.owner.clone(), is_created: true, warning, ..State::default() }.property()]);
+        table.create_in_catalog(&NewTable { schema, spec, properties }, services)
+    }
+}
+
+fn tracked(table: &TableSink) -> Option<&Tracked> {
+    table.target.as_ref()?.mirror.as_ref()
+}

@@ -1,0 +1,305 @@
+//! The commits with which a mirrored table follows its source: a new schema, and the beginning and the end of a reload.
+//!
+//! Each has a snapshot with the offsets, so it is atomic with them, and a former owner of the topic cannot repeat it. A
+//! reload writes to a branch of its own, with a schema that is not current. Its end replaces the rows and the schema that
+//! readers see.
+
+use super::{
+    Services, now_ms,
+    target::{Target, loaded},
+};
+use crate::{
+    assignment::{Assignment, Slot},
+    config::Keys,
+    error::Failure,
+    event::{Action, Event},
+    mirror::{Followed, Layout, RELOAD_BRANCH, Reloading, Rules, Shape, State, Tracked},
+};
+use levada_connector_api::ConnectorError;
+use levada_connector_kit::debezium::mirror::{Reload, follow};
+use levada_iceberg::{Change, Error, Schema, Table, TableMetadata, catalog::CatalogError};
+use std::sync::Arc;
+
+/// What a transition does to the rows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rows {
+    Keep,
+    /// The reload's branch becomes empty.
+    Begin,
+    /// The reload's rows replace the readers'.
+    Publish,
+    /// The reload's rows are dropped.
+    Discard,
+}
+
+/// One commit.
+pub(super) struct Transition {
+    state: State,
+    /// The schema that records are written in afterwards.
+    schema: Schema,
+    rows: Rows,
+    /// Whether the record needs nothing else.
+    consumes: bool,
+}
+
+/// A table that was just loaded.
+pub(super) struct Current<'a> {
+    /// As the catalog has it.
+    metadata: &'a TableMetadata,
+    /// With the schema that records are written in.
+    table: &'a Table,
+    tracked: &'a Tracked,
+    target: &'a Target,
+    keys: &'a Keys,
+}
+
+impl<'a> Current<'a> {
+    pub(super) fn new(target: &'a Target, metadata: &'a TableMetadata, keys: &'a Keys) -> Result<Self, Failure> {
+        let tracked = target.mirror.as_ref().ok_or_else(|| ConnectorError::fatal("it is not mirrored"))?;
+        Ok(Self { metadata, table: loaded(target.table.as_ref())?, tracked, target, keys })
+    }
+
+    /// A transition that changes only the state.
+    pub(super) fn store(&self, change: impl FnOnce(&mut State)) -> Result<Transition, Failure> {
+        let (mut state, schema) = (self.tracked.state.clone(), self.table.metadata().schema()?.clone());
+        change(&mut state);
+        Ok(Transition { state, schema, rows: Rows::Keep, consumes: false })
+    }
+
+    /// The next commit that an event needs before it can be written, if there is one.
+    pub(super) fn next(&self, event: &Event<'_>, slot: Slot, shape: &Shape) -> Result<Option<Transition>, Failure> {
+        let (state, mark) = (&self.tracked.state, Reload::of(&event.record.headers));
+        let ends = matches!(mark, Some(Reload::End | Reload::EndWithinLimit));
+        if mark == Some(Reload::Begin) {
+            return self.begin(shape, event.record.offset).map(Some);
+        }
+        let Some(reload) = &state.reload else {
+            if ends {
+                let warning = "the end of a reload arrived without its beginning, so the rows were not replaced";
+                return Ok(Some(Transition {
+                    consumes: true,
+                    ..self.store(|it| it.warning = Some(warning.to_owned()))?
+                }));
+            }
+            return self.follow(shape, event.record.offset)?.map_or_else(|| self.warn(event, slot), |it| Ok(Some(it)));
+        };
+        if mark.is_none() && event.action != Action::Announce {
+            return self.discard("the source abandoned a reload, so the rows were not replaced".to_owned()).map(Some);
+        }
+        match self.follow(shape, event.record.offset)? {
+            None if ends => {
+                let transition = self.end(reload, mark == Some(Reload::EndWithinLimit))?;
+                Ok(Some(Transition { consumes: true, ..transition }))
+            }
+            other => Ok(other),
+        }
+    }
+
+    fn derive(
+        &self,
+        stored: Option<&Layout>,
+        schema: &Schema,
+        shape: &Shape,
+        is_empty: bool,
+    ) -> Result<Followed, Failure> {
+        let (is_created, last_field_id) = (self.tracked.state.is_created, self.metadata.last_column_id);
+        let rules = Rules { keys: self.keys, is_created, is_empty, last_field_id };
+        let mut followed =
+            Layout::follow(stored, schema, shape, rules).map_err(|it| ConnectorError::fatal(it.to_string()))?;
+        if !self.keys.evolve {
+            let has_same_columns = |new: &Schema| {
+                let column = |field: &levada_iceberg::Field| (field.id, field.name.clone(), field.kind.clone());
+                new.fields.iter().map(column).eq(schema.fields.iter().map(column))
+            };
+            if !has_same_columns(&followed.schema) {
+                let reason = "the source table has other columns; set iceberg.tables.evolve-schema-enabled=true";
+                return Err(ConnectorError::config(reason).into());
+            }
+            followed.schema = schema.clone();
+        }
+        Ok(followed)
+    }
+
+    /// Changes the columns in place.
+    fn follow(&self, shape: &Shape, offset: i64) -> Result<Option<Transition>, Failure> {
+        let (state, schema) = (&self.tracked.state, self.table.metadata().schema()?);
+        let (stored, description) = (state.active(), &shape.description);
+        if let Some(stored) = stored.filter(|stored| description.version < stored.description.version) {
+            if offset < state.changed_at || stored.succeeds(description) {
+                return Ok(None);
+            }
+            return Err(rebuild(
+                "the source describes it with an earlier version and other columns, as after a reset of its offsets",
+            ));
+        }
+        let is_new = stored.is_none() && self.is_empty()?;
+        let (mut followed, mut superseded_below) =
+            (self.derive(stored, schema, shape, is_new)?, state.superseded_below);
+        if followed.has_other_key {
+            if !self.is_empty()? {
+                return Err(rebuild("the source table has another key, and no reload has brought its rows"));
+            }
+            followed = self.derive(stored, schema, shape, true)?;
+            superseded_below = if state.reload.is_some() { superseded_below } else { offset };
+        }
+        let Followed { layout, schema: new, .. } = followed;
+        let schema_id = self.metadata.schema_id_for(&new);
+        if stored == Some(&layout) && schema_id == self.metadata.schema_id_for(schema) {
+            return Ok(None);
+        }
+        let mut state = State { source: Some(source(shape)), superseded_below, changed_at: offset, ..state.clone() };
+        match &mut state.reload {
+            Some(reload) => (reload.layout, reload.schema_id) = (layout, schema_id),
+            None => state.layout = Some(layout),
+        }
+        let has_no_offsets = self.target.cursors.values().all(|cursor| cursor.committed.is_none());
+        if has_no_offsets && self.may_get_duplicates(&state)? {
+            state.warning = Some(DUPLICATES.to_owned());
+        }
+        Ok(Some(Transition { state, schema: new, rows: Rows::Keep, consumes: false }))
+    }
+
+    /// Sets or clears the warning. A table with a key is resynchronized by snapshot events, and not by a reload.
+    fn warn(&self, event: &Event<'_>, slot: Slot) -> Result<Option<Transition>, Failure> {
+        let state = &self.tracked.state;
+        let has_no_offsets = self.target.cursors.get(&slot).is_none_or(|cursor| cursor.committed.is_none());
+        if has_no_offsets && self.may_get_duplicates(state)? {
+            return self.store(|state| state.warning = Some(DUPLICATES.to_owned())).map(Some);
+        }
+        clears_warning(state, event).then(|| self.store(|state| state.warning = None)).transpose()
+    }
+
+    fn may_get_duplicates(&self, state: &State) -> Result<bool, Failure> {
+        Ok(state.reload.is_none() && state.active().is_some_and(Layout::is_keyless) && !self.is_empty()?)
+    }
+
+    fn is_empty(&self) -> Result<bool, Failure> {
+        Ok(self.table.live_files(&self.target.branch)?.data.is_empty())
+    }
+
+    /// Begins a reload, also in place of an unfinished one. All rows are replaced, so any description can be followed.
+    fn begin(&self, shape: &Shape, offset: i64) -> Result<Transition, Failure> {
+        let state = &self.tracked.state;
+        let Followed { layout, schema, .. } = match &state.layout {
+            // A replay. The reload's records are mapped to today's columns.
+            Some(layout) if offset < state.changed_at && shape.description.version < layout.description.version => {
+                Followed { layout: layout.clone(), schema: self.metadata.schema()?.clone(), has_other_key: false }
+            }
+            stored => self.derive(stored.as_ref(), self.metadata.schema()?, shape, true)?,
+        };
+        let source = Some((layout.description.schema.clone(), layout.description.name.clone()));
+        let reload = Reloading {
+            layout,
+            schema_id: self.metadata.schema_id_for(&schema),
+            offset,
+            last_field_id: self.metadata.last_column_id,
+            sequence: state.reload.as_ref().map_or(self.metadata.last_sequence_number, |reload| reload.sequence),
+        };
+        let state = State { source, reload: Some(reload), changed_at: state.changed_at.max(offset), ..state.clone() };
+        Ok(Transition { state, schema, rows: Rows::Begin, consumes: true })
+    }
+
+    fn end(&self, reload: &Reloading, is_limited: bool) -> Result<Transition, Failure> {
+        if is_limited {
+            let (old, new) = (self.count(&self.tracked.branch)?, self.count(RELOAD_BRANCH)?);
+            if !follow::is_within_limit(old, new) {
+                return self.discard(format!(
+                    "a reload was discarded, because it would have left {new} of {old} rows. Check that the source reads \
+                     the right database"
+                ));
+            }
+        }
+        let mut transition = self.store(|state| {
+            (state.layout, state.superseded_below) = (Some(reload.layout.clone()), reload.offset);
+            (state.reload, state.warning) = (None, None);
+        })?;
+        // Keep the columns that another engine has added meanwhile.
+        let fields = &mut transition.schema.fields;
+        for added in self.metadata.schema()?.fields.iter().filter(|field| field.id > reload.last_field_id) {
+            if fields.iter().all(|field| field.id != added.id && field.name != added.name) {
+                fields.push(added.clone());
+            }
+        }
+        Ok(Transition { rows: Rows::Publish, ..transition })
+    }
+
+    fn discard(&self, warning: String) -> Result<Transition, Failure> {
+        let transition = self.store(|state| (state.reload, state.warning) = (None, Some(warning)))?;
+        Ok(Transition { schema: self.metadata.schema()?.clone(), rows: Rows::Discard, ..transition })
+    }
+
+    fn count(&self, branch: &str) -> Result<u64, Error> {
+        let files = self.table.live_files(branch)?.data;
+        files.iter().map(|live| Ok(live.file.record_count - self.table.deleted_positions(live)?.len())).sum()
+    }
+}
+
+const DUPLICATES: &str = "it has no key, and had rows when the connector began to write, so rows may be duplicated";
+
+/// Whether an event shows that a table with a warning is being resynchronized.
+pub(super) fn clears_warning(state: &State, event: &Event<'_>) -> bool {
+    state.warning.is_some()
+        && state.reload.is_none()
+        && event.is_snapshot()
+        && state.layout.as_ref().is_some_and(|layout| !layout.is_keyless())
+}
+
+fn source(shape: &Shape) -> (String, String) {
+    (shape.description.schema.clone(), shape.description.name.clone())
+}
+
+/// The error for a table that cannot take any later record.
+fn rebuild(cause: &str) -> Failure {
+    let remedy = "drop the Iceberg table, restart the connector and run `levada resync`";
+    ConnectorError::fatal(format!("{cause}; {remedy}")).into()
+}
+
+impl Transition {
+    /// Commits it on top of `metadata`, unless another commit was first. `record` is the one that caused it. The table's
+    /// buffer must be empty.
+    pub(super) fn commit(
+        self,
+        target: &mut Target,
+        metadata: &TableMetadata,
+        record: Option<(Slot, i64)>,
+        services: &Services,
+        assignment: &Assignment,
+    ) -> Result<(), Failure> {
+        let Current { table, tracked, .. } = Current::new(target, metadata, &services.settings.keys)?;
+        let mut offsets = target.offsets.clone();
+        if let Some((owned, offset)) = record.and_then(|(slot, offset)| Some((assignment.get(slot)?, offset))) {
+            let next = offset + i64::from(self.consumes);
+            offsets.advance(&owned.partition, owned.topic_id.as_deref(), offset, next, owned.max_timestamp);
+        }
+        let mut change =
+            Change { remove_all: self.rows == Rows::Begin, ..offsets.into_change(metadata, &target.offsets_key) };
+        change.set_properties.extend([self.state.property()]);
+        services.context.flush_reports()?;
+        let is_reloading = self.state.reload.is_some();
+        let mut staged = match self.rows {
+            Rows::Publish => table.stage_overwrite(&tracked.branch, RELOAD_BRANCH, change, now_ms()),
+            _ => table.stage(if is_reloading { RELOAD_BRANCH } else { &tracked.branch }, &change, now_ms()),
+        }?;
+        if let Err(error) = staged.commit.use_schema(metadata, &self.schema, !is_reloading) {
+            table.discard(staged);
+            return Err(Failure::Task(ConnectorError::fatal(format!(
+                "it cannot follow the source table's columns: {error}; if it is partitioned by a column that has \
+                 changed, drop that partition field"
+            ))));
+        }
+        if let Some(reload) = tracked.state.reload.as_ref().filter(|_| !is_reloading) {
+            staged.commit.remove_branch(metadata, RELOAD_BRANCH, reload.sequence);
+        }
+        let turns = Arc::clone(&target.turns);
+        let _turn = turns.wait(services.context.cancelled());
+        match services.catalog.commit(&target.ident, &staged.commit.requirements, &staged.commit.updates) {
+            Ok(committed) => target.refresh(committed, services, assignment),
+            // The next load shows the outcome. If this commit is applied later, a repetition of it conflicts.
+            Err(CatalogError::Unknown(_)) => Ok(()),
+            Err(error) => {
+                table.discard(staged);
+                if matches!(error, CatalogError::Conflict(_)) { Ok(()) } else { Err(error.into()) }
+            }
+        }
+    }
+}
