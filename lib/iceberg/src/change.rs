@@ -17,7 +17,7 @@ pub struct Change {
     /// New data and delete files. There may be none.
     pub added: Vec<DataFile>,
     /// The snapshot of another branch that has the added files already, if they are not new.
-    pub source_snapshot_id: Option<i64>,
+    pub published_from: Option<i64>,
     /// Whether all earlier files are removed.
     pub remove_all: bool,
     /// Entries for the snapshot's summary.

@@ -49,7 +49,7 @@ impl Table {
         let (live, mut seen) = (self.live_files_at(head)?, HashSet::new());
         let files = live.data.iter().flat_map(|live| std::iter::once(&live.file).chain(&live.deletes));
         let added = files.filter(|file| seen.insert(file.id())).map(|file| DataFile::clone(file)).collect();
-        let change = Change { added, remove_all: true, source_snapshot_id: Some(head), ..change };
+        let change = Change { added, remove_all: true, published_from: Some(head), ..change };
         let mut staged = self.stage(branch, &change, now_ms)?;
         staged.commit.require_unmoved(&self.metadata, source);
         Ok(staged)
@@ -75,8 +75,7 @@ impl Table {
             return Err(Error::Invalid(format!("{branch:?} is a tag, which cannot be committed to; choose a branch")));
         }
         let age_ms = |file: &DataFile| file_name::age_ms(&file.path, &metadata.table_uuid, now_ms);
-        let is_too_old =
-            |file: &&DataFile| change.source_snapshot_id.is_none() && age_ms(file) > Some(MAX_COMMIT_AGE_MS);
+        let is_too_old = |file: &&DataFile| change.published_from.is_none() && age_ms(file) > Some(MAX_COMMIT_AGE_MS);
         if let Some(file) = change.added.iter().find(is_too_old) {
             return Err(Error::Conflict(format!("{} is so old that it may have been removed as an orphan", file.path)));
         }

@@ -59,7 +59,7 @@ pub(crate) fn of(
     let mut set = |key: &str, value: &dyn ToString| summary.insert(key.to_owned(), value.to_string());
     set("operation", &operation);
     set(ENGINE.0, &ENGINE.1);
-    if let Some(id) = change.source_snapshot_id {
+    if let Some(id) = change.published_from {
         set(SOURCE_SNAPSHOT, &id);
     }
     set("engine-version", &env!("CARGO_PKG_VERSION"));
