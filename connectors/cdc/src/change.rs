@@ -30,6 +30,9 @@ pub(crate) struct Change {
     /// Whether it is evidence that any number of rows may be gone.
     #[serde(default, skip_serializing_if = "is_default")]
     pub removes_rows: bool,
+    /// Whether only a user's resynchronization may fix it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub needs_confirmation: bool,
     /// The relation that must have rows for the change to matter.
     #[serde(skip)]
     pub needs_rows_in: Option<u64>,
@@ -43,6 +46,7 @@ impl Change {
             at_ms: 0,
             text: text.into(),
             removes_rows: false,
+            needs_confirmation: false,
             needs_rows_in: None,
         }
     }

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 /// The changes between two scans of the same table. `former` has the names that other columns had earlier, under which a
 /// copy may still hold their values.
 pub(crate) fn diff(before: &Table, after: &Table, former: &BTreeSet<String>) -> Vec<Change> {
-    let is_rewritten = after.files.iter().any(|(part, file)| before.files.get(part).is_some_and(|old| old != file));
+    let is_rewritten = before.is_rewritten_in(after);
     let mut changes = Vec::new();
     for column in &after.columns {
         match before.column(column.number) {
@@ -61,7 +61,7 @@ fn altered(old: &Column, new: &Column, is_rewritten: bool, changes: &mut Vec<Cha
         changes.push(Change::new(certainty, format!("type {name}"), format!("the type of column {name} changed")));
     }
     // No row may have that label.
-    if old.labels.iter().any(|(id, label)| new.labels.get(id).is_some_and(|now| now != label)) {
+    if old.is_relabeled_in(new) {
         let text = format!("an enum value of column {name} was renamed");
         changes.push(Change::new(Likely, format!("label {name}"), text));
     }

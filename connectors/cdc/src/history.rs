@@ -25,7 +25,7 @@ const MAX_OFFSET_BYTES: usize = 512 << 10;
 const NAMED_OMISSIONS: usize = 5;
 
 /// The subjects of the notices that last as long as their condition.
-const GONE: &str = "gone";
+pub(crate) const GONE: &str = "gone";
 const OMITTED: &str = "omitted";
 const DEFERRABLE: &str = "deferrable";
 
@@ -55,23 +55,23 @@ pub struct Scan {
 /// What is known of one table name. The worker reads the members that have a prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-struct History {
+pub(crate) struct History {
     #[serde(rename = "levada_topic")]
-    topic: String,
+    pub topic: String,
     #[serde(rename = "levada_changes", skip_serializing_if = "is_default")]
-    changes: Vec<Change>,
+    pub changes: Vec<Change>,
     /// Whether no captured table has this name now.
     #[serde(rename = "levada_gone", skip_serializing_if = "is_default")]
-    is_gone: bool,
+    pub is_gone: bool,
     /// `None` if the table is gone, or if its identity was too large to store.
     #[serde(skip_serializing_if = "is_default")]
-    identity: Option<Table>,
+    pub identity: Option<Table>,
     /// The names of dropped and renamed columns.
     #[serde(skip_serializing_if = "is_default")]
-    former: BTreeSet<String>,
+    pub former: BTreeSet<String>,
     /// The names that the stream has used since the last scan, and that the identity lacks.
     #[serde(skip_serializing_if = "is_default")]
-    announced: BTreeSet<String>,
+    pub announced: BTreeSet<String>,
 }
 
 impl History {
@@ -79,7 +79,7 @@ impl History {
         self.changes.iter().map(|change| change.at_ms).max().unwrap_or(0)
     }
 
-    fn add(&mut self, change: Change, now_ms: i64) {
+    pub(crate) fn add(&mut self, change: Change, now_ms: i64) {
         let at_ms = now_ms.max(self.last_ms().saturating_add(1));
         self.changes.retain(|old| (&old.subject, old.certainty) != (&change.subject, change.certainty));
         if self.changes.len() >= MAX_CHANGES
@@ -91,7 +91,7 @@ impl History {
     }
 
     /// Sets or removes a notice. An unchanged one keeps its time, so that it stays dismissed.
-    fn set_notice(&mut self, subject: &str, text: Option<String>, now_ms: i64) {
+    pub(crate) fn set_notice(&mut self, subject: &str, text: Option<String>, now_ms: i64) {
         match text {
             None => self.changes.retain(|old| old.subject != subject),
             Some(text) if self.changes.iter().any(|old| old.subject == subject && old.text == text) => {}
@@ -100,7 +100,7 @@ impl History {
     }
 
     /// Takes a table's new identity.
-    fn adopt(&mut self, topic: String, table: Table, now_ms: i64) {
+    pub(crate) fn adopt(&mut self, topic: String, table: Table, now_ms: i64) {
         let names = self.identity.take().into_iter().flat_map(|old| old.columns).map(|column| column.name);
         self.former.extend(names);
         self.announced.clear();
@@ -118,7 +118,7 @@ impl History {
         (self.topic, self.identity, self.is_gone) = (topic, Some(table), false);
     }
 
-    fn to_offset(&self) -> Map<String, Value> {
+    pub(crate) fn to_offset(&self) -> Map<String, Value> {
         match serde_json::to_value(self).unwrap_or_default() {
             offset if self.identity.is_some() && offset.to_string().len() > MAX_OFFSET_BYTES => {
                 Self { identity: None, ..self.clone() }.to_offset()

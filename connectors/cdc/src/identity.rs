@@ -51,7 +51,19 @@ pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
+impl Column {
+    /// Whether a label of its enum type has another name in `later`.
+    pub(crate) fn is_relabeled_in(&self, later: &Self) -> bool {
+        self.labels.iter().any(|(id, label)| later.labels.get(id).is_some_and(|now| now != label))
+    }
+}
+
 impl Table {
+    /// Whether it or one of its partitions has another file in `later`.
+    pub(crate) fn is_rewritten_in(&self, later: &Self) -> bool {
+        later.files.iter().any(|(part, file)| self.files.get(part).is_some_and(|old| old != file))
+    }
+
     pub(crate) fn column(&self, number: i32) -> Option<&Column> {
         self.columns.iter().find(|column| column.number == number)
     }

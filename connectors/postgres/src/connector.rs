@@ -2,7 +2,7 @@
 
 use crate::{
     cdc::{Verifier, preview},
-    config::{SourceConfig, rejected_when_changed},
+    config::{SourceConfig, preset_defaults, rejected_when_changed},
     doctor,
     offset::Position,
     table_schema::StoredSchema,
@@ -90,6 +90,10 @@ impl SourceConnector for PostgresSource {
 
     fn verifier(&self, config: &Config) -> Result<Option<Box<dyn SourceCheck>>> {
         Ok(Some(Box::new(Verifier::new(config)?)))
+    }
+
+    fn preset_defaults(&self, config: &Config) -> Config {
+        preset_defaults(config)
     }
 
     fn exactly_once_support(&self, _config: &Config) -> ExactlyOnceSupport {

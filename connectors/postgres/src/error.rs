@@ -55,6 +55,11 @@ pub enum Error {
     /// Changes are missing between what is stored and what the server still has.
     #[error("{0}")]
     Gap(String),
+    /// Changes of a mirror are missing. The next reader reports that, and continues.
+    #[error(
+        "changes are missing from the stream, because the slot or the publication has changed; the mirror starts again"
+    )]
+    MirrorGap,
     /// A table has changed, and the configuration says that this stops the task until somebody accepts it.
     #[error("{text}")]
     SchemaChange {
@@ -125,7 +130,9 @@ impl Error {
     /// How the runtime reacts.
     pub fn kind(&self) -> ErrorKind {
         match self {
-            Self::Connect { .. } | Self::Broken(_) | Self::Protocol(_) | Self::Altered(_) => ErrorKind::Retriable,
+            Self::Connect { .. } | Self::Broken(_) | Self::Protocol(_) | Self::Altered(_) | Self::MirrorGap => {
+                ErrorKind::Retriable
+            }
             Self::Tls { .. } | Self::Setup(_) | Self::UnresolvedPlaceholder(_) => ErrorKind::Config,
             // It is retried indefinitely, and appears as a stall with its cause.
             Self::SchemaChange { pauses: true, .. } => ErrorKind::Retriable,

@@ -2,6 +2,7 @@
 
 use crate::{
     config::CaptureConfig,
+    mask::Masks,
     pattern::{Choice, KeyColumns, Patterns},
 };
 
@@ -38,6 +39,11 @@ impl Filters {
     /// Whether a column is captured.
     pub(crate) fn column(&self, schema: &str, table: &str, column: &str) -> bool {
         self.columns.is_all() || self.columns.chooses(&format!("{schema}.{table}.{column}"))
+    }
+
+    /// Whether a column is captured, and has no mask.
+    pub(crate) fn leaves_intact(&self, masks: &Masks, schema: &str, table: &str, column: &str) -> bool {
+        self.column(schema, table, column) && masks.of(schema, table, column, None).is_none()
     }
 
     /// Whether a column's database type, named `type_name`, is added to its schema.

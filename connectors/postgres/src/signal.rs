@@ -40,6 +40,8 @@ pub(crate) struct Request {
     pub tables: Vec<String>,
     /// Conditions on rows. The first that matches a table applies to it.
     pub conditions: Vec<Condition>,
+    /// Whether a user has confirmed that the rows may replace those of a mirror's copies.
+    pub is_confirmed: bool,
 }
 
 /// A condition on the rows of tables.
@@ -77,7 +79,7 @@ impl Request {
         for pattern in tables.iter().chain(conditions.iter().map(|condition| &condition.table)) {
             crate::pattern::check_pattern(pattern)?;
         }
-        Ok(Self { tables, conditions })
+        Ok(Self { tables, conditions, is_confirmed: data.get("levada_confirmed") == Some(&Value::Bool(true)) })
     }
 }
 
@@ -208,17 +210,22 @@ mod tests {
             "additional-conditions": [{"data-collection": "public.u", "filter": "id > 5"}]}"#;
         let condition = |table: &str| Condition { table: table.to_owned(), filter: "id > 5".to_owned() };
         let tables = vec!["public.t".to_owned(), "public.u".to_owned()];
-        let expected = Signal::Execute(Request { tables: tables.clone(), conditions: vec![condition("public.u")] });
+        let expected = Signal::Execute(Request {
+            tables: tables.clone(),
+            conditions: vec![condition("public.u")],
+            is_confirmed: false,
+        });
         assert_eq!(Signal::parse("execute-snapshot", Some(data)).unwrap(), Some(expected));
         assert_eq!(Signal::parse("stop-snapshot", Some("{}")).unwrap(), Some(Signal::Stop(Vec::new())));
         assert_eq!(Signal::parse("anything", None).unwrap(), None);
         let data = r#"{"data-collections": ["public.t"], "type": "BLOCKING"}"#;
-        let expected = Signal::Block(Request { tables: vec!["public.t".to_owned()], conditions: Vec::new() });
+        let expected =
+            Signal::Block(Request { tables: vec!["public.t".to_owned()], conditions: Vec::new(), is_confirmed: false });
         assert_eq!(Signal::parse("execute-snapshot", Some(data)).unwrap(), Some(expected));
         assert!(Signal::parse("stop-snapshot", Some(data)).is_err());
         let data = r#"{"data-collections": ["public.t", "public.u"], "additional-condition": "id > 5"}"#;
         let conditions = vec![condition("public.t"), condition("public.u")];
-        let expected = Signal::Execute(Request { tables, conditions });
+        let expected = Signal::Execute(Request { tables, conditions, is_confirmed: false });
         assert_eq!(Signal::parse("execute-snapshot", Some(data)).unwrap(), Some(expected), "the older form");
         for wrong in
             [r#"{"a.b": "id > 5"}"#, r#"[{"data-collection": "a.b"}]"#, r#"[{"data-collection": "(", "filter": "x"}]"#]

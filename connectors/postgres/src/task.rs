@@ -46,8 +46,11 @@ impl SourceTask for PostgresSourceTask {
         let run_id = uuid::Uuid::new_v4().to_string();
         let of_task = Arc::clone(&context);
         let problems = Arc::new(Problems::new(move |all| of_task.set_problems(all)));
-        let handover = Handover::new(&typed, position);
+        let mut handover = Handover::new(&typed, position);
         let (table_changes, inbox) = (Arc::new(TableChanges::load(&typed, &*context)?), Arc::default());
+        if typed.preset.is_mirror() {
+            handover.restore_copies(offset::histories(&typed.capture.topic_prefix, &context.stored_offsets()?));
+        }
         let settings = Settings { config: typed, raw: config, context, run_id, inbox, problems, table_changes };
         self.running = Some(Running { settings, handover, reader: None });
         Ok(())

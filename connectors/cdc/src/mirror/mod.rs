@@ -2,15 +2,22 @@
 //!
 //! A topic has one partition and feeds one target table. Each row schema has a [`Description`] of the table. An
 //! [`announcement`] brings a new schema when no row does, and [`Reload`] marks the records that replace all rows.
+//! A source decides what to send with its [`Copies`].
 
 mod announcement;
+mod copies;
 mod description;
 pub mod follow;
+mod layout;
 mod reload;
+mod table_copy;
 
 pub use announcement::{announced_schema, announcement};
+pub use copies::{Copies, Observation, Resync};
 pub use description::{ColumnDescription, Description};
+pub use layout::{Announced, Layout, LayoutColumn};
 pub use reload::Reload;
+pub use table_copy::{Phase, ReadPoint, SeenTable, TableCopy};
 
 use levada_connector_api::{Header, Headers, Schema, SchemaType, Value};
 use std::sync::Arc;

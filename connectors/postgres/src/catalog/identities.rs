@@ -1,6 +1,6 @@
 //! The identities of the published tables: OIDs, column numbers and file nodes. Only the probe for rows takes a table lock.
 
-use super::{TableId, number, shown, text};
+use super::{Identification, TableId, identification::IDENTIFICATION, number, shown, text};
 use crate::{
     error::{Error, Result},
     net::{Sql, literal},
@@ -11,6 +11,7 @@ use tokio::time::{Duration, Instant};
 
 /// The time after which no further relation is probed for rows.
 const PROBE_TIME: Duration = Duration::from_secs(2);
+const ACTION: &str = "the tables' identities can't be read";
 
 /// A published table.
 #[derive(Debug, Deserialize)]
@@ -26,6 +27,18 @@ pub(crate) struct TableIdentity {
     pub columns: Vec<ColumnIdentity>,
     /// The index that gives events their key.
     pub key: Option<KeyIdentity>,
+    /// What only a mirror asks for.
+    pub mirror: Option<MirrorFacts>,
+}
+
+/// What a mirror needs to know of a table besides its columns.
+#[derive(Debug, Deserialize)]
+pub(crate) struct MirrorFacts {
+    /// The highest column number so far.
+    pub highest: i32,
+    /// The numbers of the dropped columns.
+    pub dropped: Vec<i32>,
+    pub identification: Identification,
 }
 
 /// A published column.
@@ -36,6 +49,7 @@ pub(crate) struct ColumnIdentity {
     pub type_oid: u32,
     pub modifier: i32,
     pub has_default: bool,
+    pub is_required: bool,
     /// `atthasmissing`, of the table or of any of its partitions.
     pub is_filled: bool,
     /// Whether it is a generated column that the publication does not send.
@@ -56,29 +70,49 @@ pub(crate) async fn identities(
     sql: &Sql,
     version: u32,
     publication: &str,
+    is_mirror: bool,
     is_captured: impl Fn(&TableId) -> bool,
 ) -> Result<Vec<TableIdentity>> {
-    let action = "the tables' identities can't be read";
     let mut oids = Vec::new();
-    for row in sql.rows(action, &shown(publication, version)).await? {
+    for row in sql.rows(ACTION, &shown(publication, version)).await? {
         if is_captured(&TableId { schema: text(&row, 1)?.to_owned(), name: text(&row, 2)?.to_owned() }) {
-            oids.push(number::<u32>(&row, 0)?.to_string());
+            oids.push(number(&row, 0)?);
         }
     }
-    let mut tables = Vec::new();
-    for row in sql.rows(action, &query(version, publication, &oids.join(","))).await? {
-        let table: TableIdentity = serde_json::from_str(text(&row, 0)?)
-            .map_err(|error| Error::Protocol(format!("an invalid table: {error}")))?;
-        // It may have been renamed between the two queries.
-        if is_captured(&TableId { schema: table.schema.clone(), name: table.name.clone() }) {
-            tables.push(table);
-        }
-    }
+    let mut tables = identities_of(sql, version, publication, is_mirror, &oids).await?;
+    // A table may have been renamed between the two queries.
+    tables.retain(|table| is_captured(&TableId { schema: table.schema.clone(), name: table.name.clone() }));
     Ok(tables)
 }
 
+/// Those of these tables that still exist, by name.
+pub(crate) async fn identities_of(
+    sql: &Sql,
+    version: u32,
+    publication: &str,
+    is_mirror: bool,
+    oids: &[u32],
+) -> Result<Vec<TableIdentity>> {
+    let oids = oids.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
+    let parse =
+        |text: &str| serde_json::from_str(text).map_err(|error| Error::Protocol(format!("an invalid table: {error}")));
+    sql.rows(ACTION, &query(version, publication, is_mirror, &oids))
+        .await?
+        .iter()
+        .map(|row| parse(text(row, 0)?))
+        .collect()
+}
+
 /// One statement, so that it sees a migration completely or not at all. The key is chosen as by `TableInfo::key`.
-fn query(version: u32, publication: &str, oids: &str) -> String {
+fn query(version: u32, publication: &str, is_mirror: bool, oids: &str) -> String {
+    let mirror = if is_mirror {
+        format!(
+            "json_build_object('highest', c.relnatts, 'identification', {IDENTIFICATION}, 'dropped', ARRAY(SELECT d.attnum \
+             FROM pg_attribute d WHERE d.attrelid = c.oid AND d.attisdropped ORDER BY 1))"
+        )
+    } else {
+        "NULL".to_owned()
+    };
     let list = if version >= 150_000 { "r.prattrs::int2[]" } else { "NULL::int2[]" };
     let is_sent = if version >= 180_000 {
         format!("a.attgenerated = 's' AND (p.pubgencols = 's' OR {list} IS NOT NULL)")
@@ -94,7 +128,8 @@ fn query(version: u32, publication: &str, oids: &str) -> String {
          SELECT json_object_agg(e.oid::int8, e.enumlabel) FROM inside JOIN pg_enum e ON e.enumtypid = inside.oid) END";
     let columns = format!(
         "SELECT json_agg(json_build_object('number', a.attnum, 'name', a.attname, 'type_oid', a.atttypid::int8, \
-         'modifier', a.atttypmod, 'has_default', a.atthasdef OR a.attidentity <> '', \
+         'modifier', a.atttypmod, 'is_required', a.attnotnull, \
+         'has_default', a.atthasdef OR a.attidentity <> '', \
          'is_filled', CASE WHEN c.relkind = 'p' THEN EXISTS (SELECT FROM pg_attribute f WHERE f.attrelid = ANY (leaves.oids) \
          AND f.attname = a.attname AND f.atthasmissing) ELSE a.atthasmissing END, \
          'is_unsent', a.attgenerated <> '' AND NOT ({is_sent}), 'labels', {labels}) ORDER BY a.attnum) \
@@ -110,10 +145,10 @@ fn query(version: u32, publication: &str, oids: &str) -> String {
         "SET LOCAL jit = off; \
          SELECT json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname, \
          'is_listed', r.prrelid IS NOT NULL AND NOT c.relispartition, 'files', coalesce(leaves.files, '{{}}'), \
-         'columns', coalesce(({columns}), '[]'), 'key', ({key})) \
+         'columns', coalesce(({columns}), '[]'), 'key', ({key}), 'mirror', {mirror}) \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace LEFT JOIN pg_publication p ON p.pubname = {} \
          LEFT JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid CROSS JOIN LATERAL ({leaves}) leaves \
-         WHERE c.oid = ANY ('{{{oids}}}'::oid[])",
+         WHERE c.oid = ANY ('{{{oids}}}'::oid[]) ORDER BY n.nspname, c.relname",
         literal(publication)
     )
 }

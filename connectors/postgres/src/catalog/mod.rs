@@ -2,6 +2,7 @@
 
 mod datatypes;
 mod holder;
+mod identification;
 mod identities;
 mod publication;
 mod slot;
@@ -10,7 +11,8 @@ mod tables;
 pub(crate) use crate::quoting::TableId;
 pub(crate) use datatypes::{load_labels, load_types};
 pub(crate) use holder::Holder;
-pub(crate) use identities::{TableIdentity, empty_relations, identities};
+pub(crate) use identification::{Identification, identifications};
+pub(crate) use identities::{TableIdentity, empty_relations, identities, identities_of};
 pub(crate) use publication::{Publication, PublicationState, shown};
 pub(crate) use slot::{Slot, SlotState, server_version};
 #[cfg(test)]

@@ -117,6 +117,35 @@ impl Publication {
         self.inspect(sql, version).await
     }
 
+    /// Like [`Self::ensure`], but a `filtered` publication gets only the table of `signals`. A mirror adds its tables one by
+    /// one, so that none of them can stop the others.
+    pub(crate) async fn ensure_for_mirror(
+        &mut self,
+        sql: &Sql,
+        version: u32,
+        captured: &[TableId],
+        signals: Option<TableId>,
+    ) -> Result<()> {
+        if self.mode != PublicationMode::Filtered {
+            return self.ensure(sql, version, captured).await;
+        }
+        match self.state(sql, version).await? {
+            Some(state) if self.turns_to_roots(version, state) => self.turn_to_roots(sql, captured).await?,
+            Some(_) => {}
+            None => {
+                let mut options = vec!["publish = 'insert, update, delete, truncate'"];
+                options.extend((self.via_root && version >= 130_000).then_some("publish_via_partition_root = true"));
+                options.extend((version >= 180_000).then_some("publish_generated_columns = stored"));
+                let create = format!("CREATE PUBLICATION {} WITH ({})", identifier(&self.name), options.join(", "));
+                sql.execute(&format!("publication {} can't be created", self.name), &create).await?;
+            }
+        }
+        if let Some(signals) = signals {
+            self.add_missing(sql, version, &[signals]).await?;
+        }
+        self.inspect(sql, version).await
+    }
+
     /// Records its settings, if it exists.
     pub(crate) async fn inspect(&mut self, sql: &Sql, version: u32) -> Result<()> {
         let stored = if version >= 180_000 { "pubgencols = 's'" } else { "false" };
@@ -293,6 +322,11 @@ impl Publication {
     /// The statement that adds a table.
     pub(crate) fn adding(&self, table: &TableId) -> String {
         format!("ALTER PUBLICATION {} ADD TABLE {}", identifier(&self.name), table.quoted())
+    }
+
+    /// The statement that adds a table without those that inherit from it.
+    pub(crate) fn adding_only(&self, table: &TableId) -> String {
+        format!("ALTER PUBLICATION {} ADD TABLE ONLY {}", identifier(&self.name), table.quoted())
     }
 
     /// Adds a table, without waiting long for one that is locked.

@@ -9,7 +9,7 @@ use crate::{
 use std::collections::HashMap;
 
 /// A column as the catalog has it now.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct CatalogColumn {
     /// Name.
     pub name: String,

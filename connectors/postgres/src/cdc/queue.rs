@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     fn delivery(bytes: usize) -> Delivery {
-        Delivery { records: Vec::new(), table_schemas: Vec::new(), offset: None, bytes }
+        Delivery { records: Vec::new(), table_schemas: Vec::new(), copies: Vec::new(), offset: None, bytes }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! What a task gives each of its readers.
 
 use super::table_changes::TableChanges;
-use crate::{config::SourceConfig, problems::Problems};
+use crate::{config::SourceConfig, error::Error, problems::Problems};
 use levada_connector_api::{Config, SourceTaskContext, TaskSignal};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -22,6 +22,13 @@ pub(crate) struct Settings {
     pub problems: Arc<Problems>,
     /// The histories of the captured tables.
     pub table_changes: Arc<TableChanges>,
+}
+
+impl Settings {
+    /// Makes a gap retriable for a mirror, whose next reader continues after it.
+    pub(super) fn softened(&self, error: Error) -> Error {
+        if self.config.preset.is_mirror() && matches!(error, Error::Gap(_)) { Error::MirrorGap } else { error }
+    }
 }
 
 /// Signals that were taken from the runtime and that no offset records yet. If the reader that took them fails, the

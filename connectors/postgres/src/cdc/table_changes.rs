@@ -1,5 +1,5 @@
 //! Detects changes of tables that send no row events: scans the catalog, and keeps the histories that the task stores as offsets
-//! (ADR 17).
+//! (ADR 17). The stream of a mirror does that itself, so nothing is detected here.
 
 use crate::{
     catalog::{self, TableId, TableIdentity},
@@ -13,7 +13,7 @@ use crate::{
     problems::Problems,
 };
 use levada_connector_api::{self as api, Checkpoint, ErrorKind, Problem, SourceTaskContext};
-use levada_connector_cdc::{Column, Continuity, Histories, Scan, StreamEvent, TABLE_KEY, Table};
+use levada_connector_cdc::{Column, Continuity, Histories, Scan, StreamEvent, Table};
 use std::{
     collections::HashMap,
     sync::{
@@ -55,19 +55,14 @@ fn now_ms() -> i64 {
 }
 
 fn partition(config: &SourceConfig, table: String) -> api::SourcePartition {
-    let mut partition = offset::partition(&config.capture.topic_prefix);
-    partition.insert(TABLE_KEY.to_owned(), table.into());
-    partition
+    offset::history_partition(&config.capture.topic_prefix, table)
 }
 
 impl TableChanges {
     /// Loads the stored histories.
     pub(crate) fn load(config: &SourceConfig, context: &dyn SourceTaskContext) -> api::Result<Self> {
-        let own = |(stored, offset): (api::SourcePartition, api::SourceOffset)| {
-            let table = stored.get(TABLE_KEY)?.as_str()?.to_owned();
-            (stored == partition(config, table.clone())).then_some((table, offset))
-        };
-        let mut histories = Histories::load(context.stored_offsets()?.into_iter().filter_map(own));
+        let mut histories =
+            Histories::load(offset::histories(&config.capture.topic_prefix, &context.stored_offsets()?));
         for table in histories.prune() {
             if let Err(error) = context.store_offset(&partition(config, table), None) {
                 tracing::debug!(%error, "the offsets of dropped tables are kept");
@@ -95,7 +90,7 @@ impl TableChanges {
 
     /// Records what the stream has shown about a table.
     pub(crate) fn streamed(&self, table: &TableId, event: StreamEvent) {
-        if self.histories().streamed(&table.to_string(), event, now_ms()) {
+        if !self.config.preset.is_mirror() && self.histories().streamed(&table.to_string(), event, now_ms()) {
             self.is_outdated.store(true, Ordering::Relaxed);
         }
     }
@@ -127,7 +122,7 @@ impl TableChanges {
         continuity: Continuity,
         problems: &Problems,
     ) -> Result<()> {
-        if !self.config.snapshot.streams() {
+        if !self.config.snapshot.streams() || self.config.preset.is_mirror() {
             return Ok(());
         }
         let (mut scanner, started) = (self.scanner.lock().await, Instant::now());
@@ -150,7 +145,8 @@ impl TableChanges {
     async fn observe(&self, scanner: &mut Scanner, sql: &Sql, version: u32) -> Result<()> {
         let (config, signals) = (&self.config, self.config.snapshot.source_table());
         let is_captured = |id: &TableId| scanner.filters.table(&id.schema, &id.name) && signals.as_ref() != Some(id);
-        let identities = catalog::identities(sql, version, &config.streaming.publication_name, is_captured).await?;
+        let identities =
+            catalog::identities(sql, version, &config.streaming.publication_name, false, is_captured).await?;
         let columns = || identities.iter().flat_map(|table| &table.columns);
         if columns().any(|column| !scanner.supported.contains_key(&column.type_oid)) {
             let (mut types, placeholder) = (TypeRegistry::default(), Placeholder::new(&config.types.placeholder));

@@ -20,8 +20,14 @@ use levada_connector_api::{
     self as api, Bytes, Config, ConnectorConfig, ConnectorError, SourceOffset, SourceRecord,
     verify::{Column, Kind, Row, SourceCheck, SourceTable, StoredOffsets, Symptom},
 };
+use levada_connector_cdc::mirror::{Copies, Phase};
 use serde_json::{Value as Json, json};
-use std::{collections::HashMap, sync::mpsc, thread};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, HashMap},
+    sync::mpsc,
+    thread,
+};
 use tokio::runtime::Runtime;
 
 /// The limits of a batch of lines between the two threads of a scan (invariant 9).
@@ -33,6 +39,8 @@ pub(crate) struct Verifier {
     config: SourceConfig,
     capture: Capture,
     tables: HashMap<String, (TableInfo, Table)>,
+    /// The offsets of a mirror's copies when the last barrier was reached, by table name.
+    copies: RefCell<BTreeMap<String, SourceOffset>>,
     runtime: Runtime,
 }
 
@@ -40,7 +48,13 @@ impl Verifier {
     pub(crate) fn new(raw: &Config) -> api::Result<Self> {
         let config = SourceConfig::parse(raw)?;
         let capture = Capture::new(&config, raw, 0, &uuid::Uuid::new_v4().to_string());
-        Ok(Self { config, capture, tables: HashMap::new(), runtime: levada_connector_kit::jdbc::runtime()? })
+        Ok(Self {
+            config,
+            capture,
+            tables: HashMap::new(),
+            copies: RefCell::default(),
+            runtime: levada_connector_kit::jdbc::runtime()?,
+        })
     }
 
     fn offset<'a>(&self, offsets: &'a StoredOffsets) -> Option<&'a SourceOffset> {
@@ -129,12 +143,16 @@ fn describe(capture: &Capture, info: &TableInfo, table: &Table) -> SourceTable {
     described.obstacle = info.has_children.then(|| {
         "other tables inherit from it, and its snapshot has their rows while its stream lacks their changes".to_owned()
     });
+    if planner.copies.named(&described.name).is_some_and(|copy| copy.phase == Phase::Held) {
+        described.obstacle = Some("its copy is held until `levada resync` confirms it".to_owned());
+    }
     described
 }
 
 impl SourceCheck for Verifier {
     fn tables(&mut self) -> api::Result<Vec<SourceTable>> {
         let (config, planner) = (&self.config, &mut self.capture.planner);
+        planner.copies = Copies::load(self.copies.borrow().clone());
         let planned = self.runtime.block_on(Box::pin(async {
             let mut database = open(config).await?;
             catalog::load_types(&database.sql, &mut planner.types).await?;
@@ -156,10 +174,15 @@ impl SourceCheck for Verifier {
 
     fn has_reached(&self, barrier: &Json, offsets: &StoredOffsets) -> bool {
         let position = self.offset(offsets).and_then(|offset| Position::from_offset(offset).ok());
-        position.zip(barrier.as_u64()).is_some_and(|(position, lsn)| {
+        let has_reached = position.zip(barrier.as_u64()).is_some_and(|(position, lsn)| {
             let is_reading = position.in_snapshot() || position.progress.is_some() || position.incremental.is_some();
-            !is_reading && position.resume().from >= lsn
-        })
+            let has_scanned = position.mirror.is_none_or(|mirror| !mirror.is_loading && mirror.scanned >= lsn);
+            !is_reading && has_scanned && position.resume().from >= lsn
+        });
+        if has_reached && self.config.preset.is_mirror() {
+            self.copies.replace(offset::histories(&self.config.capture.topic_prefix, offsets));
+        }
+        has_reached
     }
 
     fn scan(

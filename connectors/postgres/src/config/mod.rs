@@ -8,6 +8,7 @@ mod capture;
 mod connection;
 mod enums;
 mod events;
+mod preset;
 mod reselect;
 mod rules;
 mod schema_changes;
@@ -20,6 +21,7 @@ pub(crate) use capture::CaptureConfig;
 pub(crate) use connection::{ConnectionConfig, SslMode};
 pub(crate) use enums::*;
 pub(crate) use events::EventsConfig;
+pub(crate) use preset::{PresetConfig, preset_defaults};
 pub(crate) use reselect::Reselect;
 pub(crate) use rules::{rejected_when_changed, unsupported};
 pub(crate) use schema_changes::SchemaChangesConfig;
@@ -34,6 +36,9 @@ use levada_connector_api::ConnectorConfig;
 #[derive(Clone, Debug, ConnectorConfig)]
 #[config(rule = rules::check)]
 pub(crate) struct SourceConfig {
+    /// The preset.
+    #[config(flatten)]
+    pub preset: PresetConfig,
     /// Where the server is and how it is reached.
     #[config(flatten)]
     pub connection: ConnectionConfig,

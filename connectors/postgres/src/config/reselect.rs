@@ -28,6 +28,11 @@ impl Reselect {
         read(config, &name, &mut Vec::new())
     }
 
+    /// Reads every value that the server did not send, as a mirror does.
+    pub(crate) fn unsent() -> Self {
+        Self { columns: Choice::default(), unavailable: true, nulls: false, event_key: false, fail: false }
+    }
+
     /// Whether values of a column are read.
     pub(crate) fn column(&self, schema: &str, table: &str, column: &str) -> bool {
         self.columns.is_all() || self.columns.chooses(&format!("{schema}.{table}:{column}"))

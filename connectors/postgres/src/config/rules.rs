@@ -135,6 +135,7 @@ pub(super) fn check(config: &Config) -> Vec<KeyError> {
         }
     }
     verify_needs_roots(config, &mut errors);
+    errors.extend(super::preset::check(config));
     errors.extend(super::reselect::check(config));
     if let Err(reason) = crate::pattern::KeyColumns::parse(config.get("message.key.columns").map_or("", |text| text)) {
         let value = config.get("message.key.columns").map_or("", String::as_str);

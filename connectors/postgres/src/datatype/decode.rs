@@ -52,6 +52,8 @@ pub(crate) enum Decode {
     HalfVector,
     SparseVector(Arc<Schema>),
     Array(Box<Decode>, u8),
+    /// Rejects what the inner one would alter: an infinite value, or an array whose first index is not 1.
+    Strict(Box<Decode>),
 }
 
 pub(crate) use levada_connector_kit::jdbc::sink::event::Placeholder;
@@ -167,6 +169,10 @@ impl Decode {
     pub(crate) fn decode(&self, raw: &[u8], owner: &Bytes) -> Result<Value, DecodeError> {
         Ok(match self {
             Self::Text => return text(raw, owner),
+            Self::Strict(_) if raw.ends_with(b"infinity") || raw.starts_with(b"[") => {
+                return Err(DecodeError::new("a finite value, or an array whose first index is 1"));
+            }
+            Self::Strict(inner) => return inner.decode(raw, owner),
             Self::Int32 => Value::Int32(i32::try_from(integer(raw)?).map_err(|_| DecodeError::new("of 32 bits"))?),
             Self::Int64 => Value::Int64(integer(raw)?),
             Self::Int16 => Value::Int16(i16::try_from(integer(raw)?).map_err(|_| DecodeError::new("of 16 bits"))?),

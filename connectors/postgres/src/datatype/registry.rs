@@ -68,3 +68,18 @@ impl Extend<(u32, TypeInfo)> for TypeRegistry {
         self.0.extend(types);
     }
 }
+
+/// Length and scale that a type's modifier declares.
+pub(crate) fn length_and_scale(name: &str, modifier: i32) -> (Option<i32>, Option<i32>) {
+    match (name, modifier) {
+        (_, ..0) => (None, None),
+        ("numeric", 4..) => {
+            let modifier = modifier - 4;
+            (Some(modifier >> 16 & 0xffff), Some(((modifier & 0x7ff) ^ 1024) - 1024))
+        }
+        ("varchar" | "bpchar", 4..) => (Some(modifier - 4), None),
+        ("bit" | "varbit", _) => (Some(modifier), None),
+        ("time" | "timetz" | "timestamp" | "timestamptz", _) => (None, Some(modifier)),
+        _ => (None, None),
+    }
+}

@@ -114,7 +114,9 @@ async fn examine(config: &SourceConfig, raw: &Config) -> Vec<Finding> {
         let facts = Facts::load(&sql, config, &filters).await?;
         let mut findings = evaluate(config, &facts);
         findings.extend(ineffective_masks(&sql, config, raw, &facts).await?);
-        findings.extend(defaults::find(&sql, &filters, raw).await?);
+        if !config.preset.is_mirror() {
+            findings.extend(defaults::find(&sql, &filters, raw).await?);
+        }
         if let Some(own) = raw.get("name").filter(|_| config.snapshot.streams())
             && let Some(holder) = holder(&sql, &config.streaming.slot_name, own).await?
         {

@@ -22,14 +22,25 @@ pub(crate) fn evaluate(config: &SourceConfig, facts: &Facts) -> Vec<Finding> {
     let mut findings = Findings(Vec::new());
     server(config, facts, &mut findings);
     slot(config, facts, &mut findings);
+    let of_server = findings.0.len();
     reading(config, facts, &mut findings);
     publication(config, facts, &mut findings);
+    if config.preset.is_mirror() && facts.slot.is_some() && facts.publication.is_some() {
+        // One table must not stop a mirror that has run before. The task reports each table that it cannot read or publish.
+        for finding in findings.0.iter_mut().skip(of_server).filter(|finding| finding.severity == Error) {
+            finding.severity = Warning;
+        }
+    }
     findings.0.extend(super::partitions::evaluate(config, &facts.partitions, facts.publication.is_some()));
     guardrail(config, facts, &mut findings);
     signals(config, facts, &mut findings);
-    identities(config, facts, &mut findings);
-    keys_of_events(config, facts, &mut findings);
-    shared_topics(config, facts, &mut findings);
+    if config.preset.is_mirror() {
+        mirror(facts, &mut findings);
+    } else {
+        identities(config, facts, &mut findings);
+        keys_of_events(config, facts, &mut findings);
+        shared_topics(config, facts, &mut findings);
+    }
     log(config, facts, &mut findings);
     findings.0
 }
@@ -340,6 +351,28 @@ fn identities(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
         sql.join(" ")
     );
     findings.add("replica.identity.autoset.values", Warning, text);
+}
+
+/// Checks what `preset=mirror` does to the server.
+fn mirror(facts: &Facts, findings: &mut Findings) {
+    if facts.standby {
+        let text = "it is a standby, and preset=mirror has to alter the publication and the tables; name the primary";
+        findings.add("database.hostname", Error, text.to_owned());
+    }
+    let captured: BTreeSet<_> = facts.tables.iter().map(|table| &table.id).collect();
+    let keyless = facts.keyless.iter().filter(|(table, _)| captured.contains(table)).map(|(_, keyless)| keyless);
+    let keyless = Vec::from_iter(keyless.collect::<BTreeSet<_>>());
+    let sql: Vec<_> = keyless.iter().map(|id| format!("ALTER TABLE {} REPLICA IDENTITY FULL;", id.quoted())).collect();
+    let now = match keyless.len() {
+        0 => String::new(),
+        count => format!(" {count} captured tables have no key now, so it will run: {}", sql.join(" ")),
+    };
+    let text = format!(
+        "the connector sets REPLICA IDENTITY FULL on each table without a usable key, which takes a short exclusive lock. When \
+         the key of a mirrored table is dropped, the server rejects its UPDATEs and DELETEs until then; to avoid that, set \
+         REPLICA IDENTITY FULL before you drop a key.{now}"
+    );
+    findings.add("preset", if keyless.is_empty() { Advice } else { Warning }, text);
 }
 
 /// Finds keys that would be null, which would make the rows of a compacted topic indistinguishable.

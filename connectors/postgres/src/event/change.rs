@@ -3,6 +3,7 @@
 use super::{Batch, Emitter, Moment};
 use crate::table::{DecodedRow, Table};
 use levada_connector_api::{Header, Schema, SchemaType, SourceRecord, Str, Value};
+use levada_connector_cdc::mirror::{Reload, announcement};
 use std::sync::Arc;
 
 /// The header that lists the fields of `after` whose values were not sent and have no recognizable placeholder. It is
@@ -114,6 +115,13 @@ impl Emitter {
         let mut record = self.record(table, Value::Null, value, None);
         record.key_schema = None;
         batch.push(record);
+    }
+
+    /// The announcement of a mirrored table's row schema.
+    pub(crate) fn announce(&self, table: &Table, mark: Option<Reload>, batch: &mut Batch) {
+        let headers = [announcement(&table.value_schema)].into_iter().chain(mark.map(Reload::header)).collect();
+        let record = self.record(table, Value::Null, Value::Null, None);
+        batch.push(SourceRecord { key_schema: None, value_schema: None, headers, ..record });
     }
 
     fn envelope(

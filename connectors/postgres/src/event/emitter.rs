@@ -270,9 +270,9 @@ impl Emitter {
 
     /// A record of a table.
     pub(super) fn record(&self, table: &Table, key: Value, value: Value, own: Option<Header>) -> SourceRecord {
-        let headers = match own {
-            None => self.headers.clone(),
-            Some(own) => std::iter::once(own).chain(self.headers.iter().cloned()).collect(),
+        let headers = match (own, table.mirrored.as_ref().and_then(|mirrored| mirrored.mark.clone())) {
+            (None, None) => self.headers.clone(),
+            (own, mark) => own.into_iter().chain(mark).chain(self.headers.iter().cloned()).collect(),
         };
         SourceRecord {
             topic: Arc::clone(&table.topic),

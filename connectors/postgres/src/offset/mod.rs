@@ -4,13 +4,15 @@
 //! Levada's keys record which server and publication the position belongs to (`levada_system`, `levada_timeline`,
 //! `levada_publication`), which tables were published (`levada_published`), the progress of snapshots
 //! (`levada_snapshot`, `levada_incremental`, `levada_resync`), and which upcoming changes the initial snapshot already contains
-//! (`levada_covered`). Debezium ignores unknown keys.
+//! (`levada_covered`). A mirror adds `levada_mirror`. Debezium ignores unknown keys.
 //!
 //! This is the stored form. The reader's `Ledger` builds it, and resumes from it.
 
+mod histories;
 mod log;
 mod position;
 
+pub(crate) use histories::{histories, history_partition};
 pub(crate) use log::Resume;
 pub(crate) use log::{LogPosition, Sent};
-pub(crate) use position::{Covered, Current, Incremental, Position, Progress, Resync, partition};
+pub(crate) use position::{Covered, Current, Incremental, MirrorProgress, Position, Progress, Resync, partition};

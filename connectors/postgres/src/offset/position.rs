@@ -71,6 +71,15 @@ pub(crate) struct Resync {
     pub unread: Vec<String>,
 }
 
+/// How far a mirror is with what the stream does not carry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct MirrorProgress {
+    /// The position before which every change of the catalog was seen.
+    pub scanned: u64,
+    /// Whether tables wait for a read, not counting those that cannot be read.
+    pub is_loading: bool,
+}
+
 /// A position in a database's changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Position {
@@ -86,6 +95,8 @@ pub(crate) struct Position {
     pub incremental: Option<Incremental>,
     /// The latest resynchronization.
     pub resync: Option<Resync>,
+    /// The progress of a mirror.
+    pub mirror: Option<MirrorProgress>,
     /// The OIDs of the captured tables, if they are remembered.
     pub tables: Option<BTreeSet<u32>>,
     /// The OIDs of the captured tables in the publication, unless it is a publication of all tables.
@@ -172,7 +183,11 @@ impl Position {
             set("levada_incremental", incremental.to_json());
         }
         if let Some(Resync { id, unread }) = &self.resync {
-            set("levada_resync", json!({ "id": id, "done": self.incremental.is_none(), "unread": unread }));
+            let is_done = self.incremental.is_none() && self.mirror.is_none_or(|mirror| !mirror.is_loading);
+            set("levada_resync", json!({ "id": id, "done": is_done, "unread": unread }));
+        }
+        if let Some(MirrorProgress { scanned, is_loading }) = self.mirror {
+            set("levada_mirror", json!({ "scanned": number(scanned), "loading": is_loading }));
         }
         if let Some(tables) = &self.tables {
             set("levada_tables", distances(tables));
@@ -212,6 +227,7 @@ impl Position {
             covered: offset.get("levada_covered").and_then(Covered::from_json),
             incremental: offset.get("levada_incremental").and_then(Incremental::from_json),
             resync: offset.get("levada_resync").and_then(Resync::from_json),
+            mirror: offset.get("levada_mirror").and_then(MirrorProgress::from_json),
             tables: offset.get("levada_tables").and_then(tables),
             published: offset.get("levada_published").and_then(tables).map(Arc::new),
             signals: signals(offset),
@@ -253,6 +269,15 @@ fn transaction(offset: &SourceOffset) -> Option<TransactionCount> {
     let collections: Vec<_> = offset.iter().filter_map(count).collect();
     let total = collections.iter().map(|(_, count)| count).sum();
     Some(TransactionCount { xid, total, collections })
+}
+
+impl MirrorProgress {
+    fn from_json(value: &Value) -> Option<Self> {
+        Some(Self {
+            scanned: value.get("scanned")?.as_i64()?.cast_unsigned(),
+            is_loading: value.get("loading")?.as_bool()?,
+        })
+    }
 }
 
 impl Resync {
@@ -374,6 +399,7 @@ mod tests {
                 done: 2,
             }),
             resync: Some(Resync { id: "r".to_owned(), unread: vec!["a.b".to_owned()] }),
+            mirror: Some(MirrorProgress { scanned: 9, is_loading: true }),
             tables: Some(BTreeSet::from([16_384, u32::MAX, 16_390])),
             published: Some(Arc::new((20_000..21_000).collect())),
             signals: BTreeMap::from([(0, 5)]),

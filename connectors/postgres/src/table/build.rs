@@ -3,9 +3,9 @@
 
 use super::{ColumnPlan, KeyPart, KeyPlan, Labels, Table, parameters, placeholder::missing};
 use crate::{
-    catalog::TableInfo,
+    catalog::{CatalogColumn, TableInfo},
     config::TypesConfig,
-    datatype::{Codec, Kind, Placeholder, TypeRegistry, default_value, is_computed, make_addable},
+    datatype::{Codec, Kind, Placeholder, TypeRegistry, default_value, is_computed, length_and_scale, make_addable},
     filter::Filters,
     mask::{Mask, Masks},
     naming::Naming,
@@ -16,8 +16,8 @@ use std::sync::Arc;
 
 /// Builds the plans of tables.
 pub(crate) struct Builder {
-    types_config: TypesConfig,
-    placeholder: Placeholder,
+    pub(super) types_config: TypesConfig,
+    pub(super) placeholder: Placeholder,
     filters: Filters,
     masks: Masks,
     naming: Naming,
@@ -26,12 +26,13 @@ pub(crate) struct Builder {
 }
 
 /// A column while its plan is built.
-struct Column {
+pub(super) struct Column {
     name: String,
-    schema: Schema,
+    pub field: String,
+    pub schema: Schema,
     /// Its schema within a key, if that differs.
     key_schema: Option<Schema>,
-    plan: ColumnPlan,
+    pub plan: ColumnPlan,
 }
 
 impl Builder {
@@ -53,11 +54,16 @@ impl Builder {
         &self.filters
     }
 
+    /// Whether events have the values of a column as they are.
+    pub(crate) fn leaves_intact(&self, schema: &str, table: &str, column: &str) -> bool {
+        self.filters.leaves_intact(&self.masks, schema, table, column)
+    }
+
     /// Derives a table's announcement from the catalog, for snapshots. `stored` says whether stored generated columns
     /// are replicated.
     pub(crate) fn announce(info: &TableInfo, stored: bool) -> Relation {
         let key = info.key();
-        let column = |column: &crate::catalog::CatalogColumn| RelationColumn {
+        let column = |column: &CatalogColumn| RelationColumn {
             in_identity: key.contains(&column.name),
             name: column.name.clone(),
             type_oid: column.type_oid,
@@ -87,14 +93,29 @@ impl Builder {
 
     /// The plan of a table. `info` is its current catalog entry, which may be newer than the announcement, or missing.
     pub(crate) fn table(&self, relation: &Relation, info: Option<&TableInfo>, types: &TypeRegistry) -> Table {
+        let (topic, keys) = (self.naming.table(&relation.schema, &relation.name), self.key_columns(relation, info));
+        let column = |column: &RelationColumn| {
+            let codec = Codec::of(&self.types_config, types, &self.placeholder, column.type_oid, column.modifier);
+            let known = info.and_then(|info| info.columns.iter().find(|known| known.name == column.name));
+            self.column(relation, column, known, codec, types, keys.contains(&column.name))
+        };
+        Table {
+            row_keys: [row_key(relation, info, &Self::own_key(relation, info)), row_key(relation, info, &keys)],
+            labels: Labels::of(relation, types),
+            ..self.assemble(relation, topic, &keys, relation.columns.iter().map(column).collect(), |_| {})
+        }
+    }
+
+    /// The plan for these columns, without row keys and labels. `describe` completes the schema of a row.
+    pub(super) fn assemble(
+        &self,
+        relation: &Relation,
+        topic: Arc<str>,
+        keys: &[String],
+        mut columns: Vec<Option<Column>>,
+        describe: impl FnOnce(&mut Schema),
+    ) -> Table {
         let (schema, name) = (relation.schema.as_str(), relation.name.as_str());
-        let topic = self.naming.table(schema, name);
-        let keys = self.key_columns(relation, info);
-        let mut columns: Vec<_> = relation
-            .columns
-            .iter()
-            .map(|column| self.column(relation, column, info, types, keys.contains(&column.name)))
-            .collect();
         let mut value_schema = Schema::new(SchemaType::Struct).named(self.naming.schema(&format!("{topic}.Value")));
         value_schema.optional = true;
         for column in columns.iter().flatten().filter(|column| column.plan.in_value) {
@@ -103,16 +124,15 @@ impl Builder {
                 let (parameter, text) = mask.parameter();
                 field.parameters.insert(parameter.to_owned(), text);
             }
-            let name = self.naming.field(&column.name);
-            value_schema.fields.push(Field { name, schema: Arc::new(field) });
+            value_schema.fields.push(Field { name: column.field.clone(), schema: Arc::new(field) });
         }
+        describe(&mut value_schema);
         let value_schema = Arc::new(value_schema);
-        let key = self.key(&topic, &keys, &mut columns);
+        let key = self.key(&topic, keys, &mut columns);
         let in_value = |(place, column): (usize, &Option<Column>)| {
             column.as_ref().is_some_and(|column| column.plan.in_value).then_some(place)
         };
         let fields = columns.iter().enumerate().filter_map(in_value).collect();
-        let row_keys = [row_key(relation, info, &Self::own_key(relation, info)), row_key(relation, info, &keys)];
         Table {
             id: crate::catalog::TableId { schema: schema.to_owned(), name: name.to_owned() },
             envelope_schema: Arc::new(self.envelope(&topic, &value_schema)),
@@ -127,8 +147,10 @@ impl Builder {
                 .collect(),
             max: usize::try_from(self.types_config.max_value).ok().filter(|max| *max > 0).unwrap_or(usize::MAX),
             fields,
-            row_keys,
-            labels: Labels::of(relation, types),
+            row_keys: Default::default(),
+            labels: Labels::default(),
+            unsent: 0,
+            mirrored: None,
             topic,
         }
     }
@@ -158,11 +180,12 @@ impl Builder {
         of_catalog.iter().filter(|name| sent(name)).cloned().collect()
     }
 
-    fn column(
+    pub(super) fn column(
         &self,
         relation: &Relation,
         column: &RelationColumn,
-        info: Option<&TableInfo>,
+        known: Option<&CatalogColumn>,
+        codec: Option<Codec>,
         types: &TypeRegistry,
         in_key: bool,
     ) -> Option<Column> {
@@ -171,14 +194,13 @@ impl Builder {
         if !in_value && !in_key {
             return None;
         }
-        let codec = Codec::of(&self.types_config, types, &self.placeholder, column.type_oid, column.modifier)?;
-        let known = info.and_then(|info| info.columns.iter().find(|known| known.name == column.name));
+        let codec = codec?;
         let mut field = codec.schema.clone();
         field.optional = !known.is_some_and(|known| known.not_null);
         let root = types.root(column.type_oid, column.modifier);
         if let (Some(expression), Some((info, ..))) = (known.and_then(|known| known.default.as_ref()), root) {
             let type_name = if matches!(info.kind, Kind::Enum(_)) { "enum" } else { &info.name };
-            let scale = parameters::length_and_scale(&info.name, root.map_or(-1, |(.., modifier)| modifier)).1;
+            let scale = length_and_scale(&info.name, root.map_or(-1, |(.., modifier)| modifier)).1;
             field.default =
                 default_value(&codec, type_name, scale, expression).filter(|_| in_key || !is_computed(expression));
         }
@@ -195,7 +217,7 @@ impl Builder {
             key_schema = in_key.then(|| field.clone());
             parameters::propagate(&mut field, types, &column.name, column.type_oid, column.modifier);
         }
-        let length = root.and_then(|(info, _, modifier)| parameters::length_and_scale(&info.name, modifier).0);
+        let length = root.and_then(|(info, _, modifier)| length_and_scale(&info.name, modifier).0);
         let mask = self.masks.of(schema, table, &column.name, length.and_then(|length| usize::try_from(length).ok()));
         let texts = |mask: &Mask| field.kind == SchemaType::String || matches!(mask, Mask::Truncate(_));
         let mask = mask.filter(texts);
@@ -211,7 +233,13 @@ impl Builder {
             mask,
             in_value,
         };
-        Some(Column { name: column.name.clone(), schema: field, key_schema, plan })
+        Some(Column {
+            name: column.name.clone(),
+            field: self.naming.field(&column.name),
+            schema: field,
+            key_schema,
+            plan,
+        })
     }
 
     fn key(&self, topic: &str, names: &[String], columns: &mut [Option<Column>]) -> Option<KeyPlan> {
@@ -223,7 +251,7 @@ impl Builder {
                 if column.name == *name {
                     let part = if column.plan.extra { KeyPart::Extra(extra) } else { KeyPart::Value(value) };
                     let field = column.key_schema.as_ref().unwrap_or(&column.schema);
-                    let field = Field { name: self.naming.field(name), schema: Arc::new(field.clone()) };
+                    let field = Field { name: column.field.clone(), schema: Arc::new(field.clone()) };
                     schema.fields.push(field);
                     parts.push(part);
                     break;

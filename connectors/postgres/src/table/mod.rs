@@ -2,13 +2,15 @@
 
 mod build;
 mod labels;
+mod mirror;
 mod parameters;
 mod placeholder;
 mod row;
 
+pub(crate) use crate::datatype::length_and_scale;
 pub(crate) use build::Builder;
 pub(crate) use labels::Labels;
-pub(crate) use parameters::length_and_scale;
+pub(crate) use mirror::{Mirrored, RowSource};
 pub(crate) use row::{DecodedRow, RowError, line_field, unescaped};
 
 use crate::{catalog::TableId, datatype::Decode, mask::Mask};
@@ -46,6 +48,10 @@ pub(crate) struct Table {
     row_keys: [Vec<(usize, String)>; 2],
     /// The enum labels that the schemas contain.
     pub labels: Labels,
+    /// How many of the last `columns` a row of the stream lacks.
+    unsent: usize,
+    /// What only the plan of a mirrored table has.
+    pub mirrored: Option<Mirrored>,
 }
 
 /// A column.

@@ -1,6 +1,6 @@
 //! `column.propagate.source.type` and `datatype.propagate.source.type`: a column's database type in its schema.
 
-use crate::datatype::{Kind, TypeRegistry, interval_precision};
+use crate::datatype::{Kind, TypeRegistry, interval_precision, length_and_scale};
 use levada_connector_api::Schema;
 
 /// Adds the parameters: type, length, scale and name of the column, as the JDBC driver names them.
@@ -48,20 +48,5 @@ fn common(name: &str) -> (i32, i32) {
         "timestamptz" => (35, 6),
         "interval" => (49, 6),
         _ => (i32::MAX, 0),
-    }
-}
-
-/// Length and scale that a type's modifier declares.
-pub(crate) fn length_and_scale(name: &str, modifier: i32) -> (Option<i32>, Option<i32>) {
-    match (name, modifier) {
-        (_, ..0) => (None, None),
-        ("numeric", 4..) => {
-            let modifier = modifier - 4;
-            (Some(modifier >> 16 & 0xffff), Some(((modifier & 0x7ff) ^ 1024) - 1024))
-        }
-        ("varchar" | "bpchar", 4..) => (Some(modifier - 4), None),
-        ("bit" | "varbit", _) => (Some(modifier), None),
-        ("time" | "timetz" | "timestamp" | "timestamptz", _) => (None, Some(modifier)),
-        _ => (None, None),
     }
 }

@@ -83,13 +83,15 @@ impl Table {
         owner: &Bytes,
         before: Option<&DecodedRow>,
     ) -> Result<DecodedRow, RowError> {
-        if row.len() != self.columns.len() {
+        let sent = row.len();
+        if sent + self.unsent != self.columns.len() {
             return Err(self.misfit());
         }
         let whole = row;
         let mut decoded = self.room();
         for (index, column) in self.columns.iter().enumerate() {
-            let cell = row.next().ok().flatten().ok_or_else(|| self.misfit())?;
+            let cell =
+                if index < sent { row.next().ok().flatten().ok_or_else(|| self.misfit())? } else { Cell::Unchanged };
             let Some(plan) = column else { continue };
             let value = match cell {
                 Cell::Text(text) if text.len() > self.max => {

@@ -14,6 +14,7 @@ mod health;
 mod json;
 mod large;
 mod locked;
+mod mirror;
 mod new_tables;
 mod partitions;
 mod postgis;

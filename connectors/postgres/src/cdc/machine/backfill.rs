@@ -9,7 +9,7 @@
 use super::{
     capture::Capture,
     chunk::{ChunkOutcome, ChunkRequest, ChunkRows, HeldChunk},
-    command::{Command, Query},
+    command::{Command, MirrorQuery, Query},
     commits::{LONG_WAIT, PendingCommits},
     now::{Now, WallTime},
     repair::Repairs,
@@ -39,6 +39,8 @@ enum Attempt {
     Repair,
     /// A blocking snapshot at this WAL position.
     Whole(Moment),
+    /// The read of a mirrored table at this WAL position.
+    Mirror(u32, Moment),
 }
 
 /// Schedules the table reads, and holds the chunk that waits for the stream.
@@ -50,7 +52,7 @@ pub(super) struct Backfill {
     /// The keys that wait for a repair. They precede the chunks of tables.
     pub repairs: Repairs,
     /// Whether the chunk that is being read belongs to a repair.
-    is_repairing: bool,
+    pub is_repairing: bool,
     /// The earliest time for the next chunk attempt, or for the next request of the server's position while a chunk is
     /// held.
     chunk_at: Option<Duration>,
@@ -76,6 +78,12 @@ impl Backfill {
         }
         (self.whole_at, self.attempt) = (None, Some(Attempt::Whole(moment)));
         Some(Command::Query(Query::Snapshot))
+    }
+
+    /// Attempts the read of a mirrored table at `moment`.
+    pub(super) fn try_mirror_read(&mut self, oid: u32, moment: Moment) -> Command {
+        self.attempt = Some(Attempt::Mirror(oid, moment));
+        Command::Query(Query::Snapshot)
     }
 
     /// Does what is due for the incremental snapshot. A chunk is read only `between` two transactions.
@@ -140,6 +148,10 @@ impl Backfill {
                 tables.defer(Obstacle::BlockingSnapshot);
                 vec![Command::Deliver, Command::Query(Query::ReadWhole(moment))]
             }
+            Attempt::Mirror(oid, moment) => {
+                self.held = None;
+                vec![Command::Deliver, Command::Query(Query::Mirror(MirrorQuery::Read(oid, moment)))]
+            }
             Attempt::Repair => {
                 let Some((table, keys)) = self.repairs.next() else { return vec![Command::Query(Query::AbandonChunk)] };
                 let requested = TableRequest { table: table.to_owned(), filter: None };
@@ -171,11 +183,15 @@ impl Backfill {
                 Attempt::Chunk => format!("incremental snapshot of {}", chunked_name(&capture.ledger.tables)),
                 Attempt::Repair => "repair".to_owned(),
                 Attempt::Whole(_) => "blocking snapshot".to_owned(),
+                Attempt::Mirror(..) => "read of a table".to_owned(),
             };
             capture.output.warn(format!(
                 "the {what} waits for transactions that are in the log but that other sessions do not see, or that began \
                  before this task did (pg_stat_activity has them): is a synchronous standby offline?"
             ));
+        }
+        if let Attempt::Mirror(..) = attempt {
+            return Vec::new();
         }
         if let Attempt::Whole(_) = attempt {
             self.whole_at = Some(now.elapsed + RETRY);
@@ -201,6 +217,7 @@ impl Backfill {
             Ok(ChunkOutcome::Rows(rows)) => self.hold(capture, *rows)?,
             Ok(ChunkOutcome::Empty) => TableState::Streamed,
             Ok(ChunkOutcome::Gone) => TableState::Skipped,
+            Ok(ChunkOutcome::Outdated) => return Ok(self.retry_later(now)),
             Ok(ChunkOutcome::Unordered) => {
                 capture.output.warn(format!(
                     "table {table} is skipped by the incremental snapshot: its event key is not a unique, non-null \
@@ -249,6 +266,7 @@ impl Backfill {
                 }
                 Err(error) => error.to_string(),
             },
+            Ok(ChunkOutcome::Outdated) => return Ok(self.retry_later(now)),
             Ok(_) => "its table is not captured, or has no unique key".to_owned(),
             Err(error) if error.code() == Some(LOCK_NOT_AVAILABLE) => {
                 self.chunk_at = Some(now.elapsed + LOCKED_RETRY);
@@ -263,6 +281,11 @@ impl Backfill {
         capture.output.warn(format!("a repair is aborted: {reason}"));
         self.repairs.advance(usize::MAX, &mut capture.ledger.repaired);
         Ok(commands)
+    }
+
+    fn retry_later(&mut self, now: Now) -> Vec<Command> {
+        self.chunk_at = Some(now.elapsed + LOCKED_RETRY);
+        Vec::new()
     }
 
     /// Holds the rows back, and returns the new state of their table.
@@ -280,6 +303,9 @@ impl Backfill {
     pub(crate) fn stream_reached(&mut self, capture: &mut Capture, lsn: u64, time: WallTime) {
         let Some(chunk) = self.held.take_if(|chunk| chunk.is_reached(lsn)) else { return };
         self.chunk_at = None;
+        if !capture.planner.fits_its_copy(&chunk.table) {
+            return;
+        }
         if let Some(keys) = chunk.repaired_keys {
             chunk.emit(&mut KeyCursor::default(), &mut capture.output, capture.ledger.log.lsn, time);
             return self.repairs.advance(keys, &mut capture.ledger.repaired);

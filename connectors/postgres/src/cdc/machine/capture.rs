@@ -16,7 +16,7 @@ use crate::{
     filter::Filters,
     mask::Masks,
     naming::Naming,
-    offset::Position,
+    offset::{MirrorProgress, Position},
     pattern::Choice,
     signal::TableRequest,
     table::{Builder, Table},
@@ -76,13 +76,23 @@ impl Capture {
             table_schemas: TableSchemas::new(config, &naming, &schemas),
             output: Output::new(config, Emitter::new(options, schemas, &naming)),
             planner: Planner::new(config, raw, builder),
-            incomplete: IncompleteRows::new(Reselect::of(raw)),
+            incomplete: IncompleteRows::new(if config.preset.is_mirror() {
+                Some(Reselect::unsent())
+            } else {
+                Reselect::of(raw)
+            }),
         }
     }
 
     /// Takes the ledger to resume from, and prepares its tables for the plan `course`.
     pub(crate) fn start(&mut self, ledger: Ledger, course: &StartPlan, captured: &[(u32, TableId)]) {
         self.ledger = ledger;
+        if self.config.preset.is_mirror() {
+            // Its copies record which tables have to be read.
+            self.ledger.tables.end_whole();
+            self.ledger.covered = None;
+            return;
+        }
         self.planner.note_topics(captured);
         let (config, tables) = (&self.config.snapshot, &mut self.ledger.tables);
         if config.new_tables == "off" {
@@ -146,7 +156,14 @@ impl Capture {
     }
 
     /// Takes the batch, with the position after it, if any. `None` if there is nothing to deliver.
-    pub(super) fn take_delivery(&mut self, position: Option<Position>) -> Option<Delivery> {
+    pub(super) fn take_delivery(&mut self, mut position: Option<Position>) -> Option<Delivery> {
+        let mut copies = Vec::new();
+        if let Some(position) = position.as_mut().filter(|_| self.config.preset.is_mirror()) {
+            let is_loading =
+                self.planner.copies.pending().any(|copy| !self.ledger.stuck.contains(&(copy.table_id as u32)));
+            position.mirror = Some(MirrorProgress { scanned: self.ledger.scanned, is_loading });
+            copies = self.planner.copies.take_unstored();
+        }
         let batch = std::mem::take(&mut self.output.batch);
         let (mut offset, table_schemas) =
             (position.map(|position| position.to_offset()), self.table_schemas.take_unstored());
@@ -154,6 +171,6 @@ impl Capture {
             offset.insert(REPAIRED.to_owned(), id.into());
         }
         let is_empty = batch.records.is_empty() && offset.is_none() && table_schemas.is_empty();
-        (!is_empty).then_some(Delivery { records: batch.records, table_schemas, offset, bytes: batch.bytes })
+        (!is_empty).then_some(Delivery { records: batch.records, table_schemas, copies, offset, bytes: batch.bytes })
     }
 }

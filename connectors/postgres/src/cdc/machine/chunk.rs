@@ -44,6 +44,8 @@ pub(crate) enum ChunkOutcome {
     Gone,
     /// The table has no key that orders its rows.
     Unordered,
+    /// The stream of a mirror has not reached the table's present columns.
+    Outdated,
 }
 
 /// The rows of a chunk.
@@ -67,7 +69,8 @@ pub(crate) struct ChunkRows {
 #[derive(Debug)]
 pub(super) struct HeldChunk {
     log_end: u64,
-    table: Table,
+    /// How its rows were decoded.
+    pub table: Table,
     /// Rows in order, with the length of their lines. A row that has changed is `None`.
     rows: Vec<Option<(DecodedRow, usize)>>,
     /// The index of each key in `rows`.

@@ -7,16 +7,18 @@ use super::{
     chunk::{ChunkOutcome, ChunkRequest},
     commits::DatabaseSnapshot,
     incomplete::{ReselectRequest, Reselected},
+    mirror_read::ReadOutcome,
     output::Delivery,
     uncommitted::SpillCommand,
 };
 use crate::{
-    catalog::{TableId, TableInfo},
+    catalog::{TableId, TableIdentity, TableInfo},
     error::Result,
     event::Moment,
     pgoutput::Relation,
 };
 use levada_connector_api::{Bytes, TaskSignal};
+use levada_connector_cdc::mirror::Observation;
 use std::time::Duration;
 
 /// A source of signals other than the signal table.
@@ -92,6 +94,8 @@ pub(crate) enum Query {
     ReadWhole(Moment),
     /// Run `heartbeat.action.query`: [`Response::HeartbeatFailed`], or no response on success.
     Heartbeat(String),
+    /// A query of a mirror: [`Response::Mirror`].
+    Mirror(MirrorQuery),
 }
 
 /// The result of a command.
@@ -121,4 +125,39 @@ pub(crate) enum Response {
     Signals(Channel, Vec<TaskSignal>),
     /// The heartbeat's query has failed.
     HeartbeatFailed,
+    /// The result of a mirror's query.
+    Mirror(MirrorResponse),
+}
+
+/// A query of a mirror.
+#[derive(Debug)]
+pub(crate) enum MirrorQuery {
+    /// Look an announced table up in the catalog, and load its types: [`MirrorResponse::Identified`].
+    Identify(Relation),
+    /// Scan the catalog: [`MirrorResponse::Scanned`].
+    Scan,
+    /// Read a table with a `MirrorRead`, at this WAL position: [`MirrorResponse::Read`].
+    Read(u32, Moment),
+}
+
+/// The result of a [`MirrorQuery`].
+#[derive(Debug)]
+pub(crate) enum MirrorResponse {
+    /// The table as the catalog has it now, unless it was dropped.
+    Identified(Option<Box<TableIdentity>>),
+    /// The scan.
+    Scanned(MirrorScan),
+    /// How the read of this table ended.
+    Read(u32, Result<ReadOutcome>),
+}
+
+/// A scan of the catalog.
+#[derive(Debug)]
+pub(crate) struct MirrorScan {
+    /// What it has seen.
+    pub observation: Observation,
+    /// The end of the WAL before it.
+    pub from: u64,
+    /// The end of the WAL after it.
+    pub until: u64,
 }

@@ -82,6 +82,11 @@ impl PendingCommits {
         !self.streamed.is_empty()
     }
 
+    /// The commits that this stream has delivered, and that the last snapshot did not see.
+    pub(crate) fn streamed(&self) -> &[u32] {
+        &self.streamed
+    }
+
     /// The transactions that an earlier stream may have delivered, and this stream's start time.
     pub(crate) fn inherited(&self) -> (&[u32], &str) {
         (&self.inherited, &self.since)

@@ -10,7 +10,7 @@ use crate::{
 use levada_connector_api::{
     Checkpoint, ConnectorError, ErrorKind, Reach, Result, SourceBatch, SourceOffset, SourcePartition,
 };
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// Where a reader begins.
 #[derive(Clone, Debug, Default)]
@@ -19,6 +19,8 @@ pub(crate) struct Restart {
     pub position: Option<Position>,
     /// The table schemas that this run of the task has handed over. The stored ones may be older.
     pub table_schemas: StoredSchemas,
+    /// The offsets of a mirror's copies at `position`, by table name.
+    pub copies: BTreeMap<String, SourceOffset>,
     /// Whether this run of the task is past its initial snapshot, so that the start-up actions are not repeated.
     pub again: bool,
 }
@@ -54,6 +56,11 @@ impl Handover {
         }
     }
 
+    /// Takes the stored offsets of a mirror's copies.
+    pub(crate) fn restore_copies(&mut self, copies: BTreeMap<String, SourceOffset>) {
+        self.restart.copies = copies;
+    }
+
     /// Where the next reader starts: after the last offset that was handed over.
     pub(crate) fn restart(&self) -> &Restart {
         &self.restart
@@ -75,6 +82,10 @@ impl Handover {
             let partition = Arc::new(table_schema::partition(&self.prefix, oid));
             self.restart.table_schemas.insert(oid, offset.clone());
             self.table_schemas.push(Checkpoint { after, partition, offset, reach: Reach::All });
+        }
+        for (table, offset) in delivery.copies {
+            self.restart.copies.insert(table.clone(), offset.clone());
+            checkpoints.push(Checkpoint::new(after, Arc::new(offset::history_partition(&self.prefix, table)), offset));
         }
         if let Some(offset) = delivery.offset {
             let position = Position::from_offset(&offset).map_err(ConnectorError::fatal)?;

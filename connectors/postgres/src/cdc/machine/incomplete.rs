@@ -42,6 +42,8 @@ pub(crate) struct ReselectRequest {
     pub keys: Vec<Vec<String>>,
     /// The byte limit, after which further rows are not kept.
     pub max_bytes: usize,
+    /// The transactions that the query has to see.
+    pub xids: Vec<u32>,
 }
 
 /// The rows that the table returned for a request.
@@ -61,11 +63,13 @@ pub(crate) struct IncompleteRows {
     rows: Vec<IncompleteRow>,
     /// The rows of the request that is in flight.
     in_flight: Vec<IncompleteRow>,
+    /// The OID of a mirrored table whose values could not be read.
+    pub failed: Option<u32>,
 }
 
 impl IncompleteRows {
     pub(crate) fn new(config: Option<Reselect>) -> Self {
-        Self { config, rows: Vec::new(), in_flight: Vec::new() }
+        Self { config, rows: Vec::new(), in_flight: Vec::new(), failed: None }
     }
 
     /// Finds the values that a row lacks. Call this before its event is built.
@@ -104,7 +108,14 @@ impl IncompleteRows {
         let near = ..self.rows.len().min(QUERY_ROWS);
         self.in_flight = self.rows.extract_if(near, |row| Arc::ptr_eq(&row.table, &table)).collect();
         let keys = self.in_flight.iter().map(|row| row.key.clone()).collect();
-        Some(ReselectRequest { table, fields: fields_of(&self.in_flight), by_event_key, keys, max_bytes: QUERY_BYTES })
+        Some(ReselectRequest {
+            table,
+            fields: fields_of(&self.in_flight),
+            by_event_key,
+            keys,
+            max_bytes: QUERY_BYTES,
+            xids: Vec::new(),
+        })
     }
 
     /// Puts the response's values into the batch. If the batch has grown too large, returns its complete part, which
@@ -124,7 +135,13 @@ impl IncompleteRows {
             // A retry may succeed, so the values are not abandoned.
             Err(error) if error.kind() == ErrorKind::Retriable => return Err(error),
             Err(error) if self.config.as_ref().is_some_and(|config| config.fail) => return Err(error),
-            Err(error) => output.warn(error.to_string()),
+            Err(error) => {
+                self.failed = in_flight.first().and_then(|row| Some(row.table.mirrored.as_ref()?.oid));
+                match self.failed {
+                    Some(_) => output.inform(format!("{error}; the table is reloaded")),
+                    None => output.warn(error.to_string()),
+                }
+            }
         }
         Ok(if output.batch.bytes >= QUERY_BYTES { self.take_complete(&mut output.batch) } else { None })
     }
@@ -137,7 +154,7 @@ impl IncompleteRows {
         }
         let rest = batch.records.split_off(count);
         let (records, bytes) = (std::mem::replace(&mut batch.records, rest), std::mem::take(&mut batch.bytes));
-        Some(Delivery { records, table_schemas: Vec::new(), offset: None, bytes })
+        Some(Delivery { records, table_schemas: Vec::new(), copies: Vec::new(), offset: None, bytes })
     }
 }
 

@@ -30,6 +30,10 @@ pub(crate) struct Ledger {
     pub signals: BTreeMap<i32, i64>,
     /// The id of the last repair whose events are all in the output.
     pub repaired: Option<String>,
+    /// The position before which a mirror has seen every change of the catalog.
+    pub scanned: u64,
+    /// The OIDs of the tables that a mirror cannot read.
+    pub stuck: BTreeSet<u32>,
     /// The latest resynchronization.
     resync: Option<Resync>,
     /// Whether the first snapshot is complete. `None` before it begins, and once the stream runs.
@@ -49,6 +53,8 @@ impl Ledger {
             covered: stored.covered,
             signals: stored.signals,
             repaired: None,
+            scanned: 0,
+            stuck: BTreeSet::new(),
             resync: stored.resync,
             snapshot: stored.snapshot,
             stored_count: stored.transaction,

@@ -12,6 +12,7 @@
 //! | [`Snapshot`] | the steps of an initial or a blocking snapshot |
 //! | [`FullRead`] | turns tables that are read in full into events |
 //! | [`Stream`] | turns the server's messages into events, and reads tables between its transactions |
+//! | [`mirror::Mirror`] | with `preset=mirror`: scans the catalog, and reads tables instead of a [`Snapshot`] |
 //! | [`Feedback`] | schedules the status updates to the server |
 //! | [`Handover`] | turns deliveries into the runtime's batches, and tracks where the next reader resumes |
 //!
@@ -33,6 +34,10 @@ mod gap;
 mod handover;
 mod incomplete;
 mod ledger;
+mod mirror;
+mod mirror_read;
+mod mirror_routes;
+mod mirror_tables;
 mod now;
 mod output;
 mod overlap;
@@ -56,8 +61,8 @@ mod uncommitted;
 pub(crate) use capture::Capture;
 pub(crate) use chunk::{ChunkOutcome, ChunkRequest, ChunkRows};
 pub(super) use command::Command;
-pub(crate) use command::{Channel, Query, Response};
-pub(crate) use commits::{DatabaseSnapshot, PendingCommits};
+pub(crate) use command::{Channel, MirrorQuery, MirrorResponse, MirrorScan, Query, Response};
+pub(crate) use commits::{DatabaseSnapshot, LONG_WAIT, PendingCommits};
 pub(crate) use feedback::Feedback;
 pub(super) use full_read::Range;
 pub(crate) use full_read::{FullRead, TablePlan};
@@ -65,6 +70,7 @@ pub(crate) use gap::{ServerFacts, end_of_timeline};
 pub(crate) use handover::Handover;
 pub(super) use handover::Restart;
 pub(crate) use incomplete::{ReselectRequest, Reselected};
+pub(crate) use mirror_read::{MirrorRead, ReadOutcome};
 pub(crate) use now::{Now, WallTime};
 pub(crate) use output::{Delivery, Due, Notice};
 pub(crate) use planner::{Planner, Reload};

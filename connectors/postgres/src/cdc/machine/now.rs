@@ -7,6 +7,11 @@ use std::time::Duration;
 pub(crate) struct WallTime(pub i64);
 
 impl WallTime {
+    /// Milliseconds since 1970.
+    pub(crate) fn millis(self) -> i64 {
+        self.0 / 1_000_000
+    }
+
     /// Microseconds since 1970.
     pub(crate) fn micros(self) -> i64 {
         self.0 / 1000

@@ -21,6 +21,8 @@ pub(crate) struct Delivery {
     pub records: Vec<SourceRecord>,
     /// The table schemas that these records announce, by table OID.
     pub table_schemas: Vec<(u32, SourceOffset)>,
+    /// The copies of a mirror that have changed up to `offset`, by table name.
+    pub copies: Vec<(String, SourceOffset)>,
     /// The offset after the last record.
     pub offset: Option<SourceOffset>,
     /// The approximate memory in bytes.
@@ -47,6 +49,13 @@ pub(crate) enum Notice {
     Stall(&'static str, Option<String>),
     /// It goes to the table's history.
     Table(TableId, StreamEvent),
+    /// Replaces the problems of a mirror.
+    Mirror {
+        /// Why tables cannot be read.
+        unread: Vec<String>,
+        /// The name of each held table, and the cause.
+        held: Vec<(String, String)>,
+    },
 }
 
 /// The batch that is being filled, and the notices that the shell has not taken yet.

@@ -10,7 +10,11 @@ use crate::{
     table::{Builder, Labels, Table},
 };
 use levada_connector_api::Config;
-use std::{collections::HashMap, sync::Arc};
+use levada_connector_cdc::mirror::Copies;
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
 /// What the shell has to read from the catalog before a table can be planned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +33,11 @@ pub(crate) struct Planner {
     pub publishes_generated: bool,
     /// Whether the publication publishes partitioned tables instead of their partitions.
     pub publishes_roots: bool,
-    builder: Builder,
+    /// The copies of a mirror. Other sources have none.
+    pub copies: Copies,
+    /// The types that a mirror has looked for, so that one which the registry never has is looked for once.
+    pub sought_types: HashSet<u32>,
+    pub(super) builder: Builder,
     /// The queries of `snapshot.select.statement.overrides`, by table.
     overrides: HashMap<String, String>,
     /// The captured tables of each topic.
@@ -46,6 +54,8 @@ impl Planner {
             types: TypeRegistry::default(),
             publishes_generated: false,
             publishes_roots: false,
+            copies: Copies::default(),
+            sought_types: HashSet::new(),
             builder,
             overrides: config.snapshot.overrides.iter().flatten().filter_map(query).collect(),
             topics: HashMap::new(),

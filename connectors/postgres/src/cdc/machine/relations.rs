@@ -11,7 +11,7 @@
 
 use super::{
     capture::Capture,
-    command::{Command, Query},
+    command::{Command, MirrorQuery, Query},
     commits::{DatabaseSnapshot, LONG_WAIT, PendingCommits},
     now::Now,
 };
@@ -28,7 +28,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 /// Time between two snapshots of step 2.
 const RETRY: Duration = Duration::from_millis(5);
 
-/// The message of a row that waits for its table's labels.
+/// The message of a row that waits for its table's labels, or for the numbers of a mirrored table's columns.
 #[derive(Debug)]
 pub(super) struct WaitingRow {
     /// Its position.
@@ -88,6 +88,17 @@ impl Relations {
         self.named(true)
     }
 
+    /// Looks up a mirrored table for a row of transaction `xid`. The response goes to [`Self::take_waiting`].
+    pub(super) fn identify(&mut self, relation: Relation, xid: Option<u32>, row: WaitingRow) -> Command {
+        self.lookup = Some(Lookup { relation, xid, since: None, row: Some(row) });
+        Command::Query(Query::Snapshot)
+    }
+
+    /// Ends the lookup of a mirrored table, and returns its OID and the row that waited.
+    pub(super) fn take_waiting(&mut self) -> Option<(u32, WaitingRow)> {
+        self.lookup.take().and_then(|lookup| Some((lookup.relation.oid, lookup.row?)))
+    }
+
     /// Handles the response of step 1.
     pub(crate) fn parents_listed(&mut self, capture: &Capture, parents: Vec<TableId>) -> Option<Command> {
         let captured = parents.into_iter().find(|id| capture.planner.filters().table(&id.schema, &id.name));
@@ -131,7 +142,12 @@ impl Relations {
                 LONG_WAIT.as_secs()
             ));
         }
-        vec![Command::Query(Query::Describe(lookup.relation.clone()))]
+        let (relation, is_mirror) = (lookup.relation.clone(), capture.config.preset.is_mirror());
+        vec![Command::Query(if is_mirror {
+            Query::Mirror(MirrorQuery::Identify(relation))
+        } else {
+            Query::Describe(relation)
+        })]
     }
 
     /// Handles the response of step 3, and plans the table. Returns the row that waited for it.

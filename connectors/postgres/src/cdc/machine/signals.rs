@@ -15,6 +15,7 @@ use crate::{
     signal::{Gathering, Request, Signal, TableRequest},
 };
 use levada_connector_api::TaskSignal;
+use levada_connector_cdc::mirror::Resync;
 use serde_json::Value;
 use std::collections::VecDeque;
 
@@ -148,9 +149,12 @@ impl Signals {
         }
         let own = capture.config.snapshot.signal_table.as_deref();
         let names: Vec<_> = captured.iter().map(|(_, id)| id.to_string()).filter(|name| Some(&**name) != own).collect();
-        let tables = &mut capture.ledger.tables;
+        let (tables, is_confirmed) = (&mut capture.ledger.tables, request.is_confirmed);
         let gathering = Gathering::after(tables.waiting(method));
         match (resolve(&id, request, &names, gathering, &mut capture.output), method) {
+            (Ok(asked), _) if capture.config.preset.is_mirror() => {
+                request_of_mirror(capture, asked, method, is_confirmed);
+            }
             (Ok(asked), Method::InChunks) => tables.request_in_chunks(asked),
             (Ok(asked), Method::Whole) => tables.request_whole(asked),
             (Err(reason), _) => {
@@ -159,6 +163,24 @@ impl Signals {
             }
         }
     }
+}
+
+/// Requests tables of a mirror. Those that cannot be read in chunks are reloaded, and a reload has no condition.
+fn request_of_mirror(capture: &mut Capture, asked: Vec<TableRequest>, method: Method, is_confirmed: bool) {
+    let mut in_chunks = Vec::new();
+    for requested in asked {
+        match capture.planner.copies.request(&requested.table, is_confirmed, method == Method::Whole) {
+            Resync::InPlace => in_chunks.push(requested),
+            Resync::Reload => {}
+            Resync::Rejected => {
+                capture
+                    .output
+                    .warn(format!("table {} is not read: only `levada resync` confirms that", requested.table));
+                capture.ledger.note_unread(requested.table);
+            }
+        }
+    }
+    capture.ledger.tables.request_in_chunks(in_chunks);
 }
 
 /// Resolves a request's patterns to the `captured` tables that they match. The request is rejected if these tables do

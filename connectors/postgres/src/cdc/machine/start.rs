@@ -11,12 +11,13 @@ use super::{
     ledger::Ledger,
     now::{Now, WallTime},
     snapshot::{Snapshot, SnapshotOpening, SnapshotSlot},
-    start_plan::{StartPlan, course},
+    start_plan::{StartPlan, course, mirror_course},
     stream::Stream,
     throttle::ReadThrottle,
 };
 use crate::{
     catalog::{Holder, SlotState, TableId, TableInfo},
+    config::MismatchStrategy,
     doctor,
     error::{Error, Result},
     lsn::Lsn,
@@ -25,7 +26,7 @@ use crate::{
     table_schema::Origin,
 };
 use levada_connector_api::{SourceOffset, SourcePartition};
-use levada_connector_cdc::Continuity;
+use levada_connector_cdc::{Continuity, mirror::Copies};
 use std::time::Duration;
 
 /// The interval between checks for commits that wait for a standby.
@@ -113,7 +114,8 @@ pub(crate) struct Start {
 
 impl Start {
     /// The start of a reader of this `connector`.
-    pub(crate) fn new(capture: Capture, restart: Restart, connector: &str) -> Self {
+    pub(crate) fn new(mut capture: Capture, mut restart: Restart, connector: &str) -> Self {
+        capture.planner.copies = Copies::load(std::mem::take(&mut restart.copies));
         let inspection = Inspection { server: ServerFacts::default(), slot: None, captured: Vec::new(), version: 0 };
         let connector = connector.to_owned();
         Self {
@@ -181,8 +183,17 @@ impl Start {
     /// Decides on the plan. Fails if changes are missing.
     fn decide(&mut self, time: WallTime) -> Result<StartCommand> {
         let (config, Inspection { server, slot, .. }) = (&self.capture.config, &self.inspection);
-        let (name, strategy) = (&config.streaming.slot_name, config.streaming.mismatch);
+        let (name, is_mirror) = (&config.streaming.slot_name, config.preset.is_mirror());
+        let strategy = if is_mirror { MismatchStrategy::TrustSlot } else { config.streaming.mismatch };
         let decision = self.stored().map(|at| evaluate(name, at, slot.as_ref(), server, strategy, time.micros()));
+        if is_mirror {
+            if decision != Some(GapDecision::Continue) {
+                let has_diverged = matches!(decision, Some(GapDecision::Gap { .. }));
+                self.capture.planner.copies.lose_changes(has_diverged, time.millis());
+            }
+            self.course = mirror_course(decision, server.republished.is_some());
+            return Ok(StartCommand::FindHolder);
+        }
         self.has_gap = decision.as_ref().is_some_and(|decision| *decision != GapDecision::Continue)
             && self.stored().is_some_and(|at| !at.in_snapshot());
         self.course = course(&config.snapshot, self.stored(), slot.is_some(), decision, self.restart.again)?;

@@ -92,6 +92,26 @@ pub(crate) fn course(
     }
 }
 
+/// Decides for a mirror, which never takes a snapshot of all tables and continues after any gap. `decision` trusts the slot.
+pub(crate) fn mirror_course(decision: Option<GapDecision>, is_republished: bool) -> StartPlan {
+    match decision {
+        None => StartPlan::StreamFromSlot,
+        Some(GapDecision::Continue) => StartPlan::Resume,
+        Some(GapDecision::Skip(to, text)) => StartPlan::SkipGap {
+            to: to.filter(|_| !is_republished),
+            warning: format!("{text}; the tables are resynchronized"),
+        },
+        Some(GapDecision::Gap { text, .. }) => {
+            // The rest is a fix for other sources.
+            let cause = text.split(". ").next().unwrap_or_default();
+            StartPlan::SkipGap {
+                to: None,
+                warning: format!("{cause}; all tables are held until `levada resync` confirms them"),
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -11,9 +11,11 @@ use super::{
     backfill::{self, Backfill},
     capture::Capture,
     changes::Change,
-    command::{Channel, Command, Query, Response},
+    command::{Channel, Command, MirrorResponse, Query, Response},
     commits::PendingCommits,
     frame_copier::FrameCopier,
+    mirror::Mirror,
+    mirror_routes::Route,
     now::{Now, WallTime},
     output::Delivery,
     overlap::Overlap,
@@ -27,9 +29,11 @@ use super::{
 };
 use crate::{
     error::{Error, Result},
+    event::Moment,
     lsn::Lsn,
     net::Frame,
     pgoutput::{Message, Relation},
+    table::{RowSource, Table},
 };
 use levada_connector_api::Bytes;
 use std::{
@@ -51,12 +55,20 @@ enum Chore {
     IdleCheckpoint,
     FetchSignals,
     ForgetCommits,
+    Mirror,
     Chunk,
 }
 
 /// A round runs each job at most once, in this order, so that no job can starve the messages.
-const ROUND: &[Chore] =
-    &[Chore::Heartbeat, Chore::Deliver, Chore::IdleCheckpoint, Chore::FetchSignals, Chore::ForgetCommits, Chore::Chunk];
+const ROUND: &[Chore] = &[
+    Chore::Heartbeat,
+    Chore::Deliver,
+    Chore::IdleCheckpoint,
+    Chore::FetchSignals,
+    Chore::ForgetCommits,
+    Chore::Mirror,
+    Chore::Chunk,
+];
 
 /// A running stream.
 pub(crate) struct Stream {
@@ -68,6 +80,8 @@ pub(crate) struct Stream {
     copier: FrameCopier,
     transactions: Transactions,
     relations: Relations,
+    /// The state that only a mirror has.
+    mirror: Option<Mirror>,
     overlap: Overlap,
     commits: PendingCommits,
     backfill: Backfill,
@@ -112,6 +126,7 @@ impl Stream {
             copier: FrameCopier::default(),
             transactions,
             relations: Relations::default(),
+            mirror: capture.config.preset.is_mirror().then(Mirror::default),
             overlap: Overlap::new(capture.ledger.covered.as_ref()),
             commits,
             backfill: Backfill::default(),
@@ -148,6 +163,7 @@ impl Stream {
         let records = output.batch.records.len();
         let wants = |relation: &Relation| {
             planner.captures(relation)
+                || planner.copies.fed_by(relation.oid.into()).is_some()
                 || config.snapshot.source_channel() == Some(&format!("{}.{}", relation.schema, relation.name))
         };
         match self.uncommitted.route(lsn, &message, wants)? {
@@ -179,6 +195,9 @@ impl Stream {
 
     /// Handles the message at `lsn`, which was parsed from `owner`.
     fn message(&mut self, lsn: u64, owner: &Bytes, message: Message<'_>, now: Now) -> Result<()> {
+        if self.waits_for_numbers(lsn, owner, &message) {
+            return Ok(());
+        }
         let (capture, time) = (&mut self.capture, now.wall);
         capture.output.emitter.set_time(time.0);
         match message {
@@ -202,7 +221,10 @@ impl Stream {
             Message::Relation(relation) => {
                 self.signals.announce(&relation, capture.config.snapshot.source_channel());
                 let xid = self.transactions.open.as_ref().map(|open| open.xid);
-                self.commands.extend(self.relations.announce(capture, relation, xid));
+                match &mut self.mirror {
+                    Some(mirror) => mirror.routes.announce(relation),
+                    None => self.commands.extend(self.relations.announce(capture, relation, xid)),
+                }
             }
             Message::Logical { transactional: true, lsn, prefix, content } => {
                 self.transactions.message_within(capture, lsn, &prefix, owner.slice_ref(content));
@@ -225,10 +247,38 @@ impl Stream {
         Ok(())
     }
 
+    /// Looks up a mirrored table that a message changes, if its columns are not numbered yet. The message is then handled again.
+    fn waits_for_numbers(&mut self, lsn: u64, owner: &Bytes, message: &Message<'_>) -> bool {
+        let Some(mirror) = self.mirror.as_mut().filter(|_| !self.transactions.is_next_sent(lsn)) else { return false };
+        let oids = match message {
+            Message::Insert(oid, ..) | Message::Update(oid, ..) | Message::Delete(oid, ..) => std::slice::from_ref(oid),
+            Message::Truncate(oids) => oids,
+            _ => return false,
+        };
+        let open = self.transactions.open.as_ref();
+        for oid in oids {
+            if let Route::Unnumbered(relation) = mirror.routes.route(&self.capture, *oid, open) {
+                let row = WaitingRow { lsn, message: owner.clone() };
+                self.commands.push_back(self.relations.identify(relation, open.map(|open| open.xid), row));
+                return true;
+            }
+        }
+        false
+    }
+
+    /// The plan of a table; `None` if its changes are not sent.
+    fn table(&mut self, oid: u32) -> Result<Option<Arc<Table>>> {
+        let Some(mirror) = &mut self.mirror else { return self.relations.table(oid) };
+        Ok(match mirror.routes.route(&self.capture, oid, self.transactions.open.as_ref()) {
+            Route::Table(table) => Some(table),
+            Route::Dropped | Route::Unnumbered(_) => None,
+        })
+    }
+
     /// Advances the position to a change, and emits its events unless they are skipped.
     fn change(&mut self, lsn: u64, owner: &Bytes, oid: u32, change: Change<'_>) -> Result<()> {
         self.change_count += 1;
-        let (table, capture) = (self.relations.table(oid)?, &mut self.capture);
+        let (table, capture) = (self.table(oid)?, &mut self.capture);
         let (xid, commit) = self.transactions.open.as_ref().map(|open| (open.xid, open.commit)).unzip();
         if table.as_ref().zip(change.after()).is_some_and(|(table, row)| !table.labels.have(row))
             && let Some(command) = self.relations.relabel(oid, xid, WaitingRow { lsn, message: owner.clone() })
@@ -261,8 +311,29 @@ impl Stream {
             capture.ledger.covered = None;
         }
         let moment = self.transactions.moment(&capture.ledger.log, lsn);
-        let emitted = change.emit(capture, self.backfill.held.as_mut(), &table, owner, &moment);
-        emitted.or_else(|error| capture.output.bad_row(&error))
+        self.emit(change, table, owner, &moment)
+    }
+
+    /// Emits the events of a change. A mirror sends a column as text once it has a value that its schema cannot hold.
+    fn emit(&mut self, change: Change<'_>, mut table: Arc<Table>, owner: &Bytes, moment: &Moment) -> Result<()> {
+        while let Err(error) = change.emit(&mut self.capture, self.backfill.held.as_mut(), &table, owner, moment) {
+            let Some((mirror, own)) = self.mirror.as_mut().zip(table.mirrored.as_ref()) else {
+                return self.capture.output.bad_row(&error);
+            };
+            let oid = own.oid;
+            if own.source == RowSource::Skipped {
+                self.capture.output.warn(format!("only mirroring sinks get a change, by a reload: {error}"));
+                break;
+            }
+            if !self.capture.planner.make_textual(&table, &error) {
+                return self.capture.output.bad_row(&error);
+            }
+            mirror.routes.forget(oid);
+            mirror.wake();
+            let Some(skipped) = self.table(oid)? else { break };
+            table = skipped;
+        }
+        Ok(())
     }
 
     /// Handles a keepalive: the server has sent everything up to `end`.
@@ -281,6 +352,9 @@ impl Stream {
     /// Everything that committed up to `end` was streamed.
     fn reached(&mut self, end: u64, time: WallTime) {
         self.transactions.reached(end);
+        if let Some(mirror) = &mut self.mirror {
+            mirror.reached = mirror.reached.max(end);
+        }
         // The initial snapshot contains no commit after this position.
         self.capture.ledger.covered.take_if(|covered| end > covered.until);
         self.backfill.stream_reached(&mut self.capture, end, time);
@@ -325,8 +399,8 @@ impl Stream {
 
     /// When the next job is due that can only be done between two transactions; `None` within a transaction.
     fn round_due(&self) -> Option<Duration> {
-        let signals = self.timers.signals.due();
-        self.transactions.is_between().then(|| self.backfill.deadline().map_or(signals, |due| due.min(signals)))
+        let others = self.backfill.deadline().into_iter().chain(self.mirror.as_ref().map(Mirror::deadline));
+        self.transactions.is_between().then(|| others.fold(self.timers.signals.due(), Duration::min))
     }
 
     /// When the next round has to begin if no frame comes.
@@ -346,8 +420,13 @@ impl Stream {
     pub(crate) fn next_command(&mut self, now: Now) -> Result<Option<Command>> {
         let Some(command) = self.due_command(now)? else { return Ok(None) };
         if matches!(command, Command::Deliver | Command::Checkpoint)
-            && let Some(request) = self.capture.incomplete.next_request()
+            && let Some(mut request) = self.capture.incomplete.next_request()
         {
+            if self.mirror.is_some() {
+                request.xids.extend(
+                    self.commits.streamed().iter().chain(self.transactions.open.as_ref().map(|open| &open.xid)),
+                );
+            }
             self.commands.push_front(command);
             return Ok(Some(Command::Query(Query::Reselect(request))));
         }
@@ -414,6 +493,12 @@ impl Stream {
                 }
             }
             Chore::ForgetCommits if self.commits.is_full() => self.commands.push_back(Command::Query(Query::Snapshot)),
+            Chore::Mirror if between => {
+                let log = &self.capture.ledger.log;
+                let moment = self.transactions.moment(log, log.lsn);
+                let work = |mirror: &mut Mirror| mirror.work(&mut self.capture, &mut self.backfill, moment, now);
+                self.commands.extend(self.mirror.as_mut().and_then(work));
+            }
             Chore::Chunk => self.commands.extend(self.backfill.try_chunk(&mut self.capture, between, now)),
             _ => {}
         }
@@ -439,9 +524,18 @@ impl Stream {
             Response::Uncommitted(count) => {
                 self.backfill.snapshot_evaluated(capture, count == self.commits.inherited().0.len(), now)
             }
-            Response::Chunk(read) => self.backfill.chunk_read(capture, read, now)?,
+            Response::Chunk(mut read) => {
+                if let Some(mirror) = &mut self.mirror {
+                    read = read.map(|outcome| mirror.check_chunk(capture, outcome, self.backfill.is_repairing));
+                }
+                self.backfill.chunk_read(capture, read, now)?
+            }
+            Response::Mirror(response) => return self.mirror_responded(response, now),
             Response::Reselected(read) => {
                 let ahead = capture.incomplete.handle_response(read, &mut capture.output)?;
+                if let Some(oid) = capture.incomplete.failed.take() {
+                    capture.planner.copies.doubt(oid.into());
+                }
                 Vec::from_iter(ahead.map(|delivery| Command::DeliverAhead(Box::new(delivery))))
             }
             Response::Block(block) => {
@@ -455,6 +549,7 @@ impl Stream {
             }
             Response::Captured(captured) => {
                 self.signals.captured_listed(capture, &captured);
+                self.mirror.iter_mut().for_each(Mirror::wake);
                 self.signals.follow(capture, &mut self.backfill)
             }
             Response::Xmin(xmin) => {
@@ -472,6 +567,20 @@ impl Stream {
         };
         for command in commands.into_iter().rev() {
             self.commands.push_front(command);
+        }
+        Ok(())
+    }
+
+    fn mirror_responded(&mut self, response: MirrorResponse, now: Now) -> Result<()> {
+        let (Some(mirror), capture) = (&mut self.mirror, &mut self.capture) else { return Ok(()) };
+        match response {
+            MirrorResponse::Identified(present) => {
+                let Some((oid, row)) = self.relations.take_waiting() else { return Ok(()) };
+                mirror.identified(capture, oid, present.map(|table| *table), now);
+                return self.message(row.lsn, &row.message, Message::parse(&row.message)?, now);
+            }
+            MirrorResponse::Scanned(scan) => mirror.scanned(capture, scan, now),
+            MirrorResponse::Read(oid, outcome) => self.commands.push_front(mirror.read(capture, oid, outcome, now)?),
         }
         Ok(())
     }

@@ -68,6 +68,11 @@ impl Transactions {
         self.sent_before.as_mut().is_some_and(|sent| xid.is_some_and(|xid| sent.is_of(xid)) && sent.has(lsn))
     }
 
+    /// What [`Self::was_sent`] will return for the next event.
+    pub(super) fn is_next_sent(&self, lsn: u64) -> bool {
+        self.sent_before.zip(self.open.as_ref()).is_some_and(|(mut sent, open)| sent.is_of(open.xid) && sent.has(lsn))
+    }
+
     /// A transaction begins at `lsn`.
     pub(super) fn begin(&mut self, capture: &mut Capture, lsn: u64, transaction: Transaction) {
         let (xid, log) = (transaction.xid, &mut capture.ledger.log);

@@ -5,7 +5,7 @@ use super::{keyless, liveness::Liveness, locks::Locks, new_tables::NewTables};
 use crate::{
     catalog::{self, Publication, Slot, SlotState},
     cdc::{
-        server::{Change, Published},
+        server::{Change, Enrollment, Published},
         settings::Settings,
         shared::Shared,
     },
@@ -79,6 +79,7 @@ pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Error {
     let (mut session, mut looked) = (None, None::<Instant>);
     let mut tables = Tables {
         additions: NewTables::new(settings),
+        enrollment: Enrollment::new(settings),
         filters: Filters::new(&settings.config.capture),
         locks: Locks::default(),
     };
@@ -116,7 +117,7 @@ pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Error {
             if let Some((sql, version)) = &session {
                 match silence.watched(tables.check(settings, shared, sql, *version)).await {
                     Ok(None) => {}
-                    Ok(Some(gap)) => return gap,
+                    Ok(Some(gap)) => return settings.softened(gap),
                     Err(error) => {
                         tracing::debug!(%error, "the publication can't be inspected");
                         session = None;
@@ -178,6 +179,7 @@ fn report_set_up(settings: &Settings, findings: &[Finding]) {
 /// What is known of the captured tables.
 struct Tables {
     additions: NewTables,
+    enrollment: Enrollment,
     filters: Filters,
     locks: Locks,
 }
@@ -208,6 +210,9 @@ impl Tables {
             }
         }
         shared.set_published(now.clone());
+        if config.preset.is_mirror() {
+            return self.enrollment.enroll(settings, sql, version, &now).await.map(|()| None);
+        }
         if self.additions.follows(&now) {
             let mut captured = Publication::new(&config.streaming).candidates(sql, version).await?;
             captured.retain(|(_, id)| self.filters.table(&id.schema, &id.name));

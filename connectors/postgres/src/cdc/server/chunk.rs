@@ -65,7 +65,8 @@ async fn read_rows(database: &Database<'_>, planner: &mut Planner, request: &Chu
             None => greatest_key(sql, &info, &key, filter.as_deref()).await?,
         };
         let Some(greatest) = greatest else { return Ok(ChunkOutcome::Empty) };
-        let copy = statement(&table, &key, request, filter.as_deref(), &greatest, database.config.snapshot.chunk_size);
+        let copy =
+            statement(&info, &table, &key, request, filter.as_deref(), &greatest, database.config.snapshot.chunk_size);
         (copy, greatest)
     } else {
         // A row that a policy hides would be deleted from the targets.
@@ -140,6 +141,7 @@ async fn greatest_key(
 }
 
 fn statement(
+    info: &TableInfo,
     table: &Table,
     key: &[String],
     request: &ChunkRequest,
@@ -156,7 +158,7 @@ fn statement(
     format!(
         "COPY (SELECT {} FROM {} WHERE {} ORDER BY {key} LIMIT {rows}) TO STDOUT",
         list(table.column_names()),
-        table.id.quoted(),
+        info.id.quoted(),
         conditions.join(" AND "),
     )
 }

@@ -1,7 +1,7 @@
 //! The reader's SQL session, and its queries about tables, types and transactions.
 
 use crate::{
-    catalog::{self, Publication, Slot, TableId, TableInfo},
+    catalog::{self, Publication, Slot, TableId, TableIdentity, TableInfo},
     cdc::machine::{DatabaseSnapshot, PendingCommits, Planner, Reload},
     config::{GuardrailAction, SourceConfig, identity, server_options, whole_transactions},
     doctor::too_many,
@@ -132,6 +132,11 @@ impl<'a> Database<'a> {
 
     /// The plan by which a snapshot reads a table.
     pub(crate) async fn plan(&self, info: &TableInfo, planner: &mut Planner) -> Result<Table> {
+        if self.config.preset.is_mirror()
+            && let Some(table) = self.identify(&self.sql, info.oid, planner).await?
+        {
+            return Ok(planner.mirrored_query(&planner.see(table).0));
+        }
         let relation = planner.relation_to_read(info);
         self.load_types(&relation, planner).await?;
         Ok(planner.table(&relation, Some(info)))
@@ -145,6 +150,24 @@ impl<'a> Database<'a> {
             tables.push((info, table));
         }
         Ok(tables)
+    }
+
+    /// A mirrored table as the session `sql` sees it, unless it was dropped. The planner gets the types of its columns.
+    pub(crate) async fn identify(&self, sql: &Sql, oid: u32, planner: &mut Planner) -> Result<Option<TableIdentity>> {
+        let table = catalog::identities_of(sql, self.version, self.publication.name(), true, &[oid]).await?.pop();
+        self.load_new_types(table.iter().flat_map(|table| &table.columns).map(|column| column.type_oid), planner)
+            .await?;
+        Ok(table)
+    }
+
+    /// Loads the types if the planner lacks one of these, and has not looked for it before.
+    pub(crate) async fn load_new_types(&self, oids: impl Iterator<Item = u32>, planner: &mut Planner) -> Result<()> {
+        let sought = planner.sought_types.len();
+        planner.sought_types.extend(oids.filter(|oid| !planner.types.contains(*oid)));
+        if planner.sought_types.len() > sought {
+            catalog::load_types(&self.sql, &mut planner.types).await?;
+        }
+        Ok(())
     }
 
     async fn load_types(&self, relation: &Relation, planner: &mut Planner) -> Result<()> {

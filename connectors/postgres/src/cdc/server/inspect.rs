@@ -2,11 +2,15 @@
 
 use super::{
     database::{Database, set_replica_identities},
+    enrollment::Enrollment,
     published::Published,
 };
 use crate::{
     catalog::{SlotState, TableId},
-    cdc::machine::{Inspection, PublicationFacts, ServerFacts, end_of_timeline},
+    cdc::{
+        machine::{Inspection, PublicationFacts, ServerFacts, end_of_timeline},
+        settings::Settings,
+    },
     error::{Error, Result},
     filter::Filters,
     net::Replication,
@@ -42,12 +46,23 @@ pub(crate) async fn inspect_server(
 
 /// Creates or alters the publication so that it has `tables`, and returns its settings.
 pub(crate) async fn publish(
+    settings: &Settings,
     database: &mut Database<'_>,
     tables: &[TableId],
     filters: &Filters,
 ) -> Result<(PublicationFacts, Published)> {
-    let Database { sql, version, publication, .. } = database;
-    publication.ensure(sql, *version, tables).await?;
+    let Database { config, sql, version, publication, .. } = database;
+    if config.preset.is_mirror() {
+        // The replica identities come first, because a new publication of all tables has the tables at once.
+        if publication.state(sql, *version).await?.is_none() {
+            Enrollment::new(settings).enroll(settings, sql, *version, &Published::default()).await?;
+        }
+        publication.ensure_for_mirror(sql, *version, tables, config.snapshot.source_table()).await?;
+        let published = Published::load(sql, publication.name(), filters).await?;
+        Enrollment::new(settings).enroll(settings, sql, *version, &published).await?;
+    } else {
+        publication.ensure(sql, *version, tables).await?;
+    }
     let (number, has_generated, is_by_root) =
         (publication.number(), publication.shows_stored(), publication.is_by_root());
     let published = Published::load(sql, publication.name(), filters).await?;

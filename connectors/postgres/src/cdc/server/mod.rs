@@ -3,6 +3,7 @@
 mod chunk;
 mod conditions;
 mod database;
+mod enrollment;
 mod inspect;
 mod published;
 mod reselect;
@@ -11,6 +12,7 @@ mod snapshot;
 pub(crate) use chunk::{abandon_chunk, begin_chunk, read_chunk, repair_statement};
 pub(crate) use conditions::{bare, check_plan};
 pub(crate) use database::{Database, set_replica_identities};
+pub(crate) use enrollment::Enrollment;
 pub(super) use inspect::inspect_server;
 pub(crate) use inspect::{publish, timeline_history};
 pub(crate) use published::{Change, Published};

@@ -3,25 +3,85 @@
 
 use super::database::{Database, is_worth_a_new_session};
 use crate::{
-    cdc::machine::{ReselectRequest, Reselected},
+    catalog::{self, TableId},
+    cdc::machine::{LONG_WAIT, ReselectRequest, Reselected},
     error::{Error, Result},
-    net::{Sql, identifier, literal},
+    net::{identifier, literal},
+    table::Mirrored,
 };
 use levada_connector_api::Bytes;
-use std::fmt::Write;
+use std::{fmt::Write, time::Duration};
+use tokio::time::Instant;
+
+/// The time between two checks whether a commit is visible.
+const RETRY: Duration = Duration::from_millis(5);
+
+/// What a query names.
+struct Names {
+    table: TableId,
+    /// The expression of each requested field.
+    fields: Vec<String>,
+    /// The name and the type of each column of the key.
+    key: Vec<(String, String)>,
+}
 
 /// Reads the rows of a request. The outer error means that no session could be opened.
 pub(crate) async fn reselect(database: &mut Database<'_>, request: &ReselectRequest) -> Result<Result<Reselected>> {
-    match read(&database.sql, request).await {
+    match read(database, request).await {
         Err(error) if is_worth_a_new_session(&error) => {
             database.reconnect().await?;
-            Ok(read(&database.sql, request).await)
+            Ok(read(database, request).await)
         }
         other => Ok(other),
     }
 }
 
-async fn read(sql: &Sql, request: &ReselectRequest) -> Result<Reselected> {
+/// The names that the table had at the time of its events.
+fn announced_names(request: &ReselectRequest) -> Names {
+    let table = &request.table;
+    let part =
+        |(place, kind): &(usize, String)| (table.column_names().get(*place).cloned().unwrap_or_default(), kind.clone());
+    Names {
+        table: table.id.clone(),
+        fields: request.fields.iter().map(|field| format!("t.{}", identifier(table.field_column(*field)))).collect(),
+        key: table.row_key(request.by_event_key).iter().map(part).collect(),
+    }
+}
+
+/// The names that a mirrored table has once the request's transactions are visible. `None` if the table or its key is gone.
+async fn present_names(database: &Database<'_>, request: &ReselectRequest, own: &Mirrored) -> Result<Option<Names>> {
+    let since = Instant::now();
+    while since.elapsed() < LONG_WAIT {
+        let snapshot = database.snapshot_after("").await?;
+        if request.xids.iter().all(|xid| snapshot.sees(*xid)) {
+            break;
+        }
+        tokio::time::sleep(RETRY).await;
+    }
+    let Some(info) = catalog::table_info(&database.sql, own.oid).await? else { return Ok(None) };
+    let present = |name: &str| {
+        let number = own.columns.iter().find(|column| column.name == name)?.number;
+        info.columns.iter().find(|column| i32::from(column.number) == number)
+    };
+    let field = |field: &usize| {
+        let column = present(request.table.field_column(*field));
+        column.map_or_else(|| "NULL".to_owned(), |column| format!("t.{}", identifier(&column.name)))
+    };
+    let part =
+        |(name, _): &(String, String)| present(name).map(|column| (column.name.clone(), column.type_text.clone()));
+    let key = announced_names(request).key.iter().map(part).collect::<Option<_>>();
+    Ok(key.map(|key| Names { table: info.id.clone(), fields: request.fields.iter().map(field).collect(), key }))
+}
+
+async fn read(database: &Database<'_>, request: &ReselectRequest) -> Result<Reselected> {
+    let (names, setup) = match &request.table.mirrored {
+        Some(own) => (present_names(database, request, own).await?, Some("SET row_security = off")),
+        None => (Some(announced_names(request)), None),
+    };
+    let Some(names) = names else { return Ok(Reselected::default()) };
+    if let Some(setup) = setup {
+        database.sql.execute("row security can't be turned off", setup).await?;
+    }
     let action = format!("values of table {} can't be read again", request.table.id);
     let (mut bytes, mut read) = (0, Reselected::default());
     let each = async |line: Bytes| {
@@ -34,17 +94,15 @@ async fn read(sql: &Sql, request: &ReselectRequest) -> Result<Reselected> {
         read.unread.push(place.ok_or_else(|| Error::Protocol("a row that was not asked for".to_owned()))?);
         Ok(())
     };
-    sql.copy_out(&action, &statement(request), each).await?;
+    database.sql.copy_out(&action, &statement(&names, &request.keys), each).await?;
     Ok(read)
 }
 
 /// One query for all rows. The first column of each row is its index in the request.
-fn statement(request: &ReselectRequest) -> String {
-    let ReselectRequest { table, fields, keys, .. } = request;
-    let key = table.row_key(request.by_event_key);
+fn statement(Names { table, fields, key }: &Names, keys: &[Vec<String>]) -> String {
     let mut sql = "COPY (SELECT k.n".to_owned();
     for field in fields {
-        let _ = write!(sql, ", t.{}", identifier(table.field_column(*field)));
+        let _ = write!(sql, ", {field}");
     }
     sql.push_str(" FROM (VALUES ");
     for (place, texts) in keys.iter().enumerate() {
@@ -58,9 +116,8 @@ fn statement(request: &ReselectRequest) -> String {
     for part in 0..key.len() {
         let _ = write!(sql, ", k{part}");
     }
-    let _ = write!(sql, ") JOIN {} t ON true", table.id.quoted());
-    for (part, (place, _)) in key.iter().enumerate() {
-        let name = table.column_names().get(*place).map_or("", String::as_str);
+    let _ = write!(sql, ") JOIN {} t ON true", table.quoted());
+    for (part, (name, _)) in key.iter().enumerate() {
         let _ = write!(sql, " AND t.{} = k.k{part}", identifier(name));
     }
     sql.push_str(") TO STDOUT");

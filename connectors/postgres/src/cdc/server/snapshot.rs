@@ -13,7 +13,11 @@ use crate::{
     net::{Replication, Sql, identifier, literal},
 };
 use levada_connector_api::Bytes;
+use levada_connector_cdc::mirror::ReadPoint;
 use std::str::FromStr;
+
+/// How long the read of a mirrored table waits for its lock, in milliseconds. The stream stalls meanwhile.
+const MIRROR_LOCK_TIMEOUT_MS: u32 = 200;
 
 /// The session.
 pub(crate) struct SnapshotSession {
@@ -51,6 +55,33 @@ impl SnapshotSession {
         let tx_id = session.transaction_id().await?;
         session.begin(None).await?;
         Ok((session, tx_id))
+    }
+
+    /// Begins the transaction that reads a mirrored table. The lock precedes the snapshot, because a table that is rewritten after
+    /// a snapshot looks empty to it. A row that a policy hides would be deleted from the targets, so such a read fails.
+    pub(crate) async fn begin_locked(database: &Database<'_>, table: &TableInfo) -> Result<(Self, ReadPoint)> {
+        let session = Self::open(database).await?;
+        let begin = format!(
+            "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL row_security = off; \
+             SET LOCAL lock_timeout = {MIRROR_LOCK_TIMEOUT_MS}; LOCK TABLE {} IN ACCESS SHARE MODE",
+            own_rows(table)
+        );
+        session.sql.execute(&format!("table {} can't be read", table.id), &begin).await?;
+        let snapshot = snapshot_text(&session.sql, database.version, "").await?;
+        Ok((session, ReadPoint { snapshot, until: database.end_of_log().await?.0 }))
+    }
+
+    /// Reads these columns of the rows whose changes the stream sends as the table's, and calls `each` for every line.
+    pub(crate) async fn copy_own_rows(
+        &self,
+        table: &TableInfo,
+        columns: &[String],
+        each: impl AsyncFnMut(Bytes) -> Result<()>,
+    ) -> Result<()> {
+        let columns = columns.iter().map(|name| identifier(name)).collect::<Vec<_>>().join(", ");
+        let condition = table.published.rows.as_deref().unwrap_or("true");
+        let statement = format!("COPY (SELECT {columns} FROM {} WHERE {condition}) TO STDOUT", own_rows(table));
+        self.sql.copy_out(&format!("table {} can't be read", table.id), &statement, each).await
     }
 
     /// Begins the transaction of a preview, which allocates no transaction id.
@@ -152,6 +183,11 @@ impl SnapshotSession {
             tracing::debug!(%error, "a session of the snapshot ends without its commit");
         }
     }
+}
+
+/// A table with its partitions, but without the tables that inherit from it.
+fn own_rows(table: &TableInfo) -> String {
+    format!("{}{}", if table.kind == b'p' { "" } else { "ONLY " }, table.id.quoted())
 }
 
 fn statement(plan: &TablePlan, range: Range) -> String {

@@ -57,6 +57,13 @@ impl<'a> Context<'a> {
                 Notice::Info(text) => tracing::info!(connector = context.connector(), "{text}"),
                 Notice::Stall(part, text) => problems.set(part, Vec::from_iter(text.map(Problem::stalled))),
                 Notice::Table(table, event) => table_changes.streamed(&table, event),
+                Notice::Mirror { unread, held } => {
+                    let connector = context.connector();
+                    let held = held.into_iter().map(|(table, cause)| {
+                        format!("table {table} is held: {cause}. Run `levada resync {connector} {table}` to overwrite its copy")
+                    });
+                    problems.set("mirror", unread.into_iter().chain(held).map(Problem::degraded).collect());
+                }
             }
         }
     }

@@ -20,6 +20,10 @@ use crate::{
 
 /// Reads until a stop or a failure.
 pub(crate) async fn run(settings: &Settings, shared: &Shared, restart: Restart) -> Result<()> {
+    Box::pin(read(settings, shared, restart)).await.map_err(|error| settings.softened(error))
+}
+
+async fn read(settings: &Settings, shared: &Shared, restart: Restart) -> Result<()> {
     let (around, connector) = (Context::new(settings, shared), settings.context.connector());
     let mut database = Database::open(&settings.config).await?;
     let mut capture = Capture::new(&settings.config, &settings.raw, settings.context.task(), &settings.run_id);
@@ -58,7 +62,7 @@ async fn open_stream<'a>(
             }
             StartCommand::FindHolder => start.holder_found(Holder::of(&database.sql, database.slot.name()).await?)?,
             StartCommand::Publish(tables) => {
-                let (publication, published) = server::publish(database, &tables, filters).await?;
+                let (publication, published) = server::publish(settings, database, &tables, filters).await?;
                 settings
                     .table_changes
                     .scan(&database.sql, database.version, start.continuity(), &settings.problems)

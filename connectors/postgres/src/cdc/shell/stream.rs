@@ -1,6 +1,6 @@
 //! Feeds each frame to the machine's [`Stream`], and executes its commands.
 
-use super::{context::Context, replication::ReplicationLink, snapshot};
+use super::{context::Context, mirror, replication::ReplicationLink, snapshot};
 use crate::{
     catalog,
     cdc::{
@@ -203,6 +203,7 @@ async fn run_query(
             });
             Response::ReadWhole(read.await.inspect_err(|_| around.shared.progress.end_snapshot()))
         }
+        Query::Mirror(query) => Response::Mirror(Box::pin(mirror::run(around, database, capture, query)).await?),
         Query::Heartbeat(query) => {
             let Err(error) = database.run_heartbeat_query(&query).await else { return Ok(None) };
             around.settings.context.warn(&error.to_string());

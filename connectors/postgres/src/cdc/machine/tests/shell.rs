@@ -456,6 +456,7 @@ impl Shell<'_> {
                 Response::HeartbeatFailed
             }
             Query::Heartbeat(_) => return None,
+            Query::Mirror(_) => unreachable!("the simulation has no preset"),
         })
     }
 

@@ -1,0 +1,448 @@
+//! The copies of a mirroring source: which table feeds which topic, through renames, swaps and drops.
+//!
+//! The catalog shows the present and the stream the past. So a source passes a scan to [`Copies::observe`] only once its stream
+//! has reached the position of that scan, and stores the copies together with its position.
+
+use super::{Announced, Layout, Phase, ReadPoint, SeenTable, TableCopy};
+use crate::{
+    change::{
+        Certainty::{Certain, Notice, Possible},
+        Change,
+    },
+    history::{GONE, History},
+};
+use serde_json::{Map, Value};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+/// The longest name of a topic.
+const MAX_TOPIC: usize = 249;
+/// The subjects of the changes that hold a copy.
+const DIVERGED: &str = "diverged";
+const TAKEN: &str = "taken";
+const DIVERGED_TEXT: &str = "the server is another one, or its log went back as after a restore";
+
+/// A scan of the catalog.
+#[derive(Clone, Debug, Default)]
+pub struct Observation {
+    /// The captured tables.
+    pub tables: Vec<SeenTable>,
+    /// The probed relations that have no rows.
+    pub empty: BTreeSet<u64>,
+    /// The tables whose layout the stream has changed since the scan, so that the scan's may be older.
+    pub outdated: BTreeSet<u64>,
+    /// Whether the user has confirmed that the tables of a source's first scan replace the rows of their targets.
+    pub replaces_targets: bool,
+}
+
+/// How a request to read a table again is served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resync {
+    /// The source sends the rows as ordinary events.
+    InPlace,
+    /// A read of the whole table is due.
+    Reload,
+    /// It needs a confirmation.
+    Rejected,
+}
+
+/// The copies by their qualified names.
+#[derive(Debug, Default)]
+pub struct Copies {
+    by_name: BTreeMap<String, TableCopy>,
+    /// The name of the copy that each table feeds.
+    fed: HashMap<u64, String>,
+    /// The copies that wait for a read.
+    pending: BTreeSet<String>,
+    /// The copies that have changed since [`Self::take_unstored`].
+    unstored: BTreeSet<String>,
+}
+
+impl Copies {
+    /// Restores the copies from the offsets of their histories.
+    pub fn load(stored: impl IntoIterator<Item = (String, Map<String, Value>)>) -> Self {
+        let mut copies = Self::default();
+        for (name, offset) in stored {
+            copies.put(name, TableCopy::from_offset(offset));
+        }
+        copies.unstored.clear();
+        copies
+    }
+
+    /// The offsets of the copies that have changed since the last call, by name.
+    pub fn take_unstored(&mut self) -> Vec<(String, Map<String, Value>)> {
+        let offset = |name: String| self.by_name.get(&name).map(|copy| (name, copy.to_offset()));
+        std::mem::take(&mut self.unstored).into_iter().filter_map(offset).collect()
+    }
+
+    /// Whether [`Self::take_unstored`] has anything.
+    pub fn has_unstored(&self) -> bool {
+        !self.unstored.is_empty()
+    }
+
+    /// Whether a copy has changed since [`Self::take_unstored`].
+    pub fn is_unstored(&self, copy: &TableCopy) -> bool {
+        self.unstored.contains(&copy.qualified())
+    }
+
+    fn put(&mut self, name: String, copy: TableCopy) {
+        let old = self.by_name.get(&name);
+        if old == Some(&copy) {
+            return;
+        }
+        if let Some(old) = old.filter(|old| self.fed.get(&old.table_id) == Some(&name)) {
+            self.fed.remove(&old.table_id);
+        }
+        if copy.is_fed() {
+            self.fed.insert(copy.table_id, name.clone());
+        }
+        if matches!(copy.phase, Phase::Unread | Phase::Reloading | Phase::Awaiting) {
+            self.pending.insert(name.clone());
+        } else {
+            self.pending.remove(&name);
+        }
+        self.unstored.insert(name.clone());
+        self.by_name.insert(name, copy);
+    }
+
+    fn update<T>(&mut self, table_id: u64, change: impl FnOnce(&mut TableCopy) -> T) -> Option<T> {
+        let (name, mut copy) = (self.fed.get(&table_id)?.clone(), self.fed_by(table_id)?.clone());
+        let result = change(&mut copy);
+        self.put(name, copy);
+        Some(result)
+    }
+
+    /// The copy that a table feeds.
+    pub fn fed_by(&self, table_id: u64) -> Option<&TableCopy> {
+        self.by_name.get(self.fed.get(&table_id)?)
+    }
+
+    /// The copy with this qualified name.
+    pub fn named(&self, name: &str) -> Option<&TableCopy> {
+        self.by_name.get(name)
+    }
+
+    /// The copies that tables feed.
+    pub fn fed(&self) -> impl Iterator<Item = &TableCopy> {
+        self.by_name.values().filter(|copy| copy.is_fed())
+    }
+
+    /// The copies that wait for a read.
+    pub fn pending(&self) -> impl Iterator<Item = &TableCopy> {
+        self.pending.iter().filter_map(|name| self.by_name.get(name))
+    }
+
+    /// The name of each held copy, and the cause as a clause about it.
+    pub fn held(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.by_name.iter().filter(|(_, copy)| copy.phase == Phase::Held).filter_map(|(name, copy)| {
+            Some((name.as_str(), copy.history.changes.iter().find(|change| change.needs_confirmation)?.text.as_str()))
+        })
+    }
+
+    /// Notes that the stream lacks changes. If the server `has_diverged` from the one that the copies are of, they are held.
+    pub fn lose_changes(&mut self, has_diverged: bool, now_ms: i64) {
+        for (name, mut copy) in self.by_name.clone() {
+            let is_open = copy.is_fed() || copy.phase == Phase::Awaiting;
+            if has_diverged {
+                if is_open {
+                    hold(&mut copy, DIVERGED, DIVERGED_TEXT, now_ms);
+                }
+                copy.table_id = 0;
+            } else if is_open {
+                copy.lose_changes(now_ms);
+            }
+            self.put(name, copy);
+        }
+    }
+
+    /// Takes the stream's announcement of a table, and the catalog's `present` layout. The copy gets the announced layout, or
+    /// needs a reload.
+    pub fn announced(&mut self, table_id: u64, announced: &Announced, present: Option<&Layout>) {
+        self.update(table_id, |copy| match copy.layout.at(announced, present) {
+            Some(layout) => copy.layout = layout,
+            None => {
+                copy.doubt();
+                if present.is_some_and(|present| present.key.is_empty()) {
+                    copy.layout.key.clear();
+                }
+            }
+        });
+    }
+
+    /// Requests a reload of a table, because one of its events may be wrong.
+    pub fn doubt(&mut self, table_id: u64) {
+        self.update(table_id, TableCopy::doubt);
+    }
+
+    /// Sends a column as text from the next read on, and requests that read. Returns false if it is sent as text already.
+    pub fn make_textual(&mut self, table_id: u64, number: i32, type_id: u64) -> bool {
+        let change = |copy: &mut TableCopy| {
+            let is_new = copy.textual.insert((number, type_id));
+            if is_new {
+                copy.doubt();
+            }
+            is_new
+        };
+        self.update(table_id, change).unwrap_or(false)
+    }
+
+    /// Gives the copy a new version if its row schema has another `fingerprint` now, and returns whether it has. Versions follow
+    /// the clock, so that they also grow after the source's offsets were reset.
+    pub fn stamp(&mut self, table_id: u64, fingerprint: u64, now_ms: i64) -> bool {
+        let is_new = self.fed_by(table_id).is_some_and(|copy| copy.fingerprint != fingerprint);
+        if is_new {
+            self.update(table_id, |copy| {
+                (copy.fingerprint, copy.version) = (fingerprint, copy.version.saturating_add(1).max(now_ms as u64));
+            });
+        }
+        is_new
+    }
+
+    /// Takes a request to read a table again. `is_confirmed` says that a user has made it.
+    pub fn request(&mut self, name: &str, is_confirmed: bool, wants_reload: bool) -> Resync {
+        // A table without a copy is read when a scan finds it.
+        let Some(mut copy) = self.by_name.get(name).cloned() else { return Resync::Reload };
+        match copy.phase {
+            Phase::Following if !wants_reload && !copy.layout.key.is_empty() => return Resync::InPlace,
+            Phase::Following => (copy.phase, copy.is_limited) = (Phase::Reloading, true),
+            Phase::Held | Phase::Gone if !is_confirmed => return Resync::Rejected,
+            Phase::Held | Phase::Gone => copy.phase = Phase::Awaiting,
+            _ => {}
+        }
+        copy.is_limited &= !is_confirmed;
+        self.put(name.to_owned(), copy);
+        Resync::Reload
+    }
+
+    /// Begins a read of a table. Returns its copy as it was before, but with the table's present layout.
+    pub fn begin_read(&mut self, seen: &SeenTable, now_ms: i64) -> Option<TableCopy> {
+        self.update(seen.identity.id, |copy| {
+            copy.layout.clone_from(&seen.layout);
+            let before = copy.clone();
+            copy.phase = Phase::Reloading;
+            copy.adopt(seen, now_ms);
+            before
+        })
+    }
+
+    /// Takes back a read of which nothing was sent. `before` is the result of [`Self::begin_read`].
+    pub fn undo_read(&mut self, before: TableCopy) {
+        self.update(before.table_id, |copy| *copy = TableCopy { textual: copy.textual.clone(), ..before });
+    }
+
+    /// Ends the read that began with the copy `before`.
+    pub fn end_read(&mut self, before: &TableCopy, read: ReadPoint, now_ms: i64) {
+        self.update(before.table_id, |copy| {
+            (copy.phase, copy.read) = (Phase::Following, Some(read));
+            if !copy.is_limited {
+                copy.history.changes.retain(|change| change.certainty == Notice);
+            } else if before.phase != Phase::Unread && !copy.layout.key.is_empty() {
+                let text = "it was reloaded, and a sink discards a reload that lacks many rows";
+                copy.history.add(Change::new(Possible, "reload", text), now_ms);
+            }
+        });
+    }
+
+    /// The ids of the tables and partitions whose changes matter only if they have rows.
+    pub fn relations_to_probe(&self, tables: &[SeenTable]) -> BTreeSet<u64> {
+        let changes = tables.iter().filter_map(|seen| Some(self.fed_by(seen.identity.id)?.value_changes(seen)));
+        changes.flatten().filter_map(|change| change.needs_rows_in).collect()
+    }
+
+    /// Takes a scan that the stream has reached. `is_selected` says whether the configuration selects a table name.
+    pub fn observe(&mut self, scan: &Observation, is_selected: impl Fn(&str) -> bool, now_ms: i64) {
+        let names: HashSet<_> = scan.tables.iter().map(SeenTable::qualified).collect();
+        let is_diverged = |copy: &TableCopy| copy.history.changes.iter().any(|change| change.subject == DIVERGED);
+        let holds_new = self.by_name.values().any(|copy| copy.phase == Phase::Held && is_diverged(copy));
+        let (mut updated, mut topics) = (BTreeMap::new(), None);
+        for seen in &scan.tables {
+            let (name, id) = (seen.qualified(), seen.identity.id);
+            let follow = |mut copy: TableCopy| {
+                copy.follow(seen, &scan.empty, scan.outdated.contains(&id), now_ms);
+                copy
+            };
+            // The copy that the table has fed under a name that no table has now.
+            let former = self.fed.get(&id).filter(|former| !names.contains(*former)).zip(self.fed_by(id));
+            let known = self.by_name.get(&name).filter(|copy| copy.phase != Phase::Vacated);
+            let copy = match (known, former) {
+                (Some(known), _) if known.is_fed() && known.table_id == id => follow(known.clone()),
+                (Some(known), _) if needs_confirmation(known, id) => {
+                    updated.extend(former.map(|(former, copy)| (former.clone(), follow(copy.clone()))));
+                    let mut known = known.clone();
+                    if known.phase == Phase::Gone {
+                        let text = "another table has taken the name of a dropped one, whose copy is kept";
+                        hold(&mut known, TAKEN, text, now_ms);
+                    }
+                    known
+                }
+                (Some(known), _) => {
+                    updated.extend(former.map(|(former, copy)| (former.clone(), ended(copy, Phase::Superseded))));
+                    taken_over(known, seen, now_ms)
+                }
+                (None, Some((former, copy))) => {
+                    updated.insert(former.clone(), ended(copy, Phase::Vacated));
+                    follow(TableCopy { schema: seen.schema.clone(), name: seen.name.clone(), ..copy.clone() })
+                }
+                (None, None) => {
+                    let mut copy = TableCopy::new(seen);
+                    copy.history.topic = unused_topic(&seen.topic, topics.get_or_insert_with(|| self.topics()));
+                    copy.adopt(seen, now_ms);
+                    if holds_new {
+                        hold(&mut copy, DIVERGED, DIVERGED_TEXT, now_ms);
+                    } else if scan.replaces_targets && self.by_name.is_empty() {
+                        (copy.phase, copy.is_limited) = (Phase::Reloading, false);
+                    }
+                    copy
+                }
+            };
+            updated.insert(name, copy);
+        }
+        for (name, known) in &self.by_name {
+            if !updated.contains_key(name) && !matches!(known.phase, Phase::Gone | Phase::Superseded | Phase::Vacated) {
+                let mut copy = ended(known, if known.phase == Phase::Unread { Phase::Superseded } else { Phase::Gone });
+                let text =
+                    "it was dropped, unpublished or renamed to a name that is not captured, and its copy is kept";
+                copy.history.set_notice(GONE, is_selected(name).then(|| text.to_owned()), now_ms);
+                updated.insert(name.clone(), copy);
+            }
+        }
+        for (name, copy) in updated {
+            self.put(name, copy);
+        }
+    }
+
+    fn topics(&self) -> HashSet<String> {
+        self.by_name.values().map(|copy| comparable(copy.topic())).collect()
+    }
+}
+
+/// Whether a table may not overwrite a copy that it does not feed.
+fn needs_confirmation(copy: &TableCopy, table_id: u64) -> bool {
+    copy.phase == Phase::Held || (copy.phase == Phase::Gone && copy.table_id != table_id)
+}
+
+fn hold(copy: &mut TableCopy, subject: &str, text: &str, now_ms: i64) {
+    (copy.phase, copy.history.is_gone) = (Phase::Held, false);
+    copy.history.set_notice(GONE, None, now_ms);
+    copy.history.add(Change { needs_confirmation: true, ..Change::new(Certain, subject, text) }, now_ms);
+}
+
+/// A copy that no table feeds any more. It keeps its topic, and the version that the next description has to exceed.
+fn ended(copy: &TableCopy, phase: Phase) -> TableCopy {
+    let history = History { topic: copy.history.topic.clone(), is_gone: true, ..History::default() };
+    TableCopy { phase, history, layout: Layout::default(), read: None, ..copy.clone() }
+}
+
+/// A copy that gets the rows of the table with its name.
+fn taken_over(known: &TableCopy, seen: &SeenTable, now_ms: i64) -> TableCopy {
+    let mut copy = TableCopy { history: known.history.clone(), version: known.version, ..TableCopy::new(seen) };
+    if copy.history.topic.is_empty() {
+        copy.history.topic.clone_from(&seen.topic);
+    }
+    copy.generation = known.generation + u64::from(known.phase == Phase::Awaiting);
+    (copy.phase, copy.is_limited) = match known.phase {
+        Phase::Unread => (Phase::Unread, true),
+        Phase::Awaiting => (Phase::Reloading, known.is_limited),
+        // The same table was not captured for a while.
+        Phase::Gone => (Phase::Reloading, true),
+        _ => (Phase::Reloading, known.is_after_gap),
+    };
+    copy.adopt(seen, now_ms);
+    copy
+}
+
+/// Kafka rejects topics that differ only in these two characters.
+fn comparable(topic: &str) -> String {
+    topic.replace('.', "_")
+}
+
+/// The wanted topic, with a suffix if it is `used`. Adds the result to `used`.
+fn unused_topic(wanted: &str, used: &mut HashSet<String>) -> String {
+    let (mut topic, mut number) = (wanted.to_owned(), 1);
+    while !used.insert(comparable(&topic)) {
+        number += 1;
+        let suffix = format!("_{number}");
+        topic = wanted.chars().take(MAX_TOPIC - suffix.len()).chain(suffix.chars()).collect();
+    }
+    topic
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        identity::Table,
+        mirror::{Reload, layout::tests::layout},
+    };
+
+    fn seen(name: &str, id: u64) -> SeenTable {
+        let identity = Table { id, files: BTreeMap::from([(id, id)]), ..Table::default() };
+        let topic = format!("p.s.{}", name.replace(' ', "_"));
+        SeenTable { schema: "s".to_owned(), name: name.to_owned(), topic, identity, layout: layout("id a") }
+    }
+
+    /// Observes the tables after a restart, and reads those that wait. Returns how each read ended.
+    fn scan(copies: &mut Copies, tables: &[(&str, u64)]) -> Vec<(String, Option<Reload>)> {
+        *copies = Copies::load(copies.by_name.iter().map(|(name, copy)| (name.clone(), copy.to_offset())));
+        let tables: Vec<_> = tables.iter().map(|(name, id)| seen(name, *id)).collect();
+        copies.observe(&Observation { tables: tables.clone(), ..Observation::default() }, |_| true, 1);
+        let mut reads = Vec::new();
+        for table in tables {
+            if copies.fed_by(table.identity.id).is_some_and(|copy| copy.phase != Phase::Following) {
+                let before = copies.begin_read(&table, 1).unwrap();
+                copies.end_read(&before, ReadPoint { snapshot: String::new(), until: 0 }, 1);
+                reads.push((before.topic().to_owned(), before.end_of_read()));
+            }
+        }
+        reads
+    }
+
+    fn read(topic: &str, end: Option<Reload>) -> (String, Option<Reload>) {
+        (topic.to_owned(), end)
+    }
+
+    #[test]
+    fn a_renamed_table_keeps_its_topic_and_a_new_one_gets_an_unused_one() {
+        let copies = &mut Copies::default();
+        assert_eq!(scan(copies, &[("a b", 1), ("a_b", 2)]), [read("p.s.a_b", None), read("p.s.a_b_2", None)]);
+        assert_eq!(scan(copies, &[("c", 1), ("a_b", 2)]), []);
+        assert_eq!(copies.named("s.c").unwrap().topic(), "p.s.a_b");
+        assert_eq!(scan(copies, &[("c", 1), ("a_b", 2), ("a b", 3)]), [read("p.s.a_b_3", None)]);
+    }
+
+    #[test]
+    fn a_swap_reloads_the_copy_of_the_name() {
+        let copies = &mut Copies::default();
+        scan(copies, &[("t", 1), ("new", 2)]);
+        assert_eq!(scan(copies, &[("t", 2), ("old", 1)]), [read("p.s.t", Some(Reload::End)), read("p.s.old", None)]);
+        assert_eq!(scan(copies, &[("t", 2), ("old", 1), ("new", 3)]), [read("p.s.new", Some(Reload::End))]);
+    }
+
+    #[test]
+    fn the_copy_of_a_dropped_table_is_overwritten_only_after_a_confirmation() {
+        let copies = &mut Copies::default();
+        scan(copies, &[("t", 1), ("u", 2)]);
+        scan(copies, &[("u", 2)]);
+        assert_eq!(scan(copies, &[("t", 2)]), []);
+        assert_eq!(copies.fed_by(2).unwrap().name, "u");
+        assert_eq!(copies.held().map(|(name, _)| name).collect::<Vec<_>>(), ["s.t"]);
+        assert_eq!(copies.request("s.t", false, false), Resync::Rejected);
+        assert_eq!(copies.request("s.t", true, false), Resync::Reload);
+        assert_eq!(scan(copies, &[("t", 2)]), [read("p.s.t", Some(Reload::End))]);
+        assert!(copies.named("s.t").unwrap().history.changes.is_empty());
+    }
+
+    #[test]
+    fn another_server_changes_no_copy_and_a_gap_is_no_evidence() {
+        let copies = &mut Copies::default();
+        scan(copies, &[("t", 1)]);
+        copies.lose_changes(false, 1);
+        assert_eq!(scan(copies, &[("t", 2)]), [read("p.s.t", Some(Reload::EndWithinLimit))]);
+        copies.lose_changes(true, 1);
+        assert_eq!(scan(copies, &[("t", 2), ("other", 3)]), []);
+        assert_eq!(copies.held().count(), 2);
+        copies.request("s.t", true, false);
+        assert_eq!(scan(copies, &[("t", 2), ("other", 3)]), [read("p.s.t", Some(Reload::End))]);
+        let copy = copies.fed_by(2).unwrap();
+        assert_ne!(copy.description(&copy.layout).id, 2, "its column numbers may differ");
+    }
+}

@@ -1,0 +1,253 @@
+//! What a mirroring source knows of one copy: the table that feeds it, what it was last told, and whether it has to be reloaded.
+
+use super::{Description, Layout, Reload};
+use crate::{
+    change::{
+        Certainty::{Likely, Possible},
+        Change,
+    },
+    diff::diff,
+    history::History,
+    identity::{Column, Table, is_default},
+};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use std::collections::BTreeSet;
+
+/// The member of a history's offset that has the rest of the copy's state.
+const MEMBER: &str = "mirror";
+
+/// A captured table as the catalog has it.
+#[derive(Clone, Debug, Default)]
+pub struct SeenTable {
+    /// Its schema.
+    pub schema: String,
+    /// Its name.
+    pub name: String,
+    /// The topic that its name gives it.
+    pub topic: String,
+    /// Its identity, with the columns that the configuration selects.
+    pub identity: Table,
+    /// The layout of its events.
+    pub layout: Layout,
+}
+
+impl SeenTable {
+    pub(super) fn qualified(&self) -> String {
+        format!("{}.{}", self.schema, self.name)
+    }
+}
+
+/// Where a copy stands.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Phase {
+    /// Nothing was sent to it yet.
+    #[default]
+    Unread,
+    /// It receives the table's changes.
+    Following,
+    /// It skips the table's changes until a reload has ended.
+    Reloading,
+    /// It receives nothing until a user confirms that the table with its name may overwrite it.
+    Held,
+    /// The next scan gives it the table with its name.
+    Awaiting,
+    /// Its table was dropped or is no longer captured.
+    Gone,
+    /// Its table has replaced another one, and feeds that one's copy.
+    Superseded,
+    /// It was renamed. Only this marker has the old name.
+    Vacated,
+}
+
+/// The transactions whose changes a read of the table contains.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadPoint {
+    /// The read's snapshot, in the database's notation.
+    pub snapshot: String,
+    /// A log position after all commits that it saw.
+    pub until: u64,
+}
+
+/// One topic and the target table that it feeds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TableCopy {
+    /// The database's id of the table that feeds it.
+    pub table_id: u64,
+    /// Its schema.
+    pub schema: String,
+    /// Its name. It differs from the table's while that name belongs to a held copy.
+    pub name: String,
+    /// Where it stands.
+    pub phase: Phase,
+    /// The layout at the stream's position.
+    pub layout: Layout,
+    /// The version of the last description.
+    pub version: u64,
+    /// A hash of the last row schema, without that version.
+    pub fingerprint: u64,
+    /// The last complete read.
+    #[serde(skip_serializing_if = "is_default")]
+    pub read: Option<ReadPoint>,
+    /// The numbers and types of the columns that had a value which only their text can represent.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) textual: BTreeSet<(i32, u64)>,
+    /// How often a user has confirmed a new table for it. That table may have the old one's id, and other column numbers.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) generation: u64,
+    /// Whether nothing explains it if the next reload lacks many rows.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) is_limited: bool,
+    /// Whether changes are missing since the last scan, so that the catalog's differences are no evidence.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) is_after_gap: bool,
+    /// [`Layout::highest`] when the history's identity was read.
+    pub(super) scanned_highest: i32,
+    #[serde(skip)]
+    pub(super) history: History,
+}
+
+impl TableCopy {
+    /// The copy that a table gets if it is new.
+    pub fn new(seen: &SeenTable) -> Self {
+        let history = History { topic: seen.topic.clone(), ..History::default() };
+        let (schema, name, layout) = (seen.schema.clone(), seen.name.clone(), seen.layout.clone());
+        Self { table_id: seen.identity.id, schema, name, layout, history, is_limited: true, ..Self::default() }
+    }
+
+    /// Parses an offset. A history from before the preset has a copy whose content is unknown.
+    pub fn from_offset(mut offset: Map<String, Value>) -> Self {
+        let stored = offset.remove(MEMBER).and_then(|copy| serde_json::from_value(copy).ok());
+        let history: History = serde_json::from_value(Value::Object(offset)).unwrap_or_default();
+        let phase = if history.is_gone { Phase::Gone } else { Phase::Awaiting };
+        Self { history, ..stored.unwrap_or(Self { phase, is_limited: true, ..Self::default() }) }
+    }
+
+    pub(super) fn to_offset(&self) -> Map<String, Value> {
+        let mut offset = self.history.to_offset();
+        offset.insert(MEMBER.to_owned(), serde_json::to_value(self).unwrap_or_default());
+        offset
+    }
+
+    /// Its topic.
+    pub fn topic(&self) -> &str {
+        &self.history.topic
+    }
+
+    /// Its qualified name.
+    pub fn qualified(&self) -> String {
+        format!("{}.{}", self.schema, self.name)
+    }
+
+    /// Whether a table feeds it.
+    pub(super) fn is_fed(&self) -> bool {
+        matches!(self.phase, Phase::Unread | Phase::Following | Phase::Reloading)
+    }
+
+    /// Whether a column's values are sent as the database's text.
+    pub fn is_textual(&self, number: i32, type_id: u64) -> bool {
+        self.textual.contains(&(number, type_id))
+    }
+
+    /// The description of events with this layout, without its version and its columns.
+    pub fn description(&self, layout: &Layout) -> Description {
+        Description {
+            id: self.table_id.wrapping_add(self.generation << 32),
+            schema: self.schema.clone(),
+            name: self.name.clone(),
+            key: layout.key.clone(),
+            dropped: layout.dropped.clone(),
+            ..Description::default()
+        }
+    }
+
+    /// The mark that ends its next read, or `None` if that read needs no marks. Only rows with a key can be sent twice.
+    pub fn end_of_read(&self) -> Option<Reload> {
+        let end = if self.is_limited { Reload::EndWithinLimit } else { Reload::End };
+        (self.phase != Phase::Unread || self.layout.key.is_empty()).then_some(end)
+    }
+
+    /// Requests a reload because of something that the stream or the catalog has shown.
+    pub(super) fn doubt(&mut self) {
+        if self.phase == Phase::Following {
+            (self.phase, self.is_limited) = (Phase::Reloading, self.is_after_gap);
+        }
+    }
+
+    /// Takes the identity of the table as it is now.
+    pub(super) fn adopt(&mut self, seen: &SeenTable, now_ms: i64) {
+        self.scanned_highest = seen.layout.highest;
+        self.history.adopt(self.history.topic.clone(), seen.identity.clone(), now_ms);
+    }
+
+    /// How values have changed without events since the last scan. A sink follows renamed and dropped columns by itself.
+    pub(super) fn value_changes(&self, seen: &SeenTable) -> Vec<Change> {
+        let Some(known) = self.history.identity.as_ref().filter(|known| **known != seen.identity) else {
+            return Vec::new();
+        };
+        let renamed =
+            |old: &Column| Some(Column { name: seen.identity.column(old.number)?.name.clone(), ..old.clone() });
+        let columns = known.columns.iter().filter_map(renamed).collect();
+        let (before, mut after) =
+            (Table { columns, key: seen.identity.key.clone(), ..known.clone() }, seen.identity.clone());
+        for column in &mut after.columns {
+            // It existed before, and was not captured then.
+            column.is_filled |= column.number <= self.scanned_highest;
+        }
+        let mut changes = diff(&before, &after, &BTreeSet::new());
+        for change in &mut changes {
+            // The stream lacks the truncation of a single partition.
+            change.removes_rows |=
+                change.certainty == Possible && known.is_rewritten_in(&after) && !after.files.contains_key(&after.id);
+            change.removes_rows &= !self.is_after_gap;
+            // Deletes that found no equal row may have left rows in the copy of an empty table.
+            change.needs_rows_in.take_if(|relation| self.layout.key.is_empty() && *relation == after.id);
+        }
+        changes
+    }
+
+    /// Whether the values of the key may all be different now.
+    fn is_rekeyed(&self, seen: &SeenTable) -> bool {
+        let Some(known) = &self.history.identity else { return false };
+        let is_relabeled = |number: &i32| {
+            known.column(*number).zip(seen.identity.column(*number)).is_some_and(|(old, new)| old.is_relabeled_in(new))
+        };
+        (self.layout.key_id != seen.layout.key_id && known.is_rewritten_in(&seen.identity))
+            || self.layout.key.iter().any(is_relabeled)
+    }
+
+    /// Takes a scan that the stream has reached. `empty` has the probed relations without rows.
+    pub(super) fn follow(&mut self, seen: &SeenTable, empty: &BTreeSet<u64>, is_outdated: bool, now_ms: i64) {
+        if self.phase == Phase::Following {
+            let mut changes = self.value_changes(seen);
+            changes.retain(|change| change.needs_rows_in.is_none_or(|relation| !empty.contains(&relation)));
+            let is_unaddressable = self.layout.key.is_empty() && !changes.is_empty();
+            if is_unaddressable || !self.layout.has_key_of(&seen.layout) || self.is_rekeyed(seen) {
+                self.doubt();
+            } else {
+                for change in changes {
+                    self.history.add(change, now_ms);
+                }
+                if !is_outdated {
+                    self.layout.clone_from(&seen.layout);
+                }
+            }
+        }
+        self.adopt(seen, now_ms);
+        self.is_after_gap = false;
+    }
+
+    /// Notes that some of the table's changes are missing from the stream.
+    pub(super) fn lose_changes(&mut self, now_ms: i64) {
+        (self.is_after_gap, self.is_limited) = (true, true);
+        if self.phase != Phase::Unread {
+            self.history.changes.iter_mut().for_each(|change| change.removes_rows = false);
+            self.history.add(Change::new(Likely, "gap", "some of its changes are missing from the stream"), now_ms);
+        }
+        if self.layout.key.is_empty() {
+            self.doubt();
+        }
+    }
+}

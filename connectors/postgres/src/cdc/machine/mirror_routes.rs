@@ -1,0 +1,91 @@
+//! Decides for each change of a mirror whether it goes to a copy, and with which plan.
+//!
+//! Tables are found by their OIDs, so that the names in a backlog do not matter. An announcement is numbered only when its first
+//! row is sent: the rows that a read already contains, or that were sent before a restart, may be older than the copy's layout.
+
+use super::{capture::Capture, commits::DatabaseSnapshot, mirror_tables::announced, transactions::Transaction};
+use crate::{
+    pgoutput::Relation,
+    table::{RowSource, Table},
+};
+use levada_connector_cdc::mirror::{Phase, ReadPoint, SeenTable};
+use std::{collections::HashMap, sync::Arc};
+
+/// Where a change goes.
+#[derive(Debug)]
+pub(super) enum Route {
+    /// To its copy.
+    Table(Arc<Table>),
+    /// Nowhere.
+    Dropped,
+    /// The catalog has to be queried for this announcement first.
+    Unnumbered(Relation),
+}
+
+/// An announced table, and its plans.
+#[derive(Debug)]
+struct Announcement {
+    relation: Relation,
+    numbered: Option<Arc<Table>>,
+    skipped: Option<Arc<Table>>,
+}
+
+/// The announced tables by OID.
+#[derive(Debug, Default)]
+pub(super) struct Routes(HashMap<u32, Announcement>);
+
+impl Routes {
+    pub(super) fn announce(&mut self, relation: Relation) {
+        self.0.insert(relation.oid, Announcement { relation, numbered: None, skipped: None });
+    }
+
+    /// The route of a change in the `open` transaction.
+    pub(super) fn route(&mut self, capture: &Capture, oid: u32, open: Option<&Transaction>) -> Route {
+        let (Some(table), Some(copy)) = (self.0.get_mut(&oid), capture.planner.copies.fed_by(oid.into())) else {
+            return Route::Dropped;
+        };
+        let is_current = |table: &&Arc<Table>| table.mirrored.as_ref().is_some_and(|own| own.version == copy.version);
+        let is_read = copy.read.as_ref().zip(open).is_some_and(|(read, open)| contains(read, open));
+        match copy.phase {
+            Phase::Unread => Route::Dropped,
+            // Other consumers need the deletes that a read does not show. Without a key, they would apply a change twice.
+            _ if is_read && copy.layout.key.is_empty() => Route::Dropped,
+            Phase::Following if !is_read => match table.numbered.as_ref().filter(is_current) {
+                Some(plan) => Route::Table(Arc::clone(plan)),
+                None => Route::Unnumbered(table.relation.clone()),
+            },
+            _ => {
+                let plan = table.skipped.as_ref().filter(is_current).cloned();
+                let plan = plan.unwrap_or_else(|| Arc::new(capture.planner.skipped(copy, &table.relation)));
+                Route::Table(Arc::clone(table.skipped.insert(plan)))
+            }
+        }
+    }
+
+    /// Numbers a table's announcement with its `present` catalog entry. Returns whether that has changed the copy's layout.
+    pub(super) fn number(&mut self, capture: &mut Capture, oid: u32, present: Option<&SeenTable>, now_ms: i64) -> bool {
+        let (Some(table), planner) = (self.0.get_mut(&oid), &mut capture.planner) else { return false };
+        planner.copies.announced(oid.into(), &announced(&table.relation), present.map(|seen| &seen.layout));
+        if planner.copies.fed_by(oid.into()).is_none_or(|copy| copy.phase != Phase::Following) {
+            return true;
+        }
+        let Some((plan, is_new)) = planner.mirrored(oid, RowSource::Stream, now_ms) else { return false };
+        if is_new {
+            capture.output.emitter.announce(&plan, None, &mut capture.output.batch);
+        }
+        table.numbered = Some(Arc::new(plan));
+        is_new
+    }
+
+    /// Discards the plans of a table.
+    pub(super) fn forget(&mut self, oid: u32) {
+        if let Some(table) = self.0.get_mut(&oid) {
+            (table.numbered, table.skipped) = (None, None);
+        }
+    }
+}
+
+/// Whether a read has seen a transaction.
+fn contains(read: &ReadPoint, open: &Transaction) -> bool {
+    open.commit <= read.until && DatabaseSnapshot::parse(&read.snapshot).is_some_and(|snapshot| snapshot.sees(open.xid))
+}

@@ -1,0 +1,136 @@
+//! Translates PostgreSQL's catalog and announcements for the copies of a mirror, and plans their tables.
+
+use super::planner::Planner;
+use crate::{
+    catalog::{TableId, TableIdentity},
+    pgoutput::{Relation, RelationColumn},
+    table::{RowError, RowSource, Table},
+};
+use levada_connector_cdc::{
+    self as cdc,
+    mirror::{Announced, Layout, LayoutColumn, Phase, SeenTable, TableCopy},
+};
+
+/// An announcement in the terms of the copies.
+pub(super) fn announced(relation: &Relation) -> Announced {
+    let column = |column: &RelationColumn| LayoutColumn {
+        name: column.name.clone(),
+        type_id: column.type_oid.into(),
+        type_modifier: column.modifier,
+        ..LayoutColumn::default()
+    };
+    let identity = relation.columns.iter().enumerate().filter(|(_, column)| column.in_identity).map(|(place, _)| place);
+    Announced {
+        columns: relation.columns.iter().map(column).collect(),
+        identity: (relation.identity != b'f').then(|| identity.collect()),
+    }
+}
+
+impl Planner {
+    /// A table in the terms of the copies, and whether its replica identity lets a sink find its rows.
+    pub(crate) fn see(&self, table: TableIdentity) -> (SeenTable, bool) {
+        let TableIdentity { oid, schema, name, files, columns, mirror, .. } = table;
+        let (mut identity, mut layout) = (cdc::Table { id: oid, files, ..cdc::Table::default() }, Layout::default());
+        let mut is_identified = false;
+        if let Some(facts) = mirror {
+            let key = facts.identification.key(|column| self.builder.leaves_intact(&schema, &name, column));
+            is_identified = facts.identification.lacking(key).is_empty();
+            layout.key = key.iter().flat_map(|key| &key.columns).map(|column| column.number).collect();
+            (layout.key_id, layout.highest, layout.dropped) =
+                (key.map_or(0, |key| key.id), facts.highest, facts.dropped);
+        }
+        for column in columns {
+            let is_selected = self.filters().column(&schema, &name, &column.name);
+            // The value of such a column is read by the row's key.
+            if column.is_unsent && layout.key.is_empty() {
+                identity.omissions.extend(is_selected.then(|| {
+                    format!(
+                        "its events omit the generated column {}, because the table has no usable key; give it a primary \
+                         key without generated columns",
+                        column.name
+                    )
+                }));
+                continue;
+            }
+            let (number, type_id, type_modifier) = (column.number, column.type_oid.into(), column.modifier);
+            identity.columns.extend(is_selected.then(|| cdc::Column {
+                number,
+                name: column.name.clone(),
+                type_id,
+                type_modifier,
+                labels: column.labels.unwrap_or_default(),
+                has_default: column.has_default,
+                is_filled: column.is_filled || column.is_unsent,
+            }));
+            let (is_required, is_unsent) = (column.is_required, column.is_unsent);
+            layout.columns.push(LayoutColumn {
+                number,
+                name: column.name,
+                type_id,
+                type_modifier,
+                is_required,
+                is_unsent,
+            });
+        }
+        let topic = self.builder.topic(&TableId { schema: schema.clone(), name: name.clone() }).to_string();
+        (SeenTable { schema, name, topic, identity, layout }, is_identified)
+    }
+
+    /// The plan by which a query reads a table as it is now, outside a reload.
+    pub(crate) fn mirrored_query(&self, seen: &SeenTable) -> Table {
+        let (new, known) = (TableCopy::new(seen), self.copies.fed_by(seen.identity.id));
+        self.builder.mirrored(known.unwrap_or(&new), &seen.layout, RowSource::Query, &self.types)
+    }
+
+    /// The plan of a table in its copy's layout, and whether that gave the copy a new version.
+    pub(super) fn mirrored(&mut self, oid: u32, source: RowSource, now_ms: i64) -> Option<(Table, bool)> {
+        let plan = |planner: &Self| {
+            let copy = planner.copies.fed_by(oid.into())?;
+            Some(planner.builder.mirrored(copy, &copy.layout, source, &planner.types))
+        };
+        let table = plan(self)?;
+        if self.copies.stamp(oid.into(), table.mirrored.as_ref()?.fingerprint, now_ms) {
+            return Some((plan(self)?, true));
+        }
+        Some((table, false))
+    }
+
+    /// The plan of the rows that mirroring sinks skip. Columns are matched by name, which is enough for other consumers.
+    pub(super) fn skipped(&self, copy: &TableCopy, relation: &Relation) -> Table {
+        let Announced { mut columns, identity } = announced(relation);
+        for (column, unused) in columns.iter_mut().zip(1..) {
+            let known = copy.layout.columns.iter().find(|known| known.name == column.name);
+            column.number = known.map_or(-unused, |known| known.number);
+        }
+        let is_there = |number: &i32| columns.iter().any(|column| column.number == *number);
+        let key = match identity {
+            Some(places) if places.len() == copy.layout.key.len() => {
+                let mut key: Vec<_> = places.iter().filter_map(|place| Some(columns.get(*place)?.number)).collect();
+                key.sort_by_key(|number| copy.layout.key.iter().position(|known| known == number));
+                key
+            }
+            None if copy.layout.key.iter().all(is_there) => copy.layout.key.clone(),
+            _ => Vec::new(),
+        };
+        for column in &mut columns {
+            column.is_required = key.contains(&column.number);
+        }
+        self.builder.mirrored(copy, &Layout { columns, key, ..Layout::default() }, RowSource::Skipped, &self.types)
+    }
+
+    /// Whether records of this plan may be sent now. That always holds for a table that is not mirrored.
+    pub(super) fn fits_its_copy(&self, table: &Table) -> bool {
+        table.mirrored.as_ref().is_none_or(|own| {
+            self.copies.fed_by(own.oid.into()).is_some_and(|copy| {
+                (copy.phase, copy.version, copy.fingerprint) == (Phase::Following, own.version, own.fingerprint)
+            })
+        })
+    }
+
+    /// Sends a column of `table` as text from now on. Returns false if that changes nothing.
+    pub(super) fn make_textual(&mut self, table: &Table, error: &RowError) -> bool {
+        let (Some(mirrored), RowError::Column { column, .. }) = (&table.mirrored, error) else { return false };
+        let column = mirrored.columns.iter().find(|known| known.name == *column && known.number > 0);
+        column.is_some_and(|column| self.copies.make_textual(mirrored.oid.into(), column.number, column.type_id))
+    }
+}

@@ -1,0 +1,107 @@
+//! Executes the queries of a mirror.
+
+use super::context::{Context, wall_time};
+use crate::{
+    catalog::{self, TableId},
+    cdc::{
+        machine::{Capture, Due, MirrorQuery, MirrorRead, MirrorResponse, MirrorScan, ReadOutcome},
+        server::{self, Database, SnapshotSession},
+    },
+    error::{Error, Result},
+    event::Moment,
+};
+use levada_connector_cdc::mirror::{Observation, Phase};
+use std::sync::atomic::Ordering;
+
+/// Executes a query.
+pub(super) async fn run(
+    around: Context<'_>,
+    database: &mut Database<'_>,
+    capture: &mut Capture,
+    query: MirrorQuery,
+) -> Result<MirrorResponse> {
+    database.reconnect_if_closed().await?;
+    Ok(match query {
+        MirrorQuery::Identify(relation) => {
+            database
+                .load_new_types(relation.columns.iter().map(|column| column.type_oid), &mut capture.planner)
+                .await?;
+            MirrorResponse::Identified(
+                database.identify(&database.sql, relation.oid, &mut capture.planner).await?.map(Box::new),
+            )
+        }
+        MirrorQuery::Scan => MirrorResponse::Scanned(scan(database, capture).await?),
+        MirrorQuery::Read(oid, moment) => {
+            let outcome = Box::pin(read(around, database, capture, oid, moment)).await;
+            around.shared.progress.end_snapshot();
+            MirrorResponse::Read(oid, outcome)
+        }
+    })
+}
+
+async fn scan(database: &Database<'_>, capture: &mut Capture) -> Result<MirrorScan> {
+    let (Database { config, sql, version, publication, .. }, planner) = (database, &mut capture.planner);
+    let (from, signals) = (database.end_of_log().await?.0, config.snapshot.source_table());
+    let is_captured = |id: &TableId| planner.filters().table(&id.schema, &id.name) && signals.as_ref() != Some(id);
+    let identities = catalog::identities(sql, *version, publication.name(), true, is_captured).await?;
+    let types = identities.iter().flat_map(|table| &table.columns).map(|column| column.type_oid);
+    database.load_new_types(types, planner).await?;
+    let tables: Vec<_> = identities.into_iter().map(|table| planner.see(table).0).collect();
+    let empty = catalog::empty_relations(sql, &planner.copies.relations_to_probe(&tables)).await?;
+    let observation =
+        Observation { tables, empty, replaces_targets: config.preset.replaces_targets, ..Observation::default() };
+    Ok(MirrorScan { observation, from, until: database.end_of_log().await?.0 })
+}
+
+async fn read(
+    around: Context<'_>,
+    database: &Database<'_>,
+    capture: &mut Capture,
+    oid: u32,
+    moment: Moment,
+) -> Result<ReadOutcome> {
+    let Some(locked) = catalog::table_info(&database.sql, oid).await? else { return Ok(ReadOutcome::NotReady) };
+    let (session, point) = match SnapshotSession::begin_locked(database, &locked).await {
+        // undefined_table
+        Err(error) if error.code() == Some("42P01") => return Ok(ReadOutcome::NotReady),
+        other => other?,
+    };
+    // Another table may have taken the name before it was locked.
+    let info = database.tables_to_read(&session.sql, &[oid]).await?.pop().filter(|info| info.id == locked.id);
+    let identity = database.identify(&session.sql, oid, &mut capture.planner).await?;
+    let Some((info, (seen, true))) = info.zip(identity.map(|table| capture.planner.see(table))) else {
+        return Ok(ReadOutcome::NotReady);
+    };
+    let (estimate, name, progress) =
+        (server::estimate(&session.sql, &info).await?, info.id.to_string(), &around.shared.progress);
+    let copies = &capture.planner.copies;
+    let mut estimates = vec![estimate];
+    estimates.resize(copies.pending().count().max(1), 0);
+    progress.begin_snapshot(copies.fed().filter(|copy| copy.phase == Phase::Following).count(), &estimates);
+    let Some(mut read) = MirrorRead::begin(capture, &seen, moment, wall_time()) else {
+        return Ok(ReadOutcome::NotReady);
+    };
+    let (rows, columns, mut is_retyped) =
+        (progress.begin_table(&name, estimate), read.table.column_names().to_vec(), false);
+    let each = async |line| {
+        rows.fetch_add(1, Ordering::Relaxed);
+        is_retyped = !read.row(capture, &line)?;
+        if is_retyped {
+            return Err(Error::Stopped);
+        }
+        if capture.output.is_full() {
+            read.has_delivered = true;
+            around.deliver(capture, Due::Checkpoint).await?;
+            capture.output.emitter.set_time(wall_time().0);
+        }
+        Ok(())
+    };
+    if let Err(error) = session.copy_own_rows(&info, &columns, each).await {
+        read.abandon(capture);
+        return if is_retyped { Ok(ReadOutcome::Retyped) } else { Err(error) };
+    }
+    session.commit().await;
+    progress.end_table(&name);
+    read.end(capture, point, wall_time());
+    Ok(ReadOutcome::Complete)
+}

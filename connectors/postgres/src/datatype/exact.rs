@@ -1,0 +1,104 @@
+//! The types of a mirror. A type keeps Debezium's representation if that loses nothing, and otherwise becomes the server's text.
+
+use super::{Codec, Decode, Kind, Placeholder, TypeRegistry, interval_precision, length_and_scale};
+use crate::config::{DecimalMode, TypesConfig};
+use levada_connector_api::{Schema, SchemaType, Value};
+use std::sync::Arc;
+
+/// Types with a lower OID exist in every database.
+const FIRST_CUSTOM_OID: u32 = 10_000;
+
+/// A column's type without its domains.
+struct Resolved<'a> {
+    /// The name, OID and modifier of the type or of its elements, if it is built in.
+    built_in: Option<(&'a str, u32, i32)>,
+    /// The delimiter of its elements, if it is an array.
+    delimiter: Option<u8>,
+}
+
+fn resolve(types: &TypeRegistry, oid: u32, modifier: i32) -> Resolved<'_> {
+    let (root, delimiter) = match types.root(oid, modifier) {
+        Some((info, _, modifier))
+            if let Kind::Array(element, delimiter) = info.kind
+                && !info.name.ends_with("vector") =>
+        {
+            (types.root(element, modifier), Some(delimiter))
+        }
+        root => (root, None),
+    };
+    // The values of `regclass` and its relatives name objects that a target lacks.
+    let root = root.filter(|(info, oid, _)| *oid < FIRST_CUSTOM_OID && !info.name.starts_with("reg"));
+    Resolved { built_in: root.map(|(info, oid, modifier)| (info.name.as_str(), oid, modifier)), delimiter }
+}
+
+impl Codec {
+    /// The codec of a mirrored column. It rejects a value that it would alter, and such a column then `is_textual`.
+    pub(crate) fn exact(
+        config: &TypesConfig,
+        types: &TypeRegistry,
+        placeholder: &Placeholder,
+        (oid, modifier): (u32, i32),
+        is_textual: bool,
+    ) -> Self {
+        let text = Schema::new(SchemaType::String);
+        let as_text =
+            Self { schema: text.clone(), decode: Decode::Text, placeholder: Value::String(placeholder.text.clone()) };
+        let Resolved { built_in, delimiter } = resolve(types, oid, modifier);
+        let single = match built_in {
+            _ if is_textual => None,
+            None => Some(as_text.clone()),
+            // Debezium drops the offset, the leading zeros and the trailing zeros of these.
+            Some(("timetz" | "varbit" | "point" | "int2vector" | "oidvector", ..)) => None,
+            Some(("numeric", _, ..=3)) if config.decimal == DecimalMode::Precise => None,
+            Some((name, oid, modifier)) => {
+                let codec =
+                    Self::of(&TypesConfig { unknown: false, ..config.clone() }, types, placeholder, oid, modifier);
+                let is_temporal = matches!(name, "date" | "timestamp" | "timestamptz" | "interval");
+                codec.map(|codec| {
+                    if is_temporal { Self { decode: Decode::Strict(Box::new(codec.decode)), ..codec } } else { codec }
+                })
+            }
+        };
+        match (single, delimiter) {
+            (None, _) => as_text,
+            (Some(single), None) => single,
+            (Some(single), Some(delimiter)) => Self {
+                schema: Schema::array(Arc::new(single.schema.optional())),
+                decode: Decode::Strict(Box::new(Decode::Array(Box::new(single.decode), delimiter))),
+                placeholder: Value::Null,
+            },
+        }
+    }
+}
+
+/// The built-in type that holds a column's values, as `format_type` prints it.
+pub(crate) fn built_in_type(types: &TypeRegistry, oid: u32, modifier: i32) -> String {
+    let Resolved { built_in, delimiter } = resolve(types, oid, modifier);
+    let (name, _, modifier) = built_in.unwrap_or(("text", 0, -1));
+    let size = match length_and_scale(name, modifier) {
+        (Some(precision), Some(scale)) => format!("({precision},{scale})"),
+        (Some(size), None) | (None, Some(size)) => format!("({size})"),
+        (None, None) if name == "interval" => {
+            interval_precision(modifier).map(|digits| format!("({digits})")).unwrap_or_default()
+        }
+        (None, None) => String::new(),
+    };
+    let (name, zone) = match name {
+        "bool" => ("boolean", ""),
+        "int2" => ("smallint", ""),
+        "int4" => ("integer", ""),
+        "int8" => ("bigint", ""),
+        "float4" => ("real", ""),
+        "float8" => ("double precision", ""),
+        "varchar" => ("character varying", ""),
+        "bpchar" if !size.is_empty() => ("character", ""),
+        "char" => ("\"char\"", ""),
+        "bit" if size.is_empty() => ("\"bit\"", ""),
+        "varbit" => ("bit varying", ""),
+        "time" | "timestamp" => (name, " without time zone"),
+        "timetz" => ("time", " with time zone"),
+        "timestamptz" => ("timestamp", " with time zone"),
+        _ => (name, ""),
+    };
+    format!("{name}{size}{zone}{}", if delimiter.is_some() { "[]" } else { "" })
+}

@@ -1,0 +1,112 @@
+//! The plan of a mirrored table. It follows a copy's numbered layout instead of the catalog, and its schemas have no defaults.
+
+use super::{Builder, Table};
+use crate::{
+    catalog::CatalogColumn,
+    datatype::{Codec, TypeRegistry, built_in_type},
+    pgoutput::{Relation, RelationColumn},
+};
+use levada_connector_api::{Header, Schema, SchemaType, Value};
+use levada_connector_cdc::mirror::{ColumnDescription, Layout, LayoutColumn, Reload, TableCopy, announcement};
+use std::{
+    collections::HashSet,
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::Arc,
+};
+
+/// The rows that a plan decodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RowSource {
+    /// Those of the stream.
+    Stream,
+    /// Those of the stream that mirroring sinks skip. Their column numbers may be wrong, so they have no description.
+    Skipped,
+    /// Those of a query for the captured columns.
+    Query,
+}
+
+/// What only the plan of a mirrored table has.
+#[derive(Debug)]
+pub(crate) struct Mirrored {
+    /// The table's OID.
+    pub oid: u32,
+    /// The version of its description.
+    pub version: u64,
+    /// A hash of its row schema, without that version.
+    pub fingerprint: u64,
+    /// The columns of a received row. Those that the stream lacks come last.
+    pub columns: Vec<LayoutColumn>,
+    /// Its source of rows.
+    pub source: RowSource,
+    /// The header of its records.
+    pub mark: Option<Header>,
+}
+
+impl Builder {
+    /// The plan by which rows with this `layout` go to a copy.
+    pub(crate) fn mirrored(&self, copy: &TableCopy, layout: &Layout, source: RowSource, types: &TypeRegistry) -> Table {
+        let mut received = layout.columns.clone();
+        received.retain(|column| {
+            source != RowSource::Query || self.filters().column(&copy.schema, &copy.name, &column.name)
+        });
+        received.sort_by_key(|column| column.is_unsent);
+        let announced = |column: &LayoutColumn| RelationColumn {
+            in_identity: layout.key.contains(&column.number),
+            name: column.name.clone(),
+            type_oid: column.type_id as u32,
+            modifier: column.type_modifier,
+        };
+        let (oid, schema, name) = (copy.table_id as u32, copy.schema.clone(), copy.name.clone());
+        let relation =
+            Relation { oid, schema, name, identity: b'd', columns: received.iter().map(announced).collect() };
+        let (mut description, mut columns, mut fields) = (copy.description(layout), Vec::new(), HashSet::new());
+        for (own, announced) in received.iter().zip(&relation.columns) {
+            let (kind, is_textual) =
+                ((announced.type_oid, announced.modifier), copy.is_textual(own.number, own.type_id));
+            let codec = Codec::exact(&self.types_config, types, &self.placeholder, kind, is_textual);
+            let known = CatalogColumn { not_null: own.is_required && !own.is_unsent, ..CatalogColumn::default() };
+            let mut column = self.column(&relation, announced, Some(&known), Some(codec), types, announced.in_identity);
+            if let Some(column) = column.as_mut().filter(|column| column.plan.in_value) {
+                // Two names may be adjusted to the same one.
+                while !fields.insert(column.field.clone()) {
+                    column.field = format!("{}_{}", column.field, own.number);
+                }
+                if own.is_unsent {
+                    (column.plan.placeholder, column.plan.marked) = (Value::Null, false);
+                }
+                description.columns.push(ColumnDescription {
+                    number: own.number,
+                    name: own.name.clone(),
+                    field: Some(column.field.clone()).filter(|field| *field != own.name),
+                    // A mask's result may not fit the column's own type.
+                    sql_type: match column.plan.mask {
+                        Some(_) if column.schema.kind == SchemaType::String => "text".to_owned(),
+                        _ => built_in_type(types, kind.0, kind.1),
+                    },
+                });
+            }
+            columns.push(column);
+        }
+        let place = |number: &i32| received.iter().position(|column| column.number == *number);
+        let keys: Vec<_> = layout.key.iter().filter_map(|number| Some(layout.column(*number)?.name.clone())).collect();
+        let row_key: Vec<_> = layout.key.iter().filter_map(|number| Some((place(number)?, String::new()))).collect();
+        let mut hasher = DefaultHasher::new();
+        let describe = |row: &mut Schema| {
+            if source != RowSource::Skipped {
+                description.attach(row);
+                format!("{:?}", announcement(row).value).hash(&mut hasher);
+                description.version = copy.version;
+                description.attach(row);
+            }
+        };
+        let mut table = self.assemble(&relation, Arc::from(copy.topic()), &keys, columns, describe);
+        table.unsent = received.iter().filter(|column| column.is_unsent).count();
+        if source != RowSource::Skipped {
+            table.row_keys = [row_key.clone(), row_key];
+        }
+        let mark = (source == RowSource::Skipped).then(|| Reload::Skip.header());
+        let (version, fingerprint) = (copy.version, hasher.finish());
+        table.mirrored = Some(Mirrored { oid, version, fingerprint, columns: received, source, mark });
+        table
+    }
+}

@@ -1,0 +1,432 @@
+//! `preset=mirror`, for a role that only owns its tables. A strict consumer keeps the copies, and they must equal the tables.
+
+use crate::server::{Server, until};
+use levada_connector_api::{
+    Config, SourceConnector as _, SourceRecord, Struct, TaskSignal, Value,
+    testkit::{Offsets, SourceRun},
+    verify::SourceCheck,
+};
+use levada_connector_cdc::mirror::{Description, Reload, announced_schema};
+use levada_connector_postgres::PostgresSource;
+use serde_json::json;
+use std::collections::BTreeMap;
+
+/// The values of a row by column number, without nulls.
+type Row = BTreeMap<i32, String>;
+
+/// What a sink would keep of one topic.
+#[derive(Debug, Default)]
+struct Copy {
+    description: Description,
+    rows: Vec<Row>,
+    staged: Option<Vec<Row>>,
+    /// How its reloads have ended.
+    reloads: Vec<Reload>,
+    /// The snapshot rows that it has received.
+    reads: usize,
+}
+
+fn text(value: &Value) -> Option<String> {
+    match value {
+        Value::Null => None,
+        Value::String(text) => Some(text.to_string()),
+        Value::Int32(number) => Some(number.to_string()),
+        Value::Int64(number) => Some(number.to_string()),
+        Value::Array(items) => Some(format!("{{{}}}", items.iter().filter_map(text).collect::<Vec<_>>().join(","))),
+        other => Some(format!("{other:?}")),
+    }
+}
+
+impl Copy {
+    fn row(&self, value: &Value) -> Option<Row> {
+        let Value::Struct(row) = value else { return None };
+        let Struct { schema, values } = &**row;
+        assert_eq!(Description::of(schema).unwrap().unwrap(), self.description, "it was announced");
+        let cell = |(field, value): (&levada_connector_api::Field, _)| {
+            Some((self.description.column_of(&field.name).unwrap().number, text(value)?))
+        };
+        Some(schema.fields.iter().zip(values).filter_map(cell).collect())
+    }
+
+    fn apply(&mut self, record: &SourceRecord) {
+        let mark = Reload::of(&record.headers);
+        if let Some(schema) = announced_schema(&record.headers) {
+            let description = Description::of(&schema.unwrap()).unwrap().unwrap();
+            assert!(description.version > self.description.version || description == self.description);
+            match mark {
+                Some(Reload::Begin) => self.staged = Some(Vec::new()),
+                Some(end) => {
+                    self.rows = self.staged.take().unwrap();
+                    self.reloads.push(end);
+                }
+                None => assert!(self.description.version == 0 || description.key == self.description.key),
+            }
+            for row in &mut self.rows {
+                row.retain(|number, _| !description.dropped.contains(number));
+            }
+            self.description = description;
+            return;
+        }
+        let (Value::Struct(event), false) = (&record.value, mark == Some(Reload::Skip)) else { return };
+        let (before, after, operation) =
+            (self.row(&event.values[0]), self.row(&event.values[1]), text(&event.values[4]));
+        self.reads += usize::from(operation.as_deref() == Some("r"));
+        let key = &self.description.key;
+        let rows = if mark.is_some() { self.staged.as_mut().unwrap() } else { &mut self.rows };
+        if operation.as_deref() == Some("t") {
+            rows.clear();
+        }
+        let old = if key.is_empty() { before.as_ref() } else { after.as_ref().or(before.as_ref()) };
+        let is_old = |row: &Row| {
+            old.is_some_and(
+                |old| if key.is_empty() { old == row } else { key.iter().all(|part| old[part] == row[part]) },
+            )
+        };
+        if let Some(place) = rows.iter().position(is_old) {
+            rows.remove(place);
+        }
+        rows.extend(after);
+    }
+
+    fn lines(&self) -> Vec<String> {
+        let line = |row: &Row| {
+            let cells =
+                self.description.columns.iter().map(|column| row.get(&column.number).map_or("", String::as_str));
+            cells.collect::<Vec<_>>().join("|")
+        };
+        let mut lines: Vec<_> = self.rows.iter().map(line).collect();
+        lines.sort_unstable();
+        lines
+    }
+}
+
+struct Mirror {
+    server: Server,
+    config: Config,
+    offsets: Offsets,
+    run: Option<SourceRun>,
+    copies: BTreeMap<String, Copy>,
+    verifier: Box<dyn SourceCheck>,
+}
+
+impl Mirror {
+    fn new(server: Server, tables: &str) -> Self {
+        server.sql(
+            "CREATE ROLE app LOGIN REPLICATION; GRANT CREATE ON DATABASE d TO app; GRANT ALL ON SCHEMA public TO app",
+        );
+        let keys = [("preset", "mirror"), ("database.user", "app"), ("status.update.interval.ms", "100")];
+        let mut config = PostgresSource::default().preset_defaults(&server.config(&keys));
+        config.extend(server.config(&keys));
+        let verifier = PostgresSource::default().verifier(&config).unwrap().unwrap();
+        let mut mirror =
+            Self { server, config, offsets: Offsets::default(), run: None, copies: BTreeMap::new(), verifier };
+        mirror.sql(tables);
+        mirror.settle();
+        mirror
+    }
+
+    fn sql(&self, sql: &str) {
+        self.server.sql(&format!("SET ROLE app; {sql}"));
+    }
+
+    fn stop(&mut self) {
+        self.run.take().unwrap().stop();
+        until("the slot is free", || self.server.streams() == 0);
+    }
+
+    fn poll_until(&mut self, what: &str, is_done: impl Fn(&Self) -> bool) {
+        let start =
+            || SourceRun::start_task(PostgresSource::default().task(), self.config.clone(), &self.offsets).unwrap();
+        self.run = Some(self.run.take().unwrap_or_else(start));
+        until(what, || {
+            let run = self.run.as_mut().unwrap();
+            for record in (0..50).map(|_| run.poll().unwrap()).take_while(|records| !records.is_empty()).flatten() {
+                self.copies.entry(record.topic.to_string()).or_default().apply(&record);
+            }
+            run.commit().unwrap();
+            is_done(self)
+        });
+    }
+
+    /// Waits until the source has sent everything so far, as a verification does.
+    fn settle(&mut self) {
+        let barrier = self.verifier.barrier().unwrap();
+        self.poll_until("the source has caught up", |mirror| {
+            let tables = mirror
+                .server
+                .sql("SELECT 'public.' || relname FROM pg_class WHERE relnamespace = 'public'::regnamespace");
+            let histories = tables.lines().map(|table| json!({ "server": "p", "levada_table": table }));
+            let stored = |partition: serde_json::Value| {
+                let partition = partition.as_object().unwrap().clone();
+                mirror.offsets.get(&partition).map(|offset| (partition, offset))
+            };
+            let offsets: Vec<_> = histories.chain([json!({ "server": "p" })]).filter_map(stored).collect();
+            mirror.verifier.has_reached(&barrier, &offsets)
+        });
+    }
+
+    fn resync(&mut self, id: &str, tables: &[&str], is_confirmed: bool) -> serde_json::Value {
+        let data = json!({ "data-collections": tables, "levada_confirmed": is_confirmed });
+        let (id, text) =
+            (format!("levada-resync-{id}"), json!({ "type": "execute-snapshot", "data": data }).to_string());
+        self.run.as_ref().unwrap().context.signal(TaskSignal { id: id.clone(), text, next: None });
+        let resync = |mirror: &Self| {
+            let position = mirror.offsets.get(json!({ "server": "p" }).as_object().unwrap()).unwrap();
+            position.get("levada_resync").cloned().unwrap_or_default()
+        };
+        self.poll_until("the tables are read", |mirror| resync(mirror)["id"] == id && resync(mirror)["done"] == true);
+        resync(self)["unread"].clone()
+    }
+
+    fn copy(&self, table: &str) -> &Copy {
+        self.copies.values().find(|copy| copy.description.name == table).unwrap_or_else(|| panic!("no copy of {table}"))
+    }
+
+    fn assert_equal(&self, table: &str) {
+        let copy = self.copy(table);
+        let columns: Vec<_> = copy.description.columns.iter().map(|column| format!("\"{}\"", column.name)).collect();
+        let rows = self.server.sql(&format!("SELECT {} FROM \"{table}\"", columns.join(", ")));
+        let mut rows: Vec<_> = rows.lines().collect();
+        rows.sort_unstable();
+        assert_eq!(copy.lines(), rows, "{table}");
+    }
+
+    /// The subjects of the changes in a table's history.
+    fn changes(&self, table: &str) -> Vec<String> {
+        let partition = json!({ "server": "p", "levada_table": format!("public.{table}") });
+        let history = self.offsets.get(partition.as_object().unwrap()).unwrap();
+        let changes = history.get("levada_changes").and_then(|changes| changes.as_array()).into_iter().flatten();
+        changes.map(|change| change["subject"].as_str().unwrap().to_owned()).collect()
+    }
+
+    fn has_problem(&self, words: &str) -> bool {
+        self.run.as_ref().unwrap().context.problems().iter().any(|problem| format!("{problem:?}").contains(words))
+    }
+}
+
+/// How a copy becomes equal again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Way {
+    /// No row is read.
+    Follows,
+    /// The source reloads it.
+    Reloads,
+    /// The source reports it, and the worker has it resynchronized.
+    Resyncs,
+}
+
+/// A table's name, its migration with `@` for that name, and how it is followed from a backlog.
+const MIGRATIONS: &[(&str, &str, Way)] = &[
+    ("indexed", "CREATE UNIQUE INDEX ON @ (id, a); ANALYZE @; GRANT SELECT ON @ TO PUBLIC", Way::Follows),
+    (
+        "exchanged",
+        "ALTER TABLE @ RENAME a TO x; ALTER TABLE @ RENAME b TO a; ALTER TABLE @ RENAME x TO b",
+        Way::Follows,
+    ),
+    ("narrowed", "ALTER TABLE @ DROP b", Way::Follows),
+    ("widened", "ALTER TABLE @ ADD c int; UPDATE @ SET c = 1; ALTER TABLE @ RENAME c TO d", Way::Follows),
+    ("required", "UPDATE @ SET b = NULL; UPDATE @ SET b = 'y'; ALTER TABLE @ ALTER b SET NOT NULL", Way::Follows),
+    ("filled", "ALTER TABLE @ ADD c int DEFAULT 7", Way::Resyncs),
+    ("converted", "ALTER TABLE @ ALTER b TYPE int USING length(b)", Way::Resyncs),
+    ("generated", "ALTER TABLE @ ADD g int GENERATED ALWAYS AS (id * 2) STORED", Way::Resyncs),
+    ("readded", "ALTER TABLE @ DROP b, ADD b text", Way::Reloads),
+    ("shifted", "ALTER TABLE @ ALTER id TYPE int USING id + 100", Way::Reloads),
+    ("rekeyed", "ALTER TABLE @ DROP CONSTRAINT @_pkey, ADD PRIMARY KEY (a, id)", Way::Reloads),
+    (
+        "unkeyed",
+        "ALTER TABLE @ REPLICA IDENTITY FULL, DROP CONSTRAINT @_pkey; INSERT INTO @ SELECT * FROM @",
+        Way::Reloads,
+    ),
+    (
+        "deferred",
+        "ALTER TABLE @ REPLICA IDENTITY FULL, DROP CONSTRAINT @_pkey, ADD PRIMARY KEY (id) DEFERRABLE",
+        Way::Reloads,
+    ),
+    ("nested", "ALTER TABLE @ ADD m int[]; UPDATE @ SET m = '{{1},{2}}'", Way::Reloads),
+    (
+        "swapped",
+        "CREATE TABLE x (b text, a text, id int PRIMARY KEY); INSERT INTO x VALUES ('', '', 9); DROP TABLE @; ALTER TABLE x RENAME TO @",
+        Way::Reloads,
+    ),
+];
+
+#[test]
+fn every_migration_of_a_backlog_is_followed() {
+    let create = |(name, ..): &(&str, &str, Way)| {
+        format!(
+            "CREATE TABLE {name} (id int PRIMARY KEY, a text, b text); INSERT INTO {name} VALUES (1, 'a', 'b'), (2, 'c', 'd');"
+        )
+    };
+    let mut mirror = Mirror::new(Server::start(), &MIGRATIONS.iter().map(create).collect::<String>());
+    mirror.stop();
+    let write =
+        |id| format!("INSERT INTO @ (id, a, b) VALUES ({id}, 'x', '5'); UPDATE @ SET a = a || 'y' WHERE id = {id}");
+    for (name, migration, _) in MIGRATIONS {
+        let after = "INSERT INTO @ (id, a) SELECT 4, 'z' WHERE '@' <> 'required'; DELETE FROM @ WHERE id = 1";
+        mirror.sql(&format!("BEGIN; {}; COMMIT; BEGIN; {migration}; COMMIT; {after}", write(3)).replace('@', name));
+    }
+    mirror.settle();
+    for (name, _, way) in MIGRATIONS {
+        let (copy, changes) = (mirror.copy(name), mirror.changes(name));
+        assert_eq!(copy.reloads, Vec::from_iter((*way == Way::Reloads).then_some(Reload::End)), "{name}");
+        assert_eq!(changes.is_empty(), *way != Way::Resyncs, "{name}: {changes:?}");
+        assert_eq!(copy.reads == 2, *way != Way::Reloads, "{name}");
+    }
+    assert_eq!(mirror.resync("1", &["public.(filled|converted|generated)"], false), json!([]));
+    for (name, ..) in MIGRATIONS {
+        mirror.assert_equal(name);
+        mirror.sql(&format!("UPDATE {name} SET a = a || '!'"));
+    }
+    mirror.sql("ALTER TABLE generated RENAME g TO h; UPDATE generated SET id = id + 10; TRUNCATE indexed, unkeyed");
+    mirror.settle();
+    for (name, ..) in MIGRATIONS {
+        mirror.assert_equal(name);
+    }
+    assert_eq!(mirror.run.as_ref().unwrap().context.problems(), []);
+}
+
+#[test]
+fn topics_follow_tables_and_a_dropped_copy_needs_a_confirmation() {
+    let tables = "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); INSERT INTO a VALUES (1);
+                  INSERT INTO b VALUES (2); CREATE TABLE \"x y\" (id int PRIMARY KEY); CREATE TABLE x_y (id int PRIMARY KEY)";
+    let mut mirror = Mirror::new(Server::start(), tables);
+    mirror.sql("ALTER TABLE a RENAME TO c; INSERT INTO c VALUES (3); INSERT INTO b VALUES (4); DROP TABLE b");
+    mirror.settle();
+    mirror.sql("CREATE TABLE a (v text); INSERT INTO a VALUES ('v'), ('v'); CREATE TABLE b (n int PRIMARY KEY); INSERT INTO b VALUES (5)");
+    mirror.poll_until("both are found", |mirror| mirror.has_problem("levada resync") && mirror.copies.len() == 5);
+    mirror.sql("DELETE FROM a WHERE ctid = '(0,1)'");
+    mirror.settle();
+    let names: Vec<_> =
+        mirror.copies.iter().map(|(topic, copy)| format!("{topic} {}", copy.description.name)).collect();
+    assert_eq!(names, ["p.public.a c", "p.public.a_2 a", "p.public.b b", "p.public.x_y x y", "p.public.x_y_2 x_y"]);
+    assert_eq!((mirror.copy("c").reads, mirror.copy("b").lines()), (1, vec!["2".to_owned(), "4".to_owned()]));
+    assert_eq!(mirror.resync("1", &["public.a", "public.b"], false), json!(["public.b"]));
+    assert_eq!(mirror.resync("2", &["public.b"], true), json!([]));
+    assert_eq!(mirror.copy("b").reloads, [Reload::End]);
+    assert!(mirror.changes("b").is_empty() && !mirror.has_problem("levada resync"));
+    mirror.settle();
+    mirror.verifier.tables().unwrap();
+    for table in ["a", "b", "c", "x_y"] {
+        mirror.assert_equal(table);
+        let example = mirror.verifier.example(&format!("public.{table}")).unwrap();
+        let description = Description::of(&example.value_schema.unwrap().fields[1].schema).unwrap().unwrap();
+        assert_eq!(description, mirror.copies[&*example.topic].description);
+    }
+}
+
+#[test]
+fn values_arrive_at_least_as_text() {
+    let mut mirror = Mirror::new(
+        Server::start(),
+        "CREATE TYPE pair AS (a int, b text); CREATE TYPE mood AS ENUM ('ok'); CREATE DOMAIN code AS varchar(3);
+         CREATE TABLE t (id int PRIMARY KEY, g text GENERATED ALWAYS AS ('g' || id) STORED, p pair, b box, pt point, m mood[],
+           c code DEFAULT 'x', n numeric, nan numeric(5, 2), inf timestamp(3), z timetz, v varbit, low int[], big text, \"a b\" int, a_b int);
+         ALTER TABLE t ALTER big SET STORAGE EXTERNAL;
+         INSERT INTO t VALUES (1, DEFAULT, (1, 'x'), '(1,1),(0,0)', '(1,2)', '{ok}', NULL, 1.50, 'NaN', 'infinity', '10:00+02', '001',
+           '[0:1]={1,2}', repeat('x', 9000), 1, 2);
+         CREATE TABLE computed (id int, g int GENERATED ALWAYS AS (id % 2) STORED, n int, PRIMARY KEY (n, g));
+         INSERT INTO computed (id, n) VALUES (1, 0), (2, 0)",
+    );
+    mirror.sql("UPDATE t SET id = 2; UPDATE t SET n = 2.0; DELETE FROM computed WHERE id = 1");
+    mirror.settle();
+    mirror.assert_equal("t");
+    mirror.assert_equal("computed");
+    let types: Vec<_> = mirror.copy("t").description.columns.iter().map(|column| column.sql_type.as_str()).collect();
+    assert_eq!(
+        types.join(", "),
+        "integer, text, box, point, text[], character varying(3), numeric, numeric(5,2), timestamp(3) without time zone, \
+         time with time zone, bit varying, integer[], text, integer, integer, text"
+    );
+    assert_eq!((mirror.copy("t").reads, mirror.copy("computed").description.key.len()), (1, 0));
+    assert_eq!(mirror.changes("computed"), ["omitted"]);
+}
+
+#[test]
+fn one_table_never_stops_the_others_or_the_application() {
+    let mut mirror = Mirror::new(
+        Server::start(),
+        "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2);
+         CREATE TABLE parted (v int) PARTITION BY LIST (v); CREATE TABLE one PARTITION OF parted FOR VALUES IN (1);
+         INSERT INTO parted VALUES (1), (1); CREATE TABLE secured (id int PRIMARY KEY); INSERT INTO secured VALUES (1);
+         ALTER TABLE secured ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY",
+    );
+    mirror.stop();
+    mirror.server.sql("CREATE TABLE foreign_table (v int)");
+    mirror.settle();
+    assert!(mirror.has_problem("REPLICA IDENTITY FULL") && mirror.has_problem("BYPASSRLS"));
+    assert!(!mirror.copies.contains_key("p.public.secured"));
+    mirror.server.sql("UPDATE foreign_table SET v = 1");
+    mirror.sql(
+        "ALTER TABLE t DROP CONSTRAINT t_pkey; CREATE TABLE two (v int); INSERT INTO two VALUES (2), (2);
+         ALTER TABLE parted ATTACH PARTITION two FOR VALUES IN (2)",
+    );
+    mirror.settle();
+    mirror.sql("UPDATE t SET id = 3; DELETE FROM two WHERE ctid = '(0,1)'");
+    mirror.settle();
+    mirror.assert_equal("t");
+    mirror.assert_equal("parted");
+}
+
+#[test]
+fn generated_columns_of_postgresql_18_arrive_or_are_named() {
+    let mut mirror = Mirror::new(
+        Server::newer(&[]),
+        "CREATE TABLE t (id int PRIMARY KEY, s int GENERATED ALWAYS AS (id * 2) STORED, v int GENERATED ALWAYS AS (id * 3));
+         CREATE TABLE stored (id int, s int GENERATED ALWAYS AS (id * 2) STORED);
+         CREATE TABLE unsafe (id int, v int GENERATED ALWAYS AS (id * 3))",
+    );
+    for table in ["t", "stored", "unsafe"] {
+        mirror.sql(&format!("INSERT INTO {table} (id) VALUES (1), (2); UPDATE {table} SET id = 5 WHERE id = 1"));
+    }
+    mirror.settle();
+    assert_eq!(mirror.copy("t").lines(), ["2|4|6", "5|10|15"]);
+    assert_eq!(mirror.copy("stored").lines(), ["2|4", "5|10"]);
+    assert!(mirror.has_problem("public.unsafe is not mirrored"));
+}
+
+#[test]
+fn a_lost_slot_is_reported_and_another_server_is_held() {
+    let tables = "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE keyless (v int); INSERT INTO keyless VALUES (1)";
+    let mut mirror = Mirror::new(Server::start(), tables);
+    mirror.stop();
+    mirror.server.drop_slot();
+    mirror.sql("INSERT INTO t VALUES (1); UPDATE keyless SET v = 2");
+    mirror.settle();
+    assert_eq!(mirror.changes("t"), ["gap"]);
+    assert_eq!(mirror.copy("keyless").reloads, [Reload::EndWithinLimit; 2]);
+    mirror.resync("1", &["public.t"], false);
+    mirror.assert_equal("t");
+    mirror.assert_equal("keyless");
+
+    mirror.stop();
+    let position = json!({ "server": "p" });
+    let mut offset = mirror.offsets.get(position.as_object().unwrap()).unwrap();
+    offset.insert("levada_system".to_owned(), json!("1"));
+    mirror.offsets.set(position.as_object().unwrap(), offset);
+    mirror.settle();
+    mirror.sql("DELETE FROM t; INSERT INTO keyless VALUES (3)");
+    mirror.settle();
+    assert!(mirror.has_problem("public.t is held") && mirror.copy("t").rows.len() == 1);
+    mirror.resync("2", &["public.t", "public.keyless"], true);
+    mirror.assert_equal("t");
+    mirror.assert_equal("keyless");
+}
+
+#[test]
+fn a_reload_under_concurrent_writes_loses_and_repeats_nothing() {
+    let tables = "CREATE TABLE log (v int); INSERT INTO log SELECT n % 10 FROM generate_series(1, 1000) n";
+    let mut mirror = Mirror::new(Server::start(), tables);
+    let write = |n| {
+        format!(
+            "INSERT INTO log VALUES ({n}); DELETE FROM log WHERE ctid = (SELECT min(ctid) FROM log); SELECT pg_sleep(0.003)"
+        )
+    };
+    let mut writer = mirror.server.begin_all((0..500).map(write));
+    for round in 0..3 {
+        mirror.resync(&round.to_string(), &["public.log"], false);
+    }
+    assert!(writer.wait().unwrap().success());
+    mirror.settle();
+    mirror.assert_equal("log");
+    assert_eq!(mirror.copy("log").reloads.len(), 4);
+}
