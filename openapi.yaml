@@ -802,6 +802,10 @@ paths:
                   class: {type: string, description: "the full name, if `connector.class` is an alias"}
                   state: {type: string, enum: [RUNNING, PAUSED, STOPPED]}
                   config: {$ref: "#/components/schemas/Config"}
+                  preset_defaults:
+                    description: the values that `preset` gives to the keys that `config` lacks
+                    type: object
+                    additionalProperties: {type: string}
                 additionalProperties: false
         "404": {$ref: "#/components/responses/NotFound"}
 

@@ -128,6 +128,8 @@ pub struct ConsumerOptions {
     pub heartbeat_interval: Duration,
     /// `max.poll.interval.ms`: how long the group waits for this member in a rebalance.
     pub rebalance_timeout: Duration,
+    /// `metadata.max.age.ms`: how soon new topics and partitions are found.
+    pub metadata_max_age: Duration,
 }
 
 impl ConsumerOptions {
@@ -154,6 +156,7 @@ impl Default for ConsumerOptions {
             session_timeout: Duration::from_secs(45),
             heartbeat_interval: Duration::from_millis(500),
             rebalance_timeout: Duration::from_secs(300),
+            metadata_max_age: Duration::from_secs(30),
         }
     }
 }

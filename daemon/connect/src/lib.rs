@@ -9,6 +9,7 @@ pub mod herder;
 pub mod history;
 pub mod metrics;
 pub mod plugin;
+pub mod preset;
 pub mod preview;
 pub mod schemas;
 pub mod sink_task;

@@ -37,6 +37,11 @@ fn names(name: &str, class: &str) -> bool {
     name == class || name == simple || simple.strip_suffix("Converter") == Some(name)
 }
 
+/// The full class name of the built-in converter that `name` refers to.
+pub fn full_name(name: &str) -> Option<&'static str> {
+    converters().into_iter().map(|info| info.class).find(|class| names(name, class))
+}
+
 /// Whether `name` refers to a built-in converter for the given part of a record.
 pub fn is_built_in(name: &str, part: RecordPart) -> bool {
     let fits = |info: &ConverterInfo| if part == RecordPart::Headers { info.header_converter } else { info.converter };

@@ -19,7 +19,7 @@ mod tests;
 mod values_text;
 
 pub(crate) use bytes_converter::ByteArrayConverter;
-pub use catalog::{converters, create, create_header, create_with, is_built_in};
+pub use catalog::{converters, create, create_header, create_with, full_name, is_built_in};
 pub use dry_run::{Unregistered, create_dry_run};
 pub use error::ConvertError;
 pub(crate) use json::DecimalFormat;

@@ -1,7 +1,7 @@
 //! The routes beyond Connect's API that `levada connectors apply` and `diff` need to compare a file with a connector.
 
 use crate::{
-    RestState,
+    RestState, auth,
     connectors::not_found,
     dto,
     error::RestError,
@@ -22,7 +22,14 @@ pub(crate) async fn get(State(rest): State<RestState>, params: Params) -> Result
     let registry = view.registry();
     let class = registry.lookup(&info.config).map_or(given, |plugin| plugin.info.class.as_str());
     let state = if target == TargetState::Started { "RUNNING" } else { target.name() };
-    Ok(Json(json!({ "name": name, "type": info.kind, "class": class, "state": state, "config": info.config })))
+    let mut definition =
+        json!({ "name": name, "type": info.kind, "class": class, "state": state, "config": info.config });
+    let mut defaults = auth::shown(&rest, view.effective_config(name).unwrap_or_default());
+    defaults.retain(|key, _| !info.config.contains_key(key));
+    if !defaults.is_empty() {
+        definition["preset_defaults"] = json!(defaults);
+    }
+    Ok(Json(definition))
 }
 
 /// `POST /v1/connectors/{connector}/compare`: which of the given values equal the stored ones. A client cannot compare

@@ -33,7 +33,7 @@ impl Doctor {
             validate::validate(&self.registry, &worker::ConverterCatalog, &self.policy, &self.providers, config);
         let validation = checked.map_err(|error| NodeError::Config(error.to_string()))?;
         let advice = match validation.error_count() {
-            0 => validate::advice(&validation.plugin, &self.providers, config),
+            0 => validate::advice(&validation.plugin, self.policy.presets(), &self.providers, config),
             _ => Vec::new(),
         };
         Ok(validation.findings(&advice))

@@ -144,8 +144,7 @@ impl Node {
         let herder = Herder::prepare(options.clone(), bus.clone(), registry, converters.clone(), env.clock.clone());
         let herder = herder.on_workload(workload);
         let schemas = SchemaRegistry::new(bus.clone(), options.config_topic.replication_factor);
-        let enable = settings.get(keys::worker::SCHEMA_REGISTRY_ENABLE);
-        let schemas = Arc::new(schemas.enabled(enable.unwrap_or(broker.is_some())));
+        let schemas = Arc::new(schemas.enabled(options.policy.has_registry));
         let admin = AdminServices::new(AdminOptions {
             transports,
             dial,

@@ -97,6 +97,7 @@ pub(super) fn options(
             worker_group: settings.get(keys::worker::GROUP_ID).to_owned(),
             restrictions: restrictions(env, settings),
             is_offline: false,
+            has_registry: settings.get(keys::worker::SCHEMA_REGISTRY_ENABLE).unwrap_or(has_broker),
         },
         restart: restart_policy(settings),
         topic_tracking: settings.get(keys::worker::TOPIC_TRACKING_ENABLE),

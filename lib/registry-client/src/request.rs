@@ -21,9 +21,13 @@ pub enum Route<'a> {
     VersionsOfId(i64),
     /// Fetches the schema with a GUID.
     ByGuid(&'a str),
+    /// Fetches a subject's own compatibility level.
+    Level(&'a str),
+    /// Sets a subject's compatibility level. This is the only `PUT`.
+    SetLevel(&'a str, &'a Json),
 }
 
-/// A `POST` if it has a body, and otherwise a `GET`.
+/// A `GET` if it has no body. Otherwise it is a `POST`, unless its route says otherwise.
 #[derive(Clone, Debug)]
 pub struct Request {
     /// The URL, with any credentials that the base URL has.
@@ -42,6 +46,8 @@ impl Request {
             Route::ById(id) => (&["schemas", "ids", &id.to_string()], None),
             Route::VersionsOfId(id) => (&["schemas", "ids", &id.to_string(), "versions"], None),
             Route::ByGuid(guid) => (&["schemas", "guids", guid], None),
+            Route::Level(subject) => (&["config", subject], None),
+            Route::SetLevel(subject, level) => (&["config", subject], Some(level)),
         };
         let mut url = base.clone();
         if let Ok(mut segments) = url.path_segments_mut() {

@@ -51,7 +51,7 @@ impl NativeConsumer {
             session_timeout: options.session_timeout,
             heartbeat_interval: options.heartbeat_interval,
             rebalance_timeout: options.rebalance_timeout,
-            metadata_max_age: Duration::from_secs(30),
+            metadata_max_age: options.metadata_max_age,
             request_timeout: CALL_DEADLINE,
             assignors: consumer::assignor::default_assignors(),
         };

@@ -89,9 +89,10 @@ impl HerderHandle {
             return Ok(validation.findings(&[]));
         }
         let (plugin, providers, raw) = (Arc::clone(&validation.plugin), self.options.providers.clone(), config.clone());
+        let presets = self.options.policy.presets();
         let advise = move || {
             let _label = ThreadLabel::new(VALIDATION_LABEL);
-            Ok(validate::advice(&plugin, &providers, &raw))
+            Ok(validate::advice(&plugin, presets, &providers, &raw))
         };
         let advice = self.worker.calls().call("validate", advise).await;
         let advice = advice.map_err(|failure| HerderError::Plugin(failure.text().to_owned()))?;

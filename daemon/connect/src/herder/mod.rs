@@ -145,6 +145,7 @@ impl Herder {
             changed_tables: RwLock::default(),
             resyncs: parking_lot::Mutex::default(),
             outage: outage::Outage::default(),
+            presets: self.options.policy.presets(),
         });
         let (commands, queue) = mpsc::channel(QUEUE);
         let (done, completions) = mpsc::channel(QUEUE);

@@ -15,6 +15,7 @@ use super::{
 use crate::{
     health::{self, Health},
     plugin::{Placement, Plugin, Registry},
+    preset::Presets,
     sink_task::SinkTaskOptions,
     store::{ConfigState, ConfigVersion, ConnectorEntry, ConnectorStatus, StatusKey, StatusStore, TargetState},
     task::{TaskHealth, TaskId},
@@ -50,6 +51,7 @@ pub struct View {
     /// The latest resynchronization of each source on this worker.
     pub(super) resyncs: parking_lot::Mutex<BTreeMap<String, Arc<ResyncRun>>>,
     pub(super) outage: Outage,
+    pub(super) presets: Presets,
 }
 
 impl View {
@@ -114,6 +116,15 @@ impl View {
         let config = entry.config.clone()?;
         let kind = self.kind(&config);
         Some(ConnectorDescription { name: name.to_owned(), config, tasks: entry.tasks.len(), kind })
+    }
+
+    /// A connector's configuration with the defaults of its preset. Placeholders are not resolved.
+    pub fn effective_config(&self, name: &str) -> Option<Config> {
+        let config = self.config.read().config(name)?.clone();
+        Some(match self.registry().lookup(&config) {
+            Some(plugin) => self.presets.apply(plugin, config),
+            None => config,
+        })
     }
 
     /// A connector's configurations, oldest first; the last is the current one.

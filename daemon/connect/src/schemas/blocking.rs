@@ -77,6 +77,16 @@ impl Registry for BlockingRegistry {
         })
     }
 
+    fn relax(&self, subject: &str) -> Result<(), ConvertError> {
+        let subject = subject_of(subject)?;
+        if self.read(|state| Ok(state.settings(Some(&subject), false).is_ok()))? {
+            return Ok(());
+        }
+        let level = serde_json::Map::from_iter([("compatibility".to_owned(), "NONE".into())]);
+        let change = self.schemas.change(|state| state.put_settings(Some(&subject), &level));
+        block_on(&self.runtime, change).map(drop).map_err(failed)
+    }
+
     fn by_guid(&self, guid: &str) -> Result<Known, ConvertError> {
         self.read(|state| {
             let content = state.by_guid(guid)?;

@@ -1,6 +1,9 @@
 //! What a sink task's runner reads from the connector's and the worker's configuration.
 
-use crate::task::{ErrorPolicy, OptionsError, TaskTimes};
+use crate::{
+    preset,
+    task::{ErrorPolicy, OptionsError, TaskTimes},
+};
 use levada_bus::{ConsumerOptions, OffsetReset};
 use levada_connector_api::Config;
 use levada_java::regex::JavaRegex;
@@ -12,6 +15,8 @@ use std::time::Duration;
 pub struct SinkTaskOptions {
     /// Worker keys.
     pub times: TaskTimes,
+    /// The longest time between commits, if the task has no interval of its own.
+    pub commit_interval: Option<Duration>,
     /// `errors.*`.
     pub errors: ErrorPolicy,
     /// Topics, group and client defaults with `consumer.override.*` applied.
@@ -67,6 +72,7 @@ impl SinkTaskOptions {
         options.consumer.instance_id = instance_id(&client_id);
         options.consumer.client_id = client_id;
         options.consumer.group = Self::group(connector, config);
+        options.commit_interval = preset::is_mirror(config).then_some(preset::COMMIT_INTERVAL);
         options.topics(config)?;
         options.dead_letters = DeadLetterOptions::from_config(config)?;
         for (key, value) in config {
@@ -126,6 +132,7 @@ impl SinkTaskOptions {
                 let bytes = fetch_bytes(number()?);
                 consumer.fetch_bytes = if is_capped { consumer.fetch_bytes.min(bytes) } else { bytes };
             }
+            "metadata.max.age.ms" => consumer.metadata_max_age = Duration::from_millis(number()?.clamp(100, 3_600_000)),
             "session.timeout.ms" => consumer.session_timeout = Duration::from_millis(number()?),
             "heartbeat.interval.ms" => consumer.heartbeat_interval = Duration::from_millis(number()?.max(1)),
             "max.poll.interval.ms" => consumer.rebalance_timeout = Duration::from_millis(number()?.max(1)),

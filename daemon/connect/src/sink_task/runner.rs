@@ -79,7 +79,8 @@ fn run(
         task.start(context.clone(), std::mem::take(&mut spec.config))
     };
     let mut times = spec.options.times;
-    times.offset_flush_interval = times.offset_flush_interval.min(task.commit_interval().unwrap_or(Duration::MAX));
+    let interval = task.commit_interval().or(spec.options.commit_interval);
+    times.offset_flush_interval = times.offset_flush_interval.min(interval.unwrap_or(Duration::MAX));
     let timer = CommitTimer::new(times, Instant::now());
     let runner = Box::new(Runner {
         shared: Arc::clone(shared),

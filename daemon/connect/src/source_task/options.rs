@@ -1,7 +1,10 @@
 //! What a source task's runner reads from the connector's and the worker's configuration.
 
 use super::TransactionBoundary;
-use crate::task::{ErrorPolicy, OptionsError, TaskTimes};
+use crate::{
+    preset,
+    task::{ErrorPolicy, OptionsError, TaskTimes},
+};
 use levada_bus::{NewTopic, ProducerOptions};
 use levada_connector_api::Config;
 use levada_java::regex::JavaRegex;
@@ -24,6 +27,8 @@ pub struct SourceTaskOptions {
     /// How missing topics are created. `None` without `topic.creation.*` or with `topic.creation.enable=false`. The
     /// broker's automatic topic creation then applies, and if that is off the task waits for the topic.
     pub topic_creation: Option<TopicCreation>,
+    /// Whether each topic must have one partition and no compaction, as `preset=mirror` needs.
+    pub needs_total_order: bool,
     /// The worker's internal topics, which no source may write to.
     pub reserved_topics: Vec<String>,
     /// Keys that are accepted and have no effect, for the herder to warn about.
@@ -37,12 +42,17 @@ impl SourceTaskOptions {
     /// `topic.creation.enable`; `client_id` is the producer's default.
     pub fn from_config(
         config: &Config,
-        times: TaskTimes,
+        mut times: TaskTimes,
         topic_creation_enabled: bool,
         client_id: String,
     ) -> Result<Self, OptionsError> {
+        let is_mirror = preset::is_mirror(config);
+        if is_mirror {
+            times.offset_flush_interval = times.offset_flush_interval.min(preset::COMMIT_INTERVAL);
+        }
         let mut options = Self {
             times,
+            needs_total_order: is_mirror,
             errors: ErrorPolicy::from_config(config)?,
             producer: ProducerOptions { client_id, ..ProducerOptions::default() },
             boundary: TransactionBoundary::from_config(config, times.offset_flush_interval)?,

@@ -117,7 +117,8 @@ impl RecordSender {
         };
         let outgoing = ProducerRecord {
             topic,
-            partition: record.partition,
+            // Partitions that are added while the task runs stay empty.
+            partition: if spec.options.needs_total_order { Some(0) } else { record.partition },
             key,
             value,
             timestamp: Some(record.timestamp.unwrap_or(now)),

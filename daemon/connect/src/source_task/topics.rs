@@ -28,8 +28,11 @@ pub(super) fn ensure(
     loop {
         match shared.wait_or_stop(producer.load_topic(topic, create)) {
             None => return Ok(false),
-            Some(Ok(Some(_))) => {
+            Some(Ok(Some(partitions))) => {
                 shared.call_succeeded(LOOKUP);
+                if options.needs_total_order {
+                    check_order(shared, topic, partitions)?;
+                }
                 return Ok(true);
             }
             Some(Ok(None)) => {
@@ -67,4 +70,23 @@ pub(super) fn ensure(
             return Ok(false);
         }
     }
+}
+
+/// Rejects a topic that cannot carry the records of `preset=mirror`.
+fn check_order(shared: &SharedTaskState, topic: &str, partitions: i32) -> Result<(), TaskFailure> {
+    if partitions > 1 {
+        return Err(TaskFailure::connect(format!(
+            "topic {topic} has {partitions} partitions, and preset=mirror needs one; create the topic again with one \
+             partition, or choose another topic.prefix"
+        )));
+    }
+    // Without the permission to read the policy, the broker still rejects the first record that has no key.
+    let described = shared.wait_or_stop(shared.runtime.bus.describe_topic(topic, &["cleanup.policy"]));
+    let configs = described.and_then(Result::ok).flatten().map(|found| found.configs).unwrap_or_default();
+    if configs.iter().any(|(_, policy)| policy.contains("compact")) {
+        return Err(TaskFailure::connect(format!(
+            "topic {topic} is compacted, and preset=mirror sends records without a key; set its cleanup.policy to delete"
+        )));
+    }
+    Ok(())
 }

@@ -1,7 +1,10 @@
 //! Whether a source connector writes in transactions. Validation and the start of a task decide it by the same rule.
 
 use super::{Items, Policy};
-use crate::plugin::{Factory, Plugin};
+use crate::{
+    plugin::{Factory, Plugin},
+    preset,
+};
 use levada_connector_api::{Config, ExactlyOnceSupport, SourceConnector};
 
 const SUPPORT: &str = "exactly.once.support";
@@ -73,7 +76,13 @@ fn decide(
     } else {
         return Ok(obstacle(config).map_or(Transactions::Preferred, Transactions::Declined));
     };
-    demand.map_or(Ok(Transactions::Unavailable), |key| Err(format!("{reason}, or remove {key}.")))
+    match demand {
+        None => Ok(Transactions::Unavailable),
+        Some(SUPPORT) if preset::is_mirror(config) => Err(format!(
+            "{reason}: preset=mirror needs it. Or set {SUPPORT}=requested, and accept duplicated rows in tables without a key."
+        )),
+        Some(key) => Err(format!("{reason}, or remove {key}.")),
+    }
 }
 
 fn is_set(config: &Config, key: &str, value: &str) -> bool {

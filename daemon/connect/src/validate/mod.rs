@@ -27,6 +27,7 @@ pub use unknown::unknown_keys;
 use crate::{
     config_provider::{Providers, Resolved},
     plugin::{Lifetime, NotFound, Plugin, Registry, placement},
+    preset::{self, Presets},
     stages::{PluginStages, with_password_keys},
 };
 use indexmap::IndexMap;
@@ -65,6 +66,8 @@ pub struct Policy {
     pub restrictions: Restrictions,
     /// Whether validation skips the plugin's rules, which may connect to servers.
     pub is_offline: bool,
+    /// Whether the built-in schema registry runs.
+    pub has_registry: bool,
 }
 
 /// A configuration that cannot be validated at all.
@@ -176,7 +179,7 @@ pub fn validate(
     let stored: Config = raw.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
     let plugin = &registry.placed(&stored, Lifetime::Request).map_err(|error| unknown_class(registry, error))?;
     let (resolved, unresolved) = resolve(providers, &stored);
-    let config = &resolved.config;
+    let config = &policy.presets().apply(plugin, resolved.config.clone());
     let base = base_def(plugin.info.kind);
     let own = &plugin.info.config_def;
     let masks = Masks::of_config(&with_password_keys(own, registry, config), config).scoped();
@@ -202,7 +205,12 @@ pub fn validate(
     }
     rules::not_yet(&mut items, config);
     exactly_once::check(&mut items, plugin, config, policy);
-    rules::client_overrides(&mut items, config, &policy.client_override);
+    // The policy limits what users write, not the preset's defaults.
+    rules::client_overrides(&mut items, &resolved.config, &policy.client_override);
+    for error in preset::errors(plugin, &stored, config) {
+        items.error(&error.key, None, error.message);
+    }
+    slips.extend(preset::warnings(plugin.info.kind, &stored));
     for (key, _) in raw.iter().filter(|(_, value)| value.is_none()) {
         items.error(key, None, "Null value can not be supplied as the configuration value.");
     }
@@ -228,11 +236,11 @@ pub(crate) fn check_chain(config: &Config) -> (Vec<String>, Vec<String>) {
 
 /// A plugin's warnings about a configuration, each with its key. Runs plugin code, so call it outside the herder's
 /// loop.
-pub fn advice(plugin: &Plugin, providers: &Providers, raw: &RawConfig) -> Vec<(String, String)> {
+pub fn advice(plugin: &Plugin, presets: Presets, providers: &Providers, raw: &RawConfig) -> Vec<(String, String)> {
     let stored: Config = raw.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
     let (resolved, _) = resolve(providers, &stored);
     let masks = Masks::of_config(&plugin.info.config_def, &resolved.config).scoped();
-    let found = plugin.info.config_def.advice(&resolved.config).into_iter();
+    let found = plugin.info.config_def.advice(&presets.apply(plugin, resolved.config.clone())).into_iter();
     found.map(|found| (found.key, masks.masked(&resolved.masked(&found.message)).into_owned())).collect()
 }
 

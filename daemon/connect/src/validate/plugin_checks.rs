@@ -1,7 +1,10 @@
 //! The checks of a connector's own keys, and of the keys that say where it runs.
 
 use super::{Items, base_def};
-use crate::plugin::{Placement, Plugin, placement};
+use crate::{
+    plugin::{Placement, Plugin, placement},
+    preset,
+};
 use levada_connector_api::{Config, ConfigDef};
 
 /// Adds the plugin's keys and, with `runs_rules`, the errors that its own code finds.
@@ -45,9 +48,12 @@ pub(super) fn placement_keys(items: &mut Items, default: Placement, stored: &Con
     }
 }
 
-/// The placement keys of a stored configuration that have no effect. Runs no plugin code.
+/// The placement keys of a stored configuration that have no effect, and the keys that weaken its preset. Runs no plugin code.
 pub fn placement_findings(plugin: &Plugin, config: &Config) -> Vec<String> {
     let errors =
         placement::errors(plugin.placement, config).into_iter().map(|error| format!("ignored: {}", error.message));
-    errors.chain(placement::warning(plugin.placement, config)).collect()
+    errors
+        .chain(placement::warning(plugin.placement, config))
+        .chain(preset::warnings(plugin.info.kind, config))
+        .collect()
 }

@@ -5,8 +5,11 @@
 //! than the restriction.
 
 use super::Policy;
-use crate::plugin::Plugin;
-use levada_connector_api::{Config, ConnectorKind, config::KeyError};
+use crate::{
+    plugin::Plugin,
+    preset::{self, Presets},
+};
+use levada_connector_api::{Config, ConnectorError, ConnectorKind, config::KeyError};
 use levada_java::regex::JavaRegex;
 use std::{fmt::Debug, sync::Arc};
 
@@ -124,6 +127,20 @@ impl Restrictions {
 }
 
 impl Policy {
+    /// The configuration that a connector runs with: `resolved` with the defaults of its preset. Rejects what the
+    /// restrictions forbid or the preset cannot carry, because the worker may have changed since the validation.
+    pub(crate) fn admit(&self, plugin: &Plugin, stored: &Config, resolved: Config) -> Result<Config, ConnectorError> {
+        let config = self.presets().apply(plugin, resolved);
+        let mut errors =
+            self.restrictions.violations(plugin, &config).into_iter().chain(preset::errors(plugin, stored, &config));
+        errors.next().map_or(Ok(config), |error| Err(ConnectorError::config(error.message)))
+    }
+
+    /// The presets as this worker applies them.
+    pub fn presets(&self) -> Presets {
+        Presets { has_registry: self.has_registry, creates_topics: self.topic_creation }
+    }
+
     /// The same policy, for a validation that must not connect to the servers that a configuration names.
     pub(crate) fn offline(&self) -> Self {
         Self { is_offline: true, ..self.clone() }

@@ -65,16 +65,14 @@ impl ConnectWorker {
         self.calls.call("resolve", resolve).await
     }
 
-    /// Resolves a connector's configuration, masks its secrets from now on, and rejects what the worker's restrictions forbid.
+    /// Resolves a connector's configuration, masks its secrets from now on, adds its preset's defaults, and checks it.
     async fn admit(&self, plugin: &Arc<Plugin>, config: Config) -> Result<Resolved, Failure> {
-        let resolved = self.resolve(config).await?;
-        let (plugin, restrictions) = (Arc::clone(plugin), self.options.policy.restrictions.clone());
+        let mut resolved = self.resolve(config.clone()).await?;
+        let (plugin, policy) = (Arc::clone(plugin), self.options.policy.clone());
         let check = move || {
             secrets::add_config(&plugin.info.config_def, &resolved.config);
-            match restrictions.violations(&plugin, &resolved.config).into_iter().next() {
-                Some(error) => Err(ConnectorError::config(error.message)),
-                None => Ok(resolved),
-            }
+            resolved.config = policy.admit(&plugin, &config, std::mem::take(&mut resolved.config))?;
+            Ok(resolved)
         };
         self.calls.call("check", check).await
     }

@@ -69,7 +69,10 @@ impl HttpRegistry {
         for turn in 0..self.servers.len() {
             let at = (first + turn) % self.servers.len();
             let Some((base, client)) = self.servers.get(at) else { continue };
-            let call = http_call(Request::new(base, route, query));
+            let mut call = http_call(Request::new(base, route, query));
+            if matches!(route, Route::SetLevel(..)) {
+                call.method = Method::PUT;
+            }
             let place = shown(&call.url);
             match block_on(runtime, client.call(&call, MAX_RESPONSE_BYTES)) {
                 Ok(raw) => {
@@ -228,6 +231,15 @@ impl Registry for HttpRegistry {
             .filter_map(|it| it.get("version")?.as_i64())
             .max();
         self.known(&json, Some(id), version.and_then(|version| i32::try_from(version).ok()))
+    }
+
+    fn relax(&self, subject: &str) -> Result<(), ConvertError> {
+        match self.send(Route::Level(subject), &[]) {
+            Err(error) if !error.retriable => {
+                self.send(Route::SetLevel(subject, &json!({ "compatibility": "NONE" })), &[]).map(drop)
+            }
+            own => own.map(drop),
+        }
     }
 
     fn by_guid(&self, guid: &str) -> Result<Known, ConvertError> {

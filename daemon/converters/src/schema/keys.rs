@@ -64,7 +64,7 @@ pub fn definition(class: &str) -> Option<ConfigDef> {
 /// Name, type, default, documentation.
 type Row = (&'static str, Type, Option<&'static str>, &'static str);
 
-static COMMON: [Row; 33] = [
+static COMMON: [Row; 34] = [
     (
         "schema.registry.url",
         Type::List,
@@ -76,6 +76,12 @@ static COMMON: [Row; 33] = [
         Type::Boolean,
         Some("true"),
         "Whether schemas that the registry does not know are registered.",
+    ),
+    (
+        "relax.compatibility",
+        Type::Boolean,
+        Some("false"),
+        "Whether an incompatible schema sets the topic's subject to the level NONE, unless it has a level of its own.",
     ),
     ("normalize.schemas", Type::Boolean, Some("false"), "Whether schemas are compared without regard to order."),
     (

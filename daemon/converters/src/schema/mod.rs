@@ -135,7 +135,7 @@ impl<F: Format> SchemaConverter<F> {
         let subject = self.options.strategy.subject(topic, self.options.is_key, name.as_deref())?;
         let (registry, normalize) = (&self.registry, self.options.normalize);
         let known = match self.options.choice {
-            Choice::Register => registry.register(&subject, &content, normalize),
+            Choice::Register => self.register(&subject, &content),
             Choice::Id(id) => registry.by_id(id, &subject),
             Choice::Guid(guid) => registry.by_guid(&framing::guid_text(&guid)).and_then(|known| {
                 // The response for a guid may lack the id, which the prefix needs.
@@ -157,6 +157,17 @@ impl<F: Format> SchemaConverter<F> {
             Placement::Header => (Vec::new(), Some(framing::header(self.options.is_key, &known, value.after_id())?)),
         };
         Ok(Writer { schema: schema.cloned(), prefix, header, value })
+    }
+
+    fn register(&self, subject: &str, content: &Content) -> Result<Known, ConvertError> {
+        let register = || self.registry.register(subject, content, self.options.normalize);
+        match register() {
+            Err(error) if self.options.relaxes && incompatible::is_incompatible(&error.message) => {
+                self.registry.relax(subject)?;
+                register()
+            }
+            registered => registered,
+        }
     }
 
     /// Adds the subject and a suggested fix to a rejection.

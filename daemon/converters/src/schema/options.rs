@@ -15,6 +15,8 @@ pub(super) struct Options {
     pub choice: Choice,
     /// `normalize.schemas`.
     pub normalize: bool,
+    /// `relax.compatibility`. It never applies to a subject that several topics share.
+    pub relaxes: bool,
     pub placement: Placement,
     pub rules: Rules,
     /// Maximum number of cached schemas.
@@ -118,6 +120,7 @@ impl Options {
             strategy,
             choice,
             normalize: flag(config, "normalize.schemas", false)?,
+            relaxes: flag(config, "relax.compatibility", false)? && strategy != Strategy::Record,
             placement,
             rules: Rules::from_config(config)?,
             cache_size: usize::try_from(number("max.schemas.per.subject", 1000)?).unwrap_or(1),

@@ -73,6 +73,10 @@ pub trait Registry: Send + Sync {
     fn by_id(&self, id: i32, subject: &str) -> Lookup;
     /// The schema with a GUID.
     fn by_guid(&self, guid: &str) -> Lookup;
+    /// Sets a subject's compatibility level to `NONE`, unless it has a level of its own.
+    fn relax(&self, _subject: &str) -> Result<(), ConvertError> {
+        Ok(())
+    }
 }
 
 /// The registry that the converter's keys name, or else the built-in one.

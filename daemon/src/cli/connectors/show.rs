@@ -46,9 +46,15 @@ pub(super) async fn get(rest: &Rest, name: &str, format: Format) -> Result<(), C
     // A worker of Apache Kafka has no events.
     let response = rest.get(&["v1", "connectors", name, "events"]).await.unwrap_or_default();
     let ConnectorEvents { events, .. } = decode(&response)?;
-    let text = describe(&found, &config, &topics, painted()) + &newest_events(&events, painted());
+    let definition = rest.get(&["v1", "connectors", name, "definition"]).await.unwrap_or_default();
+    let defaults = definition.get("preset_defaults");
+    let defaults_text = defaults.map(|defaults| key_table("PRESET KEY", defaults, painted())).unwrap_or_default();
+    let text = describe(&found, &config, &topics, painted()) + &defaults_text + &newest_events(&events, painted());
     let mut data = json!(found);
     data["config"] = config;
+    if let Some(defaults) = defaults {
+        data["preset_defaults"] = defaults.clone();
+    }
     data["topics"] = topics;
     data["events"] = response["events"].clone();
     Output { data, names: vec![name.to_owned()], text }.print(format)
@@ -94,10 +100,13 @@ fn describe(found: &Overview, config: &Json, topics: &Json, painted: bool) -> St
         }
         let _ = write!(text, "\n{}", table.render(painted));
     }
-    let mut table = Table::new(["KEY", "VALUE"]);
+    text + &key_table("KEY", config, painted)
+}
+
+fn key_table(heading: &'static str, config: &Json, painted: bool) -> String {
+    let mut table = Table::new([heading, "VALUE"]);
     for (key, value) in config.as_object().into_iter().flatten() {
         table.row([key.as_str().into(), value.as_str().unwrap_or_default().into()]);
     }
-    let _ = write!(text, "\n{}", table.render(painted));
-    text
+    format!("\n{}", table.render(painted))
 }

@@ -68,7 +68,7 @@ impl Outcome {
 
 /// The worst outcome of each source table, among the target tables that it feeds.
 fn outcomes(view: &View, source: &str, sink: &str, tables: &[TableReport]) -> BTreeMap<String, Outcome> {
-    let config = |name| view.config_of(name).unwrap_or_default();
+    let config = |name| view.effective_config(name).unwrap_or_default();
     let (tolerance, mut outcomes) = (Tolerance::of(&config(source), &config(sink)), BTreeMap::new());
     for table in tables {
         let outcome = Outcome::of(table, tolerance);

@@ -84,9 +84,10 @@ pub(super) struct Consumers<'a> {
 
 impl<'a> Consumers<'a> {
     pub(super) async fn of(view: &'a View, options: &WorkerOptions, source: &'a str) -> Self {
-        let (own, written, mut sinks) = (view.config_of(source).unwrap_or_default(), view.topics(source), Vec::new());
+        let (own, written, mut sinks) =
+            (view.effective_config(source).unwrap_or_default(), view.topics(source), Vec::new());
         for name in view.names() {
-            let Some(config) = view.describe(&name).filter(|info| info.kind == "sink").map(|info| info.config) else {
+            let Some(config) = view.effective_config(&name).filter(|config| view.kind(config) == "sink") else {
                 continue;
             };
             let (is_keyed, compares) = (keeps_by_key(&own, &config), !is(&config, COMPARE_KEY, "false"));
