@@ -940,13 +940,15 @@ paths:
                 type: array
                 items:
                   type: object
-                  required: [table, causes, notices, outdated_sinks, remarks]
+                  required: [table, causes, notices, outdated_sinks, remarks, is_automatic, needs_confirmation]
                   properties:
                     table: {type: string}
                     causes: {type: array, items: {type: string}, description: The changes that a resynchronization corrects}
                     notices: {type: array, items: {type: string}, description: What no resynchronization corrects}
                     outdated_sinks: {type: array, items: {type: string}}
                     remarks: {type: array, items: {type: string}, description: What is known of the copies in other sinks}
+                    is_automatic: {type: boolean, description: The worker is correcting it by itself}
+                    needs_confirmation: {type: boolean, description: The source holds it until a user resynchronizes it}
                   additionalProperties: false
         "404": {$ref: "#/components/responses/NotFound"}
 

@@ -205,7 +205,7 @@ class Mirror:
     def wait_until_settled(self, timeout=120):
         """Until both connectors are HEALTHY, and no table waits for a comparison or a resynchronization."""
         def is_settled():
-            is_open = any(change["certainty"] != "notice" for report in self.reports().values() for change in report["changes"])
+            is_open = any(report["causes"] for report in self.reports().values())
             return not is_open and all(self.health(name)["health"] == "HEALTHY" for name in (SOURCE, SINK))
 
         levada.wait_for(is_settled, timeout, lambda: self.describe(self.reports()))
@@ -299,10 +299,10 @@ def migrate(mirror, migrations=MIGRATIONS):
     mirror.source.sql(*(step.format(t=one.table) for one in migrations for step in [*one.steps, one.writes] if step))
 
 
-def follow_all(mirror, migrations=MIGRATIONS, backlog=None):
+def follow_all(mirror, migrations=MIGRATIONS, backlog=None, source=None, sink=None):
     """Runs the migrations through one pipeline, while the connector `backlog` is stopped if one is named."""
     prepare(mirror, migrations)
-    mirror.start()
+    mirror.start(source, sink)
     mirror.wait_until_equal()
     with mirror.stopped(backlog) if backlog else contextlib.nullcontext():
         migrate(mirror, migrations)

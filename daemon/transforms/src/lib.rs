@@ -19,6 +19,7 @@ mod debezium;
 mod expression;
 mod field_path;
 mod iceberg;
+pub mod mirror;
 pub mod predicate;
 mod record;
 mod schemas;

@@ -8,6 +8,7 @@ use levada_connector_api::{
     ConnectorError, ErrorKind, Result, SinkRecord, SourceRecord,
     verify::{Effect, Layout, SourceTable, TargetCheck},
 };
+use levada_transforms::mirror;
 use parking_lot::Mutex;
 use std::{
     collections::{BTreeSet, HashMap},
@@ -21,6 +22,8 @@ pub(crate) type SharedSource = Arc<Mutex<Source>>;
 pub(crate) struct Feed {
     pub source: SharedSource,
     pub table: SourceTable,
+    /// The topics that its rows were seen to go to.
+    pub topics: BTreeSet<Arc<str>>,
     /// By the lower-case name of a field that reaches the sink: the source column whose value it has unchanged.
     pub value_origins: HashMap<String, usize>,
     /// The same for all fields of the key. A key that is a single value has the empty name.
@@ -59,9 +62,13 @@ impl Sink<'_> {
     ) -> Result<Vec<(usize, Effect)>> {
         let (mut records, mut indexes, mut rejected) = (Vec::new(), Vec::new(), Vec::new());
         let mut subscribed: Option<Arc<str>> = None;
+        let is_mirror = self.host.is_mirror();
         for (index, wire) in wires.enumerate() {
             let received = wire.and_then(|wire| {
                 let Some((from, raw)) = wire else { return Ok(None) };
+                if mirror::is_announcement(&raw.headers) || (is_mirror && mirror::is_of_reload(&raw.headers)) {
+                    return Ok(None);
+                }
                 if subscribed.as_ref() != Some(&from.topic) {
                     if !self.host.subscribes(&from.topic) {
                         return Ok(None);

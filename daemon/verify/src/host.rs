@@ -15,6 +15,8 @@ pub struct Source {
     pub name: String,
     /// The topics that it has written.
     pub topics: Vec<String>,
+    /// The topics of its dropped tables, whose copies are kept on purpose.
+    pub retired_topics: Vec<String>,
     /// Reads its database.
     pub check: Box<dyn SourceCheck>,
     /// Its transforms and converters.
@@ -45,6 +47,9 @@ pub trait Host {
 
     /// Connects to the sink's target.
     fn open_target(&self) -> Result<Box<dyn TargetCheck>>;
+
+    /// Whether the sink has `preset=mirror`, and so applies a reload only at its end.
+    fn is_mirror(&self) -> bool;
 
     /// Whether the sink consumes a topic.
     fn subscribes(&self, topic: &str) -> bool;

@@ -27,8 +27,6 @@ pub(crate) struct Probed {
     pub feed: Feed,
     /// The effects of one of the table's rows. Empty if no row reaches the target.
     pub effects: Vec<Effect>,
-    /// The topics of the rows that were tried.
-    pub topics: BTreeSet<Arc<str>>,
     /// Whether a row's key, table or presence depends on the metadata of its event.
     pub is_unstable: bool,
 }
@@ -79,6 +77,7 @@ pub(crate) fn probe(
     let mut feed = Feed {
         source: Arc::clone(shared),
         table,
+        topics,
         value_origins,
         key_origins,
         volatile: BTreeSet::new(),
@@ -103,7 +102,7 @@ pub(crate) fn probe(
             is_unstable |= !compare(&writes(effects.iter()), &later, &mut feed.volatile);
         }
     }
-    Ok(Probed { feed, effects, topics, is_unstable })
+    Ok(Probed { feed, effects, is_unstable })
 }
 
 fn writes<'a>(effects: impl Iterator<Item = &'a Effect>) -> Vec<(&'a Layout, &'a Row)> {

@@ -3,6 +3,9 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// The reason of a table of which only the number of rows could be compared.
+pub const KEYLESS_AND_CHANGING: &str = "it has no key, and it changed during the run";
+
 /// The options of a run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]

@@ -25,9 +25,10 @@ use crate::{
     tables::{Binding, Table, Tables, shown},
 };
 use levada_connector_api::{
-    ConnectorError, Result, SinkRecord, SourceRecord, Value,
+    ConnectorError, ErrorKind, Result, SinkRecord, SourceRecord, Value,
     verify::{Cell, Effect, Row, Symptom},
 };
+use levada_transforms::mirror;
 use std::sync::{Arc, mpsc};
 
 /// The limits of a batch between the two threads of a scan.
@@ -123,7 +124,7 @@ impl Round {
         for table in run.tables.all.iter_mut().filter(|table| table.is_open) {
             // Each scan of the source finds these again.
             table.forget(|kind| matches!(kind, Difference::Altered | Difference::Rejected));
-            table.report.source_rows = 0;
+            (table.report.source_rows, table.keyless_changes) = (0, 0);
         }
         let scans_all = self.filter.is_none() && run.has_unreached_tables();
         for feed in 0..run.feeds.len() {
@@ -155,6 +156,8 @@ impl Round {
         for (table, width) in run.tables.all.iter_mut().zip(widths) {
             if table.is_open && table.layout.columns.len() != width {
                 table.give_up(Verdict::Inconclusive, "its records got new columns during the run");
+            } else if table.is_open && table.keyless_changes > 0 {
+                table.compare_counts();
             }
         }
         host.check_unchanged()?;
@@ -325,6 +328,12 @@ impl Round {
         log.control.set_phase("reading the topics".to_owned());
         let has_values = self.has_values;
         log.read(range.0, range.1, |fetched| {
+            if run.sink.host.is_mirror() && fetched.records.iter().any(|raw| mirror::ends_reload(&raw.headers)) {
+                let is_fed = |feed: &usize| run.feeds[*feed].topics.contains(&fetched.partition.topic);
+                for table in run.tables.all.iter_mut().filter(|table| table.feeds.iter().any(is_fed)) {
+                    table.fail(ErrorKind::Retriable, "it was reloaded during the run");
+                }
+            }
             let wires = fetched.records.into_iter().map(|raw| Ok(Some((fetched.partition.clone(), raw))));
             for (_, effect) in run.sink.effects(wires)? {
                 let (layout, row, is_deletion) = match effect {
@@ -343,7 +352,7 @@ impl Round {
                 let binding = run.tables.bind(&layout);
                 let table = &mut run.tables.all[binding.table];
                 if table.is_open && layout.key_columns == 0 {
-                    table.give_up(Verdict::Inconclusive, "it has no key, and it changed during the run");
+                    table.keyless_changes += 1;
                 } else if table.is_open {
                     let entry = run.tables.entry(&binding, &row, is_deletion || binding.is_deleted(&row), origin);
                     self.push(entry, || binding.detail(&row, has_values))?;

@@ -18,6 +18,7 @@ use levada_connector_api::{
     verify::{Effect, Symptom},
 };
 use levada_env::{Rng, SystemRng, time::Duration};
+use levada_transforms::mirror;
 use parking_lot::Mutex;
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -135,10 +136,11 @@ fn compare<'a>(
 
 /// Finds the target tables of all source tables. A topic whose records no source table explains is never left out silently.
 fn discover(run: &mut Comparison<'_>) -> Result<()> {
-    let (host, mut explained) = (run.sink.host, BTreeSet::new());
+    let (host, mut explained) = (run.sink.host, BTreeSet::<Arc<str>>::new());
     for shared in run.sources {
         let (tables, topics) = {
             let mut source = shared.lock();
+            explained.extend(source.retired_topics.iter().map(|topic| Arc::from(topic.as_str())));
             (source.check.tables()?, source.topics.clone())
         };
         let mut others = tables;
@@ -154,13 +156,13 @@ fn discover(run: &mut Comparison<'_>) -> Result<()> {
                 match probed {
                     Ok(probed)
                         if probed.effects.is_empty()
-                            && !probed.topics.is_empty()
-                            && !probed.topics.iter().any(|topic| host.subscribes(topic)) =>
+                            && !probed.feed.topics.is_empty()
+                            && !probed.feed.topics.iter().any(|topic| host.subscribes(topic)) =>
                     {
                         others.push(probed.feed.table);
                     }
                     Ok(probed) => {
-                        explained.extend(probed.topics.iter().cloned());
+                        explained.extend(probed.feed.topics.iter().cloned());
                         add_feed(run, probed);
                     }
                     Err(error) => {
@@ -178,7 +180,8 @@ fn discover(run: &mut Comparison<'_>) -> Result<()> {
         if explained.contains(topic) {
             continue;
         }
-        let records = host.fetch(&position.partition, position.start)?.records.into_iter().take(10);
+        let records = host.fetch(&position.partition, position.start)?.records.into_iter();
+        let records = records.filter(|raw| !mirror::is_announcement(&raw.headers)).take(10);
         for (_, effect) in run.sink.effects(records.map(|raw| Ok(Some((position.partition.clone(), raw)))))? {
             let name = table_of(&effect).unwrap_or(topic);
             let table = run.tables.named(name);
@@ -213,7 +216,7 @@ fn add_feed(run: &mut Comparison<'_>, probed: Probed) {
     let unstable =
         "its key, its table or a filter depends on an event's operation, time or position, as in a change log";
     let obstacle = obstacle.or_else(|| probed.is_unstable.then(|| unstable.to_owned()));
-    let is_shared = probed.topics.iter().any(|topic| run.sink.host.has_other_source(topic));
+    let is_shared = probed.feed.topics.iter().any(|topic| run.sink.host.has_other_source(topic));
     run.feeds.push(probed.feed);
     let none =
         [Effect::Rejected(None, "none of its rows reaches the target, so its table there is not known".to_owned())];

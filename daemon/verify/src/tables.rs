@@ -3,7 +3,7 @@
 use crate::{
     entry::{Detail, Entry, IGNORED, NULL, Origin, UNCHANGED},
     meaning::normal,
-    report::{Difference, IgnoredColumn, RowReport, TableReport, Verdict},
+    report::{Difference, IgnoredColumn, KEYLESS_AND_CHANGING, RowReport, TableReport, Verdict},
 };
 use levada_connector_api::{
     ErrorKind,
@@ -44,6 +44,8 @@ pub(crate) struct Table {
     pub is_shared: bool,
     /// Whether a transient error has ended a scan, so that the comparison can start again.
     pub is_interrupted: bool,
+    /// If it has no key: the records that it has received during this round.
+    pub keyless_changes: u64,
     pub symptoms: Vec<Symptom>,
     pub report: TableReport,
     seeds: Vec<u64>,
@@ -67,6 +69,15 @@ impl Table {
                 reason,
             );
         }
+    }
+
+    /// Ends the comparison of a table that has changed and has no key. Each record explains at most one surplus row.
+    pub(crate) fn compare_counts(&mut self) {
+        let extra = self.report.target_rows.saturating_sub(self.report.source_rows + self.keyless_changes);
+        if extra > 0 && !self.is_shared {
+            self.report.differences.insert(Difference::Extra, extra);
+        }
+        self.give_up(Verdict::Inconclusive, KEYLESS_AND_CHANGING);
     }
 
     /// Discards the results of an interrupted comparison.
@@ -181,6 +192,7 @@ impl Tables {
                 is_open: false,
                 is_shared: false,
                 is_interrupted: false,
+                keyless_changes: 0,
                 symptoms: Vec::new(),
                 report: TableReport { table: name.to_owned(), ..TableReport::default() },
                 seeds: Vec::new(),

@@ -15,6 +15,7 @@ mod handle;
 mod health_monitor;
 mod launcher;
 mod lost_records;
+mod mirror_reports;
 mod model;
 mod offsets;
 mod operation;
@@ -142,6 +143,7 @@ impl Herder {
             operations: RwLock::default(),
             positions: RwLock::default(),
             verifications: parking_lot::Mutex::default(),
+            verification_permits: Arc::new(tokio::sync::Semaphore::new(verifications::MAX_RUNS)),
             changed_tables: RwLock::default(),
             resyncs: parking_lot::Mutex::default(),
             outage: outage::Outage::default(),

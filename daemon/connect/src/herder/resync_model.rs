@@ -73,6 +73,21 @@ pub struct ResyncSink {
 #[derive(Debug, Default)]
 pub(super) struct ResyncRun {
     pub report: Mutex<Resync>,
+    /// Whether the worker has started it. It then only sends the rows, and yields to a user's request.
+    pub is_automatic: bool,
     /// Whether it was cancelled, and the repair that is running.
     pub control: Mutex<(bool, Option<Arc<Control>>)>,
+}
+
+impl ResyncRun {
+    pub(super) fn is_running(&self) -> bool {
+        self.report.lock().state == State::Running
+    }
+
+    /// Ends it at its next step.
+    pub(super) fn cancel(&self) {
+        let mut control = self.control.lock();
+        control.0 = true;
+        control.1.as_ref().inspect(|repair| repair.cancel());
+    }
 }

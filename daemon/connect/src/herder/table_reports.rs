@@ -23,6 +23,10 @@ pub struct ChangedTable {
     pub outdated_sinks: Vec<String>,
     /// What is known of each other sink's copy, while that is not found equal.
     pub remarks: Vec<String>,
+    /// Whether the worker is correcting it by itself, so that no user has to act.
+    pub is_automatic: bool,
+    /// Whether the source sends nothing of it until a user resynchronizes it.
+    pub needs_confirmation: bool,
 }
 
 /// A sink that keeps a table by key.
@@ -36,13 +40,23 @@ pub(super) struct KeyedSink {
     pub review: Review,
 }
 
+/// What the worker does next for a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// Has the source send the rows again.
+    Send,
+    /// Compares the copy in the sink with this index.
+    Compare(usize),
+    /// Repairs the copy in the sink with this index.
+    Repair(usize),
+}
+
 /// The result for one table.
 #[derive(Debug, Default)]
 pub(super) struct Assessment {
     /// `None` if there is nothing to report.
     pub report: Option<ChangedTable>,
-    /// The indexes of the sinks whose copy has to be compared.
-    pub to_compare: Vec<usize>,
+    pub steps: Vec<Step>,
     /// The time of the last open change, if every sink's copy has been found equal since.
     pub settled_ms: Option<i64>,
 }
@@ -53,12 +67,19 @@ pub(super) fn open_changes<'a>(record: &'a TableRecord, own: &Review) -> Vec<&'a
     record.changes.iter().filter(|change| change.certainty != Certainty::Notice && change.at_ms > closed_ms).collect()
 }
 
+/// A report that has only the notices that are not dismissed.
+pub(super) fn notices(record: &TableRecord, own: &Review) -> ChangedTable {
+    let is_notice = |change: &&TableChange| {
+        change.certainty == Certainty::Notice && !change.needs_confirmation && change.at_ms > own.dismissed_ms
+    };
+    let notices = record.changes.iter().filter(is_notice).map(|change| change.text.clone()).collect();
+    ChangedTable { table: record.table.clone(), notices, ..ChangedTable::default() }
+}
+
 /// Assesses a table for all sinks that keep it by key.
 pub(super) fn assess(record: &TableRecord, own: &Review, sinks: &[KeyedSink]) -> Assessment {
     let (open, mut assessment) = (open_changes(record, own), Assessment::default());
-    let is_notice = |change: &&TableChange| change.certainty == Certainty::Notice && change.at_ms > own.dismissed_ms;
-    let notices = record.changes.iter().filter(is_notice).map(|change| change.text.clone()).collect();
-    let mut report = ChangedTable { table: record.table.clone(), notices, ..ChangedTable::default() };
+    let mut report = notices(record, own);
     // The changes after this time are open for some consumer.
     let mut since_ms = if sinks.is_empty() { i64::MIN } else { i64::MAX };
     let mut names_possible = false;
@@ -75,7 +96,7 @@ pub(super) fn assess(record: &TableRecord, own: &Review, sinks: &[KeyedSink]) ->
             names_possible |= worst == Certainty::Possible;
             continue;
         }
-        assessment.to_compare.extend(can_compare.then_some(index));
+        assessment.steps.extend(can_compare.then_some(Step::Compare(index)));
         if let Some(undecided) = undecided.filter(|_| *is_direct) {
             report.remarks.push(format!("the copy in sink {name} could not be compared: {}", undecided.reason));
             names_possible |= worst == Certainty::Possible;
@@ -97,8 +118,10 @@ pub(super) fn assess(record: &TableRecord, own: &Review, sinks: &[KeyedSink]) ->
 /// Adds a source's changed tables to its health (invariant 11).
 pub(super) fn report(source: &str, tables: &[ChangedTable], health: &mut Health) {
     let (source, mut tables) = (shell_word(source), Vec::from_iter(tables));
-    tables.sort_by_key(|table| (table.outdated_sinks.is_empty(), table.causes.is_empty()));
-    for ChangedTable { table, causes, notices, outdated_sinks, remarks } in tables.iter().take(NAMED_TABLES) {
+    tables.sort_by_key(|table| (!table.needs_confirmation, table.outdated_sinks.is_empty(), table.causes.is_empty()));
+    for changed in tables.iter().take(NAMED_TABLES) {
+        let ChangedTable { table, causes, notices, outdated_sinks, remarks, is_automatic, needs_confirmation } =
+            changed;
         let command = format!("levada resync {source} {}", shell_word(table));
         if !notices.is_empty() {
             health
@@ -110,11 +133,19 @@ pub(super) fn report(source: &str, tables: &[ChangedTable], health: &mut Health)
         }
         let outdated = outdated_sinks.iter().map(|sink| format!("the copy in sink {sink} is out of date"));
         let facts: Vec<_> = causes.iter().cloned().chain(outdated).chain(remarks.iter().cloned()).collect();
-        let text = format!(
-            "table {table} changed without row events: {}. Run `{command}` to send its rows again, or add --dismiss to accept this",
-            facts.join("; ")
-        );
-        if outdated_sinks.is_empty() {
+        let facts = facts.join("; ");
+        let text = if *needs_confirmation {
+            format!(
+                "table {table} is held: {facts}. If its copies should get the source's current rows, run `{command}`"
+            )
+        } else if *is_automatic {
+            format!("table {table} is being resynchronized: {facts}")
+        } else {
+            format!(
+                "table {table} changed without row events: {facts}. Run `{command}` to send its rows again, or add --dismiss to accept this"
+            )
+        };
+        if outdated_sinks.is_empty() && !needs_confirmation {
             health.findings.push(text);
         } else {
             health.causes.push(CauseKind::TableChanged.with(text));
@@ -137,7 +168,13 @@ mod tests {
     use Certainty::{Certain, Likely, Notice, Possible};
 
     fn record(certainty: Certainty) -> TableRecord {
-        let change = TableChange { certainty, at_ms: 10, text: "it moved".to_owned(), removes_rows: false };
+        let change = TableChange {
+            certainty,
+            at_ms: 10,
+            text: "it moved".to_owned(),
+            removes_rows: false,
+            needs_confirmation: false,
+        };
         TableRecord { table: "public.a b".to_owned(), changes: vec![change], ..TableRecord::default() }
     }
 
@@ -160,7 +197,7 @@ mod tests {
                 Health { findings, .. } if findings.is_empty() => "-",
                 _ => "f",
             };
-            format!("{shown}{}", if assessment.to_compare.is_empty() { "" } else { "c" })
+            format!("{shown}{}", if assessment.steps.is_empty() { "" } else { "c" })
         };
         [Certain, Likely, Possible, Notice].map(outcome).join(" ")
     }

@@ -28,10 +28,8 @@ use tokio::sync::broadcast::error::RecvError;
 
 /// The sink's key that schedules runs.
 const INTERVAL_KEY: &str = "verify.interval.ms";
-/// The sink's key with the default rate limit.
-const RATE_KEY: &str = "verify.rows.per.second";
-/// The runs of one worker at a time, including those that hang (invariant 9).
-const MAX_RUNS: usize = 4;
+/// The runs of one worker at a time, including automatic ones and those that hang (invariant 9).
+pub(super) const MAX_RUNS: usize = 4;
 /// The interval at which the schedules are checked.
 const TICK: Duration = Duration::from_secs(3);
 
@@ -63,18 +61,15 @@ impl HerderHandle {
         if request.rows_per_second == Some(0) || request.timeout_ms == Some(0) {
             return invalid("rows_per_second and timeout_ms must be at least 1".to_owned());
         }
-        let rate = self.view.setting(sink, RATE_KEY).and_then(|text| text.trim().parse().ok());
-        request.rows_per_second = request.rows_per_second.or(rate.filter(|rate| *rate > 0));
+        request.rows_per_second = request.rows_per_second.or(self.view.verification_rate(sink));
         let mut runs = self.view.verifications.lock();
         let is_running = |run: &&Arc<Control>| run.report().state == State::Running;
         if runs.get(sink).as_ref().is_some_and(is_running) {
             return Err(VerifyError::Busy(format!("A verification of {sink} is running; wait for it, or cancel it")));
         }
-        if runs.values().filter(is_running).count() >= MAX_RUNS {
-            return Err(VerifyError::Busy(format!(
-                "{MAX_RUNS} verifications are running on this worker; try again later"
-            )));
-        }
+        let permit = Arc::clone(&self.view.verification_permits).try_acquire_owned().map_err(|_| {
+            VerifyError::Busy(format!("{MAX_RUNS} verifications are running on this worker; try again later"))
+        })?;
         let (id, name) = (format!("{:016x}", SystemRng.next_u64()), sink.to_owned());
         let report = Report {
             id,
@@ -89,6 +84,7 @@ impl HerderHandle {
         let run = Arc::clone(&control);
         let body = move || {
             let outcome = catch_unwind(AssertUnwindSafe(|| services.verify(&name, &run)));
+            drop(permit);
             finish(&services, &run, outcome.unwrap_or_else(|_| Err(ConnectorError::fatal("the run panicked"))));
         };
         levada_env::thread::spawn("verify", body)
@@ -189,7 +185,7 @@ fn finish(services: &Services, control: &Control, outcome: Result<Vec<TableRepor
             tracing::warn!(connector = sink, %error, "the result of a verification could not be stored");
         }
         if request.ignore_columns.is_empty() {
-            block_on(&services.schemas.runtime, record_verification(&services.view, &report));
+            block_on(&services.schemas.runtime, record_verification(&services.view, &services.offsets, &report));
         }
         tracing::info!(connector = sink, verdict = verdict.name(), "a verification has ended");
         services.view.events.add(sink, "verification", None, verdict.name());

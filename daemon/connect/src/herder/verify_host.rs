@@ -4,9 +4,10 @@ use super::view::View;
 use crate::{
     health::HealthState,
     plugin::{Factory, Lifetime, Plugin, Registry},
+    preset,
     sink_task::SinkTaskOptions,
     stages::{PluginStages, with_password_keys},
-    store::{OffsetStore, TaskRequest},
+    store::{OffsetStore, TableRecord, TaskRequest},
     worker::{WorkerOptions, converter_of},
 };
 use levada_bus::{Bus, ConsumerOptions, GroupPosition, PartitionRecords};
@@ -75,7 +76,7 @@ impl Services {
         };
         let (mut writers, other_sinks) = (of_kind("source"), of_kind("sink"));
         let names = control.request.source.clone().map_or_else(|| writers.clone(), |one| vec![one]);
-        let (mut sources, mut rejection) = (Vec::new(), None);
+        let (mut sources, mut rejection, mut tables) = (Vec::new(), None, Vec::new());
         for name in names {
             let connector = self.connector(&name, &registry)?;
             let Factory::Source(create) = &connector.plugin.factory else {
@@ -86,7 +87,15 @@ impl Services {
                 continue;
             };
             let stages = self.stages(&connector.config, &plugins, &unregistered)?;
-            sources.push(Source { topics: self.view.topics(&name), name, check, stages });
+            let mut retired_topics = Vec::new();
+            if preset::is_mirror(&connector.config) {
+                let (gone, live): (Vec<_>, Vec<_>) =
+                    TableRecord::all(&host.source_offsets(&name)?).partition(|record| record.is_gone);
+                let is_retired = |topic: &String| live.iter().all(|record| record.topic != *topic);
+                retired_topics.extend(gone.into_iter().map(|record| record.topic).filter(is_retired));
+                tables.extend(live);
+            }
+            sources.push(Source { topics: self.view.topics(&name), retired_topics, name, check, stages });
             host.sources.push(connector);
         }
         if sources.is_empty() {
@@ -97,6 +106,7 @@ impl Services {
         writers.retain(|name| sources.iter().all(|source| source.name != *name));
         let written = writers.iter().flat_map(|name| self.view.topics(name));
         host.shared_topics = written.filter(|topic| host.subscribes(topic)).collect();
+        host.narrow(&control.request.tables, &tables);
         control.update(|report| {
             (report.sources, report.other_sinks) =
                 (sources.iter().map(|source| source.name.clone()).collect(), other_sinks);
@@ -166,6 +176,26 @@ struct Worker<'a> {
 }
 
 impl Worker<'_> {
+    /// Limits the run to the topics of the chosen tables, if each topic is certain to be one table's copy. The run then
+    /// reads no other table, and does not wait for one that the sink has stopped.
+    fn narrow(&mut self, chosen: &[String], tables: &[TableRecord]) {
+        let is_plain = |one: &Connector| {
+            preset::is_mirror(&one.config) && one.config.get("transforms").is_none_or(|list| list.trim().is_empty())
+        };
+        let topics_of = |wanted: &String| {
+            let is_called =
+                |name: &str| name == wanted || name.split_once('.').is_some_and(|(_, short)| short == wanted);
+            let found = tables.iter().filter(|record| is_called(&record.table) && self.subscribes(&record.topic));
+            Some(found.map(|record| record.topic.clone()).collect::<Vec<_>>()).filter(|topics| !topics.is_empty())
+        };
+        let topics = chosen.iter().map(topics_of).collect::<Option<Vec<_>>>().unwrap_or_default().concat();
+        if !topics.is_empty() && self.sources.iter().chain([&self.sink]).all(is_plain) {
+            (self.consumer.topics, self.consumer.topics_regex) = (topics, None);
+            self.consumer.topics.sort();
+            self.consumer.topics.dedup();
+        }
+    }
+
     fn call<T>(&self, call: impl Future<Output = levada_bus::Result<T>>) -> Result<T> {
         block_on(&self.services.schemas.runtime, call).map_err(|error| {
             if error.is_retriable() {
@@ -197,6 +227,10 @@ impl Host for Worker<'_> {
     fn open_target(&self) -> Result<Box<dyn TargetCheck>> {
         let Factory::Sink(create) = &self.sink.plugin.factory else { return Err(self.sink.not_verifiable()) };
         create()?.verifier(&self.sink.config)?.ok_or_else(|| self.sink.not_verifiable())
+    }
+
+    fn is_mirror(&self) -> bool {
+        preset::is_mirror(&self.sink.config)
     }
 
     fn subscribes(&self, topic: &str) -> bool {

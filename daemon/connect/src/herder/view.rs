@@ -15,9 +15,12 @@ use super::{
 use crate::{
     health::{self, Health},
     plugin::{Placement, Plugin, Registry},
-    preset::Presets,
+    preset::{self, Presets},
     sink_task::SinkTaskOptions,
-    store::{ConfigState, ConfigVersion, ConnectorEntry, ConnectorStatus, StatusKey, StatusStore, TargetState},
+    store::{
+        ConfigState, ConfigVersion, ConnectorEntry, ConnectorStatus, Review, StatusKey, StatusStore, TableRecord,
+        TargetState,
+    },
     task::{TaskHealth, TaskId},
     worker::RunningTask,
 };
@@ -46,6 +49,8 @@ pub struct View {
     pub(super) positions: RwLock<BTreeMap<String, Arc<SinkPositions>>>,
     /// The latest verification of each sink on this worker.
     pub(super) verifications: parking_lot::Mutex<BTreeMap<String, Arc<levada_verify::Control>>>,
+    /// The permits of all verifications on this worker, including automatic ones.
+    pub(super) verification_permits: Arc<tokio::sync::Semaphore>,
     /// The reported tables of each source that this worker owns.
     pub(super) changed_tables: RwLock<BTreeMap<String, Vec<ChangedTable>>>,
     /// The latest resynchronization of each source on this worker.
@@ -142,6 +147,16 @@ impl View {
         self.config.read().config(name)?.get(key).cloned()
     }
 
+    /// Whether a connector has `preset=mirror`.
+    pub(super) fn is_mirror(&self, name: &str) -> bool {
+        self.config.read().config(name).is_some_and(preset::is_mirror)
+    }
+
+    /// The rate limit that a sink sets for its verifications.
+    pub(super) fn verification_rate(&self, sink: &str) -> Option<u64> {
+        self.setting(sink, "verify.rows.per.second")?.trim().parse().ok().filter(|rate| *rate > 0)
+    }
+
     /// A connector's committed task configurations.
     pub fn task_configs(&self, name: &str) -> Option<Vec<Config>> {
         self.config.read().connector(name).map(|entry| entry.tasks.clone())
@@ -231,6 +246,11 @@ impl View {
     /// The tables that a source reports as changed without row events. Only its owner knows them.
     pub fn changed_tables(&self, source: &str) -> Vec<ChangedTable> {
         self.changed_tables.read().get(source).cloned().unwrap_or_default()
+    }
+
+    /// What a source has recorded about one of its tables.
+    pub(super) fn own_review(&self, source: &str, record: &TableRecord) -> Review {
+        self.statuses.reviews.get(source, source, &record.review_name(self.is_mirror(source)))
     }
 
     /// The latest resynchronization of a source on this worker.

@@ -1,6 +1,6 @@
 //! The placements and explicit keys under which the guarantees of the preset cannot hold.
 
-use super::defaults::{AVRO, HEADERS, JSON, JSON_SCHEMA, KEY, PROTOBUF, converter, is_built_in, is_mirror};
+use super::defaults::{AVRO, HEADERS, JSON, JSON_SCHEMA, KEY, converter, is_built_in, is_mirror};
 use crate::plugin::Plugin;
 use levada_connector_api::{Config, ConnectorKind, config::KeyError};
 use levada_converters::RecordPart;
@@ -34,12 +34,13 @@ pub(crate) fn errors(plugin: &Plugin, stored: &Config, config: &Config) -> Vec<K
         )];
     }
     let mut errors = Vec::new();
-    let needs_schemas = "preset=mirror sends the identities of tables and columns in the schemas; remove the key";
+    let needs_schemas = "preset=mirror needs the names and parameters of schemas, which Avro, JSON Schema and JSON with schemas \
+                         keep; remove the key";
     for key in ["key.converter", "value.converter"] {
         // A plugin's converter may carry schemas. If it does not, the sink rejects its records.
         let is_known =
             config.get(key).is_some_and(|class| levada_converters::is_built_in(class.trim(), RecordPart::Value));
-        let option = match converter(config, key, &[AVRO, JSON, JSON_SCHEMA, PROTOBUF]) {
+        let option = match converter(config, key, &[AVRO, JSON, JSON_SCHEMA]) {
             Some(JSON) => Some(format!("{key}.schemas.enable")),
             Some(AVRO) => Some(format!("{key}.connect.meta.data")),
             None if is_known => {

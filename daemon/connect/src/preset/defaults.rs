@@ -12,7 +12,6 @@ pub(crate) const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) const AVRO: &str = "io.confluent.connect.avro.AvroConverter";
 pub(super) const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
 pub(super) const JSON_SCHEMA: &str = "io.confluent.connect.json.JsonSchemaConverter";
-pub(super) const PROTOBUF: &str = "io.confluent.connect.protobuf.ProtobufConverter";
 pub(super) const HEADERS: &str = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
 
 type Entries = &'static [(&'static str, &'static str)];
@@ -84,14 +83,11 @@ impl Presets {
         let prefix = format!("{key}.");
         let has_registry = self.has_registry || config.contains_key(&format!("{prefix}schema.registry.url"));
         add(config, "", &[(key, if has_registry { AVRO } else { JSON })]);
-        let Some(class) = converter(config, key, &[AVRO, JSON, JSON_SCHEMA, PROTOBUF]) else { return };
+        let Some(class) = converter(config, key, &[AVRO, JSON, JSON_SCHEMA]) else { return };
         if class == JSON {
             return add(config, &prefix, &[("schemas.enable", "true"), ("replace.null.with.default", "false")]);
         }
         add(config, &prefix, &[("ignore.default.for.nullables", "true")]);
-        if class == PROTOBUF {
-            add(config, &prefix, &[("optional.for.nullables", "true")]);
-        }
         if is_source {
             add(config, &prefix, &[("relax.compatibility", "true")]);
         }

@@ -80,6 +80,7 @@ fn rejects_what_breaks_the_guarantees() {
         ("topic.creation.default.partitions", "3"),
         ("topic.creation.big.cleanup.policy", "compact,delete"),
         ("value.converter", "StringConverter"),
+        ("key.converter", "ProtobufConverter"),
         ("value.converter.connect.meta.data", "false"),
         ("header.converter", "IntegerConverter"),
     ] {

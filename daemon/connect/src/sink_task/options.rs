@@ -15,8 +15,8 @@ use std::time::Duration;
 pub struct SinkTaskOptions {
     /// Worker keys.
     pub times: TaskTimes,
-    /// The longest time between commits, if the task has no interval of its own.
-    pub commit_interval: Option<Duration>,
+    /// Whether it has `preset=mirror`.
+    pub is_mirror: bool,
     /// `errors.*`.
     pub errors: ErrorPolicy,
     /// Topics, group and client defaults with `consumer.override.*` applied.
@@ -72,7 +72,7 @@ impl SinkTaskOptions {
         options.consumer.instance_id = instance_id(&client_id);
         options.consumer.client_id = client_id;
         options.consumer.group = Self::group(connector, config);
-        options.commit_interval = preset::is_mirror(config).then_some(preset::COMMIT_INTERVAL);
+        options.is_mirror = preset::is_mirror(config);
         options.topics(config)?;
         options.dead_letters = DeadLetterOptions::from_config(config)?;
         for (key, value) in config {

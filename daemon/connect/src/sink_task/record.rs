@@ -13,6 +13,7 @@ use headers::HeaderReader;
 use levada_bus::{ConsumedRecord, PartitionRecords};
 use levada_connector_api::{ConnectorError, RawHeader, SinkRecord, TopicPartition};
 use levada_converters::{ConvertError, Converter, SchemaAndValue};
+use levada_transforms::mirror::is_announcement;
 use parking_lot::Mutex;
 use std::{ops::ControlFlow, sync::Arc};
 
@@ -25,9 +26,13 @@ pub(super) fn convert(
     shared: &SharedTaskState,
     spec: &mut SinkTaskSpec,
     dead_letters: &SharedDeadLetters,
-    fetched: PartitionRecords,
+    mut fetched: PartitionRecords,
     out: &mut Vec<SinkRecord>,
 ) -> Result<bool, TaskFailure> {
+    if !spec.options.is_mirror {
+        // Any other sink would write an announcement as an empty row, or reject it as a delete without a key.
+        fetched.records.retain(|record| record.value.is_some() || !is_announcement(&record.headers));
+    }
     out.reserve(fetched.records.len());
     if staged::is_staged(spec) {
         return staged::convert(shared, spec, dead_letters, &fetched, out);

@@ -24,9 +24,13 @@ pub(crate) struct Review {
     pub differed_ms: i64,
     /// The last comparison that decided nothing.
     pub undecided: Option<Undecided>,
+    /// The source has sent the rows again since the changes up to this time.
+    pub sent_ms: i64,
+    /// The last repair that left differences. In a source's review: the last time that it could not read the table.
+    pub failed: Option<Undecided>,
 }
 
-/// A comparison without a result.
+/// An attempt without the desired result.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Undecided {
@@ -43,11 +47,13 @@ impl Review {
         self.dismissed_at_ms = self.dismissed_at_ms.max(other.dismissed_at_ms);
         self.differed_ms = self.differed_ms.max(other.differed_ms);
         self.undecided = self.undecided.take().max(other.undecided);
+        self.sent_ms = self.sent_ms.max(other.sent_ms);
+        self.failed = self.failed.take().max(other.failed);
     }
 
     fn last_ms(&self) -> i64 {
         let undecided_ms = self.undecided.as_ref().map_or(0, |undecided| undecided.started_ms);
-        self.settled_ms.max(self.dismissed_at_ms).max(self.differed_ms).max(undecided_ms)
+        self.settled_ms.max(self.dismissed_at_ms).max(self.differed_ms).max(undecided_ms).max(self.sent_ms)
     }
 }
 

@@ -35,6 +35,9 @@ pub(crate) struct TableChange {
     /// Whether it is evidence that any number of rows may be gone.
     #[serde(default)]
     pub removes_rows: bool,
+    /// Whether the source holds the table until a user resynchronizes it.
+    #[serde(default)]
+    pub needs_confirmation: bool,
 }
 
 /// What a source's offset says about one table.
@@ -57,8 +60,23 @@ fn key(partition: &SourcePartition) -> Option<(String, String)> {
 }
 
 impl TableRecord {
+    /// The tables among a source's offsets.
+    pub(crate) fn all(stored: &[(SourcePartition, SourceOffset)]) -> impl Iterator<Item = Self> {
+        stored.iter().filter_map(|(partition, offset)| Self::parse(partition, offset))
+    }
+
+    /// The name of its reviews. Under the preset that is its topic, which a renamed table keeps together with its changes.
+    pub(crate) fn review_name(&self, is_mirror: bool) -> String {
+        if is_mirror { format!("topic {}", self.topic) } else { self.table.clone() }
+    }
+
+    /// The time of its last change.
+    pub(crate) fn last_ms(&self) -> i64 {
+        self.changes.iter().map(|change| change.at_ms).max().unwrap_or(0)
+    }
+
     /// `None` if the offset is not about a table.
-    pub(crate) fn parse(partition: &SourcePartition, offset: &SourceOffset) -> Option<Self> {
+    fn parse(partition: &SourcePartition, offset: &SourceOffset) -> Option<Self> {
         let (server, table) = key(partition)?;
         let changes = offset.get("levada_changes").and_then(Value::as_array).into_iter().flatten();
         Some(Self {
@@ -93,10 +111,9 @@ impl ChangedTables {
 
     /// Adds the stored offsets of a connector. Those that were noted meanwhile are newer.
     pub(crate) fn load(&self, connector: &str, stored: &[(SourcePartition, SourceOffset)]) {
-        let records = stored.iter().filter_map(|(partition, offset)| TableRecord::parse(partition, offset));
         let mut all = self.0.lock();
         let tables = all.entry(connector.to_owned()).or_default();
-        for record in records.filter(|record| !record.changes.is_empty()) {
+        for record in TableRecord::all(stored).filter(|record| !record.changes.is_empty()) {
             tables.entry((record.server.clone(), record.table.clone())).or_insert(record);
         }
     }

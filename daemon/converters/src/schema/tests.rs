@@ -68,6 +68,30 @@ fn json_schema_keeps_the_whole_connect_schema() {
 }
 
 #[test]
+fn the_parameters_of_a_row_schema_survive_in_both_images_of_a_change_event() {
+    let description = r#"{"id":7,"name":"a \"b\" é","columns":[{"number":1,"name":"id","type":"integer"}]}"#;
+    let image = |field| {
+        json!({"field": field, "type": "struct", "optional": true, "name": "shop.a.Value",
+            "parameters": {"__levada.table": description}, "fields": [{"field": "id", "type": "int32"}]})
+    };
+    let schema = json!({"type": "struct", "name": "shop.a.Envelope", "fields": [image("before"), image("after")]});
+    let event = connect(schema, json!({"before": null, "after": {"id": 1}}));
+    let (json, mut scratch) = (JsonConverter::from_config(&Config::new()).unwrap(), Vec::new());
+    let bytes = json.from_connect("t", event.schema.as_ref(), &event.value, &mut scratch).unwrap();
+    for read in [
+        json.to_connect("t", bytes.map(Bytes::copy_from_slice)).unwrap(),
+        round_trip(&format::<AvroFormat>(&[]), &event),
+        round_trip(&format::<JsonSchemaFormat>(&[]), &event),
+    ] {
+        let images = read.schema.as_ref().unwrap().fields.iter();
+        assert_eq!(
+            images.map(|image| &image.schema.parameters["__levada.table"]).collect::<Vec<_>>(),
+            [description; 2]
+        );
+    }
+}
+
+#[test]
 fn json_schema_merges_all_of_and_chooses_the_branch_that_keeps_most() {
     let json = format::<JsonSchemaFormat>(&["use.optional.for.nonrequired"]);
     let branch = |name: &str| json!({"properties": {name: {"type": "integer"}}});

@@ -193,6 +193,10 @@ impl Plugin for ExtractNewRecordState {
 
 impl ExtractNewRecordState {
     fn tombstone<R: ConnectRecord>(&self, mut record: R) -> Option<R> {
+        // A mirroring sink needs announcements to follow a table that gets no rows.
+        if record.headers().iter().any(|header| header.key.as_str() == crate::mirror::ANNOUNCEMENT) {
+            return Some(record);
+        }
         if !self.keep_tombstones {
             return None;
         }
@@ -401,6 +405,25 @@ mod tests {
     fn handling(pairs: &[(&str, &str)]) -> (Delete, bool) {
         let config = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         Config::parse(&config).unwrap().handling()
+    }
+
+    #[test]
+    fn keeps_the_description_of_a_row_and_its_announcements() {
+        use crate::testing::{record, transform};
+        use serde_json::json;
+        let row = json!({"field": "after", "type": "struct", "optional": true, "parameters": {"__levada.table": "{}"},
+            "fields": [{"field": "id", "type": "int32"}]});
+        let schema =
+            json!({"type": "struct", "name": "a.Envelope", "fields": [row, {"field": "op", "type": "string"}]});
+        let event = record(&json!({"schema": schema, "payload": {"after": {"id": 1}, "op": "c"}}));
+        let mut flatten = transform("io.debezium.transforms.ExtractNewRecordState", &[("add.fields", "op")]).unwrap();
+        assert_eq!(flatten.apply(event).unwrap().unwrap().value_schema.unwrap().parameters["__levada.table"], "{}");
+
+        let mut tombstone = levada_connector_api::SourceRecord::new("a", Value::Null);
+        assert!(flatten.apply(tombstone.clone()).unwrap().is_none());
+        let header = Header { key: crate::mirror::ANNOUNCEMENT.into(), schema: None, value: Value::string("v1:{}") };
+        tombstone.headers_mut().push(header);
+        assert!(flatten.apply(tombstone).unwrap().is_some());
     }
 
     // Debezium 3.6 removed these keys, but deployed configurations still use them.

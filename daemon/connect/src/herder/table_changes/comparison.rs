@@ -3,18 +3,23 @@
 use super::consumers::Tolerance;
 use crate::{
     herder::{handle::HerderHandle, verify_host::Services, view::View},
-    store::{NamedReview, Review, Undecided},
+    store::{NamedReview, OffsetStore, Review, TableRecord, Undecided},
 };
 use levada_connector_api::{ConnectorError, ErrorKind};
 use levada_converters::BuiltinRegistry;
-use levada_env::{Clock, RealClock};
+use levada_env::{
+    Clock, RealClock,
+    time::{self, Duration},
+};
 use levada_telemetry::secrets;
-use levada_verify::{Control, Difference, Report, Request, TableReport, Verdict};
+use levada_verify::{Control, Difference, KEYLESS_AND_CHANGING, Report, Request, TableReport, Verdict};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::sync::oneshot;
 
 /// The characters of a reason that are stored.
 const MAX_REASON: usize = 250;
+/// The interval at which a comparison checks whether the worker can run another verification.
+const PERMIT_POLL: Duration = Duration::from_millis(200);
 
 /// What a comparison has found out about one source table.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,15 +58,15 @@ impl Outcome {
         }
     }
 
-    fn review(&self, started_ms: i64) -> Review {
+    fn review(&self, started_ms: i64, is_repair: bool) -> Review {
+        let is_final = self.verdict == Verdict::NotVerifiable;
+        let attempt = Some(Undecided { started_ms, is_final, reason: self.reason.clone() });
         match self.verdict {
             Verdict::Equal => Review { settled_ms: started_ms, ..Review::default() },
-            Verdict::Different => Review { differed_ms: started_ms, ..Review::default() },
-            verdict => {
-                let undecided =
-                    Undecided { started_ms, is_final: verdict == Verdict::NotVerifiable, reason: self.reason.clone() };
-                Review { undecided: Some(undecided), ..Review::default() }
+            Verdict::Different => {
+                Review { differed_ms: started_ms, failed: attempt.filter(|_| is_repair), ..Review::default() }
             }
+            _ => Review { undecided: attempt, ..Review::default() },
         }
     }
 }
@@ -82,8 +87,22 @@ fn outcomes(view: &View, source: &str, sink: &str, tables: &[TableReport]) -> BT
     outcomes
 }
 
-fn reviews(source: &str, outcomes: &BTreeMap<String, Outcome>, started_ms: i64) -> Vec<NamedReview> {
-    outcomes.iter().map(|(table, outcome)| ((source.to_owned(), table.clone()), outcome.review(started_ms))).collect()
+/// The reviews of a source's tables, by the [names](TableRecord::review_name) under which they are stored.
+async fn reviews(
+    (view, offsets): (&View, &OffsetStore),
+    source: &str,
+    outcomes: &BTreeMap<String, Outcome>,
+    review: impl Fn(&Outcome) -> Review,
+) -> Vec<NamedReview> {
+    let named = |name: String, outcome| ((source.to_owned(), name), review(outcome));
+    if !view.is_mirror(source) {
+        return outcomes.iter().map(|(table, outcome)| named(table.clone(), outcome)).collect();
+    }
+    // Without the offsets nothing is stored, and the tables are compared again.
+    let stored = offsets.all(source).await.unwrap_or_default();
+    TableRecord::all(&stored)
+        .filter_map(|record| Some(named(record.review_name(true), outcomes.get(&record.table)?)))
+        .collect()
 }
 
 /// Stores reviews. If that fails, they hold until this worker restarts.
@@ -96,13 +115,16 @@ pub(super) async fn store(view: &View, connector: &str, reviews: Vec<NamedReview
 }
 
 /// Records a verification that a user or a schedule has started, because an equal table closes its reports.
-pub(in crate::herder) async fn record_verification(view: &View, report: &Report) {
-    let of_source = |source: &String| {
+pub(in crate::herder) async fn record_verification(view: &View, offsets: &OffsetStore, report: &Report) {
+    let mut all = Vec::new();
+    for source in &report.sources {
         let mut outcomes = outcomes(view, source, &report.connector, &report.tables);
         outcomes.retain(|_, outcome| matches!(outcome.verdict, Verdict::Equal | Verdict::Different));
-        reviews(source, &outcomes, report.started_ms)
-    };
-    store(view, &report.connector, report.sources.iter().flat_map(of_source).collect()).await;
+        all.extend(
+            reviews((view, offsets), source, &outcomes, |outcome| outcome.review(report.started_ms, false)).await,
+        );
+    }
+    store(view, &report.connector, all).await;
 }
 
 /// A verification of some tables. It never makes the sink itself DEGRADED, because it ignores what [`Tolerance`] allows.
@@ -114,20 +136,31 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    pub(super) fn new(source: &str, sink: &str, request: Request) -> Self {
+    pub(super) fn new(view: &View, source: &str, sink: &str, mut request: Request) -> Self {
+        request.rows_per_second = view.verification_rate(sink);
         let report = Report { connector: sink.to_owned(), started_ms: RealClock.wall_ms(), ..Report::default() };
         Self { source: source.to_owned(), sink: sink.to_owned(), control: Arc::new(Control::new(request, report)) }
     }
 
-    /// Runs on a thread of its own (invariant 10). Records and returns the outcome of each requested table.
+    /// Waits for a permit, and runs on a thread of its own (invariant 10). Records and returns the outcome of each requested table.
     pub(super) async fn run(self, herder: HerderHandle, schemas: BuiltinRegistry) -> BTreeMap<String, Outcome> {
         let Self { source, sink, control } = self;
+        let permit = loop {
+            match Arc::clone(&herder.view.verification_permits).try_acquire_owned() {
+                Ok(permit) => break permit,
+                Err(_) if control.is_cancelled() => return BTreeMap::new(),
+                Err(_) => time::sleep(PERMIT_POLL).await,
+            }
+        };
         let (view, bus, offsets) =
             (Arc::clone(&herder.view), Arc::clone(&herder.bus), Arc::clone(&herder.offset_store));
         let services = Services { view, bus, offsets, options: Arc::clone(&herder.options), schemas };
         let ((sender, receiver), name, run) = (oneshot::channel(), sink.clone(), Arc::clone(&control));
         // If the thread panics or cannot start, the sender is dropped.
-        drop(levada_env::thread::spawn("verify", move || drop(sender.send(services.verify(&name, &run)))));
+        drop(levada_env::thread::spawn("verify", move || {
+            let result = services.verify(&name, &run);
+            drop((permit, sender.send(result)));
+        }));
         let result = receiver.await.unwrap_or_else(|_| Err(ConnectorError::fatal("its thread has ended unexpectedly")));
         let (view, requested) = (&*herder.view, &control.request.tables);
         let (tables, otherwise) = match result {
@@ -139,10 +172,19 @@ impl Comparison {
             Err(error) => (Vec::new(), Outcome::new(Verdict::Inconclusive, &error.message)),
         };
         let mut found = outcomes(view, &source, &sink, &tables);
+        let is_repair = control.request.repair;
+        if is_repair && view.is_mirror(&source) && view.is_mirror(&sink) {
+            // A reload has replaced these rows, and their number shows that the sink has not discarded it.
+            for outcome in found.values_mut().filter(|outcome| outcome.reason == KEYLESS_AND_CHANGING) {
+                *outcome = Outcome::new(Verdict::Equal, "");
+            }
+        }
         let outcome = |table: &String| (table.clone(), found.remove(table).unwrap_or_else(|| otherwise.clone()));
         let outcomes = requested.iter().map(outcome).collect();
         if !control.is_cancelled() {
-            store(view, &sink, reviews(&source, &outcomes, control.report().started_ms)).await;
+            let started_ms = control.report().started_ms;
+            let review = |outcome: &Outcome| outcome.review(started_ms, is_repair);
+            store(view, &sink, reviews((view, &herder.offset_store), &source, &outcomes, review).await).await;
             clear_differences(view, &sink, &tables).await;
         }
         outcomes

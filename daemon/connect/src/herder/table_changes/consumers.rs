@@ -131,7 +131,11 @@ impl<'a> Consumers<'a> {
             name: name.clone(),
             is_direct: !self.is_routed(record),
             compares: *compares,
-            review: self.view.statuses.reviews.get(name, self.source, &record.table),
+            review: self.view.statuses.reviews.get(
+                name,
+                self.source,
+                &record.review_name(self.view.is_mirror(self.source)),
+            ),
         };
         self.reading(record).filter(|sink| sink.is_keyed).map(keyed).collect()
     }

@@ -1,11 +1,12 @@
 //! Follows the tables that CDC sources report as changed without row events (ADR 17). All of it runs on the source's owner.
 //!
 //! - [`consumers`] finds the sinks of a table, and [`comparison`] runs a verification and records its result.
-//! - [`watch`] keeps the reports current, and starts the comparisons that they need.
-//! - [`resync`] corrects a table on request.
+//! - [`reports`] finds the next steps for each table, and [`watch`] starts them.
+//! - [`resync`] has the source send a table's rows again, and on a user's request also repairs its copies.
 
 mod comparison;
 mod consumers;
+mod reports;
 mod resync;
 mod watch;
 

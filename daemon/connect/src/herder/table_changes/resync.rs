@@ -4,7 +4,7 @@
 use super::{
     comparison::{Comparison, store},
     consumers::Consumers,
-    watch::find_table,
+    reports::find_table,
 };
 use crate::{
     health::HealthState,
@@ -15,7 +15,7 @@ use crate::{
         table_reports::open_changes,
         verify_host::deliver,
     },
-    store::{Review, StatusKey, TableRecord, TaskRequest},
+    store::{Review, StatusKey, TableRecord, TaskRequest, Undecided},
 };
 use levada_connector_api::SourcePartition;
 use levada_converters::BuiltinRegistry;
@@ -32,13 +32,14 @@ use std::{
 };
 
 /// The tables of one request. Every offset of the source lists those that wait.
-const MAX_TABLES: usize = 1000;
+pub(super) const MAX_TABLES: usize = 1000;
 /// The resynchronizations of one worker at a time (invariant 9).
 const MAX_RUNS: usize = 4;
 /// The time after which the signal is sent again, because its task may have restarted.
 const RESEND: Duration = Duration::from_secs(10);
 /// A repair may wait this long for a sink that is still writing the snapshot.
 const REPAIR_TIMEOUT_MS: u64 = 30 * 24 * 3_600_000;
+const UNREAD: &str = "the source could not read it in chunks, which needs a key; its log has the cause";
 
 /// Why a resynchronization was not started, or has ended early.
 #[derive(Debug, thiserror::Error)]
@@ -87,8 +88,8 @@ struct Job {
     schemas: BuiltinRegistry,
     run: Arc<ResyncRun>,
     source: String,
-    /// The source partition of the position.
-    position: SourcePartition,
+    /// The tables as they were when it was planned.
+    records: Vec<TableRecord>,
     repairs: Vec<Repair>,
 }
 
@@ -107,12 +108,10 @@ impl HerderHandle {
         self.check_running(source)?;
         let consumers = Consumers::of(view, &self.options, source).await;
         let records = self.select_tables(source, &request.tables, &consumers).await?;
-        let id = format!("levada-resync-{:016x}", SystemRng.next_u64());
-        let mut report =
-            Resync { id, connector: source.to_owned(), phase: "reading the tables".to_owned(), ..Resync::default() };
+        let mut report = new_report(source);
         let (mut repairs, mut topics) = (Vec::<Repair>::new(), BTreeSet::new());
         for record in &records {
-            let (own, sinks) = (view.statuses.reviews.get(source, source, &record.table), consumers.keyed(record));
+            let (own, sinks) = (view.own_review(source, record), consumers.keyed(record));
             let has_lost_rows = open_changes(record, &own).iter().any(|change| change.removes_rows);
             for sink in &sinks {
                 let max_deletes = request.max_deletes.or((has_lost_rows && sink.is_direct).then_some(u64::MAX));
@@ -148,30 +147,51 @@ impl HerderHandle {
         if request.dry_run {
             return Ok(Resync { state: State::Finished, phase: String::new(), ..report });
         }
-        let run = Arc::new(ResyncRun { report: report.clone().into(), ..ResyncRun::default() });
-        {
-            let mut runs = view.resyncs.lock();
-            let is_running = |run: &Arc<ResyncRun>| run.report.lock().state == State::Running;
-            runs.retain(|name, run| view.contains(name) || is_running(run));
-            if runs.get(source).is_some_and(is_running)
-                || runs.values().filter(|run| is_running(run)).count() >= MAX_RUNS
-            {
-                return Err(ResyncError::Busy(source.to_owned()));
-            }
-            runs.insert(source.to_owned(), Arc::clone(&run));
-        }
-        let position =
-            records.iter().take(1).map(|record| ("server".to_owned(), record.server.clone().into())).collect();
-        tokio::spawn(Job { herder: self.clone(), schemas, run, source: source.to_owned(), position, repairs }.run());
+        let run = self.register(ResyncRun { report: report.clone().into(), ..ResyncRun::default() })?;
+        tokio::spawn(Job { herder: self.clone(), schemas, run, source: source.to_owned(), records, repairs }.run());
         Ok(report)
+    }
+
+    /// Has a source with `preset=mirror` send the rows of tables again. The repairs of their copies are separate steps, so
+    /// that a sink that lags delays no other table.
+    pub(super) fn send_again(
+        &self,
+        source: &str,
+        records: Vec<TableRecord>,
+        schemas: BuiltinRegistry,
+    ) -> Result<(), ResyncError> {
+        let table = |record: &TableRecord| ResyncTable { table: record.table.clone(), ..ResyncTable::default() };
+        let report = Resync { tables: records.iter().map(table).collect(), ..new_report(source) };
+        let run = self.register(ResyncRun { report: report.into(), is_automatic: true, ..ResyncRun::default() })?;
+        let names: Vec<_> = records.iter().map(|record| record.table.as_str()).collect();
+        let text = format!("sending the rows of changed tables again: {}", names.join(", "));
+        tracing::info!(connector = source, "{text}");
+        self.view.events.add(source, "resync", None, text);
+        let source = source.to_owned();
+        tokio::spawn(Job { herder: self.clone(), schemas, run, source, records, repairs: Vec::new() }.run());
+        Ok(())
+    }
+
+    /// Makes a run its source's latest one, unless others have to end first.
+    fn register(&self, run: ResyncRun) -> Result<Arc<ResyncRun>, ResyncError> {
+        let run = Arc::new(run);
+        let source = run.report.lock().connector.clone();
+        let mut runs = self.view.resyncs.lock();
+        runs.retain(|name, run| self.view.contains(name) || run.is_running());
+        let own = runs.get(&source).filter(|own| own.is_running());
+        let others = runs.iter().filter(|(name, other)| **name != source && other.is_running()).count();
+        if own.is_some_and(|own| run.is_automatic || !own.is_automatic) || others >= MAX_RUNS {
+            return Err(ResyncError::Busy(source));
+        }
+        own.inspect(|own| own.cancel());
+        runs.insert(source, Arc::clone(&run));
+        Ok(run)
     }
 
     /// Ends a source's resynchronization at its next step. Returns its report, if there is one.
     pub fn cancel_resync(&self, source: &str) -> Option<Resync> {
         let run = self.view.resyncs.lock().get(source).cloned()?;
-        let mut control = run.control.lock();
-        control.0 = true;
-        control.1.as_ref().inspect(|repair| repair.cancel());
+        run.cancel();
         Some(run.report.lock().clone())
     }
 
@@ -199,8 +219,7 @@ impl HerderHandle {
         consumers: &Consumers<'_>,
     ) -> Result<Vec<TableRecord>, HerderError> {
         let stored = self.offset_store.all(source).await?;
-        let records = stored.iter().filter_map(|(partition, offset)| TableRecord::parse(partition, offset));
-        let records = records.filter(|record| !record.is_gone && consumers.is_current(record));
+        let records = TableRecord::all(&stored).filter(|record| !record.is_gone && consumers.is_current(record));
         let mut captured: BTreeMap<_, _> = records.map(|record| (record.table.clone(), record)).collect();
         let invalid = |text: String| HerderError::BadRequest(format!("Connector {source} {text}"));
         if captured.is_empty() {
@@ -232,6 +251,11 @@ impl HerderHandle {
     }
 }
 
+fn new_report(source: &str) -> Resync {
+    let id = format!("levada-resync-{:016x}", SystemRng.next_u64());
+    Resync { id, connector: source.to_owned(), phase: "reading the tables".to_owned(), ..Resync::default() }
+}
+
 /// A pattern that matches only this name.
 fn pattern(name: &str) -> String {
     let part =
@@ -247,7 +271,8 @@ impl Job {
         report.state = if matches!(outcome, Err(ResyncError::Cancelled)) { State::Cancelled } else { State::Finished };
         (report.phase, report.reason) = (String::new(), outcome.err().map(|error| error.to_string()));
         let done = report.tables.iter().filter(|table| table.is_done).count();
-        let text = format!("{done} of {} tables were resynchronized", report.tables.len());
+        let action = if self.run.is_automatic { "sent again" } else { "resynchronized" };
+        let text = format!("{done} of {} tables were {action}", report.tables.len());
         tracing::info!(connector = self.source, "{text}");
         self.herder.view.events.add(&self.source, "resync", None, text);
     }
@@ -257,13 +282,22 @@ impl Job {
         let (confirmed_ms, unread) = self.snapshot().await?;
         let mut unfinished = BTreeSet::from_iter(unread);
         for table in self.run.report.lock().tables.iter_mut().filter(|table| unfinished.contains(&table.table)) {
-            table.reason =
-                Some("the source could not read it in chunks, which needs a key; its log has the cause".to_owned());
+            table.reason = Some(UNREAD.to_owned());
         }
+        let failed = Undecided { started_ms: confirmed_ms, is_final: false, reason: UNREAD.to_owned() };
+        self.review(|record| {
+            let failed = unfinished.contains(&record.table).then(|| failed.clone());
+            Some(Review { sent_ms: if failed.is_some() { 0 } else { record.last_ms() }, failed, ..Review::default() })
+        })
+        .await;
         let consumers = Consumers::of(view, &self.herder.options, source).await;
         for Repair { sink, is_direct, request } in &self.repairs {
-            let comparison =
-                Comparison::new(source, sink, Request { source: consumers.source_to_name(sink), ..request.clone() });
+            let comparison = Comparison::new(
+                view,
+                source,
+                sink,
+                Request { source: consumers.source_to_name(sink), ..request.clone() },
+            );
             self.run.control.lock().1 = Some(Arc::clone(&comparison.control));
             self.check()?;
             self.run.report.lock().phase = format!("repairing the copies in sink {sink}");
@@ -280,16 +314,21 @@ impl Job {
                 }
             }
         }
-        let mut settled = Vec::new();
-        for table in self.run.report.lock().tables.iter_mut().filter(|table| !unfinished.contains(&table.table)) {
-            table.is_done = true;
-            settled.push((
-                (source.clone(), table.table.clone()),
-                Review { settled_ms: confirmed_ms, ..Review::default() },
-            ));
+        for table in &mut self.run.report.lock().tables {
+            table.is_done = !unfinished.contains(&table.table);
         }
-        store(view, source, settled).await;
+        let is_settled = |record: &TableRecord| !self.run.is_automatic && !unfinished.contains(&record.table);
+        self.review(|record| is_settled(record).then(|| Review { settled_ms: confirmed_ms, ..Review::default() }))
+            .await;
         Ok(())
+    }
+
+    /// Stores the source's review of each table that has one.
+    async fn review(&self, of: impl Fn(&TableRecord) -> Option<Review>) {
+        let (view, source) = (&*self.herder.view, &self.source);
+        let named =
+            |record: &TableRecord| Some(((source.clone(), record.review_name(view.is_mirror(source))), of(record)?));
+        store(view, source, self.records.iter().filter_map(named).collect()).await;
     }
 
     fn check(&self) -> Result<(), ResyncError> {
@@ -303,12 +342,15 @@ impl Job {
     async fn snapshot(&self) -> Result<(i64, Vec<String>), ResyncError> {
         let Resync { id, tables, .. } = self.run.report.lock().clone();
         let patterns: Vec<_> = tables.iter().map(|table| pattern(&table.table)).collect();
-        let text = json!({ "type": "execute-snapshot", "data": { "data-collections": patterns } }).to_string();
+        let data = json!({ "data-collections": patterns, "levada_confirmed": !self.run.is_automatic });
+        let text = json!({ "type": "execute-snapshot", "data": data }).to_string();
+        let server = |record: &TableRecord| ("server".to_owned(), record.server.clone().into());
+        let partition: SourcePartition = self.records.iter().take(1).map(server).collect();
         let send = |signal| deliver(&self.herder.view, &TaskRequest { connector: self.source.clone(), signal });
         let (started, mut sent_at, mut confirmed_ms) = (Instant::now(), None::<Instant>, None);
         loop {
             self.check()?;
-            let stored = self.herder.offset_store.get(&self.source, std::slice::from_ref(&self.position)).await;
+            let stored = self.herder.offset_store.get(&self.source, std::slice::from_ref(&partition)).await;
             let position = match stored {
                 Ok(stored) => stored.into_iter().flatten().next(),
                 Err(error) if error.is_retriable() => None,

@@ -1,0 +1,177 @@
+"""Random migrations under random writes, backlogs and kill -9. With `preset=mirror`, each kind of target ends up equal by itself."""
+import contextlib
+import itertools
+import random
+import threading
+import time
+
+import pg8000.native
+import pytest
+from confluent_kafka import Consumer, KafkaError, TopicPartition
+from confluent_kafka.schema_registry import SchemaRegistryClient
+from confluent_kafka.schema_registry.avro import AvroDeserializer
+from confluent_kafka.serialization import MessageField, SerializationContext
+
+import mirror
+import postgres
+from mirror import SINK, SOURCE
+
+AVRO = "io.confluent.connect.avro.AvroConverter"
+STEPS = 30
+# The first column of every table holds numbers, and is never dropped. `{n}` is a random number.
+VALUES = {"integer": "{n}", "bigint": "{n}", "numeric": "{n} / 4.0", "text": "'v{n}'", "boolean": "{n} % 2 = 0",
+          "timestamp with time zone": "'2024-01-01Z'::timestamptz + interval '{n}.000001 s'"}
+ADDED = ["int", "int NOT NULL DEFAULT 7", "text DEFAULT md5(random()::text)", "timestamptz DEFAULT now()", "boolean DEFAULT true",
+         "numeric(12, 2) DEFAULT 1.5"]
+RETYPED = ["bigint USING length({c}::text)", "int USING length({c}::text) + 1", "text USING 't' || left({c}::text, 20)",
+           "numeric(12, 2) USING length({c}::text) / 4.0"]
+MIGRATIONS = [
+    "ALTER TABLE {t} ADD {new} {added}",
+    "ALTER TABLE {t} ADD {new} {added}",
+    "ALTER TABLE {t} RENAME {c} TO {new}",
+    "ALTER TABLE {t} RENAME {key} TO {new}",
+    "ALTER TABLE {t} DROP {c}",
+    "ALTER TABLE {t} DROP {c}; ALTER TABLE {t} ADD {c} {added}",
+    "ALTER TABLE {t} RENAME {c} TO {new}; ALTER TABLE {t} RENAME {d} TO {c}; ALTER TABLE {t} RENAME {new} TO {d}",
+    "ALTER TABLE {t} ALTER {c} DROP DEFAULT, ALTER {c} TYPE {retyped}",
+    "ALTER TABLE {t} ALTER {key} TYPE bigint USING {key} + 1",
+    "DELETE FROM {t} WHERE {c} IS NULL; ALTER TABLE {t} ALTER {c} SET NOT NULL",
+    "ALTER TABLE {t} ALTER {c} DROP NOT NULL",
+    "ALTER TABLE {t} DROP CONSTRAINT {constraint}",
+    "DELETE FROM {t} a USING {t} b WHERE a.{key} = b.{key} AND a.ctid < b.ctid; ALTER TABLE {t} ADD PRIMARY KEY ({key})",
+    "TRUNCATE {t}",
+    "VACUUM FULL {t}",
+    "ALTER TABLE {t} RENAME TO {new}",
+    "CREATE TABLE {new} (LIKE {t} INCLUDING ALL); INSERT INTO {new} SELECT * FROM {t} WHERE {key} % 3 > 0; DROP TABLE {t}; "
+    "ALTER TABLE {new} RENAME TO {t}",
+    "CREATE TABLE {new} (id int PRIMARY KEY, a text); INSERT INTO {new} SELECT g, 'n' FROM generate_series(1, 20) g",
+    "CREATE TABLE {new} (id int PRIMARY KEY, a text); DROP TABLE {t}",
+    "ALTER TABLE parts DETACH PARTITION parts_low",
+    "ALTER TABLE parts ATTACH PARTITION parts_low FOR VALUES FROM (0) TO (5)",
+]
+
+
+def postgres_target(server, name, _directory):
+    return contextlib.nullcontext(mirror.PostgresTarget(server, f"{name}_copy"))
+
+
+TARGETS = {"postgres": postgres_target}
+QUICK = [("postgres", 1), ("postgres", 2), ("postgres", 3)]
+CASES = [pytest.param(*case, marks=[] if case in QUICK else [pytest.mark.long]) for case in itertools.product(TARGETS, range(1, 7))]
+
+
+@pytest.fixture(scope="module")
+def server():
+    with postgres.temporary_server(fsync="off", max_replication_slots=40, max_wal_senders=40) as server:
+        yield server
+
+
+def choose_table(connection, dice, but=()):
+    """A table's name, and the names and types of its columns."""
+    name = dice.choice(sorted(name for _, name in connection.run(mirror.TABLES) if name not in but))
+    return name, connection.run(mirror.COLUMNS, name=name)
+
+
+def write(connection, dice):
+    table, columns = choose_table(connection, dice)
+    if not columns:
+        return
+    key, values = columns[0][0], [VALUES[kind].format(n=dice.randrange(1, 60)) for _, kind in columns]
+    column = dice.randrange(len(columns))
+    insert = f"INSERT INTO {table} VALUES ({', '.join(values)})"
+    update = f"UPDATE {table} SET {columns[column][0]} = {dice.choice([values[column], 'NULL'])} WHERE {key} = {dice.randrange(1, 60)}"
+    connection.run(dice.choice([insert, insert, update, update, f"DELETE FROM {table} WHERE {key} = {values[0]}"]))
+
+
+@contextlib.contextmanager
+def writes(database, seed):
+    """Writes to random tables. A statement that a constraint or a concurrent migration rejects is skipped."""
+    stop, done = threading.Event(), []
+
+    def work():
+        dice = random.Random(seed)
+        with database.connect() as connection:
+            while not stop.wait(0.01):
+                with contextlib.suppress(pg8000.native.DatabaseError):
+                    done.append(write(connection, dice))
+
+    thread = threading.Thread(target=work)
+    thread.start()
+    try:
+        yield
+        assert thread.is_alive() and done
+    finally:
+        stop.set()
+        thread.join()
+
+
+def migrate(connection, dice, new):
+    """Applies random migrations until PostgreSQL accepts one, and returns it."""
+    while True:
+        table, columns = choose_table(connection, dice, but=("parts", "parts_low"))
+        key, *others = [name for name, _ in columns]
+        c, d = (dice.choice(others or ["missing"]) for _ in range(2))
+        constraint = connection.run(f"SELECT min(conname) FROM pg_constraint WHERE conrelid = '{table}'::regclass AND contype = 'p'")[0][0]
+        text = dice.choice(MIGRATIONS).format(t=table, key=key, c=c, d=d, new=new, constraint=constraint, added=dice.choice(ADDED),
+                                              retyped=dice.choice(RETYPED).format(c=c))
+        with contextlib.suppress(pg8000.native.DatabaseError):
+            connection.run(text)
+            return text
+
+
+def disturb(pipe, dice):
+    """Migrates while each connector is stopped for a time, and kills the node twice."""
+    stops = dict(zip(dice.sample(range(STEPS - 6), 2), (SOURCE, SINK), strict=True))
+    crashes = dice.sample(range(STEPS), 2)
+    with pipe.source.connect() as connection:
+        for step in range(STEPS):
+            for at, verb in [(step, "stop"), (step - 6, "resume")]:
+                if at in stops:
+                    print(verb, stops[at])
+                    assert pipe.rest.put(f"/connectors/{stops[at]}/{verb}").status < 300
+            print(migrate(connection, dice, f"n{step}"))
+            time.sleep(dice.choice([0, 0, 0.1, 0.8]))
+            if step in crashes:
+                print("kill -9")
+                pipe.crash()
+
+
+def count_valid_events(node):
+    """Reads all topics with Confluent's client, and checks that each record is a change event or a tombstone."""
+    read = AvroDeserializer(SchemaRegistryClient({"url": f"{node.rest_url}/registry"}))
+    with contextlib.closing(Consumer({"bootstrap.servers": node.bootstrap, "group.id": "reader", "enable.partition.eof": True})) as consumer:
+        unread = {topic for topic in consumer.list_topics().topics if topic.startswith(f"{mirror.PREFIX}.")}
+        consumer.assign([TopicPartition(topic, 0, 0) for topic in unread])
+        events = 0
+        while unread:
+            message = consumer.poll(60)
+            if message.error():
+                assert message.error().code() == KafkaError._PARTITION_EOF
+                unread.discard(message.topic())
+            elif message.value() is not None:
+                event = read(message.value(), SerializationContext(message.topic(), MessageField.VALUE))
+                assert event["source"]["table"] and (event["op"] == "t" or event["before" if event["op"] == "d" else "after"]), event
+                events += 1
+    return events
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(("kind", "seed"), CASES)
+def test_a_mirror_ends_up_equal(server, daemons, tmp_path, kind, seed):
+    name = f"{kind}_{seed}"
+    with TARGETS[kind](server, name, tmp_path) as target:
+        pipe = mirror.Mirror(server, daemons(), name, target)
+        setups = {"first": mirror.KEYED, "second": mirror.KEYED, "third": mirror.KEYED, "keyless": mirror.KEYLESS, "parts": mirror.PARTITIONED}
+        pipe.source.sql(*(setup.format(t=table) for table, setup in setups.items()))
+        pipe.start()
+        pipe.create("ordinary", {"connector.class": "FileStreamSink", "file": str(tmp_path / "events"), "topics.regex": r"shop\..*",
+                                 "key.converter": AVRO, "value.converter": AVRO})
+        pipe.wait_until_equal()
+        with writes(pipe.source, seed):
+            disturb(pipe, random.Random(seed))
+        pipe.wait_until_equal()
+        pipe.wait_until_settled()
+        pipe.verify()
+        assert pipe.health("ordinary")["health"] == "HEALTHY" and (tmp_path / "events").stat().st_size > 0
+        assert count_valid_events(pipe.node) > 0
+        pipe.node.kill9()
