@@ -85,6 +85,9 @@ impl Database for Postgres {
     async fn connect(&self, supervisor: &Supervisor) -> Result<Connection, Failure> {
         supervisor.cancel_token.take();
         let session = Session::connect(&self.settings, &supervisor.probe.dialer).await?;
+        if self.settings.mirror.is_some() {
+            session.act_as_replica().await?;
+        }
         supervisor.probe.pid.store(session.pid(), Ordering::Relaxed);
         supervisor.cancel_token.replace(Some(session.cancel_token()));
         Ok(Connection { session: Arc::new(session), stages: Stages::default() })

@@ -4,9 +4,11 @@ use super::{
     config::{Dialect, Settings},
     encode::domain::MAX_PRECISION,
     encode::{ColumnType, DEBEZIUM_TIME, Encode, Encoding, INSTANTS, LISTED_TIME, is_nested},
+    source_type,
 };
 use crate::net::literal;
 use levada_connector_api::{Schema, SchemaType, logical};
+use levada_connector_kit::jdbc::sink::route::SOURCE_TYPE;
 use std::{collections::HashMap, sync::Arc};
 
 /// Maps the names of installed extension types to their SQL names.
@@ -64,7 +66,8 @@ impl NewColumn {
         settings: &Settings,
         extensions: &Extensions,
     ) -> Result<Self, String> {
-        let sql = type_of(schema, settings, extensions)?;
+        let of_source = schema.parameters.get(SOURCE_TYPE).and_then(|source| source_type::column_type(source));
+        let sql = of_source.map_or_else(|| type_of(schema, settings, extensions), Ok)?;
         let default = if key { None } else { default(schema, &sql) };
         Ok(Self { name: name.to_owned(), sql, not_null: key || !schema.optional, default })
     }

@@ -18,7 +18,8 @@ use std::sync::Arc;
 
 impl Preview for Postgres {
     fn truncate_sql(&self, name: &TableName) -> Result<String, Failure> {
-        Ok(format!("TRUNCATE {}", schema::quoted(name)))
+        let verb = if self.settings.mirror.is_some() { "DELETE FROM" } else { "TRUNCATE" };
+        Ok(format!("{verb} {}", schema::quoted(name)))
     }
 
     /// Assumes that the extensions which the fields' types need are installed.
@@ -42,9 +43,9 @@ impl Preview for Postgres {
     }
 
     fn write_sql(&self, plan: &Arc<Plan>, record: &SinkRecord, change: &Change<'_>) -> Result<String, Failure> {
-        let mut rows = Rows::new(Arc::clone(&plan.table), Arc::clone(&plan.keys), self.settings.insert_mode, false);
+        let mut rows = Rows::new(Arc::clone(&plan.table), Arc::clone(&plan.keys), plan.mode, false);
         rows.add(plan, record, change, &self.placeholder).map_err(Mismatch)?;
-        Ok(write::example(&rows, self.settings.insert_mode))
+        Ok(write::example(&rows))
     }
 }
 

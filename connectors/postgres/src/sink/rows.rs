@@ -7,7 +7,7 @@ use super::{
     schema::Table,
 };
 use levada_connector_api::{SinkRecord, Struct, Value};
-use levada_connector_kit::jdbc::sink::event::{Change, Placeholder, unsent};
+use levada_connector_kit::jdbc::sink::event::{Change, Placeholder, removed_row, unsent};
 use std::{collections::HashMap, sync::Arc};
 
 /// The location of a value in the buffer. The two greatest lengths mean null and unset.
@@ -21,7 +21,7 @@ const NULL: Cell = Cell { start: 0, len: u32::MAX - 1 };
 const UNSET: Cell = Cell { start: 0, len: u32::MAX };
 
 /// A record's value for a column.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum CellText<'a> {
     /// The column keeps its value, or gets its default.
     Unset,
@@ -49,7 +49,7 @@ pub(super) struct Rows {
     pub keys: Arc<[usize]>,
     /// For each column, whether it has no time zone but its values have an offset.
     pub instants: Vec<bool>,
-    mode: InsertMode,
+    pub mode: InsertMode,
     deletes: bool,
     arena: Vec<u8>,
     cells: Vec<Cell>,
@@ -128,10 +128,16 @@ impl Rows {
         change: &Change<'_>,
         placeholder: &Placeholder,
     ) -> Result<(), String> {
+        if plan.is_keyless
+            && let Some(before) = removed_row(record)?
+        {
+            self.write(plan, record, Some(before), placeholder, RowAction::Delete)?;
+        }
         match change {
+            Change::Delete if plan.is_keyless => Ok(()),
             Change::Delete => self.delete(plan, record),
-            Change::Row(row) => self.write(plan, record, Some(row), placeholder),
-            _ => self.write(plan, record, None, placeholder),
+            Change::Row(row) => self.write(plan, record, Some(row), placeholder, RowAction::Write),
+            _ => self.write(plan, record, None, placeholder, RowAction::Write),
         }
     }
 
@@ -141,13 +147,14 @@ impl Rows {
         record: &SinkRecord,
         row: Option<&Struct>,
         placeholder: &Placeholder,
+        action: RowAction,
     ) -> Result<(), String> {
         if row.is_some_and(|row| row.values.len() != plan.width) {
             return Err("the record has not as many values as its schema has fields".to_owned());
         }
         let before = self.arena.len();
         let all = plan.columns.iter();
-        self.encode(all, record, row, Some(placeholder)).and_then(|()| self.take(RowAction::Write)).inspect_err(|_| {
+        self.encode(all, record, row, Some(placeholder)).and_then(|()| self.take(action)).inspect_err(|_| {
             self.arena.truncate(before);
         })
     }
@@ -212,7 +219,8 @@ impl Rows {
 
     /// Merges the encoded values into the row with the same key, or appends a new row.
     fn take(&mut self, action: RowAction) -> Result<(), String> {
-        let row = if self.mode == InsertMode::Insert && action != RowAction::Delete { None } else { self.place()? };
+        let is_appended = self.mode == InsertMode::Insert && (action != RowAction::Delete || self.keys.is_empty());
+        let row = if is_appended { None } else { self.place()? };
         let stride = self.table.columns.len();
         let Some(row) = row else {
             self.cells.extend(std::iter::repeat_n(UNSET, stride));
@@ -273,6 +281,31 @@ impl Rows {
     /// The encoded key of the first row. Plain inserts have none.
     pub(crate) fn first_key(&self) -> Option<Box<[u8]>> {
         self.index.iter().find(|(_, row)| **row == 0).map(|(key, _)| key.clone())
+    }
+
+    /// The rows to delete and the rows to insert afterwards. Without a key, a deletion cancels an equal row that is still
+    /// to be inserted.
+    pub(super) fn net(&self) -> (Vec<usize>, Vec<usize>) {
+        if !self.keys.is_empty() || !self.actions.contains(&RowAction::Delete) {
+            return (
+                self.sorted(|action| action != RowAction::Write),
+                self.sorted(|action| action != RowAction::Delete),
+            );
+        }
+        let (mut deleted, mut inserted) = (Vec::new(), HashMap::<Vec<CellText<'_>>, Vec<usize>>::new());
+        for row in 0..self.len() {
+            let equal = inserted
+                .entry((0..self.table.columns.len()).map(|column| self.cell(row, column)).collect())
+                .or_default();
+            if self.action(row) != RowAction::Delete {
+                equal.push(row);
+            } else if equal.pop().is_none() {
+                deleted.push(row);
+            }
+        }
+        let mut inserted: Vec<_> = inserted.into_values().flatten().collect();
+        inserted.sort_unstable();
+        (deleted, inserted)
     }
 
     /// The selected rows in key order, so that tasks that write the same rows do not deadlock.
@@ -352,7 +385,14 @@ mod tests {
             key,
         };
         let columns = [(0, true), (1, false), (2, false)].map(column).into();
-        Plan { table: Arc::clone(table), columns, keys: Arc::from([0]), width: 2 }
+        Plan {
+            table: Arc::clone(table),
+            columns,
+            keys: Arc::from([0]),
+            width: 2,
+            mode: InsertMode::Upsert,
+            is_keyless: false,
+        }
     }
 
     fn record(key: &str) -> SinkRecord {
@@ -396,7 +436,7 @@ mod tests {
             match change {
                 Some((a, b)) => {
                     let row = row(a.clone(), b.clone());
-                    rows.write(&plan, &record(key), Some(&row), &Placeholder::new("?")).unwrap();
+                    rows.write(&plan, &record(key), Some(&row), &Placeholder::new("?"), RowAction::Write).unwrap();
                 }
                 None => rows.delete(&plan, &record(key)).unwrap(),
             }
@@ -446,7 +486,7 @@ mod tests {
         let plan = plan(&table);
         let mut rows = Rows::new(table, Arc::from([0]), InsertMode::Upsert, false);
         let bad = row(Value::string("fine"), Value::string("a\0b"));
-        let error = rows.write(&plan, &record("k"), Some(&bad), &Placeholder::new("?")).unwrap_err();
+        let error = rows.write(&plan, &record("k"), Some(&bad), &Placeholder::new("?"), RowAction::Write).unwrap_err();
         assert!(error.contains("column b") && error.contains("\\u0000"), "{error}");
         assert_eq!((rows.len(), rows.bytes()), (0, 0));
         let mut keyless = record("k");

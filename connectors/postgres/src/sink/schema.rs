@@ -74,8 +74,9 @@ pub(super) fn quoted(name: &TableName) -> String {
     }
 }
 
-/// Describes the table with exactly this name, or else the only one in the schema whose name differs only in case.
-pub(super) async fn load(session: &Session, name: &TableName) -> Result<Option<Table>> {
+/// Describes the table with exactly this name, or else, unless `is_exact`, the only one in the schema whose name differs
+/// only in case.
+pub(super) async fn load(session: &Session, name: &TableName, is_exact: bool) -> Result<Option<Table>> {
     let action = format!("table {name} can't be looked up");
     let place = match &name.schema {
         Some(schema) => format!("n.nspname = {}", literal(schema)),
@@ -90,7 +91,9 @@ pub(super) async fn load(session: &Session, name: &TableName) -> Result<Option<T
         version = version_sql("c.oid")
     );
     let rows = session.rows(&action, &query).await?;
-    let Some(first) = rows.first() else { return Ok(None) };
+    let Some(first) = rows.first().filter(|first| !is_exact || first.get(2) == Some(&name.name)) else {
+        return Ok(None);
+    };
     if text(first, 2)? != name.name && rows.len() > 1 {
         let names: Vec<_> = rows.iter().filter_map(|row| row.get(2)).collect();
         let text = format!("there is no table {name}, and several that differ in case: {}", names.join(", "));

@@ -106,6 +106,23 @@ impl Session {
         }
     }
 
+    /// Skips foreign keys and ordinary triggers, as logical replication does, if the user may. Each table has its own topic,
+    /// so a row can arrive before the row that it references.
+    pub(super) async fn act_as_replica(&self) -> Result<()> {
+        let name = "session_replication_role";
+        // A pooler would pass the setting on to other clients.
+        if !self.named {
+            return Ok(());
+        }
+        let sql = format!(
+            "SELECT set_config(name, 'replica', false) FROM pg_settings WHERE name = '{name}' AND source <> 'client'"
+        );
+        match self.run(&format!("{name} can't be set"), &sql).await {
+            Err(error) if error.code() == Some("42501") => Ok(()),
+            result => result,
+        }
+    }
+
     /// The token for cancelling this session's statement from another connection.
     pub(crate) fn cancel_token(&self) -> CancelToken {
         self.client.cancel_token()

@@ -21,6 +21,8 @@ pub(super) struct Planned<'a> {
 pub(super) enum Step {
     Rows(Box<Rows>),
     Truncate(Arc<Table>),
+    /// Deletes all rows of a mirrored table. Unlike `TRUNCATE`, that works if a foreign key references the table.
+    Clear(Arc<Table>),
 }
 
 /// Groups records by table until their rows have `limit` bytes. Also returns the number of records consumed.
@@ -41,10 +43,11 @@ pub(super) fn steps<'p, 'a: 'p>(
         match &entry.job {
             Job::Truncate(table) => {
                 last.insert(table.oid, steps.len());
-                steps.push(Step::Truncate(Arc::clone(table)));
+                let step = if database.settings.mirror.is_some() { Step::Clear } else { Step::Truncate };
+                steps.push(step(Arc::clone(table)));
             }
             Job::Row(change, plan) => {
-                let rows = rows_for(&mut steps, &mut last, plan, change, database.settings.insert_mode);
+                let rows = rows_for(&mut steps, &mut last, plan, change);
                 let Some(rows) = rows else { continue };
                 let before = rows.bytes();
                 let taken = rows.add(plan, entry.record, change, &database.placeholder);
@@ -86,15 +89,14 @@ fn rows_for<'s>(
     last: &mut HashMap<u32, usize>,
     plan: &Plan,
     change: &Change<'_>,
-    mode: InsertMode,
 ) -> Option<&'s mut Rows> {
-    let delete = matches!(change, Change::Delete);
+    let delete = matches!(change, Change::Delete) && !plan.is_keyless;
     let fitting = last.get(&plan.table.oid).copied();
     let fits = fitting.is_some_and(|at| matches!(steps.get(at), Some(Step::Rows(rows)) if rows.takes(plan, delete)));
     let at = match fitting {
         Some(at) if fits => at,
         _ => {
-            let rows = Rows::new(Arc::clone(&plan.table), Arc::clone(&plan.keys), mode, delete);
+            let rows = Rows::new(Arc::clone(&plan.table), Arc::clone(&plan.keys), plan.mode, delete);
             steps.push(Step::Rows(Box::new(rows)));
             last.insert(plan.table.oid, steps.len() - 1);
             steps.len() - 1
@@ -111,9 +113,10 @@ pub(super) async fn run(mut writer: Writer<'_>, steps: &[Step]) -> Result<(), Er
     for step in steps {
         match step {
             Step::Rows(rows) => writer.rows(rows).await?,
-            Step::Truncate(table) => {
+            Step::Truncate(table) | Step::Clear(table) => {
+                let verb = if matches!(step, Step::Clear(_)) { "DELETE FROM" } else { "TRUNCATE" };
                 let action = format!("table {} can't be emptied", table.name);
-                writer.session.run(&action, &format!("TRUNCATE {}", table.sql)).await?;
+                writer.session.run(&action, &format!("{verb} {}", table.sql)).await?;
             }
         }
     }

@@ -5,7 +5,7 @@ use super::{
     culprit,
     database::{Connection, Postgres},
     deferred::{Deferred, RowKey},
-    failure::{Failure, classify},
+    failure::{FOREIGN_KEY_FIX, Failure, classify},
     schema::version::Versions,
     session::Session,
     steps::{Planned, Step, run, steps},
@@ -99,8 +99,7 @@ impl Transaction<'_, '_, '_> {
         let begin = session.run("a transaction can't begin", &begin);
         let body = async {
             self.batch.advance(self.connection, self.offsets).await?;
-            let writer =
-                Writer { session, stages: &mut self.connection.stages, mode: settings.insert_mode, copy: true };
+            let writer = Writer { session, stages: &mut self.connection.stages, copy: true };
             run(writer, steps).await.map_err(Failure::Server)
         };
         // Both are pipelined, and the server responds in order.
@@ -163,7 +162,7 @@ impl Transaction<'_, '_, '_> {
                 // A record cannot be deferred past a truncation.
                 Attempt::Unchecked(error) if truncates => self.reject(first, &error).await?,
                 // The row that it references may come later in the batch.
-                Attempt::Unchecked(error) => held.hold(first, self.row_key(first), error.to_string()),
+                Attempt::Unchecked(error) => held.hold(first, self.row_key(first), error.to_string() + fix(&error)),
             }
         }
         Ok(())
@@ -178,7 +177,7 @@ impl Transaction<'_, '_, '_> {
             [Step::Rows(rows)] => culprit::explain(session, rows, error).await?,
             _ => error.to_string(),
         };
-        Ok(self.batch.report(entry.index, &reason)?)
+        Ok(self.batch.report(entry.index, &(reason + fix(error)))?)
     }
 
     fn row_key(&self, at: usize) -> Option<RowKey> {
@@ -191,7 +190,7 @@ impl Transaction<'_, '_, '_> {
         // Records with invalid values are already reported, and are left out again.
         let (parts, _) = steps(part.iter().map(|at| &self.planned[*at]), usize::MAX, self.database, &mut Vec::new());
         session.run("a savepoint can't be created", "SAVEPOINT levada").await?;
-        let writer = Writer { session, stages, mode: settings.insert_mode, copy: false };
+        let writer = Writer { session, stages, copy: false };
         let attempt = match run(writer, &parts).await {
             Err(error) => Attempt::Rejected(error),
             Ok(()) if settings.defer => {
@@ -215,6 +214,10 @@ impl Transaction<'_, '_, '_> {
         }
         Ok(attempt)
     }
+}
+
+fn fix(error: &Error) -> &'static str {
+    if error.code() == Some("23503") { FOREIGN_KEY_FIX } else { "" }
 }
 
 /// Returns the result of a transaction, which is rolled back if it failed.

@@ -33,6 +33,8 @@ enum Verb {
     Upsert,
     Update,
     Delete,
+    /// Deletes one equal row for each given row, from a table without a key.
+    DeleteEqual,
     /// An upsert for rows that lack a required column. The server checks required columns before it checks whether the
     /// row exists.
     UpdateThenInsert,
@@ -42,7 +44,7 @@ enum Verb {
 pub(super) struct Writer<'a> {
     pub session: &'a Session,
     pub stages: &'a mut Stages,
-    pub mode: InsertMode,
+
     /// Whether COPY may be used. It is not while invalid rows are being isolated, because a staging table would be
     /// rolled back.
     pub copy: bool,
@@ -129,6 +131,7 @@ impl StatementLayout<'_> {
         };
         match verb {
             Verb::Delete => vec![format!("DELETE FROM {} AS t USING {source} WHERE {matches}", table.sql)],
+            Verb::DeleteEqual => vec![self.delete_equal(source, staged)],
             Verb::Update => update().into_iter().collect(),
             Verb::Insert => vec![self.insert(source, staged)],
             Verb::Upsert => {
@@ -144,6 +147,21 @@ impl StatementLayout<'_> {
                 update().into_iter().chain([self.insert(source, staged) + &absent]).collect()
             }
         }
+    }
+
+    /// Rows are compared as text, because some types have no equality, and others equate values that differ.
+    fn delete_equal(&self, source: &str, staged: bool) -> String {
+        let (table, mut own, mut given) = (&self.rows.table, Vec::new(), Vec::new());
+        for (index, column) in self.columns.iter().filter_map(|index| Some((*index, table.columns.get(*index)?))) {
+            own.push(format!("t.{}", self.name(index)));
+            given.push(format!("CAST({} AS {})", self.value(index, staged), column.declared));
+        }
+        let (table, own, given) = (&table.sql, own.join(", "), given.join(", "));
+        format!(
+            "DELETE FROM {table} WHERE (tableoid, ctid) IN (SELECT o, c FROM (SELECT t.tableoid AS o, t.ctid AS c, g.n, \
+             row_number() OVER (PARTITION BY g.r) AS i FROM {table} AS t JOIN (SELECT ROW({given})::text AS r, count(*) AS n \
+             FROM {source} GROUP BY 1) AS g ON ROW({own})::text = g.r) AS m WHERE i <= n)"
+        )
     }
 
     fn insert(&self, source: &str, staged: bool) -> String {
@@ -187,9 +205,9 @@ fn is_bare(text: &[u8]) -> bool {
         && text.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b':' | b'+' | b'_'))
 }
 
-fn verb(rows: &Rows, mode: InsertMode, columns: &[usize]) -> Verb {
+fn verb(rows: &Rows, columns: &[usize]) -> Verb {
     let mut needed = rows.table.columns.iter().enumerate().filter(|(_, column)| column.needed);
-    match mode {
+    match rows.mode {
         InsertMode::Insert => Verb::Insert,
         InsertMode::Update => Verb::Update,
         InsertMode::Upsert if needed.any(|(at, _)| !columns.contains(&at)) => Verb::UpdateThenInsert,
@@ -200,13 +218,17 @@ fn verb(rows: &Rows, mode: InsertMode, columns: &[usize]) -> Verb {
 impl Writer<'_> {
     /// Writes the deletions first, and then the other rows.
     pub(super) async fn rows(&mut self, rows: &Rows) -> Result<()> {
-        let deleted = rows.sorted(|action| action != RowAction::Write);
-        if !deleted.is_empty() {
+        let (deleted, written) = rows.net();
+        if rows.keys.is_empty() {
+            for (columns, group) in rows.groups(&deleted) {
+                self.group(rows, &columns, &group, Verb::DeleteEqual).await?;
+            }
+        } else if !deleted.is_empty() {
             self.group(rows, &rows.keys, &deleted, Verb::Delete).await?;
         }
-        let written = rows.sorted(|action| action != RowAction::Delete);
+
         for (columns, group) in rows.groups(&written) {
-            let verb = verb(rows, self.mode, &columns);
+            let verb = verb(rows, &columns);
             self.group(rows, &columns, &group, verb).await?;
         }
         Ok(())
@@ -322,10 +344,11 @@ fn escaped(text: &[u8], out: &mut BytesMut) {
 }
 
 /// The statement that a preview shows for the first row.
-pub(super) fn example(rows: &Rows, mode: InsertMode) -> String {
+pub(super) fn example(rows: &Rows) -> String {
     let groups = rows.groups(&[0]);
     let (columns, verb) = match groups.first() {
-        Some((columns, _)) if rows.action(0) != RowAction::Delete => (columns.as_slice(), verb(rows, mode, columns)),
+        Some((columns, _)) if rows.action(0) != RowAction::Delete => (columns.as_slice(), verb(rows, columns)),
+        Some((columns, _)) if rows.keys.is_empty() => (columns.as_slice(), Verb::DeleteEqual),
         _ => (&*rows.keys, Verb::Delete),
     };
     let layout = StatementLayout { rows, columns };

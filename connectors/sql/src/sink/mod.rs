@@ -9,13 +9,16 @@
 mod check;
 mod ddl;
 mod encode;
+mod mirror;
 mod numeric;
 mod offsets;
 mod preview;
+mod rebuild;
 mod replay;
 mod schema;
 mod script;
 mod statement;
+mod table_text;
 mod target;
 mod textual;
 mod transaction;

@@ -36,13 +36,8 @@ impl Preview for Target {
     }
 
     fn write_sql(&self, plan: &Arc<Plan>, record: &SinkRecord, change: &Change<'_>) -> Result<String> {
-        let (mut values, mut script) = (Values::default(), Script::new(self.settings.url.backend, usize::MAX));
-        values.encode(self, plan, record, change)?;
-        values.mask();
-        match change {
-            Change::Delete => script.delete(plan, &values)?,
-            _ => script.write(plan, &values, self.settings.insert_mode, false)?,
-        }
+        let (mut values, mut script) = (Values::masked(), Script::new(self.settings.url.backend, usize::MAX));
+        script.add(self, plan, record, change, &mut values, false)?;
         let shown = |step| match step {
             Step::Run(_, sql) => sql,
             Step::UpdateOrInsert(_, update, insert) => [update, insert].join(&b";\n-- If no row matches:\n"[..]),

@@ -60,6 +60,7 @@ pub(super) async fn write(
         match batch.job(connection, index).await? {
             None => {}
             Some(Job::Truncate(table)) => writes.push(Write::Truncate(table)),
+            Some(Job::Row(_, plan)) if plan.is_keyless => return Ok(false),
             Some(Job::Row(change, plan)) => {
                 let mut values = Values::default();
                 values.encode(target, &plan, batch.record(index), &change)?;

@@ -119,8 +119,7 @@ impl Catalog for Target {
     /// Without a unique index on the key, MySQL's upsert would silently insert a second row.
     fn check_plan(&self, plan: &Plan) -> Result<()> {
         let table = &plan.table;
-        if self.settings.insert_mode != InsertMode::Upsert || table.unique_keys.iter().any(|index| is_key(plan, index))
-        {
+        if plan.mode != InsertMode::Upsert || table.unique_keys.iter().any(|index| is_key(plan, index)) {
             return Ok(());
         }
         let keys = plan.keys.iter().map(|key| table.columns[*key].name.as_str()).collect::<Vec<_>>().join(", ");

@@ -5,12 +5,20 @@
 use super::{
     schema::{Plan, has_loose_key, may_collide},
     statement::Values,
+    target::Target,
 };
 use crate::{
     catalog::Table,
     error::{Error, Result},
 };
-use levada_connector_kit::jdbc::{Backend, sink::InsertMode};
+use levada_connector_api::SinkRecord;
+use levada_connector_kit::jdbc::{
+    Backend,
+    sink::{
+        InsertMode,
+        event::{Change, removed_row},
+    },
+};
 use std::{mem, sync::Arc};
 
 /// Rows of one `DELETE`. SQLite limits the depth of an expression.
@@ -32,6 +40,8 @@ enum Verb {
     Upsert,
     Update,
     Delete,
+    /// Deletes one equal row from a table without a key.
+    DeleteEqual,
 }
 
 /// The statement that takes further rows.
@@ -70,6 +80,32 @@ impl Script {
         self.step_bytes + self.request.len()
     }
 
+    /// Adds the statements of a record. `values` is a buffer.
+    pub(super) fn add(
+        &mut self,
+        target: &Target,
+        plan: &Arc<Plan>,
+        record: &SinkRecord,
+        change: &Change<'_>,
+        values: &mut Values,
+        isolated: bool,
+    ) -> Result<()> {
+        if plan.is_keyless
+            && let Some(before) = removed_row(record).map_err(Error::Record)?
+        {
+            values.encode(target, plan, record, &Change::Row(before))?;
+            self.push(plan, values, Verb::DeleteEqual, false)?;
+        }
+        if plan.is_keyless && matches!(change, Change::Delete) {
+            return Ok(());
+        }
+        values.encode(target, plan, record, change)?;
+        match change {
+            Change::Delete => self.delete(plan, values),
+            _ => self.write(plan, values, plan.mode, isolated),
+        }
+    }
+
     pub(super) fn delete(&mut self, plan: &Arc<Plan>, values: &Values) -> Result<()> {
         self.push(plan, values, Verb::Delete, false)
     }
@@ -101,6 +137,7 @@ impl Script {
         match verb {
             Verb::Insert | Verb::Upsert => values.tuple(&mut self.piece),
             Verb::Update => values.update(self.backend, plan, &mut self.piece),
+            Verb::DeleteEqual => values.delete_equal(self.backend, plan, &mut self.piece),
             Verb::Delete => values.condition(self.backend, plan, &mut self.piece),
         }
         if let Some(open) = &mut self.open
@@ -112,7 +149,7 @@ impl Script {
         {
             self.request.extend_from_slice(match verb {
                 Verb::Insert | Verb::Upsert => b",",
-                Verb::Update => b";",
+                Verb::Update | Verb::DeleteEqual => b";",
                 Verb::Delete => b" OR ",
             });
             self.request.extend_from_slice(&self.piece);
@@ -134,7 +171,7 @@ impl Script {
         let (head, tail) = match verb {
             Verb::Insert => (values.insert_head(plan), String::new()),
             Verb::Upsert => (values.insert_head(plan), values.upsert_tail(self.backend, plan)),
-            Verb::Update => (String::new(), String::new()),
+            Verb::Update | Verb::DeleteEqual => (String::new(), String::new()),
             Verb::Delete => (format!("DELETE FROM {} WHERE ", plan.table.sql), String::new()),
         };
         let bytes = head.len() + self.piece.len() + tail.len();

@@ -25,9 +25,16 @@ pub(super) struct Values {
     literals: Vec<u8>,
     ends: Vec<usize>,
     scratch: Vec<u8>,
+    /// Whether each literal is replaced by `?`.
+    is_masked: bool,
 }
 
 impl Values {
+    /// Values for a preview.
+    pub(super) fn masked() -> Self {
+        Self { is_masked: true, ..Self::default() }
+    }
+
     /// Encodes a record, or only its key for a deletion. Columns whose values the source did not receive are omitted.
     pub(super) fn encode(
         &mut self,
@@ -87,6 +94,9 @@ impl Values {
         if self.columns.is_empty() {
             return Err(Error::Record(format!("the record has no value for a column of table {}", plan.table.name)));
         }
+        if self.is_masked {
+            self.mask();
+        }
         Ok(())
     }
 
@@ -103,8 +113,7 @@ impl Values {
         (rest.columns.len() > plan.keys.len()).then_some(rest)
     }
 
-    /// Replaces each literal by `?`.
-    pub(super) fn mask(&mut self) {
+    fn mask(&mut self) {
         self.literals = b"?,".repeat(self.columns.len());
         self.ends = (0..self.columns.len()).map(|index| index * 2 + 1).collect();
     }
@@ -142,6 +151,33 @@ impl Values {
                 );
             }
         }
+    }
+
+    /// Appends a `DELETE` of one row that has exactly these values.
+    pub(super) fn delete_equal(&self, backend: Backend, plan: &Plan, out: &mut Vec<u8>) {
+        let table = plan.table.sql.as_bytes();
+        append(out, &[b"DELETE FROM ", table, b" WHERE "]);
+        if backend == Backend::Sqlite {
+            append(out, &[b"_rowid_ = (SELECT _rowid_ FROM ", table, b" WHERE "]);
+        }
+        for (index, (column, literal)) in self.cells(plan).enumerate() {
+            let (name, kind) = (column.encoder.quoted.as_bytes(), &plan.table.columns[column.target].kind);
+            out.extend_from_slice(if index == 0 { b"" } else { b" AND " });
+            match kind.kind {
+                _ if literal == b"NULL" => append(out, &[name, b" IS NULL"]),
+                _ if backend == Backend::Sqlite => append(out, &[name, b"=", literal, b" COLLATE BINARY"]),
+                Kind::Float => append(out, &[name, b"=CAST(", literal, b" AS FLOAT)"]),
+                Kind::Text if kind.declared == "json" => append(out, &[name, b"=CAST(", literal, b" AS JSON)"]),
+                Kind::Text if column.encoder.loose => {
+                    append(
+                        out,
+                        &[b"CAST(CONVERT(", name, b" USING utf8mb4) AS BINARY)=CAST(", literal, b" AS BINARY)"],
+                    );
+                }
+                _ => append(out, &[name, b"=", literal]),
+            }
+        }
+        out.extend_from_slice(if backend == Backend::Sqlite { b" LIMIT 1)" } else { b" LIMIT 1" });
     }
 
     /// Appends an `UPDATE` of the row.

@@ -65,7 +65,13 @@ impl Database for Target {
 
     async fn connect(&self, problems: &Arc<Problems>) -> Result<Connection> {
         let access = if self.settings.create { Access::Create } else { Access::Write };
-        self.endpoint().connect(access, Some(problems)).await
+        let mut connection = self.endpoint().connect(access, Some(problems)).await?;
+        // Each mirrored table has its own topic, so a row can arrive before the row that it references.
+        if self.settings.mirror.is_some() {
+            let sql = if connection.is_sqlite() { "PRAGMA foreign_keys = OFF" } else { "SET foreign_key_checks = 0" };
+            connection.run("foreign keys cannot be turned off", sql).await?;
+        }
+        Ok(connection)
     }
 
     fn retries_connect(problems: &Arc<Problems>, error: &Error, _context: &dyn SinkTaskContext) -> bool {

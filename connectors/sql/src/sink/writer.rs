@@ -13,10 +13,7 @@ use crate::{
     error::{Class, Result},
 };
 use levada_connector_api::TopicPartition;
-use levada_connector_kit::jdbc::sink::{
-    batch::{Job, Outcome, WritePath},
-    event::Change,
-};
+use levada_connector_kit::jdbc::sink::batch::{Job, Outcome, WritePath};
 use std::{ops::Range, sync::Arc};
 
 /// A transaction takes no further record once its SQL has this size (invariant 9).
@@ -84,11 +81,7 @@ async fn prepare(
                 if !tables.iter().rev().any(|table| Arc::ptr_eq(table, &plan.table)) {
                     tables.push(Arc::clone(&plan.table));
                 }
-                values.encode(target, &plan, batch.record(end), &change)?;
-                match change {
-                    Change::Delete => script.delete(&plan, &values),
-                    _ => script.write(&plan, &values, target.settings.insert_mode, isolated),
-                }
+                script.add(target, &plan, batch.record(end), &change, &mut values, isolated)
             }
         });
         match added {

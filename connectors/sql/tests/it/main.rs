@@ -30,6 +30,7 @@ mod access;
 mod bad_rows;
 mod database;
 mod exactly_once;
+mod mirror;
 mod mysql_traps;
 mod query;
 mod query_types;

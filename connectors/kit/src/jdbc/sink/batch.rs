@@ -98,6 +98,26 @@ impl<D: WritePath> Writer<D> {
         }
     }
 
+    /// Whether the offset table shows that a record is written.
+    pub(super) fn has_stored(&self, record: &SinkRecord) -> bool {
+        self.ledger
+            .as_ref()
+            .is_some_and(|ledger| ledger.claims.has(record.original_topic(), record.partition, record.offset))
+    }
+
+    /// Abandons an interrupted batch. Returns the first offset that it has not written in the partition of `first`.
+    pub(super) fn abandon(&mut self, first: &SinkRecord) -> Option<i64> {
+        let Progress { positions, committed, .. } = std::mem::take(&mut self.progress);
+        let (topic, partition, offset) = positions.get(committed)?;
+        ((topic, *partition) == (first.original_topic(), first.partition)).then_some(*offset)
+    }
+
+    /// Fails if the task no longer owns a partition. In a transaction, no other task can claim it until the end.
+    pub(super) async fn fence(&self, connection: &mut D::Connection, partition: TopicPartition) -> DriverResult<(), D> {
+        let Some(ledger) = &self.ledger else { return Ok(()) };
+        ledger.advance::<D>(connection, &[(partition, 0)]).await
+    }
+
     /// Claims new partitions, and stores the offsets of records that wrote nothing.
     pub(super) async fn store(
         &mut self,

@@ -33,6 +33,11 @@ pub trait Checks: Catalog {
         name: Option<&TableName>,
     ) -> DriverResult<Option<KeyError>, Self>;
 
+    /// Under `preset=mirror`, checks that the target's own constraints and columns allow a copy.
+    async fn check_mirror(&self, _connection: &mut Self::Connection) -> DriverResult<Vec<KeyError>, Self> {
+        Ok(Vec::new())
+    }
+
     /// The message for a missing table that the settings do not allow creating.
     fn missing_table(&self, name: &TableName) -> String;
 
@@ -54,19 +59,27 @@ pub(super) fn findings<D: Checks>(dialect: Dialect, config: &Config, level: Leve
     let mut connected = false;
     let result = run_check(async {
         let database = D::new(dialect, config)?;
-        let Some(mut connection) = database.connect_for_check().await? else { return Ok(None) };
+        let Some(mut connection) = database.connect_for_check().await? else { return Ok(Vec::new()) };
         connected = true;
-        let result = if level == Level::Advice { examine(&database, &mut connection).await } else { Ok(None) };
+        let result = if level == Level::Advice { advise(&database, &mut connection).await } else { Ok(Vec::new()) };
         D::close(connection).await;
         result
     });
     let found = match result {
-        Ok(Some(Ok(found))) => found.map(|found| (Level::Advice, found)),
+        Ok(Some(Ok(advice))) => return advice,
         Ok(Some(Err(error))) => D::diagnose(error, dialect.key_names(), connected),
         Ok(None) => Some((Level::Advice, finding("connection.url", D::no_response(CHECK_TIMEOUT.as_secs())))),
         Err(_) => None,
     };
     Vec::from_iter(found.filter(|(found, _)| *found == level).map(|(_, found)| found))
+}
+
+async fn advise<D: Checks>(database: &D, connection: &mut D::Connection) -> DriverResult<Vec<KeyError>, D> {
+    let mut advice = Vec::from_iter(examine(database, connection).await?);
+    if database.settings().mirror.is_some() {
+        advice.extend(database.check_mirror(connection).await?);
+    }
+    Ok(advice)
 }
 
 /// Checks the privileges, and the table if all records go to the same one.

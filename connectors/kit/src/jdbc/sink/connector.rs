@@ -2,10 +2,10 @@
 
 use super::{
     Dialect, Settings,
-    batch::WritePath,
     check::{self, Checks, Level},
-    config::{config_def, ignored, native_types_advice, rounding_advice, unsupported},
-    ledger, preview, task,
+    config::{config_def, ignored, native_types_advice, preset_defaults, rounding_advice, unsupported},
+    mirror::{self, Mirroring},
+    preview, task,
     verify::{self, Verify},
 };
 use crate::jdbc::selector::{Selector, VERSION, unavailable};
@@ -37,11 +37,11 @@ pub struct EntryPoints {
 
 impl EntryPoints {
     /// Instantiates the sink for `D`.
-    pub fn of<D: WritePath + Checks + Verify>() -> Self {
+    pub fn of<D: Mirroring + Checks + Verify>() -> Self {
         Self {
             findings: check::findings::<D>,
             start_task: task::start::<D>,
-            alter_offsets: ledger::alter::<D>,
+            alter_offsets: mirror::alter_offsets::<D>,
             preview: preview::writes::<D>,
             verifier: verify::open::<D>,
         }
@@ -110,7 +110,7 @@ impl SinkConnector for JdbcSink {
 
     fn alter_offsets(&self, config: &Config, changes: &[OffsetChange]) -> Result<bool> {
         let settings = Settings::read(self.dialect, config)?;
-        if settings.offsets_table.is_some() {
+        if settings.offsets_table.is_some() || settings.mirror.is_some() {
             let name = config.get("name").map_or("", |name| name.trim());
             ((self.select)(config)?.alter_offsets)(self.dialect, config, name, changes)?;
         }
@@ -124,6 +124,10 @@ impl SinkConnector for JdbcSink {
         _limits: &PreviewLimits,
     ) -> Result<Option<Vec<PlannedWrite>>> {
         ((self.select)(config)?.preview)(self.dialect, config, records).map(Some)
+    }
+
+    fn preset_defaults(&self, config: &Config) -> Config {
+        preset_defaults(self.dialect, config)
     }
 
     fn verifier(&self, config: &Config) -> Result<Option<Box<dyn TargetCheck>>> {
@@ -177,6 +181,10 @@ impl SinkTask for RoutedTask {
     /// Every driver commits in `put`, so `pre_commit` is cheap.
     fn commit_interval(&self) -> Option<Duration> {
         Some(Duration::from_secs(1))
+    }
+
+    fn idle_put_interval(&self) -> Option<Duration> {
+        self.task.as_ref()?.idle_put_interval()
     }
 
     fn is_movable(&self) -> bool {

@@ -1,7 +1,7 @@
 //! Classifies a record as a row, a deletion, a truncation, or nothing to write.
 
 use super::{Dialect, Settings};
-use crate::debezium::{is_about_capture, is_envelope};
+use crate::debezium::{is_about_capture, is_envelope, mirror::announced_schema};
 use levada_connector_api::{Schema, SinkRecord, Struct, Value};
 use std::sync::Arc;
 
@@ -41,12 +41,37 @@ pub fn row_schema(schema: &Arc<Schema>) -> &Arc<Schema> {
     schema
 }
 
+/// Whether a record only announces a mirrored table's schema.
+pub(super) fn is_announcement(record: &SinkRecord) -> bool {
+    record.value.is_null() && record.key.is_null() && announced_schema(&record.headers).is_some()
+}
+
+/// The row that a change event removes from a mirrored table without a key: `before` of an update or a deletion.
+pub fn removed_row(record: &SinkRecord) -> Result<Option<&Struct>, String> {
+    let value = match &record.value {
+        Value::Struct(value) if is_envelope(&value.schema) => value,
+        _ => {
+            return Err(
+                "a table without a key needs whole change events; remove the transform that flattens them".to_owned()
+            );
+        }
+    };
+    match (field(value, "op"), field(value, "before")) {
+        (Some(Value::String(operation)), _) if !matches!(operation.as_str(), "u" | "d") => Ok(None),
+        (_, Some(Value::Struct(before))) => Ok(Some(before)),
+        _ => Err("the change event has no `before`, and its table has no key; set REPLICA IDENTITY FULL in the source"
+            .to_owned()),
+    }
+}
+
 /// The change that a record represents, or the reason to reject the record.
 pub fn change<'a>(record: &'a SinkRecord, settings: &Settings) -> Result<Change<'a>, String> {
     match (&record.value, record.value_schema.as_deref()) {
+        (Value::Null, _) if is_announcement(record) => Ok(Change::Skip),
+        (Value::Null, _) if settings.mirror.is_some() && record.key.is_null() => Ok(Change::Skip),
         // A tombstone does not identify its table, so it is skipped. The preceding delete event has already deleted the
         // row.
-        (Value::Null, _) if settings.naming.by_record() => Ok(Change::Skip),
+        (Value::Null, _) if settings.naming.by_record() && settings.mirror.is_none() => Ok(Change::Skip),
         (Value::Null, _) => deletion(settings, "a null value"),
         (_, Some(schema)) if is_about_capture(schema) => Ok(Change::Skip),
         (Value::Struct(value), Some(schema)) if is_envelope(schema) => envelope(value, settings),

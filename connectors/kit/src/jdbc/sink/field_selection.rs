@@ -67,7 +67,7 @@ fn stored(scratch: &mut Value, value: Value) -> &Value {
 }
 
 /// A field that is written to a column.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct FieldSelection {
     /// Name of its column.
     pub name: String,

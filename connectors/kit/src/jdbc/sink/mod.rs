@@ -11,6 +11,7 @@
 //! | [`plan::Catalog`] | Table descriptions, DDL and value encoders |
 //! | [`batch::WritePath`] | The statements of one transaction |
 //! | [`ledger::OffsetStore`] | The statements on the offset table |
+//! | [`mirror::Mirroring`] | The DDL of `preset=mirror` |
 //! | [`check::Checks`] | Privilege checks for validation |
 //! | [`preview::Preview`] | Example statements |
 //! | [`verify::Verify`] | Reads for `levada verify` |
@@ -33,17 +34,19 @@ pub mod encode;
 pub mod event;
 pub mod field_selection;
 pub mod ledger;
+pub mod mirror;
 pub mod naming;
 pub mod native;
 pub mod plan;
 mod plan_cache;
 pub mod preview;
 pub mod retry;
+pub mod route;
 mod task;
 mod typing;
 pub mod verify;
 
-pub use config::{FieldFilter, InsertMode, PkMode, Settings};
+pub use config::{FieldFilter, InsertMode, MirrorSettings, PkMode, Settings};
 pub(super) use connector::JdbcSink;
 pub use connector::{EntryPoints, SinkDriver};
 pub use dialect::{Dialect, KeyNames};

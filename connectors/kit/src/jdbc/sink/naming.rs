@@ -112,22 +112,30 @@ impl Naming {
     /// The unparsed name of a record's table, for [`Settings::table_name`](super::Settings::table_name). Values from
     /// the source block are protected from splitting.
     pub fn text(&self, record: &SinkRecord) -> Result<String, String> {
-        if let Some((_, table)) = self.mapping.iter().find(|(topic, _)| **topic == *record.topic) {
+        self.fill(&record.topic, |field| of_source(record, field))
+    }
+
+    /// Whether a topic has a table of its own in the configuration.
+    pub(super) fn maps(&self, topic: &str) -> bool {
+        self.mapping.iter().any(|(mapped, _)| mapped == topic)
+    }
+
+    /// Like [`Self::text`], with the fields of the source block from `source`.
+    pub(super) fn fill(&self, topic: &str, source: impl Fn(&str) -> Option<String>) -> Result<String, String> {
+        if let Some((_, table)) = self.mapping.iter().find(|(mapped, _)| mapped == topic) {
             return Ok(table.clone());
         }
         let topic: Cow<'_, str> = match self.replaced {
-            Replaced::None => Cow::Borrowed(&record.topic),
-            Replaced::Dots => Cow::Owned(record.topic.replace('.', "_")),
-            Replaced::NonWords => {
-                Cow::Owned(record.topic.replace(|c: char| !(c.is_ascii_alphanumeric() || c == '_'), "_"))
-            }
+            Replaced::None => Cow::Borrowed(topic),
+            Replaced::Dots => Cow::Owned(topic.replace('.', "_")),
+            Replaced::NonWords => Cow::Owned(topic.replace(|c: char| !(c.is_ascii_alphanumeric() || c == '_'), "_")),
         };
         let mut text = self.format.replace("${topic}", &topic);
         while let Some(start) = text.find("${source.") {
             let end = text.get(start..).and_then(|rest| rest.find('}')).map(|end| start + end);
             let end = end.ok_or_else(|| format!("the table's name {:?} has no end of ${{source.", self.format))?;
             let field = text.get(start + 9..end).unwrap_or_default();
-            let value = of_source(record, field).ok_or_else(|| {
+            let value = source(field).ok_or_else(|| {
                 format!("the record has no source.{field}, which the name of its table ({}) asks for", self.format)
             })?;
             text.replace_range(start..=end, &kept_whole(&value));

@@ -1,7 +1,7 @@
 //! Maps a record's fields to the columns of its table, and creates or alters the table where the settings allow it.
 
 use super::{
-    Settings,
+    InsertMode, Settings,
     columns::{self, Columns, Mismatch},
     database::{Database, DriverResult, SinkError},
     event,
@@ -10,6 +10,7 @@ use super::{
     native,
     plan_cache::PlanCache,
     retry::ErrorClass,
+    route::Route,
 };
 use levada_connector_api::{Schema, SinkRecord, Value};
 use std::{collections::HashMap, sync::Arc};
@@ -137,6 +138,10 @@ pub struct Plan<D: Catalog> {
     pub keys: Arc<[usize]>,
     /// The number of fields in the row's schema.
     pub width: usize,
+    /// How rows are written.
+    pub mode: InsertMode,
+    /// Whether the table is a mirror without a key, so that an update or a deletion removes the row [`event::removed_row`].
+    pub is_keyless: bool,
 }
 
 impl<D: Catalog> Plan<D> {
@@ -149,6 +154,7 @@ impl<D: Catalog> Plan<D> {
         record: &SinkRecord,
     ) -> DriverResult<Self, D> {
         let names = table.names();
+        let (settings, key_fields) = (database.settings(), fields.iter().filter(|field| field.key).count());
         let mut columns: Vec<PlanColumn<D::Encoder>> = Vec::with_capacity(fields.len());
         for field in fields {
             let target = names.find(&field.name)?;
@@ -172,9 +178,18 @@ impl<D: Catalog> Plan<D> {
         if columns.is_empty() {
             return Err(Mismatch(format!("the record has no field for a column of table {}", names.table)).into());
         }
-        let keys = columns.iter().filter(|column| column.key).map(|column| column.target).collect();
+        let keys: Arc<[usize]> = columns.iter().filter(|column| column.key).map(|column| column.target).collect();
+        if settings.mirror.is_some() && keys.len() < key_fields {
+            return Err(Mismatch(format!(
+                "a key column of table {} is generated; make it an ordinary column",
+                names.table
+            ))
+            .into());
+        }
+        let is_keyless = settings.mirror.is_some() && keys.is_empty();
+        let mode = if is_keyless { InsertMode::Insert } else { settings.insert_mode };
         let width = record.value_schema.as_ref().map_or(0, |schema| event::row_schema(schema).fields.len());
-        let plan = Self { table, columns, keys, width };
+        let plan = Self { table, columns, keys, width, mode, is_keyless };
         database.check_plan(&plan)?;
         Ok(plan)
     }
@@ -184,15 +199,17 @@ impl<D: Catalog> Plan<D> {
 pub(super) struct Planner<D: Catalog> {
     plans: PlanCache<Arc<Plan<D>>>,
     tables: HashMap<TableName, Arc<D::Table>>,
+    /// Under `preset=mirror`, the route of the current records. Their table is ready, so the planner runs no DDL.
+    pub route: Option<Arc<Route>>,
 }
 
 impl<D: Catalog> Planner<D> {
     pub(super) fn new() -> Self {
-        Self { plans: PlanCache::new(), tables: HashMap::new() }
+        Self { plans: PlanCache::new(), tables: HashMap::new(), route: None }
     }
 
     pub(super) fn clear(&mut self) {
-        *self = Self::new();
+        *self = Self { route: self.route.take(), ..Self::new() };
     }
 
     pub(super) fn cached(
@@ -200,7 +217,7 @@ impl<D: Catalog> Planner<D> {
         settings: &Settings,
         record: &SinkRecord,
     ) -> Result<Option<Arc<Plan<D>>>, Mismatch> {
-        Ok(self.plans.get(record, dynamic_name(settings, record)?))
+        Ok(self.plans.get(record, self.dynamic_name(settings, record)?))
     }
 
     /// Creates and caches a record's plan. Returns `None` for a deletion from a missing table.
@@ -210,7 +227,7 @@ impl<D: Catalog> Planner<D> {
         connection: &mut D::Connection,
         record: &SinkRecord,
     ) -> DriverResult<Option<Arc<Plan<D>>>, D> {
-        let name = table_name(database.settings(), record)?;
+        let name = self.table_name(database.settings(), record)?;
         let cached = self.tables.get(&name).filter(|_| D::REFRESH == Refresh::OnMismatch).cloned();
         let mut planned = self.evolve_and_plan(database, connection, &name, record).await;
         if let Some(cached) = cached
@@ -220,7 +237,7 @@ impl<D: Catalog> Planner<D> {
             planned = self.evolve_and_plan(database, connection, &name, record).await;
         }
         let Some(plan) = planned?.map(Arc::new) else { return Ok(None) };
-        self.plans.insert(record, dynamic_name(database.settings(), record)?, Arc::clone(&plan));
+        self.plans.insert(record, self.dynamic_name(database.settings(), record)?, Arc::clone(&plan));
         Ok(Some(plan))
     }
 
@@ -231,7 +248,17 @@ impl<D: Catalog> Planner<D> {
         connection: &mut D::Connection,
         record: &SinkRecord,
     ) -> DriverResult<Option<Arc<D::Table>>, D> {
-        self.table(database, connection, &table_name(database.settings(), record)?).await
+        self.table(database, connection, &self.table_name(database.settings(), record)?).await
+    }
+
+    fn table_name(&self, settings: &Settings, record: &SinkRecord) -> Result<TableName, Mismatch> {
+        self.route.as_ref().map_or_else(|| table_name(settings, record), |route| Ok(route.table.clone()))
+    }
+
+    /// The table's name if it depends on the record, and not only on its topic.
+    fn dynamic_name(&self, settings: &Settings, record: &SinkRecord) -> Result<Option<String>, Mismatch> {
+        let is_dynamic = self.route.is_none() && settings.naming.by_record();
+        is_dynamic.then(|| settings.naming.text(record)).transpose().map_err(Mismatch)
     }
 
     async fn evolve_and_plan(
@@ -242,6 +269,11 @@ impl<D: Catalog> Planner<D> {
         record: &SinkRecord,
     ) -> DriverResult<Option<Plan<D>>, D> {
         let (settings, vanished) = (database.settings(), || D::Error::table_vanished(name));
+        if let Some(route) = self.route.clone() {
+            let Some(fields) = route.fields(settings, record).map_err(Mismatch)? else { return Ok(None) };
+            let table = self.table(database, connection, name).await?.ok_or_else(vanished)?;
+            return Plan::new(database, Some(connection), table, fields, record).map(Some);
+        }
         let fields = wanted(settings, record).map_err(Mismatch)?;
         let mut table = match self.table(database, connection, name).await? {
             Some(table) => table,
@@ -306,11 +338,6 @@ impl<D: Catalog> Planner<D> {
         }
         Ok(table)
     }
-}
-
-/// The table's name if it depends on the record, and not only on its topic.
-fn dynamic_name(settings: &Settings, record: &SinkRecord) -> Result<Option<String>, Mismatch> {
-    settings.naming.by_record().then(|| settings.naming.text(record)).transpose().map_err(Mismatch)
 }
 
 pub(super) fn table_name(settings: &Settings, record: &SinkRecord) -> Result<TableName, Mismatch> {

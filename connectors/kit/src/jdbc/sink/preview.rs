@@ -8,6 +8,7 @@ use super::{
     field_selection::{FieldSelection, wanted},
     naming::TableName,
     plan::{Catalog, Plan, table_name},
+    route::Route,
     typing::Typings,
 };
 use levada_connector_api::{Config, PlannedWrite, Result, SinkRecord};
@@ -63,11 +64,19 @@ fn describe<D: Preview>(database: &D, record: &SinkRecord) -> DriverResult<(Stri
     if matches!(change, Change::Skip) {
         return Ok((String::new(), "-- The record is skipped.".to_owned()));
     }
-    let name = table_name(settings, record)?;
+    let route = Route::direct(settings, record).map_err(Mismatch)?;
+    if route.is_none() && settings.mirror.is_some() && record.value.is_null() {
+        return Ok((String::new(), "-- The row with this key is deleted from the topic's table.".to_owned()));
+    }
+    let name = route.as_ref().map_or_else(|| table_name(settings, record), |route| Ok(route.table.clone()))?;
     if matches!(change, Change::Truncate) {
         return Ok((name.to_string(), database.truncate_sql(&name)?));
     }
-    let fields = wanted(settings, record).map_err(Mismatch)?;
+    let fields = match route {
+        Some(route) => route.fields(settings, record).map(Option::unwrap_or_default),
+        None => wanted(settings, record),
+    };
+    let fields = fields.map_err(Mismatch)?;
     let (table, create) = database.new_table(&name, &fields)?;
     let plan = Arc::new(Plan::new(database, None, Arc::new(table), fields, record)?);
     let mut sql = database.write_sql(&plan, record, &change)?;

@@ -2,9 +2,10 @@
 
 use super::{
     Dialect,
-    batch::{WritePath, Writer},
+    batch::Writer,
     database::{Database, DriverResult, RetryEvent, SinkError},
     ledger::Ledger,
+    mirror::{Blame, Follower, Mirroring, Stops},
     retry::{Action, ErrorClass, Retries},
     typing::Typings,
 };
@@ -13,7 +14,11 @@ use levada_connector_api::{
     Committed, Config, ConnectorError, ErrorKind, Problem, Result, SinkRecord, SinkTask, SinkTaskContext,
     TopicPartition,
 };
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 use tokio::{runtime::Runtime, time::sleep};
 
 /// The time that running work gets to finish once the task must stop.
@@ -21,8 +26,11 @@ const GRACE: Duration = Duration::from_secs(10);
 /// The interval at which the task polls for a request to stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The interval at which an idle task checks whether a stopped table is due for another attempt.
+const RESUME_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Creates a started task.
-pub(super) fn start<D: WritePath>(
+pub(super) fn start<D: Mirroring>(
     dialect: Dialect,
     config: &Config,
     context: Arc<dyn SinkTaskContext>,
@@ -38,13 +46,19 @@ pub(super) fn start<D: WritePath>(
         writer: Writer::new(database.settings(), Arc::clone(&context))?,
         typings: Typings::new(&database.settings().typing)?,
         retries: Retries::default(),
+        follower: database
+            .settings()
+            .mirror
+            .map(|_| Follower::new(database.settings(), Arc::clone(&context)))
+            .transpose()?,
+        stops: Stops::default(),
         database,
         context,
         problems,
     }))
 }
 
-struct Task<D: WritePath> {
+struct Task<D: Mirroring> {
     connection: Option<D::Connection>,
     dialer: D::Dialer,
     runtime: Runtime,
@@ -52,6 +66,9 @@ struct Task<D: WritePath> {
     writer: Writer<D>,
     typings: Option<Typings>,
     retries: Retries,
+    /// Set under `preset=mirror`.
+    follower: Option<Follower>,
+    stops: Stops,
     context: Arc<dyn SinkTaskContext>,
     problems: Arc<Problems>,
 }
@@ -62,22 +79,30 @@ enum Work<'a> {
     Put(&'a [SinkRecord], &'a HashMap<usize, String>),
     /// Claims new partitions, and stores consumed offsets.
     Store(&'a [(TopicPartition, i64)]),
+    /// Claims new partitions, and reads what is stored about mirrored tables.
+    Open,
+    /// Writes the records of one mirrored table.
+    Table(&'a [SinkRecord]),
 }
 
-impl<D: WritePath> SinkTask for Task<D> {
+impl<D: Mirroring> SinkTask for Task<D> {
     /// The task is created in the started state.
     fn start(&mut self, _context: Arc<dyn SinkTaskContext>, _config: Config) -> Result<()> {
         Ok(())
     }
 
-    fn open(&mut self, added: &[Committed], _owned: &[TopicPartition]) -> Result<()> {
-        let Some(ledger) = &mut self.writer.ledger else { return Ok(()) };
-        ledger.claims.opened(added);
+    fn open(&mut self, added: &[Committed], owned: &[TopicPartition]) -> Result<()> {
+        self.stops.owned = owned.to_vec();
+        match &mut self.writer.ledger {
+            Some(ledger) => ledger.claims.opened(added),
+            None if self.follower.is_none() => return Ok(()),
+            None => {}
+        }
         // Claimed now, so that reading begins at the stored offsets. The runtime does not retry this call.
         loop {
-            match self.run(Work::Store(&[])) {
+            match self.run(Work::Open) {
                 Err(error) if error.kind == ErrorKind::Retriable => D::log_retry(RetryEvent::Claim, &error),
-                result => return result,
+                result => return result.map(|_| self.report_tables()),
             }
             self.runtime.block_on(async {
                 tokio::select! {
@@ -89,20 +114,28 @@ impl<D: WritePath> SinkTask for Task<D> {
     }
 
     fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
+        if self.follower.is_some() {
+            return self.put_tables(records);
+        }
         if records.is_empty() {
             return Ok(());
         }
-        let Some(typings) = &mut self.typings else { return self.run(Work::Put(records, &HashMap::new())) };
+        let Some(typings) = &mut self.typings else { return self.run(Work::Put(records, &HashMap::new())).map(drop) };
         typings.rule.check_applies(records)?;
         let (typed, untyped) = typings.apply(records);
-        self.run(Work::Put(&typed, &untyped))
+        self.run(Work::Put(&typed, &untyped)).map(drop)
     }
 
     /// Everything that `put` has accepted is already committed.
     fn pre_commit(&mut self, consumed: &[(TopicPartition, i64)]) -> Result<Vec<(TopicPartition, i64, String)>> {
+        let consumed: Vec<_> =
+            consumed.iter().filter(|(partition, _)| !self.stops.contains(partition)).cloned().collect();
         let metadata = self.writer.ledger.as_ref().map(Ledger::commit_metadata);
-        if metadata.is_some() {
-            self.run(Work::Store(consumed))?;
+        // A mirroring task is also called while it is idle, and then needs no connection.
+        let is_idle = self.follower.is_some()
+            && self.writer.ledger.as_ref().is_some_and(|ledger| ledger.claims.behind(&consumed).is_empty());
+        if metadata.is_some() && !is_idle {
+            self.run(Work::Store(&consumed))?;
         }
         let metadata = metadata.unwrap_or_default();
         Ok(consumed.iter().map(|(partition, offset)| (partition.clone(), *offset, metadata.clone())).collect())
@@ -112,7 +145,20 @@ impl<D: WritePath> SinkTask for Task<D> {
         if let Some(ledger) = &mut self.writer.ledger {
             ledger.claims.closed(partitions);
         }
+        if let Some(follower) = &mut self.follower {
+            follower.end_batch();
+            for partition in partitions {
+                follower.forget(&partition.topic);
+                self.stops.clear(partition);
+            }
+            self.stops.owned.retain(|owned| !partitions.contains(owned));
+            self.report_tables();
+        }
         Ok(())
+    }
+
+    fn idle_put_interval(&self) -> Option<Duration> {
+        self.follower.as_ref().map(|_| RESUME_INTERVAL)
     }
 
     fn stop(&mut self) {
@@ -122,16 +168,59 @@ impl<D: WritePath> SinkTask for Task<D> {
     }
 }
 
-impl<D: WritePath> Task<D> {
+impl<D: Mirroring> Task<D> {
+    /// Writes each table on its own. One that fails is paused at its first unwritten record, and is resumed after a back-off.
+    fn put_tables(&mut self, records: &[SinkRecord]) -> Result<()> {
+        let is_same =
+            |a: &SinkRecord, b: &SinkRecord| (a.original_topic(), a.partition) == (b.original_topic(), b.partition);
+        for records in records.chunk_by(is_same) {
+            let remaining =
+                |task: &Self| task.follower.as_ref().map_or(records, |follower| follower.remaining(records)).first();
+            let Some(first) = remaining(self) else { continue };
+            let partition = TopicPartition { topic: Arc::clone(first.original_topic()), partition: first.partition };
+            if self.stops.is_waiting(&partition) {
+                continue;
+            }
+            let Some(cause) = self.run(Work::Table(records))? else {
+                self.stops.clear(&partition);
+                continue;
+            };
+            let offset =
+                self.writer.abandon(first).max(remaining(self).map(|record| record.offset)).unwrap_or(first.offset);
+            if !self.stops.contains(&partition) {
+                self.context.warn(&format!("the table of topic {} has stopped: {}", partition.topic, cause.1));
+            }
+            self.context.pause(std::slice::from_ref(&partition))?;
+            self.context.seek(&partition, offset)?;
+            self.follower.iter_mut().for_each(|follower| follower.forget(&partition.topic));
+            self.stops.failed(partition, offset, cause, Instant::now());
+        }
+        self.follower.iter_mut().for_each(Follower::end_batch);
+        self.report_tables();
+        if let Some(text) = self.stops.failure() {
+            return Err(ConnectorError::fatal(text));
+        }
+        let due = self.stops.take_due(Instant::now());
+        if due.is_empty() { Ok(()) } else { self.context.resume(&due) }
+    }
+
+    fn report_tables(&self) {
+        let warnings = self.follower.iter().flat_map(|follower| &follower.warnings);
+        let owned = warnings.filter(|(topic, _)| self.stops.owned.iter().any(|owned| *owned.topic == ***topic));
+        self.problems
+            .set("tables", self.stops.problems().chain(owned.map(|(_, text)| Problem::degraded(text))).collect());
+    }
+
     /// Does the work, with immediate retries where they can help. After a retriable error the runtime calls again.
-    fn run(&mut self, work: Work<'_>) -> Result<()> {
+    /// Returns the cause if an error stops only the table of a [`Work::Table`].
+    fn run(&mut self, work: Work<'_>) -> Result<Option<(Blame, String)>> {
         self.retries.start_call();
         loop {
             let was_connected = self.connection.is_some();
             let Err(error) = self.attempt(work) else {
                 self.retries = Retries::default();
                 self.problems.set("batch", Vec::new());
-                return Ok(());
+                return Ok(None);
             };
             let (class, settings) = (error.classify(), self.database.settings());
             let (max, key) = (settings.max_retries, settings.keys.max_retries);
@@ -139,7 +228,14 @@ impl<D: WritePath> Task<D> {
                 D::log_retry(RetryEvent::Replan, &error);
                 self.writer.plans.clear();
             }
-            match self.retries.failed(class, was_connected, max) {
+            let action = self.retries.failed(class, was_connected, max);
+            if let Some(blame) = D::blame(&error).filter(|_| matches!(work, Work::Table(_)))
+                && !matches!(action, Action::Retry | Action::Reload)
+            {
+                self.retries = Retries::default();
+                return Ok(Some((blame, error.into_connector_error(settings.keys).message)));
+            }
+            match action {
                 Action::Retry if class == ErrorClass::Altered => {}
                 Action::Retry => D::log_retry(RetryEvent::Immediate, &error),
                 Action::Reload => {
@@ -166,7 +262,7 @@ impl<D: WritePath> Task<D> {
 
     /// Makes one attempt. An interrupted attempt drops its connection, which rolls back the open transaction.
     fn attempt(&mut self, work: Work<'_>) -> DriverResult<(), D> {
-        let Self { connection: kept, dialer, runtime, database, writer, context, .. } = self;
+        let Self { connection: kept, dialer, runtime, database, writer, follower, context, .. } = self;
         let (database, dialer, context) = (&*database, &*dialer, &**context);
         let body = Box::pin(async {
             let mut connection = if let Some(open) = kept.take().filter(|connection| !D::is_closed(connection)) {
@@ -175,9 +271,17 @@ impl<D: WritePath> Task<D> {
                 writer.connection_lost();
                 connect(database, dialer, context).await?
             };
-            let result = match work {
-                Work::Put(records, untyped) => writer.write(database, &mut connection, records, untyped).await,
-                Work::Store(consumed) => writer.store(&mut connection, consumed).await,
+            let result = match (work, follower) {
+                (Work::Table(records), Some(follower)) => {
+                    follower.write(database, &mut connection, writer, records).await
+                }
+                (Work::Table(records), None) => writer.write(database, &mut connection, records, &HashMap::new()).await,
+                (Work::Open, follower) => match (writer.store(&mut connection, &[]).await, follower) {
+                    (Ok(()), Some(follower)) => follower.open(database, &mut connection).await,
+                    (claimed, _) => claimed,
+                },
+                (Work::Put(records, untyped), _) => writer.write(database, &mut connection, records, untyped).await,
+                (Work::Store(consumed), _) => writer.store(&mut connection, consumed).await,
             };
             if result.as_ref().err().is_none_or(SinkError::keeps_connection) {
                 *kept = Some(connection);

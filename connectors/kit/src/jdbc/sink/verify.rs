@@ -5,15 +5,20 @@ use super::{
     columns::{Mismatch, NoColumn, find_name},
     database::{DriverResult, SinkError},
     event::{self, Change, Placeholder, unsent},
-    field_selection::{Source, wanted},
+    field_selection::{FieldSelection, Source, wanted},
     naming::TableName,
     plan::{Plan, TableDescription, table_name},
     plan_cache::PlanCache,
     preview::Preview,
     retry::ErrorClass,
+    route::{Route, Translation, table_of},
     typing::Typings,
 };
-use crate::{jdbc::runtime::runtime, problems::Problems};
+use crate::{
+    debezium::mirror::{Reload, announced_schema},
+    jdbc::runtime::runtime,
+    problems::Problems,
+};
 use levada_connector_api::{
     Config, ConnectorError, Result, SinkRecord, Value,
     verify::{Cell, Column, Effect, Kind, Layout, Row, Symptom, TargetCheck},
@@ -89,6 +94,7 @@ pub(super) fn open<D: Verify>(dialect: Dialect, config: &Config) -> Result<Box<d
         placeholder: Placeholder::new(&database.settings().placeholder),
         plans: PlanCache::new(),
         tables: HashMap::new(),
+        routes: HashMap::new(),
         scratch: Vec::new(),
         database,
     };
@@ -126,6 +132,8 @@ struct Projector<D: Verify> {
     plans: PlanCache<Arc<Mapping<D>>>,
     /// The tables by the names in layouts, each with its description if it exists.
     tables: HashMap<String, Described<D::Table>>,
+    /// Under `preset=mirror`, the latest route of each topic, which its tombstones take.
+    routes: HashMap<Arc<str>, Route>,
     scratch: Vec<u8>,
 }
 
@@ -248,18 +256,33 @@ impl<D: Verify> Projector<D> {
         pending: &mut Vec<Pending>,
     ) -> DriverResult<Option<Effect>, D> {
         let settings = self.database.settings();
+        // Until its end, a reload changes only the staging table.
+        if let Some(mark) = Reload::of(&record.headers).filter(|_| settings.mirror.is_some()) {
+            let row = announced_schema(&record.headers)
+                .and_then(Result::ok)
+                .filter(|_| matches!(mark, Reload::End | Reload::EndWithinLimit));
+            let Some(row) = row else { return Ok(None) };
+            let translation = Translation::of(settings, &record.topic, &row).map_err(Mismatch)?;
+            return Ok(translation.map(|translation| Effect::Truncate(table_of(&translation.description).to_string())));
+        }
         let change = event::change(record, settings).map_err(Mismatch)?;
         let fields = match change {
             Change::Skip => return Ok(None),
-            Change::Truncate => return Ok(Some(Effect::Truncate(table_name(settings, record)?.to_string()))),
+            Change::Truncate => {
+                let route = Route::direct(settings, record).map_err(Mismatch)?;
+                let name = route.map_or_else(|| table_name(settings, record), |route| Ok(route.table))?;
+                return Ok(Some(Effect::Truncate(name.to_string())));
+            }
             Change::Row(fields) => Some(fields),
             Change::Text | Change::Delete => None,
         };
-        let name = settings.naming.by_record().then(|| settings.naming.text(record)).transpose().map_err(Mismatch)?;
+        let is_dynamic = settings.naming.by_record() && (settings.mirror.is_none() || record.value_schema.is_some());
+        let name = is_dynamic.then(|| settings.naming.text(record)).transpose().map_err(Mismatch)?;
         let mapping = if let Some(mapping) = self.plans.get(record, name.clone()) {
             mapping
         } else {
-            let mapping = Arc::new(Box::pin(self.mapping(record)).await?);
+            let Some((table, fields)) = self.destination(record)? else { return Ok(None) };
+            let mapping = Arc::new(Box::pin(self.mapping(record, table, fields)).await?);
             self.plans.insert(record, name, Arc::clone(&mapping));
             mapping
         };
@@ -304,10 +327,28 @@ impl<D: Verify> Projector<D> {
         Ok(Some(Effect::Write(layout, row)))
     }
 
+    /// A record's table and fields. `None` for a mirror's tombstone that follows no row of its table.
+    fn destination(&mut self, record: &SinkRecord) -> Result<Option<(TableName, Vec<FieldSelection>)>, Mismatch> {
+        let settings = self.database.settings();
+        self.routes
+            .extend(Route::direct(settings, record).map_err(Mismatch)?.map(|route| (Arc::clone(&record.topic), route)));
+        Ok(match self.routes.get(&record.topic) {
+            Some(route) => {
+                route.fields(settings, record).map_err(Mismatch)?.map(|fields| (route.table.clone(), fields))
+            }
+            None if settings.mirror.is_some() && record.value.is_null() => None,
+            None => Some((table_name(settings, record)?, wanted(settings, record).map_err(Mismatch)?)),
+        })
+    }
+
     /// Plans a record as the task does, but runs no DDL.
-    async fn mapping(&mut self, record: &SinkRecord) -> DriverResult<Mapping<D>, D> {
-        let name = table_name(self.database.settings(), record)?;
-        let (label, fields) = (name.to_string(), wanted(self.database.settings(), record).map_err(Mismatch)?);
+    async fn mapping(
+        &mut self,
+        record: &SinkRecord,
+        name: TableName,
+        fields: Vec<FieldSelection>,
+    ) -> DriverResult<Mapping<D>, D> {
+        let label = name.to_string();
         let mut connection = self.connection().await?;
         if !self.tables.contains_key(&label) {
             let table = self.database.load_table(&mut connection, &name).await?;

@@ -7,6 +7,7 @@ mod connection;
 mod exactly_once;
 mod health;
 mod large_values;
+mod mirror;
 mod modes;
 mod names;
 mod native_types;

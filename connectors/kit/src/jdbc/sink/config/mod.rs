@@ -5,6 +5,7 @@ mod confluent;
 mod debezium;
 mod jdbc;
 mod own;
+mod preset;
 mod rules;
 mod settings;
 
@@ -14,6 +15,8 @@ use aiven::AivenConfig;
 use confluent::ConfluentConfig;
 use debezium::DebeziumConfig;
 use own::{NestedValues, OwnConfig};
+pub use preset::MirrorSettings;
+pub(super) use preset::preset_defaults;
 pub(super) use rules::{ignored, native_types_advice, rounding_advice, unsupported};
 pub(super) use settings::config_def;
 pub use settings::{FieldFilter, InsertMode, PkMode, Settings};

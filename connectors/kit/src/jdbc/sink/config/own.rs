@@ -21,9 +21,25 @@ pub(crate) enum NestedValues {
     Jsonb,
 }
 
+/// A set of defaults for one job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
+pub(crate) enum Preset {
+    /// The defaults of the original connector.
+    None,
+    /// Each table is a copy of its source.
+    Mirror,
+}
+
 /// Keys of Levada's own.
 #[derive(Clone, Debug, ConnectorConfig)]
 pub(crate) struct OwnConfig {
+    /// `mirror` keeps each table equal to its source, also through migrations. The source needs the same key. It selects
+    /// upserts, deletes, truncation, native types, new tables, evolution and exactly-once delivery; explicit keys win.
+    #[config(key = "preset", default = "none", group = "Levada")]
+    pub preset: Preset,
+    /// With `preset=mirror`, whether a column that the source has dropped is dropped from a table that the sink created.
+    #[config(key = "mirror.drop.columns", default = "true", importance = "low", group = "Levada")]
+    pub drop_columns: bool,
     /// Delivery guarantee. `transaction` stores the offsets in a database table, in the same transaction as the rows,
     /// so that no record is written twice, even after a crash. `none` gives at-least-once delivery.
     #[config(key = "exactly.once.mode", default = "none", group = "Levada")]

@@ -153,6 +153,7 @@ fn common(config: &Config, known: &ConfigDef, dialect: Dialect) -> Vec<KeyError>
             errors.push(KeyError::invalid(key, format, &reason));
         }
     }
+    errors.extend(super::preset::conflicts(dialect, config));
     let pk_mode = shown(config, names.pk_mode, "none").to_ascii_lowercase();
     let insert_mode = shown(config, "insert.mode", "insert").to_ascii_lowercase();
     let fields: Vec<_> =

@@ -3,7 +3,8 @@
 use super::{
     AivenConfig, ConfluentConfig, DebeziumConfig, JdbcUrl, NestedValues, OwnConfig,
     jdbc::{JdbcConnection, JdbcRows},
-    own::ExactlyOnceMode,
+    own::{ExactlyOnceMode, Preset},
+    preset::{MirrorSettings, has_naming_key},
 };
 use crate::{
     TypingRule,
@@ -135,6 +136,8 @@ pub struct Settings {
     pub defer: bool,
     /// How values without a schema get one.
     pub typing: TypingRule,
+    /// Set under `preset=mirror`.
+    pub mirror: Option<MirrorSettings>,
 }
 
 /// Settings that all dialects have, under different key names.
@@ -181,6 +184,11 @@ impl Settings {
             Dialect::Aiven => Self::aiven(AivenConfig::parse(config)?),
         }?;
         settings.rounding |= super::rules::rounds_by_default(config);
+        if let Some(mirror) = &mut settings.mirror {
+            mirror.has_naming_key = has_naming_key(config);
+            // Only Debezium's sink has a key for this.
+            settings.truncate |= dialect != Dialect::Debezium;
+        }
         Ok(settings)
     }
 
@@ -313,6 +321,8 @@ impl Settings {
             widen: given.own.widen,
             rounding: given.own.rounding,
             defer: given.own.defer,
+            mirror: (given.own.preset == Preset::Mirror)
+                .then_some(MirrorSettings { drops_columns: given.own.drop_columns, has_naming_key: false }),
             typing: TypingRule::of_keys(given.own.schema_file.as_deref(), given.own.infer)
                 .validating(given.own.validate_schema),
         })

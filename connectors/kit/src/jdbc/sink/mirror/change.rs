@@ -1,0 +1,393 @@
+//! Runs the planner's steps on a topic's tables, and keeps their stored state true. The caller holds the transaction or lock.
+
+use super::{
+    ddl::{self, Actual, Alteration, Definition, OtherKey, Plan, Rules, Step, Tracked, Wanted},
+    driver::Mirroring,
+    refill::Refill,
+    state::{Pending, Side, State, Store, quoted},
+};
+use crate::debezium::mirror::follow::is_within_limit;
+use crate::jdbc::{
+    Backend,
+    sink::{
+        columns::{Mismatch, no_table},
+        database::{DriverResult, SinkError},
+        naming::TableName,
+        plan::TableDescription,
+        route::{Route, Translation, table_of},
+    },
+};
+
+/// What a topic's next records ask for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Request {
+    /// Only a new schema.
+    Announce,
+    /// Rows for a table.
+    Write(Side),
+    /// An empty staging table.
+    Begin,
+    /// The staging table's rows in the table.
+    End { is_limited: bool },
+}
+
+/// One change of a topic's tables.
+pub(super) struct Change<'a, D: Mirroring> {
+    pub database: &'a D,
+    pub connection: &'a mut D::Connection,
+    pub store: &'a Store,
+    pub topic: &'a str,
+    /// Whether the topic is read from its start, so that a missing table can be built again.
+    pub is_at_start: bool,
+    pub state: State,
+}
+
+impl<D: Mirroring> Change<'_, D> {
+    /// Reads the state, and completes it if a crash has interrupted a change.
+    pub(super) async fn load(&mut self, topic_id: Option<String>) -> DriverResult<(), D> {
+        let stored = self.store.read::<D>(self.connection, Some(self.topic)).await?.pop();
+        self.state = stored.map(|(_, state)| state).unwrap_or_default();
+        if let Some(Pending { side, columns, tracked }) = self.state.pending.take() {
+            if self.column_names(&table_of(&tracked.description)).await? == columns {
+                *self.state.side(side) = Some(tracked);
+            }
+            self.save().await?;
+        }
+        if self.state.topic_id.as_ref().zip(topic_id.as_ref()).is_some_and(|(stored, current)| stored != current) {
+            self.state.target.iter_mut().for_each(|tracked| tracked.description.version = 0);
+        }
+        self.state.topic_id = topic_id.or(self.state.topic_id.take());
+        Ok(())
+    }
+
+    /// Returns the route of the records, or `None` if they are not written.
+    pub(super) async fn run(&mut self, request: Request, translation: Translation) -> DriverResult<Option<Route>, D> {
+        let mut wanted = self.wanted(&translation).await?;
+        if self.state.is_released {
+            self.reclaim(&wanted).await?;
+        }
+        let side = match request {
+            Request::Announce => Side::Target,
+            Request::Write(side) => side,
+            Request::Begin => {
+                self.drop_staging().await?;
+                Side::Staging
+            }
+            Request::End { is_limited } => return self.end(&wanted, is_limited).await.map(|()| None),
+        };
+        if side == Side::Staging {
+            // The rest of a reload that has ended is replayed.
+            if request != Request::Begin && self.state.staging.is_none() {
+                return Ok(None);
+            }
+            wanted = self.staged(&wanted);
+        }
+        let plan = match self.follow(side, &wanted, false).await? {
+            Ok(plan) => plan,
+            Err(OtherKey::Unannounced(key)) if request != Request::Announce => {
+                let table = table_of(&wanted.description);
+                let fix = if key.is_empty() {
+                    "drop its primary key".to_owned()
+                } else {
+                    format!("make ({}) its primary key", key.join(", "))
+                };
+                let text = format!(
+                    "the source's key has changed, but its rows were not reloaded into table {table}; {fix}, and then run \
+                     `levada resync SOURCE TABLE`"
+                );
+                return Err(Mismatch(text).into());
+            }
+            Err(_) => return Ok(None),
+        };
+        let table = table_of(&plan.result.description);
+        if request == Request::Write(Side::Target) && self.state.may_have_rows {
+            let sql = quoted(self.backend(), &table);
+            if self.count(&table).await? > 0 {
+                let text = format!(
+                    "table {table} has rows and the source has no key, so the snapshot would duplicate them; run \
+                     `DELETE FROM {sql};` in the target"
+                );
+                return Err(Mismatch(text).into());
+            }
+            self.state.may_have_rows = false;
+            self.save().await?;
+        }
+        let column = |own: &str| plan.mapping.iter().find(|(name, _)| name == own).map(|(_, target)| target.clone());
+        Ok(Some(translation.route(table, column)))
+    }
+
+    pub(super) async fn save(&mut self) -> DriverResult<(), D> {
+        let target = self
+            .state
+            .target
+            .as_ref()
+            .filter(|_| !self.state.is_released)
+            .map(|tracked| table_of(&tracked.description));
+        self.store.write::<D>(self.connection, self.topic, target.as_ref(), &self.state).await
+    }
+
+    /// Takes up the table again after a reset of the offsets, unless it is gone or the topic now carries another table.
+    async fn reclaim(&mut self, wanted: &Wanted) -> DriverResult<(), D> {
+        let new = &wanted.description;
+        let stored = self
+            .state
+            .target
+            .take()
+            .filter(|Tracked { description: old, .. }| old.id == new.id || old.version >= new.version);
+        if let Some(tracked) = stored {
+            let name = table_of(&tracked.description);
+            if self.database.load_table(self.connection, &name).await?.is_some() {
+                self.check_free(&name).await?;
+                self.state.may_have_rows = tracked.description.key.is_empty();
+                self.state.target = Some(tracked);
+            }
+        }
+        self.state.is_released = false;
+        self.save().await
+    }
+
+    fn backend(&self) -> Backend {
+        D::backend(self.connection)
+    }
+
+    async fn wanted(&mut self, translation: &Translation) -> DriverResult<Wanted, D> {
+        let fields = &translation.fields;
+        let defined = self.database.define_columns(self.connection, &Vec::from_iter(fields), fields).await?;
+        let columns: Vec<_> = (fields.iter().zip(&defined))
+            .map(|(field, column)| Definition {
+                name: field.name.clone(),
+                sql_type: D::declared(column).to_owned(),
+                not_null: field.key || !field.schema.optional,
+            })
+            .collect();
+        let mut description = translation.description.clone();
+        for (index, column) in columns.iter().enumerate() {
+            let is_same = |other: &&Definition| ddl::is_same_column(self.backend(), &other.name, &column.name);
+            if let Some(other) = columns[..index].iter().find(is_same) {
+                let text = format!(
+                    "the source's columns {} and {} would be one column in the target; rename or exclude one",
+                    other.name, column.name
+                );
+                return Err(Mismatch(text).into());
+            }
+            if let Some(described) = description.columns.iter_mut().find(|described| described.name == column.name) {
+                described.sql_type.clone_from(&column.sql_type);
+            }
+        }
+        Ok(Wanted { description, columns })
+    }
+
+    /// The same table under the staging table's name.
+    fn staged(&self, wanted: &Wanted) -> Wanted {
+        let (mut description, TableName { schema, name }) =
+            (wanted.description.clone(), self.store.staging(self.topic));
+        (description.schema, description.name) = (schema.unwrap_or_default(), name);
+        Wanted { description, columns: wanted.columns.clone() }
+    }
+
+    async fn end(&mut self, wanted: &Wanted, is_limited: bool) -> DriverResult<(), D> {
+        if self.state.staging.is_none() {
+            return self.drop_staging().await;
+        }
+        if self.follow(Side::Staging, &self.staged(wanted), false).await?.is_err() {
+            return Err(Mismatch("the source's key has changed within a reload".to_owned()).into());
+        }
+        self.state.warning = None;
+        let table = table_of(self.state.target.as_ref().map_or(&wanted.description, |tracked| &tracked.description));
+        if is_limited && self.database.load_table(self.connection, &table).await?.is_some() {
+            let (rows, staged) = (self.count(&table).await?, self.count(&self.store.staging(self.topic)).await?);
+            if !is_within_limit(rows, staged) {
+                self.state.warning = Some(format!(
+                    "table {table} keeps its old rows: the source read it again and found only {staged} of {rows}. If that \
+                     is right, run `levada resync SOURCE TABLE`"
+                ));
+                return self.drop_staging().await;
+            }
+        }
+        if self.follow(Side::Target, wanted, true).await?.is_ok() {
+            self.state.may_have_rows = false;
+        }
+        self.drop_staging().await
+    }
+
+    /// The state comes first, so that it never names a table that is gone.
+    async fn drop_staging(&mut self) -> DriverResult<(), D> {
+        self.state.staging = None;
+        self.save().await?;
+        let name = self.store.staging(self.topic);
+        self.execute(&name, &format!("DROP TABLE IF EXISTS {}", quoted(self.backend(), &name))).await.map(drop)
+    }
+
+    /// Brings one table to `wanted`.
+    async fn follow(&mut self, side: Side, wanted: &Wanted, refills: bool) -> DriverResult<Result<Plan, OtherKey>, D> {
+        let (settings, name) = (self.database.settings(), table_of(&wanted.description));
+        let before = self.state.clone();
+        let mut stored = self.state.side(side).clone();
+        let current = stored.as_ref().map_or_else(|| name.clone(), |tracked| table_of(&tracked.description));
+        let mut table = self.database.load_table(self.connection, &current).await?;
+        if side == Side::Target && (stored.is_none() || table.is_none()) {
+            self.check_free(&name).await?;
+        }
+        // A rename has run before a crash, or by hand.
+        if let Some(tracked) = stored.as_mut().filter(|_| table.is_none() && current != name) {
+            table = self.database.load_table(self.connection, &name).await?;
+            tracked.description.schema.clone_from(&wanted.description.schema);
+            tracked.description.name.clone_from(&wanted.description.name);
+        }
+        let drops =
+            side == Side::Staging || settings.evolve && settings.mirror.is_some_and(|mirror| mirror.drops_columns);
+        let rules = Rules { backend: self.backend(), drops, refills };
+        let plan = match table {
+            Some(table) => {
+                let actual = D::inspect(self.connection, &table).await?;
+                self.state.may_have_rows |=
+                    side == Side::Target && stored.is_none() && wanted.description.key.is_empty();
+                match ddl::follow(stored.as_ref(), &actual, wanted, rules) {
+                    Ok(plan) => plan,
+                    other => return Ok(other),
+                }
+            }
+            None if stored.is_some() && !refills && !self.is_at_start => {
+                let forget = self.store.forget_own_sql::<D>(self.connection, self.topic);
+                let text = format!(
+                    "table {current} is gone; restore it, or run `{forget}` in the target and then `levada resync SOURCE TABLE`"
+                );
+                return Err(Mismatch(text).into());
+            }
+            None if side == Side::Target && !settings.create => {
+                return Err(D::Error::setup(settings.keys.create, no_table(settings, &name)));
+            }
+            None => ddl::create(wanted, rules),
+        };
+        let mut current = stored.map_or(name, |tracked| table_of(&tracked.description));
+        for (step, after) in &plan.steps {
+            Box::pin(self.step(side, &current, step, after, &plan.mapping)).await?;
+            current = table_of(&after.description);
+        }
+        *self.state.side(side) = Some(plan.result.clone());
+        if self.state != before {
+            self.save().await?;
+        }
+        Ok(Ok(plan))
+    }
+
+    async fn check_free(&mut self, name: &TableName) -> DriverResult<(), D> {
+        let key = self.database.settings().keys.table;
+        if self.store.is_own(name) {
+            return Err(
+                Mismatch(format!("the sink uses table {name} itself; exclude it in the source, or set {key}")).into()
+            );
+        }
+        self.store.check_free::<D>(self.connection, self.topic, name, key).await
+    }
+
+    /// Runs one step on the table `name`.
+    async fn step(
+        &mut self,
+        side: Side,
+        name: &TableName,
+        step: &Step,
+        after: &Tracked,
+        mapping: &[(String, String)],
+    ) -> DriverResult<(), D> {
+        let (backend, settings) = (self.backend(), self.database.settings());
+        let (is_transactional, sql) = (ddl::is_transactional(backend), quoted(backend, name));
+        if !is_transactional && let Some(columns) = ddl::names_after(step, &self.column_names(name).await?) {
+            self.state.pending = Some(Pending { side, columns, tracked: after.clone() });
+            self.save().await?;
+        }
+        match step {
+            Step::Create(columns, key) => D::create(self.connection, name, columns, key).await?,
+            Step::Alter(Alteration::Rename(_) | Alteration::Columns { .. })
+                if side == Side::Target && !settings.evolve =>
+            {
+                let columns: Vec<_> = mapping.iter().map(|(_, name)| name.as_str()).collect();
+                let (columns, key) = (columns.join(", "), settings.keys.evolve);
+                let text = format!(
+                    "the source's table has a new name or new columns ({columns}); alter table {name} alike, or remove the key {key}"
+                );
+                return Err(Mismatch(text).into());
+            }
+            Step::Alter(_) if side == Side::Target && !settings.evolve => {}
+            Step::Alter(alteration) => self.alter(name, alteration).await?,
+            Step::Clear => drop(self.execute(name, &format!("DELETE FROM {sql}")).await?),
+            Step::Refill { key } => {
+                let (_, actual) = self.inspect(name).await?;
+                let staging = quoted(backend, &self.store.staging(self.topic));
+                let statements =
+                    Refill { backend, table: &sql, actual: &actual, staging: &staging, mapping }.statements(key);
+                if !is_transactional {
+                    D::begin(self.connection).await?;
+                }
+                for statement in statements {
+                    self.execute(name, &statement).await?;
+                }
+                if !is_transactional {
+                    D::finish(self.connection, Ok(())).await?;
+                }
+            }
+        }
+        (*self.state.side(side), self.state.pending) = (Some(after.clone()), None);
+        if is_transactional { Ok(()) } else { self.save().await }
+    }
+
+    async fn alter(&mut self, name: &TableName, alteration: &Alteration) -> DriverResult<(), D> {
+        let ((table, actual), backend) = (self.inspect(name).await?, self.backend());
+        match alteration {
+            Alteration::Rename(new) => {
+                self.check_free(new).await?;
+                let is_itself = backend == Backend::Sqlite && new.name.eq_ignore_ascii_case(&name.name);
+                if !is_itself && self.database.load_table(self.connection, new).await?.is_some() {
+                    let text = format!(
+                        "table {name} cannot follow its source's rename, because table {new} exists; rename or drop that one"
+                    );
+                    return Err(Mismatch(text).into());
+                }
+            }
+            // A column that a resync has yet to fill stays nullable.
+            Alteration::ForbidNull(columns) => {
+                let mut filled = Vec::new();
+                for column in actual.columns.iter().filter(|column| !column.not_null && columns.contains(&column.name))
+                {
+                    let (table, quoted) = (quoted(backend, name), backend.quote(&column.name));
+                    if self
+                        .execute(name, &format!("SELECT 1 FROM {table} WHERE {quoted} IS NULL LIMIT 1"))
+                        .await?
+                        .is_empty()
+                    {
+                        filled.push(column.name.clone());
+                    }
+                }
+                if filled.is_empty() {
+                    return Ok(());
+                }
+                return D::alter(self.connection, &table, &Alteration::ForbidNull(filled)).await;
+            }
+            _ => {}
+        }
+        tracing::info!(table = %name, ?alteration, "the table follows its source");
+        D::alter(self.connection, &table, alteration).await
+    }
+
+    async fn inspect(&mut self, name: &TableName) -> DriverResult<(D::Table, Actual), D> {
+        let table = self.database.load_table(self.connection, name).await?;
+        let table = table.ok_or_else(|| D::Error::table_vanished(name))?;
+        let actual = D::inspect(self.connection, &table).await?;
+        Ok((table, actual))
+    }
+
+    async fn column_names(&mut self, name: &TableName) -> DriverResult<Vec<String>, D> {
+        let table = self.database.load_table(self.connection, name).await?;
+        Ok(table.iter().flat_map(|table| table.names().names).map(str::to_owned).collect())
+    }
+
+    async fn count(&mut self, name: &TableName) -> DriverResult<u64, D> {
+        let rows = self.execute(name, &format!("SELECT count(*) FROM {}", quoted(self.backend(), name))).await?;
+        let count = rows.iter().flatten().find_map(|count| count.parse().ok());
+        Ok(count.ok_or_else(|| Mismatch(format!("the rows of table {name} cannot be counted")))?)
+    }
+
+    async fn execute(&mut self, table: &TableName, sql: &str) -> DriverResult<Vec<Vec<String>>, D> {
+        D::query(self.connection, &format!("table {table} cannot follow its source"), sql).await
+    }
+}

@@ -1,0 +1,64 @@
+//! What a driver provides for `preset=mirror`.
+
+use super::ddl::{Actual, Alteration, Definition};
+use crate::jdbc::{
+    Backend,
+    sink::{batch::WritePath, database::DriverResult, naming::TableName},
+};
+
+/// Why an error stops only one table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Blame {
+    /// Another session holds a lock on the table.
+    Locked,
+    /// The table or one of its records needs a fix.
+    Broken,
+}
+
+/// How a driver alters tables to follow their source.
+pub trait Mirroring: WritePath {
+    /// The database's actual type.
+    fn backend(connection: &Self::Connection) -> Backend;
+
+    /// A string as an SQL literal.
+    fn literal(connection: &Self::Connection, text: &str) -> String;
+
+    /// Runs a statement, and returns its rows as strings. `action` describes a failure.
+    async fn query(connection: &mut Self::Connection, action: &str, sql: &str) -> DriverResult<Vec<Vec<String>>, Self>;
+
+    /// The type of a new column, in SQL.
+    fn declared(column: &Self::NewColumn) -> &str;
+
+    /// What the planner needs to know about a table.
+    async fn inspect(connection: &mut Self::Connection, table: &Self::Table) -> DriverResult<Actual, Self>;
+
+    /// Begins a transaction for DDL. MySQL has none, and takes the lock `name` instead. That waits for a statement that a
+    /// killed task has left running.
+    async fn begin_change(connection: &mut Self::Connection, name: &str) -> DriverResult<(), Self>;
+
+    /// Ends what [`Self::begin_change`] began, and returns `result`.
+    async fn finish_change(
+        connection: &mut Self::Connection,
+        name: &str,
+        result: DriverResult<(), Self>,
+    ) -> DriverResult<(), Self>;
+
+    /// Creates a table, and in PostgreSQL also its schema.
+    async fn create(
+        connection: &mut Self::Connection,
+        name: &TableName,
+        columns: &[Definition],
+        key: &[String],
+    ) -> DriverResult<(), Self>;
+
+    /// Alters a table. Outside a transaction, [`Alteration::Rename`] and [`Alteration::Columns`] must be atomic, and the
+    /// others safe to repeat.
+    async fn alter(
+        connection: &mut Self::Connection,
+        table: &Self::Table,
+        alteration: &Alteration,
+    ) -> DriverResult<(), Self>;
+
+    /// Returns `None` if an error concerns the whole task, such as a lost connection or a conflict in the offset table.
+    fn blame(error: &Self::Error) -> Option<Blame>;
+}

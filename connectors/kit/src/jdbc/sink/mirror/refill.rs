@@ -1,0 +1,55 @@
+//! The statements that replace a table's rows by those of its staging table. They use `DELETE`, because `TRUNCATE` would
+//! show an empty table to concurrent readers.
+
+use super::ddl::{Actual, is_same_column};
+use crate::jdbc::Backend;
+
+/// The tables and columns of a refill. The tables' names are quoted.
+pub(super) struct Refill<'a> {
+    pub backend: Backend,
+    pub table: &'a str,
+    pub actual: &'a Actual,
+    pub staging: &'a str,
+    /// Each column of the staging table, with its name in the table.
+    pub mapping: &'a [(String, String)],
+}
+
+impl Refill<'_> {
+    /// With a `key`, the rows that remain are updated in place.
+    pub(super) fn statements(&self, key: &[String]) -> Vec<String> {
+        let Self { backend, table, staging, .. } = *self;
+        let (mut names, mut values, mut matches, mut assignments) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        for (own, target) in self.mapping {
+            let column = self.actual.columns.iter().find(|column| is_same_column(backend, &column.name, target));
+            let Some(column) = column.filter(|column| !column.generated) else { continue };
+            let (name, value) = (backend.quote(target), format!("{staging}.{}", backend.quote(own)));
+            let value = column.cast.as_ref().map_or(value.clone(), |kind| format!("CAST({value} AS {kind})"));
+            if key.contains(target) {
+                matches.push(format!("{table}.{name} = {value}"));
+            } else if matches!(backend, Backend::MySql | Backend::MariaDb) {
+                assignments.push(format!("{table}.{name} = {value}"));
+            } else {
+                assignments.push(format!("{name} = {value}"));
+            }
+            names.push(name);
+            values.push(value);
+        }
+        let overriding = if backend == Backend::Postgres { " OVERRIDING SYSTEM VALUE" } else { "" };
+        let insert = format!(
+            "INSERT INTO {table} ({}){overriding} SELECT {} FROM {staging}",
+            names.join(", "),
+            values.join(", ")
+        );
+        if matches.is_empty() {
+            return vec![format!("DELETE FROM {table}"), insert];
+        }
+        let (matches, set) = (matches.join(" AND "), assignments.join(", "));
+        let update = match backend {
+            Backend::Postgres | Backend::Sqlite => format!("UPDATE {table} SET {set} FROM {staging} WHERE {matches}"),
+            Backend::MySql | Backend::MariaDb => format!("UPDATE {table} JOIN {staging} ON {matches} SET {set}"),
+        };
+        let delete = format!("DELETE FROM {table} WHERE NOT EXISTS (SELECT 1 FROM {staging} WHERE {matches})");
+        let insert = format!("{insert} WHERE NOT EXISTS (SELECT 1 FROM {table} WHERE {matches})");
+        [Some(delete), (!set.is_empty()).then_some(update), Some(insert)].into_iter().flatten().collect()
+    }
+}

@@ -1,0 +1,254 @@
+//! The table `levada_tables`, which has a row for each connector and topic. It lies beside the offset table.
+
+use super::{ddl::Tracked, driver::Mirroring};
+use crate::jdbc::{
+    Backend, TableId,
+    sink::{
+        Dialect, Settings,
+        columns::Mismatch,
+        database::{DriverResult, SinkError},
+        ledger,
+        naming::TableName,
+    },
+};
+use crate::problems::Problems;
+use levada_connector_api::{Config, OffsetChange, Result};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+const TABLE: &str = "levada_tables";
+
+/// One of the two tables of a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Side {
+    /// The table that readers use.
+    Target,
+    /// The table that collects the rows of a reload.
+    Staging,
+}
+
+/// A DDL statement that may or may not have run, in a database that cannot roll it back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Pending {
+    pub side: Side,
+    /// The table's columns if it has run.
+    pub columns: Vec<String>,
+    /// The state if it has run.
+    pub tracked: Tracked,
+}
+
+/// What the sink knows about a topic's tables. It is a stored format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct State {
+    /// Versions of descriptions can be compared only within one topic.
+    pub topic_id: Option<String>,
+    pub target: Option<Tracked>,
+    pub staging: Option<Tracked>,
+    pub pending: Option<Pending>,
+    /// Whether the table was adopted without a key, so that a snapshot would duplicate its rows.
+    pub may_have_rows: bool,
+    /// Whether the offsets were reset, which gives up the claim to the table.
+    pub is_released: bool,
+    /// Why the last reload was discarded.
+    pub warning: Option<String>,
+}
+
+impl State {
+    pub(super) fn side(&mut self, side: Side) -> &mut Option<Tracked> {
+        match side {
+            Side::Target => &mut self.target,
+            Side::Staging => &mut self.staging,
+        }
+    }
+}
+
+/// A table's name in SQL.
+pub(super) fn quoted(backend: Backend, name: &TableName) -> String {
+    TableId { schema: name.schema.clone().unwrap_or_default(), name: name.name.clone() }.quoted_for(backend)
+}
+
+/// Changes stored offsets while no task runs. A reset of all offsets also gives up the mirrored tables.
+pub(in crate::jdbc::sink) fn alter_offsets<D: Mirroring>(
+    dialect: Dialect,
+    config: &Config,
+    connector: &str,
+    changes: &[OffsetChange],
+) -> Result<()> {
+    ledger::alter::<D>(dialect, config, connector, changes)?;
+    let database = D::new(dialect, config).map_err(|error| error.into_connector_error(dialect.key_names()))?;
+    if database.settings().mirror.is_none() || !changes.is_empty() {
+        return Ok(());
+    }
+    let store = Store::new(database.settings(), connector)?;
+    database.run_alteration(Box::pin(async {
+        let mut connection = database.connect(&database.dialer(Arc::new(Problems::new(drop)))?).await?;
+        store.release(&database, &mut connection).await?;
+        D::close(connection).await;
+        Ok(())
+    }))
+}
+
+/// A connector's rows.
+pub(super) struct Store {
+    name: TableName,
+    offsets: Option<TableName>,
+    connector: String,
+}
+
+impl Store {
+    pub(super) fn new(settings: &Settings, connector: &str) -> Result<Self> {
+        let offsets = settings.offsets_table_name()?;
+        let name = TableName { schema: offsets.as_ref().and_then(|name| name.schema.clone()), name: TABLE.to_owned() };
+        Ok(Self { name, offsets, connector: connector.to_owned() })
+    }
+
+    /// The staging table of a topic.
+    pub(super) fn staging(&self, topic: &str) -> TableName {
+        let (connector, topic) = (crc32c::crc32c(self.connector.as_bytes()), crc32c::crc32c(topic.as_bytes()));
+        TableName { schema: self.name.schema.clone(), name: format!("levada_reload_{connector:08x}{topic:08x}") }
+    }
+
+    /// Whether a name may mean one of the sink's own tables.
+    pub(super) fn is_own(&self, name: &TableName) -> bool {
+        let schema = |name: &TableName| name.schema.clone().unwrap_or_else(|| "public".to_owned());
+        self.offsets.iter().chain([&self.name]).any(|own| own.name == name.name && schema(own) == schema(name))
+    }
+
+    pub(super) async fn exists<D: Mirroring>(
+        &self,
+        database: &D,
+        connection: &mut D::Connection,
+    ) -> DriverResult<bool, D> {
+        Ok(database.load_table(connection, &self.name).await?.is_some())
+    }
+
+    pub(super) async fn create<D: Mirroring>(&self, connection: &mut D::Connection) -> DriverResult<(), D> {
+        let backend = D::backend(connection);
+        let (name, target, text, options) = match backend {
+            Backend::Postgres => ("text", "text", "text", ""),
+            Backend::Sqlite => ("TEXT", "TEXT COLLATE NOCASE", "TEXT", ""),
+            Backend::MySql | Backend::MariaDb => (
+                "VARCHAR(255)",
+                "VARCHAR(255)",
+                "LONGTEXT",
+                " ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin",
+            ),
+        };
+        let sql = format!(
+            "CREATE TABLE IF NOT EXISTS {} (connector {name} NOT NULL, topic {name} NOT NULL, target {target} UNIQUE, \
+             state {text} NOT NULL, PRIMARY KEY (connector, topic)){options}",
+            quoted(backend, &self.name)
+        );
+        D::query(connection, &format!("table {} cannot be created", self.name), &sql).await.map(drop)
+    }
+
+    /// The states of all topics, or of one.
+    pub(super) async fn read<D: Mirroring>(
+        &self,
+        connection: &mut D::Connection,
+        topic: Option<&str>,
+    ) -> DriverResult<Vec<(String, State)>, D> {
+        let sql = format!("SELECT topic, state FROM {}", self.rows::<D>(connection, &self.connector, topic));
+        let mut states = Vec::new();
+        for row in D::query(connection, &format!("table {} cannot be read", self.name), &sql).await? {
+            let Ok([topic, state]) = <[String; 2]>::try_from(row) else { continue };
+            let state = serde_json::from_str(&state).map_err(|error| {
+                let forget = self.forget_sql::<D>(connection, &self.connector, &topic);
+                Mismatch(format!(
+                    "the state of topic {topic} is invalid ({error}); to adopt its table again, run `{forget}`"
+                ))
+            })?;
+            states.push((topic, state));
+        }
+        Ok(states)
+    }
+
+    /// Stores a state, and claims `target` for the topic.
+    pub(super) async fn write<D: Mirroring>(
+        &self,
+        connection: &mut D::Connection,
+        topic: &str,
+        target: Option<&TableName>,
+        state: &State,
+    ) -> DriverResult<(), D> {
+        let backend = D::backend(connection);
+        let text = |text: &str| D::literal(connection, text);
+        let target = target.map_or_else(|| "NULL".to_owned(), |name| text(&quoted(backend, name)));
+        let state = text(&serde_json::to_string(state).unwrap_or_default());
+        let (table, connector, own) = (quoted(backend, &self.name), text(&self.connector), text(topic));
+        // MySQL's upsert would also match another topic's row, by its target.
+        let row = format!("connector = {connector} AND topic = {own}");
+        let action = format!("table {} cannot be written", self.name);
+        let sql = if D::query(connection, &action, &format!("SELECT 1 FROM {table} WHERE {row}")).await?.is_empty() {
+            format!(
+                "INSERT INTO {table} (connector, topic, target, state) VALUES ({connector}, {own}, {target}, {state})"
+            )
+        } else {
+            format!("UPDATE {table} SET target = {target}, state = {state} WHERE {row}")
+        };
+        D::query(connection, &action, &sql).await.map(drop)
+    }
+
+    /// Gives up all tables, so that another connector can adopt them. The descriptions stay, because a replay needs them.
+    pub(super) async fn release<D: Mirroring>(
+        &self,
+        database: &D,
+        connection: &mut D::Connection,
+    ) -> DriverResult<(), D> {
+        if !self.exists(database, connection).await? {
+            return Ok(());
+        }
+        for (topic, mut state) in self.read::<D>(connection, None).await? {
+            (state.is_released, state.staging, state.warning) = (true, None, None);
+            state.pending.take_if(|pending| pending.side == Side::Staging);
+            state.target.iter_mut().for_each(|tracked| tracked.created = false);
+            self.write::<D>(connection, &topic, None, &state).await?;
+            let sql = format!("DROP TABLE IF EXISTS {}", quoted(D::backend(connection), &self.staging(&topic)));
+            D::query(connection, "a staging table cannot be dropped", &sql).await?;
+        }
+        Ok(())
+    }
+
+    /// Fails if `target` is the copy of another topic.
+    pub(super) async fn check_free<D: Mirroring>(
+        &self,
+        connection: &mut D::Connection,
+        topic: &str,
+        target: &TableName,
+        naming_key: &str,
+    ) -> DriverResult<(), D> {
+        let backend = D::backend(connection);
+        let name = D::literal(connection, &quoted(backend, target));
+        let sql = format!("SELECT connector, topic FROM {} WHERE target = {name}", quoted(backend, &self.name));
+        for row in D::query(connection, &format!("table {} cannot be read", self.name), &sql).await? {
+            if let [connector, other] = &row[..]
+                && (connector, other.as_str()) != (&self.connector, topic)
+            {
+                let forget = self.forget_sql::<D>(connection, connector, other);
+                return Err(Mismatch(format!(
+                    "table {target} is already the copy of topic {other} of connector {connector}; set {naming_key} so that \
+                     the names differ, or, if that copy has ended, run `{forget}` in the target"
+                ))
+                .into());
+            }
+        }
+        Ok(())
+    }
+
+    /// The statement that makes this connector forget a topic's table.
+    pub(super) fn forget_own_sql<D: Mirroring>(&self, connection: &D::Connection, topic: &str) -> String {
+        self.forget_sql::<D>(connection, &self.connector, topic)
+    }
+
+    fn forget_sql<D: Mirroring>(&self, connection: &D::Connection, connector: &str, topic: &str) -> String {
+        format!("DELETE FROM {};", self.rows::<D>(connection, connector, Some(topic)))
+    }
+
+    /// The table and a `WHERE` clause.
+    fn rows<D: Mirroring>(&self, connection: &D::Connection, connector: &str, topic: Option<&str>) -> String {
+        let topic = topic.map(|topic| format!(" AND topic = {}", D::literal(connection, topic))).unwrap_or_default();
+        let table = quoted(D::backend(connection), &self.name);
+        format!("{table} WHERE connector = {}{topic}", D::literal(connection, connector))
+    }
+}

@@ -1,0 +1,156 @@
+//! Under `preset=mirror`, the table and columns of a record come from the description in its row schema.
+
+use super::{
+    Settings, event,
+    field_selection::{FieldSelection, Source},
+    naming::{TableName, identifier},
+    native,
+};
+use crate::{
+    debezium::mirror::{ColumnDescription, Description},
+    jdbc::Backend,
+};
+use levada_connector_api::{Schema, SinkRecord};
+use std::sync::Arc;
+
+/// The parameter of a field's schema that has its column's type in the source, for a driver of the same database.
+pub const SOURCE_TYPE: &str = "__levada.source.type";
+
+/// A row schema in the target's terms.
+pub(super) struct Translation {
+    /// The source's description with the target's names, and only the columns that are written.
+    pub description: Description,
+    /// The fields that are written, in the source's order. They include those that a transform has added.
+    pub fields: Vec<FieldSelection>,
+}
+
+impl Translation {
+    /// Returns `None` if the schema has no description.
+    pub(super) fn of(settings: &Settings, topic: &str, row: &Schema) -> Result<Option<Self>, String> {
+        let Some(source) = Description::of(row) else { return Ok(None) };
+        let source = source.map_err(|error| format!("the table's description in the record is invalid: {error}"))?;
+        let table = target_name(settings, topic, &source)?;
+        let (mut columns, mut fields) = (Vec::new(), Vec::new());
+        for (at, field) in row.fields.iter().enumerate() {
+            let column = source.column_of(&field.name);
+            let key = column.is_some_and(|column| source.key.contains(&column.number));
+            if !key && !settings.fields.takes(topic, &field.name) {
+                continue;
+            }
+            let name = identifier(column.map_or(&field.name, |column| &column.name), settings.names, "the field")?;
+            let schema = typed(settings, &field.schema, column);
+            let field = Some(field.name.clone());
+            columns.extend(column.map(|column| ColumnDescription { name: name.clone(), field, ..column.clone() }));
+            fields.push(FieldSelection { name, schema, source: Source::Field(at), key });
+        }
+        if fields.iter().filter(|field| field.key).count() != source.key.len() {
+            return Err(format!(
+                "the record lacks a key column of table {table}; no transform may remove or rename one"
+            ));
+        }
+        let description = Description { schema: table.schema.unwrap_or_default(), name: table.name, columns, ..source };
+        Ok(Some(Self { description, fields }))
+    }
+
+    /// The route to `table`. `column` gives the name that a field's column has there, if it has one.
+    pub(super) fn route(self, table: TableName, column: impl Fn(&str) -> Option<String>) -> Route {
+        let key = key_columns(&self.description)
+            .filter_map(|key| Some(ColumnDescription { name: column(&key.name)?, ..key.clone() }))
+            .collect();
+        let values = (self.fields.into_iter().filter(|field| !field.key))
+            .filter_map(|field| Some(FieldSelection { name: column(&field.name)?, ..field }))
+            .collect();
+        Route { table, key, values }
+    }
+}
+
+/// Where the records with one row schema, and the tombstones among them, are written.
+#[derive(Debug)]
+pub(super) struct Route {
+    pub table: TableName,
+    key: Vec<ColumnDescription>,
+    values: Vec<FieldSelection>,
+}
+
+impl Route {
+    /// The route of a record to a table that matches its description. `None` without the preset or a description.
+    pub(super) fn direct(settings: &Settings, record: &SinkRecord) -> Result<Option<Self>, String> {
+        let Some(schema) = record.value_schema.as_ref().filter(|_| settings.mirror.is_some()) else { return Ok(None) };
+        Ok(Translation::of(settings, &record.topic, event::row_schema(schema))?.map(|translation| {
+            let table = table_of(&translation.description);
+            translation.route(table, |name| Some(name.to_owned()))
+        }))
+    }
+
+    /// The route of tombstones to the table that `stored` describes.
+    pub(super) fn for_tombstones(stored: &Description) -> Self {
+        Self { table: table_of(stored), key: key_columns(stored).cloned().collect(), values: Vec::new() }
+    }
+
+    /// The fields of a record, key columns first. `None` for a tombstone with another key than the table's.
+    pub(super) fn fields(
+        &self,
+        settings: &Settings,
+        record: &SinkRecord,
+    ) -> Result<Option<Vec<FieldSelection>>, String> {
+        let key_field = |column: &ColumnDescription| {
+            let (at, field) = record.key_schema.as_ref()?.field(column.field())?;
+            let schema = typed(settings, &field.schema, Some(column));
+            Some(FieldSelection { name: column.name.clone(), schema, source: Source::KeyField(at), key: true })
+        };
+        let key: Option<Vec<_>> = self.key.iter().map(key_field).collect();
+        if record.value_schema.is_none() {
+            let width = record.key_schema.as_ref().map_or(0, |schema| schema.fields.len());
+            return Ok(key.filter(|key| !key.is_empty() && key.len() == width));
+        }
+        let key = key.ok_or_else(|| {
+            format!("the record's key lacks a key column of table {}; no transform may change the key", self.table)
+        })?;
+        Ok(Some([key, self.values.clone()].concat()))
+    }
+}
+
+/// The schema that a field's column is created and written with. It has no default, which would fill the existing rows
+/// with a value that the source's rows may not have.
+fn typed(settings: &Settings, schema: &Arc<Schema>, column: Option<&ColumnDescription>) -> Arc<Schema> {
+    let mut schema = if settings.native { (*native::resolve(schema)).clone() } else { (**schema).clone() };
+    schema.default.take_if(|_| !settings.replace_null);
+    if let Some(column) = column.filter(|_| settings.native) {
+        schema.parameters.insert(SOURCE_TYPE.to_owned(), column.sql_type.clone());
+    }
+    Arc::new(schema)
+}
+
+fn target_name(settings: &Settings, topic: &str, source: &Description) -> Result<TableName, String> {
+    if settings.mirror.is_some_and(|mirror| mirror.has_naming_key) || settings.naming.maps(topic) {
+        let text = settings.naming.fill(topic, |field| match field {
+            "schema" => Some(source.schema.clone()),
+            "table" => Some(source.name.clone()),
+            _ => None,
+        })?;
+        return settings.table_name(&text, settings.keys.table);
+    }
+    let checked = |name: &str| identifier(name, settings.names, "the name");
+    let TableName { schema, name } = mirrored_name(settings.url.backend, &source.schema, &source.name);
+    Ok(TableName { schema: schema.as_deref().map(checked).transpose()?, name: checked(&name)? })
+}
+
+/// The name of a source table's copy, if no key names it. Only PostgreSQL has schemas within a database.
+pub fn mirrored_name(backend: Backend, schema: &str, name: &str) -> TableName {
+    match (backend, schema) {
+        (Backend::Postgres, _) => TableName { schema: Some(schema.to_owned()), name: name.to_owned() },
+        (_, "public") => TableName { schema: None, name: name.to_owned() },
+        _ => TableName { schema: None, name: format!("{schema}_{name}") },
+    }
+}
+
+/// The table of a description in the target's terms.
+pub(super) fn table_of(description: &Description) -> TableName {
+    let schema = Some(description.schema.clone()).filter(|schema| !schema.is_empty());
+    TableName { schema, name: description.name.clone() }
+}
+
+/// The key's columns, in the key's order.
+pub(super) fn key_columns(description: &Description) -> impl Iterator<Item = &ColumnDescription> {
+    description.key.iter().filter_map(|number| description.columns.iter().find(|column| column.number == *number))
+}

@@ -1,0 +1,251 @@
+//! The DDL of `preset=mirror`. It runs in one transaction with the sink's state, and never uses `CASCADE`.
+
+use super::{
+    database::{Connection, Postgres},
+    failure::{Failure, classify},
+    fields::NewColumn,
+    schema::{Table, quoted},
+    session::Session,
+    transaction::BEGIN,
+};
+use crate::net::{identifier, literal};
+use levada_connector_api::ErrorKind;
+use levada_connector_kit::jdbc::{
+    Backend,
+    sink::{
+        columns::Mismatch,
+        ledger::OffsetStore,
+        mirror::{Actual, ActualColumn, Alteration, Blame, Definition, Mirroring},
+        naming::TableName,
+    },
+};
+
+/// DDL that waits for its lock blocks the table's readers, and the task's other tables.
+const LOCK_TIMEOUT: &str = "5s";
+const LOCK_NOT_AVAILABLE: &str = "55P03";
+
+type Result<T> = std::result::Result<T, Failure>;
+
+impl Mirroring for Postgres {
+    fn backend(_connection: &Connection) -> Backend {
+        Backend::Postgres
+    }
+
+    fn literal(_connection: &Connection, text: &str) -> String {
+        literal(text)
+    }
+
+    async fn query(connection: &mut Connection, action: &str, sql: &str) -> Result<Vec<Vec<String>>> {
+        let rows = connection.session.rows(action, sql).await?;
+        Ok(rows
+            .iter()
+            .map(|row| (0..row.len()).map(|at| row.get(at).unwrap_or_default().to_owned()).collect())
+            .collect())
+    }
+
+    fn declared(column: &NewColumn) -> &str {
+        &column.sql
+    }
+
+    async fn inspect(connection: &mut Connection, table: &Table) -> Result<Actual> {
+        let sql = format!(
+            "SELECT attname, attnotnull AND coalesce(to_jsonb(a)->>'attidentity', '') = '', EXISTS (SELECT FROM pg_constraint \
+             WHERE conrelid = attrelid AND contype = 'p' AND attnum = ANY (conkey)) FROM pg_attribute a \
+             WHERE attrelid = {} AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
+            table.oid
+        );
+        let mut actual = Actual::default();
+        for row in connection.session.rows(&format!("table {} can't be looked up", table.name), &sql).await? {
+            let column = table.columns.iter().find(|column| Some(column.name.as_str()) == row.get(0));
+            let column = column.ok_or_else(|| table.altered())?;
+            actual.key.extend((row.get(2) == Some("t")).then(|| column.name.clone()));
+            let (name, cast) = (column.name.clone(), Some(column.kind.sql.clone()));
+            actual.columns.push(ActualColumn {
+                name,
+                not_null: row.get(1) == Some("t"),
+                generated: column.generated,
+                cast,
+            });
+        }
+        Ok(actual)
+    }
+
+    async fn begin_change(connection: &mut Connection, _name: &str) -> Result<()> {
+        let sql = format!("{BEGIN}; SET LOCAL lock_timeout = '{LOCK_TIMEOUT}'");
+        Ok(connection.session.run("a transaction can't begin", &sql).await?)
+    }
+
+    async fn finish_change(connection: &mut Connection, _name: &str, result: Result<()>) -> Result<()> {
+        Self::finish(connection, result).await
+    }
+
+    async fn create(
+        connection: &mut Connection,
+        name: &TableName,
+        columns: &[Definition],
+        key: &[String],
+    ) -> Result<()> {
+        create_schema(&connection.session, name).await?;
+        let mut parts: Vec<_> = columns.iter().map(|column| column.sql(Backend::Postgres)).collect();
+        parts.extend((!key.is_empty()).then(|| format!("PRIMARY KEY ({})", list(key))));
+        let sql = format!("CREATE TABLE {} ({})", quoted(name), parts.join(", "));
+        Ok(connection.session.run(&format!("table {name} can't be created"), &sql).await?)
+    }
+
+    async fn alter(connection: &mut Connection, table: &Table, alteration: &Alteration) -> Result<()> {
+        let session = &*connection.session;
+        let each = |columns: &[String], change: &str| {
+            vec![
+                columns
+                    .iter()
+                    .map(|name| format!("ALTER {} {change}", identifier(name)))
+                    .collect::<Vec<_>>()
+                    .join(", "),
+            ]
+        };
+        let clauses = match alteration {
+            Alteration::Rename(new) => return rename(session, table, new).await,
+            Alteration::Retype { name, sql_type, is_key } => {
+                return retype(session, table, name, sql_type, *is_key).await;
+            }
+            Alteration::Columns { dropped, ordered, added, .. } => {
+                for name in dropped {
+                    check_views(session, table, name, "dropped").await?;
+                }
+                let dropped = dropped.iter().map(|name| format!("DROP COLUMN {}", identifier(name)));
+                let renamed =
+                    ordered.iter().map(|(from, to)| format!("RENAME {} TO {}", identifier(from), identifier(to)));
+                let added = added.iter().map(|column| format!("ADD COLUMN {}", column.sql(Backend::Postgres)));
+                dropped.chain(renamed).chain(added).collect()
+            }
+            Alteration::AllowNull(columns) => each(columns, "DROP NOT NULL"),
+            Alteration::ForbidNull(columns) => each(columns, "SET NOT NULL"),
+            Alteration::AddKey(key) => vec![format!("ADD PRIMARY KEY ({})", list(key))],
+            Alteration::DropKey => {
+                let sql = format!("SELECT conname FROM pg_constraint WHERE conrelid = {} AND contype = 'p'", table.oid);
+                let rows = session.rows("the primary key can't be looked up", &sql).await?;
+                rows.iter().filter_map(|row| Some(format!("DROP CONSTRAINT {}", identifier(row.get(0)?)))).collect()
+            }
+        };
+        for clause in clauses {
+            run(session, &format!("ALTER TABLE {} {clause}", table.sql)).await?;
+        }
+        Ok(())
+    }
+
+    fn blame(failure: &Failure) -> Option<Blame> {
+        match failure {
+            Failure::Server(error) if error.code() == Some(LOCK_NOT_AVAILABLE) => Some(Blame::Locked),
+            Failure::Server(error) => (!classify(error).is_transient()).then_some(Blame::Broken),
+            Failure::Record(_) => Some(Blame::Broken),
+            Failure::Runtime(error) => (error.kind == ErrorKind::Data).then_some(Blame::Broken),
+        }
+    }
+}
+
+fn list(names: &[String]) -> String {
+    names.iter().map(|name| identifier(name)).collect::<Vec<_>>().join(", ")
+}
+
+async fn run(session: &Session, sql: &str) -> Result<()> {
+    Ok(session.run(&format!("`{sql}` failed"), sql).await?)
+}
+
+/// The schema is looked up first, because `IF NOT EXISTS` needs the privilege to create it.
+async fn create_schema(session: &Session, table: &TableName) -> Result<()> {
+    let Some(schema) = &table.schema else { return Ok(()) };
+    let sql = format!("SELECT 1 FROM pg_namespace WHERE nspname = {}", literal(schema));
+    if session.rows("schemas can't be read", &sql).await?.is_empty() {
+        run(session, &format!("CREATE SCHEMA {}", identifier(schema))).await?;
+    }
+    Ok(())
+}
+
+async fn rename(session: &Session, table: &Table, new: &TableName) -> Result<()> {
+    let mut current = table.name.clone();
+    if let Some(schema) = new.schema.as_ref().filter(|_| new.schema != current.schema) {
+        create_schema(session, new).await?;
+        // The table's name, and those of its indexes, may be taken in the other schema.
+        let passing = format!("levada_moving_{}", table.oid);
+        run(session, &format!("ALTER TABLE {} RENAME TO {passing}", table.sql)).await?;
+        current.name = passing;
+        let sql = format!(
+            "SELECT format('ALTER INDEX %s RENAME TO %I', c.oid::regclass, left(c.relname, 12) || '_' || c.oid) FROM pg_index i \
+             JOIN pg_class c ON c.oid = i.indexrelid WHERE i.indrelid = {} AND to_regclass(format('%I.%I', {}::text, c.relname)) IS NOT NULL",
+            table.oid,
+            literal(schema)
+        );
+        for row in session.rows("indexes can't be read", &sql).await? {
+            run(session, row.get(0).unwrap_or_default()).await?;
+        }
+        run(session, &format!("ALTER TABLE {} SET SCHEMA {}", quoted(&current), identifier(schema))).await?;
+        current.schema.clone_from(&new.schema);
+    }
+    if current.name != new.name {
+        run(session, &format!("ALTER TABLE {} RENAME TO {}", quoted(&current), identifier(&new.name))).await?;
+    }
+    Ok(())
+}
+
+async fn retype(session: &Session, table: &Table, name: &str, sql_type: &str, is_key: bool) -> Result<()> {
+    // A user may have made the change already, and created a blocking view again.
+    let is_done = format!(
+        "SELECT 1 FROM pg_attribute WHERE attrelid = {} AND attname = {} AND atttypid = to_regtype({}) \
+         AND coalesce(substring(format_type(atttypid, atttypmod) FROM '[(].*[)]'), '') = coalesce(substring({2}::text FROM '[(].*[)]'), '')",
+        table.oid,
+        literal(name),
+        literal(sql_type)
+    );
+    if !session.rows("a column's type can't be read", &is_done).await?.is_empty() {
+        return Ok(());
+    }
+    check_views(session, table, name, "given another type").await?;
+    let (column, alter) = (identifier(name), format!("ALTER TABLE {} ALTER {}", table.sql, identifier(name)));
+    for value in [format!("{column}::{sql_type}"), format!("{column}::text::{sql_type}")] {
+        run(session, "SAVEPOINT levada").await?;
+        match run(session, &format!("{alter} TYPE {sql_type} USING {value}")).await {
+            // A value, a constraint or the default does not fit, or there is no such cast.
+            Err(Failure::Server(error))
+                if error
+                    .code()
+                    .is_some_and(|code| ["22", "23", "42846", "42804"].iter().any(|known| code.starts_with(known))) =>
+            {
+                run(session, "ROLLBACK TO levada; RELEASE levada").await?;
+            }
+            result => return result,
+        }
+    }
+    // A key's type changes only after a reload has emptied the table.
+    if !is_key {
+        run(session, &format!("{alter} DROP NOT NULL")).await?;
+    }
+    run(session, &format!("{alter} DROP DEFAULT, ALTER {column} TYPE {sql_type} USING NULL")).await
+}
+
+/// Fails with the SQL to run if views depend on a column.
+async fn check_views(session: &Session, table: &Table, column: &str, change: &str) -> Result<()> {
+    let sql = format!(
+        "WITH RECURSIVE edges AS (SELECT r.ev_class AS id, d.refobjid, d.refobjsubid FROM pg_depend d JOIN pg_rewrite r \
+         ON r.oid = d.objid WHERE d.classid = 'pg_rewrite'::regclass AND d.refclassid = 'pg_class'::regclass AND r.ev_class <> d.refobjid), \
+         views AS (SELECT id, 1 AS depth FROM edges JOIN pg_attribute a ON (a.attrelid, a.attnum) = (refobjid, refobjsubid) \
+         WHERE refobjid = {} AND a.attname = {} \
+         UNION SELECT e.id, depth + 1 FROM edges e JOIN views v ON e.refobjid = v.id WHERE depth < 100) \
+         SELECT format('DROP %sVIEW %I.%I;', CASE c.relkind WHEN 'm' THEN 'MATERIALIZED ' END, n.nspname, c.relname) FROM views \
+         JOIN pg_class c ON c.oid = id JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind IN ('v', 'm') \
+         GROUP BY 1 ORDER BY max(depth) DESC, 1",
+        table.oid,
+        literal(column)
+    );
+    let rows = session.rows("views can't be read", &sql).await?;
+    let drops: Vec<_> = rows.iter().filter_map(|row| row.get(0)).collect();
+    if drops.is_empty() {
+        return Ok(());
+    }
+    Err(Mismatch(format!(
+        "a view uses column {column} of table {}, which the source has {change}; save its definition, run `{}` in the target, \
+         and create it again when the table has resumed",
+        table.name,
+        drops.join(" ")
+    ))
+    .into())
+}

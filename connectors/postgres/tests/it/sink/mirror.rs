@@ -1,0 +1,79 @@
+//! `preset=mirror`. The scenarios are those of the other databases.
+
+#[path = "../../../../sql/tests/it/mirror/feed.rs"]
+mod feed;
+#[path = "../../../../sql/tests/it/mirror/scenarios.rs"]
+mod scenarios;
+
+use super::world::{Class, connector};
+use crate::server::Server;
+use feed::{Target, Topic};
+use levada_connector_api::{Config, SinkConnector};
+use scenarios::*;
+
+impl Target for Server {
+    fn connector(&self) -> Box<dyn SinkConnector> {
+        connector(Class::Debezium)
+    }
+
+    fn keys(&self) -> Config {
+        self.sink_config(&[])
+    }
+
+    fn rows(&self, sql: &str) -> Vec<String> {
+        self.sql(sql).lines().map(str::to_owned).collect()
+    }
+}
+
+#[test]
+fn tables_follow_their_source() {
+    let server = Server::start();
+    follows_columns_by_identity(&server);
+    changes_one_equal_row_without_a_key(&server);
+    reloads_out_of_sight(&server);
+    an_adopted_table_loses_no_column(&server);
+    a_key_keeps_dropped_columns(&server);
+    an_ordinary_sink_skips_announcements(&server);
+}
+
+#[test]
+fn problems_stop_single_tables() {
+    let server = Server::start();
+    a_problem_stops_only_its_table(&server);
+    a_blocking_view_is_named(&server);
+    colliding_names_fail_a_task_without_other_tables(&server);
+}
+
+#[test]
+fn schemas_types_and_nullability_are_those_of_the_source() {
+    let server = Server::start();
+    let columns = "1 id integer key, 2 j jsonb, 3 p point, 4 n numeric(6,2) required";
+    let (mut topic, mut twin) = (Topic::new("t", "1 id integer key"), Topic::new("T", COLUMNS));
+    let mut sink = server.mirror(&[&topic, &twin], &[]);
+    topic.description.schema = "Other".into();
+    server.sql(r#"CREATE SCHEMA "Other"; CREATE TABLE "Other".x (id int CONSTRAINT t_pkey PRIMARY KEY)"#);
+    topic.alter(columns).insert(&["1|{}|(1,2)|1.5"]).write(&mut sink);
+    twin.description.schema = "new".into();
+    twin.alter(COLUMNS).write(&mut sink);
+    assert_eq!(server.sql(r#"SELECT *, (SELECT count(*) FROM new."T") FROM "Other".t"#), "1|{}|(1,2)|1.50|0");
+    let described = r#"SELECT format_type(atttypid, atttypmod), attnotnull FROM pg_attribute
+                       WHERE attrelid = '"Other".t'::regclass AND attnum > 0 ORDER BY attnum"#;
+    assert_eq!(server.rows(described), ["integer|t", "jsonb|f", "point|f", "numeric(6,2)|t"]);
+}
+
+#[test]
+fn advice_names_what_the_targets_constraints_need() {
+    let server = Server::start();
+    server.sql(
+        "CREATE ROLE writer LOGIN; CREATE TABLE p (id int PRIMARY KEY, n int GENERATED ALWAYS AS IDENTITY); \
+         CREATE TABLE c (id int REFERENCES p); GRANT ALL ON p, c TO writer; GRANT ALL ON SCHEMA public TO writer",
+    );
+    let url = format!("jdbc:postgresql://127.0.0.1:{}/d?user=writer", server.port());
+    let config = server.mirror_config(&[("connection.url", &url)]);
+    let advice = || server.connector().info().config_def.advice(&config);
+    assert_eq!(advice().len(), 2, "{:?}", advice());
+    for found in advice() {
+        server.sql(found.message.split_once(" run ").unwrap().1);
+    }
+    assert!(advice().is_empty(), "{:?}", advice());
+}

@@ -1,0 +1,177 @@
+//! The DDL of `preset=mirror`. MySQL's statements are here, and SQLite's are in [`super::rebuild`].
+
+use super::{
+    ddl::{self, NewColumn},
+    rebuild,
+    target::Target,
+};
+use crate::{
+    catalog::{self, Table},
+    connection::{Cell, Connection, Row},
+    error::{Class, Error, Result},
+    literal,
+};
+use levada_connector_api::ErrorKind;
+use levada_connector_kit::jdbc::{
+    Backend,
+    sink::{
+        mirror::{Actual, ActualColumn, Alteration, Blame, Definition, Mirroring},
+        naming::TableName,
+    },
+};
+
+/// DDL that waits for its lock blocks the table's readers, and the task's other tables.
+const LOCK_TIMEOUT_S: u32 = 5;
+/// MySQL's error for a lock that was not granted in time.
+const LOCK_WAIT_TIMEOUT: u32 = 1205;
+
+impl Mirroring for Target {
+    fn backend(connection: &Connection) -> Backend {
+        connection.backend
+    }
+
+    fn literal(connection: &Connection, text: &str) -> String {
+        literal::string(connection.backend, text)
+    }
+
+    async fn query(connection: &mut Connection, action: &str, sql: &str) -> Result<Vec<Vec<String>>> {
+        let text = |cell: Cell<'_>| match cell {
+            Cell::Integer(number) => number.to_string(),
+            cell => cell.text().unwrap_or_default().to_owned(),
+        };
+        let rows = connection.rows(action, sql).await?;
+        Ok(rows.iter().map(|row| Cell::all(&row.to_bytes()).map(text).collect()).collect())
+    }
+
+    fn declared(new: &NewColumn) -> &str {
+        &new.column.kind.declared
+    }
+
+    async fn inspect(connection: &mut Connection, table: &Table) -> Result<Actual> {
+        let sql = if connection.is_sqlite() {
+            let name = literal::string(Backend::Sqlite, &table.name.name);
+            format!("SELECT 0, 0, 0, 0, name FROM pragma_table_info({name}) WHERE pk > 0")
+        } else {
+            format!("SHOW INDEX FROM {} WHERE Key_name = 'PRIMARY'", table.sql)
+        };
+        let key = connection.rows(&format!("the key of table {} cannot be read", table.name), sql).await?;
+        let columns = table.columns.iter().map(|column| ActualColumn {
+            name: column.name.clone(),
+            not_null: column.not_null && !column.generated && (!column.numbered || connection.is_sqlite()),
+            generated: column.generated,
+            cast: None,
+        });
+        Ok(Actual { columns: columns.collect(), key: key.iter().map(|row: &Row| row.text(4)).collect() })
+    }
+
+    async fn begin_change(connection: &mut Connection, name: &str) -> Result<()> {
+        if connection.is_sqlite() {
+            return connection.begin().await;
+        }
+        let (action, lock) = ("the table cannot be locked for a change", literal::string(connection.backend, name));
+        let sql = format!(
+            "SET @levada_wait = @@lock_wait_timeout, lock_wait_timeout = {LOCK_TIMEOUT_S}; SELECT GET_LOCK({lock}, {LOCK_TIMEOUT_S})"
+        );
+        if connection.rows(action, sql).await?.first().and_then(|row| row.number(0)) == Some(1) {
+            return Ok(());
+        }
+        let message = "a statement of an earlier task is still running".to_owned();
+        Err(Error::Database { action: action.to_owned(), message, code: LOCK_WAIT_TIMEOUT, class: Class::Transient })
+    }
+
+    /// After an error the task drops the connection, which rolls back and releases the lock.
+    async fn finish_change(connection: &mut Connection, name: &str, result: Result<()>) -> Result<()> {
+        result?;
+        if connection.is_sqlite() {
+            return connection.commit().await;
+        }
+        let lock = literal::string(connection.backend, name);
+        run(connection, format!("DO RELEASE_LOCK({lock}); SET lock_wait_timeout = @levada_wait")).await
+    }
+
+    async fn create(
+        connection: &mut Connection,
+        name: &TableName,
+        columns: &[Definition],
+        key: &[String],
+    ) -> Result<()> {
+        let backend = connection.backend;
+        let columns: Vec<_> = columns.iter().map(|column| column.sql(backend)).collect();
+        let key: Vec<_> = key.iter().map(|name| backend.quote(name)).collect();
+        let sql = ddl::create_table(backend, &catalog::quoted(backend, name), &[&columns.join(", ")], &key);
+        connection.run(&format!("table {name} cannot be created"), sql).await.map(drop)
+    }
+
+    async fn alter(connection: &mut Connection, table: &Table, alteration: &Alteration) -> Result<()> {
+        if connection.is_sqlite() {
+            return rebuild::alter(connection, table, alteration).await;
+        }
+        let backend = connection.backend;
+        let quote = |name: &String| backend.quote(name);
+        let modify = |columns: &[String], not_null: bool| -> Result<Vec<String>> {
+            columns.iter().map(|name| with_nullability(backend, table, name, not_null)).collect()
+        };
+        let clauses = match alteration {
+            Alteration::Retype { name, sql_type, is_key } => {
+                return retype(connection, table, name, sql_type, *is_key).await;
+            }
+            Alteration::Rename(new) => vec![format!("RENAME TO {}", catalog::quoted(backend, new))],
+            Alteration::Columns { dropped, renamed, added, .. } => (dropped.iter())
+                .map(|name| format!("DROP COLUMN {}", quote(name)))
+                .chain(renamed.iter().map(|(from, to)| format!("RENAME COLUMN {} TO {}", quote(from), quote(to))))
+                .chain(added.iter().map(|column| format!("ADD COLUMN {}", column.sql(backend))))
+                .collect(),
+            Alteration::AllowNull(columns) => modify(columns, false)?,
+            Alteration::ForbidNull(columns) => modify(columns, true)?,
+            Alteration::DropKey => vec!["DROP PRIMARY KEY".to_owned()],
+            Alteration::AddKey(key) => {
+                vec![format!("ADD PRIMARY KEY ({})", key.iter().map(quote).collect::<Vec<_>>().join(", "))]
+            }
+        };
+        run(connection, format!("ALTER TABLE {} {}", table.sql, clauses.join(", "))).await
+    }
+
+    fn blame(error: &Error) -> Option<Blame> {
+        match error {
+            Error::Database { code: LOCK_WAIT_TIMEOUT, .. } => Some(Blame::Locked),
+            Error::Runtime(error) => (error.kind == ErrorKind::Data).then_some(Blame::Broken),
+            _ => (error.class() != Class::Transient).then_some(Blame::Broken),
+        }
+    }
+}
+
+async fn run(connection: &mut Connection, sql: String) -> Result<()> {
+    connection.run(&format!("`{sql}` failed"), &sql).await.map(drop)
+}
+
+/// A `MODIFY` clause replaces a column's whole definition, so the rest of it is taken from the table's DDL.
+fn with_nullability(backend: Backend, table: &Table, name: &str, not_null: bool) -> Result<String> {
+    let column = table.columns.iter().find(|column| column.name.eq_ignore_ascii_case(name));
+    let quoted = backend.quote(column.map_or(name, |column| &column.name));
+    let rest = table.version.split_once(&format!("\n  {quoted} ")).and_then(|(_, rest)| rest.lines().next());
+    let rest = rest.ok_or_else(|| Error::Altered(table.name.to_string()))?.trim_end_matches(',');
+    let rest = if not_null {
+        // The constraint must precede a comment and MariaDB's check of a JSON column.
+        let at = [" DEFAULT ", " COMMENT ", " CHECK "].iter().filter_map(|word| rest.find(word)).min();
+        let (kind, tail) = rest.split_at(at.unwrap_or(rest.len()));
+        format!("{} NOT NULL{}", kind.trim_end_matches(" NULL"), tail.strip_prefix(" DEFAULT NULL").unwrap_or(tail))
+    } else {
+        rest.replacen(" NOT NULL", " NULL", 1)
+    };
+    Ok(format!("MODIFY {quoted} {rest}"))
+}
+
+async fn retype(connection: &mut Connection, table: &Table, name: &str, sql_type: &str, is_key: bool) -> Result<()> {
+    let (backend, alter) = (connection.backend, format!("ALTER TABLE {}", table.sql));
+    let column = table.columns.iter().find(|column| column.name.eq_ignore_ascii_case(name));
+    let null = if column.is_some_and(|column| column.not_null) { " NOT NULL" } else { "" };
+    let counter = if column.is_some_and(|column| column.numbered) { " AUTO_INCREMENT" } else { "" };
+    let quoted = backend.quote(name);
+    match run(connection, format!("{alter} MODIFY {quoted} {sql_type}{null}{counter}")).await {
+        Err(error) if error.class() == Class::Row && !is_key => {}
+        result => return result,
+    }
+    run(connection, format!("{alter} {}", with_nullability(backend, table, name, false)?)).await?;
+    run(connection, format!("UPDATE {} SET {quoted} = NULL", table.sql)).await?;
+    run(connection, format!("{alter} MODIFY {quoted} {sql_type}")).await
+}

@@ -1,0 +1,191 @@
+//! What `preset=mirror` does in every database. The PostgreSQL sink's tests use this file too.
+
+use super::feed::{Target, Topic};
+use levada_connector_api::{
+    OffsetMap,
+    testkit::{GroupOffsets, SinkRun},
+    verify::Effect,
+};
+use levada_connector_kit::debezium::mirror::Reload;
+
+pub(super) const COLUMNS: &str = "1 id integer key, 2 a text, 3 b text";
+
+/// The SQL that a message says to run.
+fn remedy(problem: &str) -> &str {
+    let start = problem.find("run `").expect(problem) + 5;
+    &problem[start..=start + problem[start..].rfind(";`").expect(problem)]
+}
+
+pub(super) fn follows_columns_by_identity(target: &impl Target) {
+    let mut topic = Topic::new("f", COLUMNS);
+    let mut sink = target.mirror(&[&topic], &[]);
+    topic.write(&mut sink);
+    assert_eq!(target.rows("SELECT count(*) FROM f"), ["0"]);
+    target.rows("CREATE VIEW f_ids AS SELECT count(*) AS n FROM f");
+    topic.insert(&["1|7|x", "2|8|y", "3|9|z"]).event("d", "3|9|z", "");
+    topic.alter("1 k integer key, 2 b text, 3 a text").event("u", "", "2|80|y2").write(&mut sink);
+    assert_eq!(target.rows("SELECT k, a, b FROM f ORDER BY k"), ["1|x|7", "2|y2|80"]);
+
+    topic.alter("1 k integer key, 2 b integer required, 4 a text required").insert(&["4|5|new"]).write(&mut sink);
+    assert_eq!(target.rows("SELECT k, b + 1, a FROM f ORDER BY k"), ["1|8|", "2|81|", "4|6|new"]);
+    // A value that cannot be cast does not stop the table.
+    topic.alter("1 k integer key, 2 b integer, 4 a integer").event("u", "", "4||3").write(&mut sink);
+    assert_eq!(target.rows("SELECT * FROM f_ids"), ["3"]);
+    target.rows("DROP VIEW f_ids");
+    topic.description.name = "F 2".into();
+    topic.alter("1 k integer key, 2 b integer, 4 a integer").write(&mut sink);
+    topic.description.name = "f2".into();
+    topic.alter("1 k integer key, 2 b integer, 4 a integer").write(&mut sink);
+    let expected = ["1|7|", "2|80|", "4||3"];
+    assert_eq!(target.rows("SELECT * FROM f2 ORDER BY k"), expected);
+
+    let mut verifier = target.connector().verifier(&target.mirror_config(&[])).unwrap().unwrap();
+    topic.insert(&["5|5|5"]).event("d", "5|5|5", "");
+    let effects = verifier.project(&topic.records[topic.records.len() - 4..]).unwrap();
+    let [(1, Effect::Write(layout, _)), (2, Effect::Delete(..)), (3, Effect::Delete(..))] = &effects[..] else {
+        panic!("{effects:?}")
+    };
+    assert!(layout.table.ends_with("f2") && layout.key_columns == 1 && layout.columns[0].name == "k");
+
+    // A replay alters nothing, and leaves the same rows.
+    sink.stop();
+    let partition = OffsetMap::from_iter([("kafka_topic".into(), "f".into()), ("kafka_partition".into(), 0.into())]);
+    target.connector().alter_offsets(&target.mirror_config(&[]), &[(partition, None)]).unwrap();
+    let mut sink = target.mirror(&[&topic], &[]);
+    topic.write(&mut sink);
+    assert_eq!(target.rows("SELECT * FROM f2 ORDER BY k"), expected);
+    topic.event("t", "", "").write(&mut sink);
+    assert_eq!(target.rows("SELECT count(*) FROM f2"), ["0"]);
+}
+
+pub(super) fn changes_one_equal_row_without_a_key(target: &impl Target) {
+    let mut topic = Topic::new("n", "1 id integer, 2 a text");
+    let mut sink = target.mirror(&[&topic], &[]);
+    topic.insert(&["1|a", "1|a", "1|a", "1|A", "2|", "2|"]).write(&mut sink);
+    topic.event("d", "1|A", "").event("u", "1|a", "1|b").event("u", "1|b", "1|c").event("d", "2|", "");
+    topic.event("d", "9|absent", "").insert(&["9|absent"]).write(&mut sink);
+    assert_eq!(target.rows("SELECT * FROM n ORDER BY id, a"), ["1|a", "1|a", "1|c", "2|", "9|absent"]);
+}
+
+pub(super) fn reloads_out_of_sight(target: &impl Target) {
+    let mut topic = Topic::new("r", "1 id integer key, 2 n integer, 3 a text");
+    let mut sink = target.mirror(&[&topic], &[]);
+    topic.insert(&["1|1|a", "2|2|b"]).write(&mut sink);
+    target.rows("CREATE INDEX r_n ON r (n); CREATE VIEW r_view AS SELECT n FROM r");
+    topic.reload("1 id integer, 2 n integer, 3 a text key", &["9|9|abandoned"]);
+    topic.reload("1 id integer, 2 n integer, 3 a text key", &["1|5|a", "1|6|c"]).write(&mut sink);
+    assert_eq!(target.rows("SELECT * FROM r_view ORDER BY n"), ["1", "2"]);
+    sink.stop();
+
+    let mut sink = target.mirror(&[&topic], &[]);
+    topic.event("u", "", "1|7|c").end(Reload::End).insert(&["|8|d"]).write(&mut sink);
+    assert_eq!(target.rows("SELECT * FROM r_view ORDER BY n"), ["5", "7", "8"]);
+    topic.reload("1 id integer, 2 n integer, 3 a integer key", &["1|1|1", "1|1|2"]).end(Reload::End).write(&mut sink);
+    let keyless = "1 id integer, 2 n integer";
+    topic.reload(keyless, &["1|1", "1|1"]).end(Reload::EndWithinLimit).insert(&["1|1"]).write(&mut sink);
+    assert_eq!(target.rows("SELECT * FROM r"), ["1|1"; 3]);
+
+    let problem = topic.reload(keyless, &["4|4"]).end(Reload::EndWithinLimit).problem(&mut sink);
+    assert!(problem.contains("only 1 of 3") && problem.contains("levada resync"), "{problem}");
+    assert_eq!(target.rows("SELECT * FROM r"), ["1|1"; 3]);
+    sink.stop();
+    let mut sink = target.mirror(&[&topic], &[]);
+    assert_eq!(sink.context.problems().len(), 1);
+    topic.reload(keyless, &["4|4"]).end(Reload::End).write(&mut sink);
+    assert_eq!((target.rows("SELECT * FROM r"), sink.context.problems()), (vec!["4|4".to_owned()], vec![]));
+    let drop_index =
+        if target.keys()["connection.url"].contains("mysql") { "DROP INDEX r_n ON r" } else { "DROP INDEX r_n" };
+    target.rows(drop_index);
+}
+
+pub(super) fn an_adopted_table_loses_no_column(target: &impl Target) {
+    target.rows(
+        "CREATE TABLE parent (id INT PRIMARY KEY); \
+         CREATE TABLE own (id INT PRIMARY KEY, a TEXT NOT NULL, note TEXT, p INT, twice INT GENERATED ALWAYS AS (id * 2) STORED, \
+         FOREIGN KEY (p) REFERENCES parent (id)); INSERT INTO own (id, a, note) VALUES (1, 'old', 'mine'), (2, 'gone', NULL)",
+    );
+    let columns = "1 id integer key, 2 a text required, 3 p integer, 4 twice integer";
+    let (mut topic, mut parent) = (Topic::new("own", columns), Topic::new("parent", "1 id integer key"));
+    let mut sink = target.mirror(&[&topic, &parent], &[]);
+    topic.reload(columns, &["1|x|7|2", "3|y||6"]).end(Reload::End);
+    topic.alter("1 id integer key, 3 p integer, 4 twice integer, 5 a integer").insert(&["4|8|8|1"]).write(&mut sink);
+    let rows = target.rows("SELECT id, a, a_old1, note, p, twice FROM own ORDER BY id");
+    assert_eq!(rows, ["1||x|mine|7|2", "3||y|||6", "4|1|||8|8"]);
+    parent.insert(&["7"]).event("t", "", "").write(&mut sink);
+}
+
+pub(super) fn a_key_keeps_dropped_columns(target: &impl Target) {
+    let mut topic = Topic::new("k", COLUMNS);
+    let keys = [("mirror.drop.columns", "false"), ("collection.name.format", "copy_${source.table}")];
+    let mut sink = target.mirror(&[&topic], &keys);
+    topic.insert(&["1|a|b"]).alter("1 id integer key, 3 a text").insert(&["2|c"]).write(&mut sink);
+    // Another table takes the name.
+    topic.description.id = 2;
+    topic.alter("1 z text, 2 id integer key, 5 a text").alter("1 z text, 2 id integer key, 5 b text").write(&mut sink);
+    assert_eq!(target.rows("SELECT id, a_old1, b, z FROM copy_k ORDER BY id"), ["1|a|b|", "2||c|"]);
+}
+
+pub(super) fn a_problem_stops_only_its_table(target: &impl Target) {
+    let (mut first, mut second) = (Topic::new("first_table", COLUMNS), Topic::new("second_table", COLUMNS));
+    let mut sink = target.mirror(&[&first, &second], &[]);
+    first.insert(&["1|a|b"]).write(&mut sink);
+    target.rows("CREATE TABLE taken (id INT)");
+    first.description.name = "taken".into();
+    let problem = first.insert(&["2|a|b"]).alter(COLUMNS).insert(&["3|a|b"]).problem(&mut sink);
+    assert!(
+        problem.contains("first_table") && problem.contains("taken exists") && problem.contains("offset 3"),
+        "{problem}"
+    );
+    second.insert(&["1|a|b"]).write(&mut sink);
+    let committed = sink.pre_commit().unwrap();
+    assert_eq!(committed.iter().map(|(partition, ..)| &*partition.topic).collect::<Vec<_>>(), ["second_table"]);
+    target.rows("DROP TABLE taken");
+    first.write(&mut sink);
+    assert_eq!((target.rows("SELECT count(*) FROM taken"), sink.context.problems()), (vec!["3".to_owned()], vec![]));
+
+    target.rows("DROP TABLE second_table");
+    let problem = second.insert(&["2|a|b"]).problem(&mut sink);
+
+    target.rows(remedy(&problem));
+    second.write(&mut sink);
+    assert_eq!(target.rows("SELECT id FROM second_table"), ["2"]);
+
+    let problem = first.alter("1 id integer, 2 a text key, 3 b text").insert(&["1|c|d"]).problem(&mut sink);
+    assert!(problem.contains("levada resync"), "{problem}");
+}
+
+pub(super) fn colliding_names_fail_a_task_without_other_tables(target: &impl Target) {
+    let (owner, mut other) = (Topic::new("c", COLUMNS), Topic::new("other", COLUMNS));
+    owner.write(&mut target.mirror(&[&owner], &[]));
+    other.records.clear();
+    other.description.name = "c".into();
+    other.alter(COLUMNS);
+    let mut sink = target.mirror(&[&other], &[]);
+    let error = (0..10).find_map(|_| other.retry(&mut sink).err()).unwrap();
+    assert!(error.message.contains("all tables") && error.message.contains("already the copy of topic c"), "{error}");
+    target.connector().alter_offsets(&target.mirror_config(&[]), &[]).unwrap();
+    other.write(&mut target.mirror(&[&other], &[]));
+}
+
+/// MySQL's views block nothing.
+pub(super) fn a_blocking_view_is_named(target: &impl Target) {
+    let mut topic = Topic::new("v", COLUMNS);
+    let mut sink = target.mirror(&[&topic], &[]);
+    topic.insert(&["1|a|b"]).write(&mut sink);
+    target.rows("CREATE VIEW blocker AS SELECT a FROM v; CREATE INDEX v_a ON v (a)");
+    let problem = topic.alter("1 id integer key, 3 b text").problem(&mut sink);
+    assert_eq!(target.rows("SELECT * FROM blocker"), ["a"]);
+    target.rows(remedy(&problem));
+    topic.write(&mut sink);
+    assert_eq!(target.rows("SELECT * FROM v"), ["1|b"]);
+}
+
+pub(super) fn an_ordinary_sink_skips_announcements(target: &impl Target) {
+    let mut topic = Topic::new("plain", COLUMNS);
+    let mut config = target.mirror_config(&[]);
+    config.shift_remove("preset");
+    let mut sink =
+        SinkRun::start(&mut *target.connector(), config, &[topic.partition()], &GroupOffsets::new()).unwrap();
+    topic.insert(&["1|a|b"]).alter(COLUMNS).insert(&["2|c|d"]).write(&mut sink);
+    assert_eq!(target.rows("SELECT count(*) FROM plain"), ["2"]);
+}
