@@ -1,7 +1,7 @@
 //! Polls all connectors every few seconds for the positions of sink groups and for changes of health, which go into the log
 //! and the connector's events (invariant 11: within 10 s).
 
-use super::{positions::SinkPositions, view::View};
+use super::{positions::SinkPositions, retention, view::View};
 use crate::{
     config_provider::Providers,
     health::{Health, HealthState},
@@ -46,6 +46,7 @@ async fn poll_positions(bus: &dyn Bus, view: &View, worker: &WorkerOptions) {
     view.positions.write().retain(|name, _| names.contains(name));
     for name in names {
         let Some(info) = view.describe(&name).filter(|info| info.kind == "sink") else { continue };
+        let is_mirror = info.config.get("preset").is_some_and(|preset| preset.trim().eq_ignore_ascii_case("mirror"));
         let Some(config) = of_consumer(info.config, providers).await else { continue };
         let config = clients.under(config);
         let options = SinkTaskOptions::from_config(&name, &config, TaskTimes::default(), String::new());
@@ -63,6 +64,12 @@ async fn poll_positions(bus: &dyn Bus, view: &View, worker: &WorkerOptions) {
                     ..SinkPositions::default()
                 };
                 found.track_transactions(view.positions(&name).as_deref(), Instant::now());
+                if is_mirror {
+                    let (bus, now_ms) = (own.as_deref().unwrap_or(bus), view.events.clock.wall_ms());
+                    let previous =
+                        view.positions(&name).map(|previous| previous.standstills.clone()).unwrap_or_default();
+                    found.standstills = retention::watch(bus, &consumer, &found.partitions, &previous, now_ms).await;
+                }
                 view.positions.write().insert(name, Arc::new(found));
             }
             Ok(Err(error)) => tracing::debug!(connector = name, %error, "the group's position is not known"),

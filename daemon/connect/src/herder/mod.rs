@@ -29,6 +29,7 @@ mod reload;
 mod reports;
 mod restarts;
 mod resync_model;
+mod retention;
 mod slot;
 mod table_changes;
 mod table_reports;

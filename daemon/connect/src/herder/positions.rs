@@ -29,6 +29,8 @@ pub struct SinkPositions {
     pub(super) open_transactions: BTreeMap<TopicPartition, (i64, Instant)>,
     /// When the positions were read. A transaction ages only while it is seen to be open.
     pub(super) read_at: Option<Instant>,
+    /// Under `preset=mirror`, the partitions that make no progress.
+    pub(super) standstills: super::retention::Standstills,
 }
 
 impl SinkPositions {
@@ -109,7 +111,8 @@ impl SinkPositions {
                 position.start - 1
             ))
         });
-        missing.chain(deleted).collect()
+        let at_risk = self.standstills.values().filter_map(|standstill| standstill.warning.clone());
+        missing.chain(deleted).chain(at_risk).collect()
     }
 }
 

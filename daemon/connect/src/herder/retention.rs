@@ -1,0 +1,112 @@
+//! Warns before retention deletes records that a mirroring sink has not written. Such a sink stops single tables, and each
+//! can resume only while its topic has its next record.
+
+use levada_bus::{Bus, ConsumerOptions, GroupPosition};
+use levada_connector_api::TopicPartition;
+use levada_env::time::{self, Duration};
+use std::collections::BTreeMap;
+
+/// The maximum number of partitions that one poll looks up (invariant 9). Later polls look up the others.
+const MAX_LOOKUPS: usize = 4;
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a topic's settings are trusted.
+const REFRESH_MS: i64 = 30_000;
+
+/// A partition whose committed offset has not moved since the last poll, although records wait.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Standstill {
+    offset: i64,
+    looked_up_at_ms: i64,
+    pub warning: Option<String>,
+}
+
+/// The standstills of a sink.
+pub(super) type Standstills = BTreeMap<TopicPartition, Standstill>;
+
+/// A topic's limits, each if it has one.
+#[derive(Clone, Copy, Default)]
+struct Retention {
+    ms: Option<i64>,
+    bytes: Option<i64>,
+}
+
+/// Compares a sink's `positions` with those of the last poll.
+pub(super) async fn watch(
+    bus: &dyn Bus,
+    consumer: &ConsumerOptions,
+    positions: &[GroupPosition],
+    previous: &Standstills,
+    now_ms: i64,
+) -> Standstills {
+    let (mut standstills, mut lookups) = (Standstills::new(), 0);
+    for position in positions {
+        let offset = position.committed.unwrap_or(position.start);
+        if !(position.start..position.end).contains(&offset) {
+            continue;
+        }
+        let known = previous.get(&position.partition).filter(|known| known.offset == offset);
+        let mut standstill = known.cloned().unwrap_or(Standstill { offset, looked_up_at_ms: 0, warning: None });
+        if known.is_some() && now_ms - standstill.looked_up_at_ms >= REFRESH_MS && lookups < MAX_LOOKUPS {
+            (lookups, standstill.looked_up_at_ms) = (lookups + 1, now_ms);
+            if let Ok(Some((retention, written_at_ms))) =
+                time::timeout(LOOKUP_TIMEOUT, look_up(bus, consumer, &position.partition, offset)).await
+            {
+                standstill.warning = warning(position, offset, retention, now_ms.saturating_sub(written_at_ms));
+            }
+        }
+        standstills.insert(position.partition.clone(), standstill);
+    }
+    standstills
+}
+
+/// A topic's retention, and the timestamp of the record at `offset`.
+async fn look_up(
+    bus: &dyn Bus,
+    consumer: &ConsumerOptions,
+    partition: &TopicPartition,
+    offset: i64,
+) -> Option<(Retention, i64)> {
+    let topic =
+        bus.describe_topic(&partition.topic, &["cleanup.policy", "retention.ms", "retention.bytes"]).await.ok()??;
+    let config = |key: &str| topic.configs.iter().find(|(known, _)| known == key).map(|(_, value)| value);
+    let deletes = config("cleanup.policy").is_none_or(|policy| policy.contains("delete"));
+    let limit = |key: &str| config(key)?.parse().ok().filter(|limit| deletes && *limit >= 0);
+    let first = bus.peek(consumer, partition, offset).await.ok()?.records.first()?.timestamp;
+    Some((Retention { ms: limit("retention.ms"), bytes: limit("retention.bytes") }, first))
+}
+
+/// Warns when the next record has used half of the retention. A topic's size is not known here, so its records count.
+fn warning(position: &GroupPosition, offset: i64, retention: Retention, age_ms: i64) -> Option<String> {
+    let is_in_older_half = offset - position.start < position.end - offset;
+    let (key, state) = match retention {
+        Retention { ms: Some(ms), .. } if age_ms >= ms / 2 => {
+            ("retention.ms", format!("may be deleted in {} minutes", ms.saturating_sub(age_ms).max(0) / 60_000))
+        }
+        Retention { bytes: Some(bytes), .. } if is_in_older_half => {
+            ("retention.bytes", format!("are the next to be deleted when the topic exceeds {bytes} bytes"))
+        }
+        _ => return None,
+    };
+    Some(format!(
+        "the records of topic {} from offset {offset} are not written yet, and {state}; fix what stops their table, or raise \
+         {key} of the topic",
+        position.partition.topic
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_warning_comes_at_half_of_the_retention() {
+        let partition = TopicPartition { topic: "t".into(), partition: 0 };
+        let position = GroupPosition { partition, committed: None, start: 0, end: 100, high_watermark: 100 };
+        let (by_time, by_size) = (Retention { ms: Some(600_000), bytes: None }, Retention { ms: None, bytes: Some(9) });
+        assert_eq!(warning(&position, 10, by_time, 299_000), None);
+        assert!(warning(&position, 10, by_time, 300_000).unwrap().contains("in 5 minutes"));
+        assert_eq!(warning(&position, 60, by_size, 0), None);
+        assert!(warning(&position, 40, by_size, 0).unwrap().contains("retention.bytes"));
+        assert_eq!(warning(&position, 0, Retention::default(), i64::MAX), None);
+    }
+}
