@@ -29,7 +29,7 @@ java-host: ## the host for Kafka Connect plugin jars, in target/java-host; needs
 	scripts/java-host.sh
 
 demo: PROFILE ?= quick
-demo: ## files, PostgreSQL, S3, Iceberg and HTTP with real data and a kill -9 half-way; PROFILE=release for full speed
+demo: ## a mirrored database, files, S3, Iceberg and HTTP with real data and a kill -9 half-way; PROFILE=release for full speed
 	@echo "The first run takes about 7 minutes on two cores, later ones about one."
 	@echo "[1/3] Installing the compilers"
 	@scripts/setup-test-tools.sh compilers

@@ -1250,6 +1250,97 @@ paths:
         "200": {$ref: "#/components/responses/Resend"}
         "404": {$ref: "#/components/responses/NotFound"}
 
+  /v1/mirrors:
+    get:
+      operationId: listMirrors
+      summary: All mirrors; a mirror is the connectors NAME-source and NAME-sink with preset=mirror
+      responses:
+        "200":
+          description: OK
+          content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Mirror"}}}}
+    post:
+      operationId: createMirror
+      summary: Check a PostgreSQL database and a target, and create the two connectors that mirror it
+      description: Repeating a request changes nothing. After an error, neither connector exists.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [source, target]
+              properties:
+                source: {type: string, examples: ["postgres://app@db/shop"]}
+                target: {type: string, examples: ["mysql://copy@my/shop", "sqlite:/srv/shop.db", "iceberg:s3://lake/shop"]}
+                name: {type: [string, "null"], description: The source's database without it}
+                tables: {type: [string, "null"], description: "The source's table.include.list; all tables without it"}
+                adopt: {type: boolean, description: Accept target tables that have rows and replace these rows}
+                source_password: {type: [string, "null"], description: Used if the URL has none}
+                target_password: {type: [string, "null"], description: "The password, secret key or token; used if the URL has none"}
+                directory: {type: [string, "null"], description: What relative paths refer to; they are rejected without it}
+                dry_run: {type: boolean, description: Only run the checks}
+              additionalProperties: false
+      responses:
+        "200":
+          description: The result of a dry run, which may have errors, or a mirror that already exists
+          content: {application/json: {schema: {$ref: "#/components/schemas/MirrorPlan"}}}
+        "201":
+          description: Created
+          x-not-provoked: it needs a database
+          content: {application/json: {schema: {$ref: "#/components/schemas/MirrorPlan"}}}
+        "400": {$ref: "#/components/responses/BadRequest"}
+
+  /v1/mirrors/{mirror}:
+    parameters: [{$ref: "#/components/parameters/mirror"}]
+    get:
+      operationId: getMirror
+      summary: A mirror's health, and each table's state, lag and last verification
+      responses:
+        "200":
+          description: OK
+          x-not-provoked: it needs a database
+          content: {application/json: {schema: {$ref: "#/components/schemas/Mirror"}}}
+        "404": {$ref: "#/components/responses/NotFound"}
+    delete:
+      operationId: removeMirror
+      summary: Delete a mirror's connectors, slot, publication and topics, and keep its target
+      responses:
+        "200":
+          description: Removed
+          x-not-provoked: it needs a database
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [name, leftovers]
+                properties:
+                  name: {type: string}
+                  leftovers: {type: array, items: {type: string}, description: "What could not be removed, each with its fix"}
+        "404": {$ref: "#/components/responses/NotFound"}
+        "409":
+          description: The slot could not be dropped. The connectors are stopped, and the request can be repeated
+          x-not-provoked: it needs a database
+          content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
+
+  /v1/mirrors/{mirror}/source:
+    parameters: [{$ref: "#/components/parameters/mirror"}]
+    get:
+      operationId: getMirrorSource
+      summary: The tables' estimated rows and the slot's size, read from the source's database
+      responses:
+        "200":
+          description: OK
+          x-not-provoked: it needs a database
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [slot_bytes, tables]
+                properties:
+                  slot_bytes: {type: [integer, "null"], description: The WAL that the slot retains; null without a slot}
+                  tables: {type: array, items: {$ref: "#/components/schemas/PlannedTable"}}
+        "404": {$ref: "#/components/responses/NotFound"}
+
   /v1/topics:
     get:
       operationId: listTopics
@@ -1778,6 +1869,7 @@ components:
   parameters:
     connector: {name: connector, in: path, required: true, description: Name of the connector, schema: {type: string}}
     task: {name: task, in: path, required: true, description: Number of the task; anything else is 404, schema: {type: integer, minimum: 0}}
+    mirror: {name: mirror, in: path, required: true, description: Name of the mirror, schema: {type: string}}
     topic: {name: topic, in: path, required: true, description: Name of the topic, schema: {type: string}}
     group: {name: group, in: path, required: true, description: Name of the group, schema: {type: string}}
     logger: {name: logger, in: path, required: true, description: Name of the logger, schema: {type: string}}
@@ -1907,6 +1999,69 @@ components:
       properties:
         tables: {type: array, items: {type: string}, description: "in a request, all reported tables without it"}
       additionalProperties: false
+    Mirror:
+      type: object
+      required: [name, source, target, health, causes, tables]
+      properties:
+        name: {type: string}
+        source: {type: string, description: Without credentials}
+        target: {type: string, description: Without credentials}
+        health: {type: string, description: The worse health of the two connectors}
+        causes: {type: array, items: {type: string}}
+        phase: {type: string, description: What the source is doing, examples: [snapshot, streaming]}
+        lag: {type: [integer, "null"], description: The records that the sink has yet to write}
+        slot_bytes: {type: [integer, "null"], description: The WAL that the slot retains; null unless the source runs}
+        verification:
+          type: [object, "null"]
+          properties:
+            verdict: {enum: [equal, not_verifiable, inconclusive, different]}
+            finished_ms: {type: integer}
+        tables:
+          type: array
+          items:
+            type: object
+            required: [table, state]
+            properties:
+              table: {type: string}
+              topic: {type: [string, "null"]}
+              state: {enum: [waiting, copying, streaming, out_of_date, stopped, dropped]}
+              details: {type: array, items: {type: string}}
+              rows_read: {type: [integer, "null"], description: Only while the source copies the table}
+              lag: {type: [integer, "null"]}
+              verdict: {enum: [equal, not_verifiable, inconclusive, different, null]}
+    MirrorPlan:
+      type: object
+      required: [name, source, target, exists, connectors, tables, findings]
+      properties:
+        name: {type: string}
+        source: {type: string, description: Without credentials}
+        target: {type: string, description: Without credentials}
+        exists: {type: boolean, description: Whether this mirror existed before the request}
+        connectors:
+          type: array
+          description: The source and the sink; a placeholder for an environment variable stands for each secret
+          items:
+            type: object
+            properties:
+              name: {type: string}
+              config: {type: object, additionalProperties: {type: string}}
+        tables: {type: array, items: {$ref: "#/components/schemas/PlannedTable"}}
+        findings:
+          type: array
+          items:
+            type: object
+            properties:
+              side: {enum: [source, target]}
+              is_error: {type: boolean}
+              message: {type: string}
+    PlannedTable:
+      type: object
+      required: [table, estimated_rows]
+      properties:
+        table: {type: string}
+        estimated_rows: {type: integer}
+        target_table: {type: [string, "null"], description: Null unless the target was checked}
+        target_has_rows: {type: boolean}
     Resync:
       type: object
       required: [id, connector, state, tables]

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# make demo: the package index of this machine goes file -> topic -> file through connectors posted with curl.
-# Run 1 has no accident: the copy must be byte-identical. In run 2 the daemon gets kill -9 half-way and is started
-# again: the copy must be byte-identical too, because source and sink are exactly-once. Then PostgreSQL (demo_postgres.sh),
-# S3 and HTTP (demo_objects.sh), Iceberg (demo_iceberg.sh), and a stream application (demo_streams.py).
+# make demo: the package index of this machine is mirrored as a PostgreSQL table (demo_mirror.sh). It then goes
+# file -> topic -> file through connectors posted with curl, once without an accident and once with kill -9 half-way.
+# Both copies must be byte-identical, because source and sink are exactly-once. Then PostgreSQL with Debezium's keys
+# (demo_postgres.sh), S3 and HTTP (demo_objects.sh), Iceberg (demo_iceberg.sh), and a stream application (demo_streams.py).
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 ROOT=$PWD
@@ -91,7 +91,12 @@ RECORDS=$(wc -l <packages.txt)
 SUM=$(sha256sum <packages.txt | cut -d' ' -f1)
 printf '%s: %s lines, %s bytes\nsha256 %s\n' "$WHAT" "$RECORDS" "$BYTES" "$SUM"
 
-say "Run 1: file -> topic -> file"
+# shellcheck source=scripts/demo_database.sh
+. "$ROOT/scripts/demo_database.sh"
+# shellcheck source=scripts/demo_mirror.sh
+. "$ROOT/scripts/demo_mirror.sh"
+
+say "Run 2: file -> topic -> file"
 start run1
 T0=$(now)
 post packages-source.json
@@ -106,7 +111,7 @@ printf 'sha256 %s (copy)\n' "$COPY"
 printf 'identical. %s records in %s s, %s records/s, peak memory %s MB\n' "$RECORDS" \
   "$(awk "BEGIN {printf \"%.2f\", $T1 - $T0}")" "$(awk "BEGIN {printf \"%.0f\", $RECORDS / ($T1 - $T0)}")" "$PEAK"
 
-say "Run 2: the same, with kill -9 half-way"
+say "Run 3: the same, with kill -9 half-way"
 rm packages.copy.txt
 start run2
 T0=$(now)
@@ -134,7 +139,7 @@ stop
 # shellcheck source=scripts/demo_iceberg.sh
 . "$ROOT/scripts/demo_iceberg.sh"
 
-say "Run 7: orders joined with PostgreSQL's customers, totals per minute back into PostgreSQL"
+say "Run 8: orders joined with PostgreSQL's customers, totals per minute back into PostgreSQL"
 "$PYTHON" "$ROOT/scripts/demo_streams.py" "$ROOT/target/$PROFILE/order-totals" || fail "the totals did not come"
 
 # shellcheck source=scripts/demo_verify.sh
@@ -143,6 +148,7 @@ say "Run 7: orders joined with PostgreSQL's customers, totals per minute back in
 say "Try next"
 cat <<T
 start it:    $LEVADA serve --data-dir $DEMO/run2
+mirror:      $LEVADA mirror postgres://USER@HOST/DATABASE --to sqlite:copy.db --wait
 status:      curl -s 'http://127.0.0.1:8083/connectors?expand=status'
 plugins:     curl -s http://127.0.0.1:8083/connector-plugins
 health:      curl -s http://127.0.0.1:8083/health        metrics: http://127.0.0.1:8083/metrics

@@ -5,7 +5,7 @@ STORE=127.0.0.1:$(free_port)
 HOOK=127.0.0.1:$(free_port)
 BACK=127.0.0.1:$(free_port)
 
-say "Run 4: PostgreSQL's topic -> S3 as Parquet by day"
+say "Run 5: PostgreSQL's topic -> S3 as Parquet by day"
 "$PYTHON" -m moto.server -H 127.0.0.1 -p "${STORE#*:}" >moto.log 2>&1 </dev/null &
 STOREPID=$!
 trap '[ -z "$PID" ] || kill -KILL "$PID" 2>/dev/null || true; kill "$STOREPID" 2>/dev/null || true' EXIT
@@ -25,7 +25,7 @@ connector lake "\"connector.class\": \"io.confluent.connect.s3.S3SinkConnector\"
 "$PYTHON" "$ROOT/scripts/demo_s3.py" "http://$STORE" count "$TABLE" || fail "the files are not the table: $(curl -s "http://$REST/v1/connectors")"
 printf 'after %s s, peak memory %s MB\n' "$(awk "BEGIN {printf \"%.1f\", $(now) - $T0}")" "$(peak_memory)"
 
-say "Run 5: webhook -> topic -> HTTP"
+say "Run 6: webhook -> topic -> HTTP"
 for example in webhook sink; do
   sed "s/127.0.0.1:8090/$HOOK/; s/127.0.0.1:8091/$BACK/" "$EXAMPLES/http/$example.json" |
     curl -sSf -o /dev/null -H 'Content-Type: application/json' --data @- "http://$REST/connectors" || fail "posting http/$example.json"

@@ -10,7 +10,7 @@ import signal
 import subprocess
 import tempfile
 
-import pyarrow.parquet
+import duckdb
 import pytest
 
 import levada
@@ -71,11 +71,12 @@ def test_readme_names_existing_make_targets():
     assert {"demo", "test"} <= named <= defined
 
 
-def test_readme_quick_start_prints_three_records(checkout):
+def test_readme_quick_start_mirrors_a_migration_and_prints_three_records(checkout):
     # `make test` runs this test, so the block of make commands cannot run here.
     script = "".join(block for block in blocks("README.md", "sh") if not block.startswith("make "))
     output = run_in_one_shell(script, checkout)
     assert re.search(r"^1\n2\n3\n", output, re.MULTILINE), output
+    assert re.search(r"^orders +equal +2 .*^2\|cake\|1$", output, re.MULTILINE | re.DOTALL), output
     assert "2|cake|4.25" in output, output
     assert re.search(r"^numbers\s.*HEALTHY", output, re.MULTILINE), output
 
@@ -88,8 +89,10 @@ def test_tutorial_delivers_changes_and_recovers_the_failed_record(checkout):
     assert blocks(page, "text")[-1] in lines, output
     assert 'violates check constraint "small"' in output, output
     assert "4|sugar|500" in output, output
-    rows = [row for file in checkout.glob("*/lake/topics/**/*.parquet") for row in pyarrow.parquet.ParquetFile(file).read().to_pylist()]
-    assert {"id": 1, "item": "tea", "quantity": 2} in rows
+    assert re.search(r"^public.orders +equal +3 .*^ada@example.com\|PT$", output, re.MULTILINE | re.DOTALL), output
+    (lake,), (query,) = checkout.glob("*/lake"), blocks(page, "sql")
+    with contextlib.chdir(lake.parent):
+        assert duckdb.sql(query).fetchall() == [(1, "tea", 3), (3, "cocoa", 5), (4, "sugar", 500), (5, "milk", 1)]
 
 
 def markdown_pages():

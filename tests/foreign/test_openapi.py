@@ -127,6 +127,12 @@ def test_the_server_answers_as_documented_and_the_document_says_no_more(broker, 
         assert worker.call("POST", f"/v1{base}/{path}", {"table": "t"}).status == 400
     for method, path in (("GET", "table-changes"), ("POST", "table-changes/dismiss"), ("GET", "resync"), ("POST", "resync"), ("DELETE", "resync")):
         assert worker.call(method, f"/v1/connectors/absent/{path}").status == 404
+    assert worker.get("/v1/mirrors").status == 200
+    mirror = {"source": f"postgres://app@127.0.0.1:{levada.free_port()}/shop", "target": f"sqlite:{scratch}/copy.db"}
+    assert worker.call("POST", "/v1/mirrors", {**mirror, "dry_run": True}).body["findings"][0]["is_error"]
+    assert worker.call("POST", "/v1/mirrors", mirror).status == 400
+    for method, path in (("GET", "absent"), ("DELETE", "absent"), ("GET", "absent/source")):
+        assert worker.call(method, f"/v1/mirrors/{path}").status == 404
     assert worker.get("/v1/diagnostics").status == 200
     other = unique("openapi")
     assert worker.put(f"/connectors/{other}/config", config).status == 201

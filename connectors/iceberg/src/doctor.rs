@@ -27,7 +27,7 @@ pub(crate) fn advice(config: &Config) -> Vec<KeyError> {
 }
 
 /// Requests are not retried, and time out after a few seconds.
-struct Impatient;
+pub(crate) struct Impatient;
 
 impl Observer for Impatient {
     fn cancelled(&self) -> bool {

@@ -24,6 +24,7 @@ mod preview;
 mod route;
 mod row;
 mod schedule;
+mod survey;
 mod table;
 mod task;
 #[cfg(test)]
@@ -32,6 +33,8 @@ mod verify;
 
 use connector::IcebergSink;
 use levada_connector_api::SinkConnector;
+
+pub use survey::survey_target;
 
 /// Version that the connector reports.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -30,6 +30,7 @@ mod quoting;
 mod signal;
 mod sink;
 mod stall_probe;
+mod survey;
 mod table;
 mod table_schema;
 mod task;
@@ -41,6 +42,7 @@ pub use connector::{PostgresSource, deletion_notice};
 pub use driver::PostgresDriver;
 #[doc(hidden)]
 pub use fuzz::fuzz_pgoutput;
+pub use survey::{release_source, survey_source, survey_target};
 
 /// Version that the connectors report.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -24,6 +24,8 @@ use levada_connector_kit::jdbc::{
     sink::{EntryPoints, SinkDriver},
 };
 
+pub use sink::survey_target;
+
 /// Serves URLs that begin with `jdbc:mysql:`, `jdbc:mariadb:` or `jdbc:sqlite:`.
 #[derive(Clone, Copy, Debug)]
 pub struct SqlDriver;

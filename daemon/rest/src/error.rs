@@ -29,6 +29,11 @@ impl RestError {
         Self { status, message: message.into(), bare: false }
     }
 
+    /// The status code.
+    pub(crate) fn status(&self) -> StatusCode {
+        self.status
+    }
+
     /// The text.
     pub fn message(&self) -> &str {
         &self.message

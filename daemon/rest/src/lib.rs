@@ -20,6 +20,7 @@ mod forward;
 mod groups;
 mod health;
 mod hosts;
+pub mod mirrors;
 mod monitoring;
 mod plugins;
 mod preview;
@@ -81,6 +82,8 @@ pub struct RestState {
     pub lags: Arc<LagHistory>,
     /// Dead letter records that have not been resent.
     pub unsent: Arc<UnsentCounts>,
+    /// What `/v1/mirrors` needs beyond the other routes.
+    pub mirrors: Arc<mirrors::Mirrors>,
     /// Converters, for the list of plugins.
     pub converters: Arc<dyn Converters>,
     /// Log levels.

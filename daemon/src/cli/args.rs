@@ -31,6 +31,7 @@ use std::path::PathBuf;
   levada serve --data-dir ./d2 --kafka-listen 127.0.0.1:9093 --rest-listen 127.0.0.1:8084 --join 127.0.0.1:9092
   levada serve --set group.initial.rebalance.delay.ms=0 --set worker.offset.flush.interval.ms=10000
   levada config --output json | less
+  levada mirror postgres://app@db/shop --to sqlite:shop.db --wait
   levada connectors apply orders.json --wait
   levada why orders
 
@@ -45,6 +46,8 @@ pub(super) struct Cli {
 pub(super) enum Command {
     /// Run the node until SIGTERM or SIGINT
     Serve(ServeArgs),
+    /// Copy a PostgreSQL database to another database or to Iceberg, and keep the copy equal
+    Mirror(Box<super::mirror::MirrorArgs>),
     /// Manage connectors, and keep them in files
     #[command(alias = "connector")]
     Connectors(ConnectorsArgs),

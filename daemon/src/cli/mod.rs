@@ -14,6 +14,7 @@ mod endpoint;
 mod groups;
 mod health;
 mod logs;
+mod mirror;
 mod offsets;
 pub(crate) mod output;
 mod plugin_host;
@@ -112,6 +113,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             levada_env::process::raise_open_files_limit();
             serve::run(&arguments)
         }
+        Command::Mirror(arguments) => mirror::run(&arguments),
         Command::Connectors(arguments) => connectors::run(&arguments),
         Command::Tasks(arguments) => tasks::run(&arguments),
         Command::Offsets(arguments) => offsets::run(&arguments),

@@ -2,7 +2,7 @@
 
 use super::{
     CliError, complete,
-    output::{self, Output, Table, clean, painted},
+    output::{self, Format, Output, Table, clean, painted},
     remote::{Access, Rest, block_on, decode},
 };
 use clap::Args;
@@ -97,16 +97,22 @@ pub(super) fn run(arguments: &VerifyArgs) -> Result<(), CliError> {
             (data, report) = block_on(follow(&rest, &path, &Request { repair: true, ..request }))?;
         }
     }
+    conclude(data, report, arguments.repair, arguments.access.output)
+}
+
+/// Prints the report of a run that has ended, and turns its verdict into the exit code.
+pub(super) fn conclude(data: Json, report: Report, has_repaired: bool, format: Format) -> Result<(), CliError> {
     let names =
         report.tables.iter().filter(|table| table.verdict != Verdict::Equal).map(|table| table.table.clone()).collect();
-    Output { data, names, text: text(&report) }.print(arguments.access.output)?;
+    Output { data, names, text: text(&report) }.print(format)?;
     match (report.verdict.unwrap_or_default(), report.reason) {
         _ if report.state == State::Cancelled => Err(CliError::runtime("the verification was cancelled")),
         (Verdict::Equal, _) => Ok(()),
-        (Verdict::Different, _) if arguments.repair => Err(CliError::drift("the target still differs from its source")),
-        (Verdict::Different, _) => Err(CliError::drift(
-            "the target differs from its source; --repair corrects missing, extra and different rows",
-        )),
+        (Verdict::Different, _) if has_repaired => Err(CliError::drift("the target still differs from its source")),
+        (Verdict::Different, _) => Err(CliError::drift(format!(
+            "the target differs from its source; `levada verify {} --repair` corrects missing, extra and different rows",
+            report.connector
+        ))),
         (verdict, Some(reason)) => Err(CliError::runtime(format!("{}: {reason}", verdict.name()))),
         (verdict, None) => Err(CliError::runtime(format!("not every table was compared: {}", verdict.name()))),
     }

@@ -191,6 +191,7 @@ impl Node {
             admin,
             peers: Arc::new(levada_rest::Peers::new(security::rest_ssl(&settings, &address)?)),
             herder: herder.clone(),
+            mirrors: Arc::new(plugins::mirrors()),
             schemas,
             converters,
             logs,

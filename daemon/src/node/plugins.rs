@@ -9,6 +9,9 @@ use levada_connector_api::NodeSettings;
 #[cfg(any(feature = "postgres", feature = "sql"))]
 use levada_connector_kit::jdbc;
 use levada_env::Env;
+use levada_rest::mirrors::Mirrors;
+#[cfg(any(feature = "iceberg", feature = "postgres", feature = "sql"))]
+use levada_rest::mirrors::TargetKind;
 use std::{io, path::PathBuf, sync::Arc};
 
 /// The file in the data directory that caches the scan results of the jars in `plugin.path`.
@@ -124,6 +127,20 @@ pub(crate) fn builtin(registry: &mut Registry) {
         let (info, factory) = (make().info(), Factory::Sink(Arc::new(move || Ok(make()))));
         registry.add(Plugin::built_in(info, factory));
     }
+}
+
+/// The databases that `levada mirror` can use in this build.
+pub(super) fn mirrors() -> Mirrors {
+    let mirrors = Mirrors::default();
+    #[cfg(feature = "postgres")]
+    let mirrors = mirrors
+        .with_source(levada_connector_postgres::survey_source, levada_connector_postgres::release_source)
+        .with_target(TargetKind::Postgres, levada_connector_postgres::survey_target);
+    #[cfg(feature = "sql")]
+    let mirrors = mirrors.with_target(TargetKind::Sql, levada_connector_sql::survey_target);
+    #[cfg(feature = "iceberg")]
+    let mirrors = mirrors.with_target(TargetKind::Iceberg, levada_connector_iceberg::survey_target);
+    mirrors
 }
 
 #[cfg(test)]

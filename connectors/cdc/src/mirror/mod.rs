@@ -10,6 +10,7 @@ mod description;
 pub mod follow;
 mod layout;
 mod reload;
+pub mod survey;
 mod table_copy;
 
 pub use announcement::{announced_schema, announcement};

@@ -18,6 +18,7 @@ mod replay;
 mod schema;
 mod script;
 mod statement;
+mod survey;
 mod table_text;
 mod target;
 mod textual;
@@ -25,4 +26,5 @@ mod transaction;
 mod verify;
 mod writer;
 
+pub use survey::survey_target;
 pub(crate) use target::entry_points;

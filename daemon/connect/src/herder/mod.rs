@@ -13,6 +13,7 @@ mod events;
 mod fencing;
 mod handle;
 mod health_monitor;
+mod inspection;
 mod launcher;
 mod lost_records;
 mod mirror_reports;

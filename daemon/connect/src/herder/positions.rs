@@ -75,7 +75,7 @@ impl SinkPositions {
     }
 
     /// The number of records in a partition that the group has not committed.
-    pub(crate) fn lag_of(&self, position: &GroupPosition) -> u64 {
+    pub fn lag_of(&self, position: &GroupPosition) -> u64 {
         let next = position.committed.unwrap_or(if self.from_start { position.start } else { position.end });
         u64::try_from(position.end.saturating_sub(next)).unwrap_or(0)
     }

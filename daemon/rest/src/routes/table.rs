@@ -4,8 +4,8 @@
 
 use super::route::{Route, resources, routes};
 use crate::{
-    config_history, connectors, dead_letters, definition, diagnostics, groups, health, monitoring, plugins, preview,
-    records, registry, resync, snapshot, tasks, topics, ui, users, v1::RouteEntry, verifications, worker,
+    config_history, connectors, dead_letters, definition, diagnostics, groups, health, mirrors, monitoring, plugins,
+    preview, records, registry, resync, snapshot, tasks, topics, ui, users, v1::RouteEntry, verifications, worker,
 };
 use axum::Json;
 
@@ -78,6 +78,12 @@ pub(crate) static API: &[Route] = routes! {
     GET    "/v1/connectors/{connector}/dead-letters/resend" => dead_letters::progress, Read, Owner;
     POST   "/v1/connectors/{connector}/dead-letters/resend" => dead_letters::resend, Admin, Owner;
     DELETE "/v1/connectors/{connector}/dead-letters/resend" => dead_letters::stop, Admin, Owner;
+    GET    "/v1/mirrors" => mirrors::routes::list, Read, CatchUp;
+    POST   "/v1/mirrors" => mirrors::routes::create, Admin, FirstWorker;
+    GET    "/v1/mirrors/{mirror}" => mirrors::routes::get, Read, CatchUp;
+    DELETE "/v1/mirrors/{mirror}" => mirrors::routes::remove, Admin, FirstWorker;
+    // Needs the operate role, because it connects to the database.
+    GET    "/v1/mirrors/{mirror}/source" => mirrors::routes::source, Operate, CatchUp;
     GET    "/v1/topics" => topics::list, Read, Local;
     POST   "/v1/topics" => topics::create, Admin, Local;
     GET    "/v1/topics/{topic}" => topics::get, Read, Local;

@@ -7,6 +7,7 @@
 mod connectors;
 mod dead_letters;
 mod log;
+mod mirrors;
 mod worker;
 
 pub(crate) use connectors::TaskHealth;
@@ -23,6 +24,10 @@ pub use levada_connect::{
     validate::FindingList,
 };
 pub(crate) use log::{GroupDetails, GroupSummary, LagSeries, MovedOffsets, ProducedRecords};
+pub use mirrors::{
+    Mirror, MirrorConnector, MirrorFinding, MirrorPlan, MirrorRemoval, MirrorRequest, MirrorSource, MirrorTable,
+    PlannedTable, TableState,
+};
 pub(crate) use worker::{CallerRole, RouteEntry};
 pub(crate) use worker::{LoadedPlugin, PluginChange, RejectedLibrary, RestUser, SupersededPlugin};
 pub use worker::{PluginCatalog, PluginReload, UserList};

@@ -7,6 +7,9 @@ const views = {
   connectors: () => import("./connectors.js"),
   connector: () => import("./connector.js"),
   new: () => import("./new-connector.js"),
+  mirrors: () => import("./mirrors.js"),
+  mirror: () => import("./mirror.js"),
+  "new-mirror": () => import("./new-mirror.js"),
   pipeline: () => import("./pipeline.js"),
   topics: () => import("./topics.js"),
   topic: () => import("./topic.js"),
@@ -17,7 +20,7 @@ const views = {
   cluster: () => import("./cluster.js"),
   users: () => import("./users.js"),
 };
-const sections = { connector: "connectors", new: "connectors", topic: "topics", group: "groups" };
+const sections = { connector: "connectors", new: "connectors", mirror: "mirrors", "new-mirror": "mirrors", topic: "topics", group: "groups" };
 const main = document.getElementById("main");
 let life = new Life();
 // If the role is unknown, every action is offered and the server decides.

@@ -1,0 +1,40 @@
+//! Describes the tables that a mirroring sink would write, for `levada mirror`. Nothing is changed.
+
+use crate::{config::Settings, doctor::Impatient, error::Failure, mirror::table_name};
+use levada_connector_api::{Config, Result};
+use levada_connector_kit::debezium::mirror::survey::{SourceTable, TargetSurvey, TargetTable};
+use levada_iceberg::{
+    Error, MAIN_BRANCH, Table,
+    catalog::{Catalog, CatalogError, TableIdent},
+};
+use std::sync::Arc;
+
+/// Describes the target of an Iceberg sink with `preset=mirror`.
+pub fn survey_target(config: &Config, tables: &[SourceTable]) -> Result<TargetSurvey> {
+    let settings = Settings::read(config)?;
+    let catalog = settings.catalog.open(Arc::new(Impatient))?;
+    catalog.check()?;
+    let mut survey = TargetSurvey::default();
+    for table in tables {
+        // The default names do not use the topic.
+        let ident = table_name(&settings.routing, "", &table.schema, &table.name);
+        let has_rows = has_rows(&*catalog, &ident, &settings).map_err(|failure| failure.of_table(&ident))?;
+        survey.tables.push(TargetTable { name: ident.to_string(), has_rows });
+    }
+    Ok(survey)
+}
+
+fn has_rows(catalog: &dyn Catalog, ident: &TableIdent, settings: &Settings) -> Result<bool, Failure> {
+    let loaded = match catalog.load_table(ident) {
+        Err(CatalogError::NotFound(_)) => return Ok(false),
+        loaded => loaded?,
+    };
+    let Some(head) = loaded.metadata.head(MAIN_BRANCH) else { return Ok(false) };
+    let table = Table::new(Arc::clone(&loaded.metadata), loaded.storage, settings.write_properties.clone())?;
+    let first: Vec<_> = loaded.metadata.schema()?.fields.iter().take(1).cloned().collect();
+    match table.scan(head.snapshot_id, &first).and_then(|mut rows| Ok(rows.next_row()?.is_some())) {
+        // The scan cannot apply them, so the table may have rows.
+        Err(Error::EqualityDeletes { .. }) => Ok(true),
+        found => Ok(found?),
+    }
+}

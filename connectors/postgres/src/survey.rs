@@ -1,0 +1,191 @@
+//! The calls of `levada mirror`: they describe a source and a target, and drop a source's slot and publication.
+
+use crate::{
+    catalog::{self, Publication, Slot, number, text},
+    config::SourceConfig,
+    error::{Error, Result},
+    filter::Filters,
+    jdbc,
+    net::{Credentials, Dialer, LEVADA, Sql, connect_to_validate, identifier, literal},
+};
+use levada_connector_api::{self as api, Config, ConnectorConfig, ConnectorError};
+use levada_connector_cdc::mirror::survey::{
+    DatabaseIdentity, JDBC_STATE_TABLES, SourceSurvey, SourceTable, TargetSurvey, TargetTable,
+};
+use levada_connector_kit::jdbc::{
+    CHECK_TIMEOUT, TableId, run_check,
+    sink::{Dialect, Settings},
+};
+use std::{collections::HashMap, time::Duration};
+
+/// How often a slot that is still in use is tried again, and at what interval. The server notices late that a session has ended.
+const DROP_ATTEMPTS: u32 = 40;
+const DROP_INTERVAL: Duration = Duration::from_millis(250);
+const OBJECT_IN_USE: &str = "55006";
+const INSUFFICIENT_PRIVILEGE: &str = "42501";
+
+fn run<T>(work: impl Future<Output = Result<T>>) -> api::Result<T> {
+    let late = || format!("the server did not respond within {} seconds", CHECK_TIMEOUT.as_secs());
+    Ok(run_check(work)?.ok_or_else(|| ConnectorError::retriable(late()))??)
+}
+
+async fn connect(config: &SourceConfig) -> Result<Sql> {
+    connect_to_validate(config, &Dialer::new(&config.connection)?, &Credentials::of(&config.connection)).await
+}
+
+async fn identity(sql: &Sql) -> Result<DatabaseIdentity> {
+    const ACTION: &str = "the server's identity can't be read";
+    let system = match sql.row(ACTION, "SELECT system_identifier FROM pg_control_system()").await {
+        Err(Error::Server { .. }) => None,
+        row => row?.as_ref().map(|row| text(row, 0).map(str::to_owned)).transpose()?,
+    };
+    // All sessions format a timestamp alike, while the type of `extract` depends on the version.
+    let query = "SELECT pg_postmaster_start_time() AT TIME ZONE 'UTC', oid, pg_is_in_recovery() FROM pg_database \
+                 WHERE datname = current_database()";
+    let row = sql.row(ACTION, query).await?.ok_or_else(|| Error::Protocol("no result for the database".to_owned()))?;
+    let (started, database) = (text(&row, 0)?.to_owned(), text(&row, 1)?.to_owned());
+    Ok(DatabaseIdentity { system, started, database, is_standby: text(&row, 2)? == "t" })
+}
+
+/// Describes the database of a CDC source. Nothing is changed, and no table is read.
+pub fn survey_source(config: &Config) -> api::Result<SourceSurvey> {
+    let config = SourceConfig::parse(config)?;
+    run(async {
+        let sql = connect(&config).await?;
+        let (version, filters) = (catalog::server_version(&sql).await?, Filters::new(&config.capture));
+        let mut listed = Publication::new(&config.streaming).candidates(&sql, version).await?;
+        listed.retain(|(_, id)| filters.table(&id.schema, &id.name));
+        listed.sort_by(|(_, a), (_, b)| a.cmp(b));
+        let rows = estimates(&sql).await?;
+        let table = |(oid, TableId { schema, name })| SourceTable {
+            schema,
+            name,
+            estimated_rows: rows.get(&oid).copied().unwrap_or(0),
+        };
+        let slot = Slot::new(&config.streaming).state(&sql, version).await?;
+        Ok(SourceSurvey {
+            identity: identity(&sql).await?,
+            tables: listed.into_iter().map(table).collect(),
+            slot_bytes: slot.map(|slot| u64::try_from(slot.retained).unwrap_or(0)),
+        })
+    })
+}
+
+/// The estimated rows by OID. A partitioned table has those of its partitions. The live count is zero on a standby and after a
+/// reset of the statistics.
+async fn estimates(sql: &Sql) -> Result<HashMap<u32, u64>> {
+    let query = "WITH own AS (SELECT oid, relispartition, coalesce(nullif(pg_stat_get_live_tuples(oid), 0), \
+                 CASE WHEN pg_stat_get_tuples_deleted(oid) = 0 THEN greatest(reltuples, 0)::bigint END, 0) AS n \
+                 FROM pg_class WHERE relkind = 'r') SELECT oid, n FROM own UNION ALL \
+                 SELECT pg_partition_root(oid)::oid, sum(n)::bigint FROM own WHERE relispartition GROUP BY 1";
+    let rows = sql.rows("the tables' sizes can't be read", query).await?;
+    let known = rows.iter().filter_map(|row| Some((number(row, 0).ok()?, number(row, 1).ok()?)));
+    Ok(known.collect())
+}
+
+/// Drops the slot of a stopped CDC source, and with `drops_publication` its publication. Returns what the role may not drop, with
+/// the SQL to run.
+pub fn release_source(config: &Config, drops_publication: bool) -> api::Result<Vec<String>> {
+    let config = SourceConfig::parse(config)?;
+    run(async {
+        let (sql, slot) = (connect(&config).await?, Slot::new(&config.streaming));
+        let state = slot.state(&sql, catalog::server_version(&sql).await?).await?;
+        // Slot names are unique on a server, so one of another database is not this source's.
+        if state.is_some_and(|state| state.database == config.connection.dbname) {
+            drop_slot(&sql, &slot).await?;
+        }
+        if !drops_publication {
+            return Ok(Vec::new());
+        }
+        let name = &config.streaming.publication_name;
+        let statement = format!("DROP PUBLICATION IF EXISTS {};", identifier(name));
+        match sql.execute(&format!("publication {name} can't be dropped"), &statement).await {
+            // 25006: the server is a standby.
+            Err(error) if matches!(error.code(), Some(INSUFFICIENT_PRIVILEGE | "25006")) => {
+                Ok(vec![format!("{error}; run on the primary, as its owner: {statement}")])
+            }
+            dropped => dropped.map(|()| Vec::new()),
+        }
+    })
+}
+
+async fn drop_slot(sql: &Sql, slot: &Slot) -> Result<()> {
+    for _ in 1..DROP_ATTEMPTS {
+        match slot.drop(sql).await {
+            Err(error) if error.code() == Some(OBJECT_IN_USE) => tokio::time::sleep(DROP_INTERVAL).await,
+            dropped => return dropped,
+        }
+    }
+    slot.drop(sql).await
+}
+
+/// Describes the tables that a mirroring JDBC sink would write. Nothing is changed.
+pub fn survey_target(config: &Config, tables: &[SourceTable]) -> api::Result<TargetSurvey> {
+    let settings = Settings::read(Dialect::Debezium, config)?;
+    let (connection, login) =
+        jdbc::connection(&settings.url, settings.user.as_deref(), settings.password.clone(), Duration::ZERO)
+            .ok_or_else(|| ConnectorError::config("connection.url: no user is given; set connection.username"))?;
+    run(async {
+        let options = settings.url.get("options").unwrap_or_default();
+        let sql = Sql::connect_with(&Dialer::new(&connection)?, &login, None, LEVADA, options).await?;
+        // A policy must not make a table look empty.
+        sql.execute("the session can't be prepared", "SET row_security = off").await?;
+        let identity = identity(&sql).await?;
+        let reserved = JDBC_STATE_TABLES.map(|name| format!("public.{name}")).into();
+        let mut survey = TargetSurvey { reserved, ..TargetSurvey::default() };
+        survey.obstacles.extend(identity.is_standby.then(|| "it is a standby; name the primary".to_owned()));
+        survey.identity = Some(identity);
+        let grants = describe_tables(&sql, &login, tables, &mut survey.tables).await?;
+        if !grants.is_empty() {
+            let (user, grants) = (&login.user, grants.join(" "));
+            survey.obstacles.push(format!("role {user} lacks privileges; run as superuser: {grants}"));
+        }
+        Ok(survey)
+    })
+}
+
+/// Adds the target of each table to `found`, and returns the statements that grant what the sink lacks.
+async fn describe_tables(
+    sql: &Sql,
+    login: &Credentials,
+    tables: &[SourceTable],
+    found: &mut Vec<TargetTable>,
+) -> Result<Vec<String>> {
+    const ACTION: &str = "the target's tables can't be inspected";
+    let role = identifier(&login.user);
+    let names = |name: fn(&SourceTable) -> &str| {
+        format!("ARRAY[{}]::text[]", tables.iter().map(|table| literal(name(table))).collect::<Vec<_>>().join(", "))
+    };
+    // The last row stands for the sink's own tables, which it creates in the default schema.
+    let query = format!(
+        "SELECT t.schema, n.oid IS NOT NULL, has_database_privilege(current_database(), 'CREATE'), \
+         coalesce(has_schema_privilege(n.oid, 'CREATE') AND has_schema_privilege(n.oid, 'USAGE'), false), \
+         c.oid IS NOT NULL, coalesce(pg_has_role(c.relowner, 'USAGE'), false) \
+         FROM unnest({} || coalesce(current_schema()::text, 'public'), {}) WITH ORDINALITY t (schema, name, place) \
+         LEFT JOIN pg_namespace n ON n.nspname = t.schema \
+         LEFT JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.name ORDER BY t.place",
+        names(|table| &table.schema),
+        names(|table| &table.name)
+    );
+    let mut grants = Vec::new();
+    for (place, row) in sql.rows(ACTION, &query).await?.iter().enumerate() {
+        let (schema, is) = (identifier(text(row, 0)?), |index| text(row, index).is_ok_and(|value| value == "t"));
+        let (has_schema, may_create_schema, may_create, exists, is_owned) = (is(1), is(2), is(3), is(4), is(5));
+        let grant = match (has_schema, place < tables.len() && may_create_schema) {
+            (true, _) => (!may_create).then(|| format!("GRANT USAGE, CREATE ON SCHEMA {schema} TO {role};")),
+            (false, true) => None,
+            (false, false) => Some(format!("CREATE SCHEMA {schema} AUTHORIZATION {role};")),
+        };
+        grants.extend(grant.filter(|grant| !grants.contains(grant)));
+        let Some(table) = tables.get(place) else { break };
+        let id = TableId { schema: table.schema.clone(), name: table.name.clone() };
+        // Only the owner of a table can alter it.
+        grants.extend((exists && !is_owned).then(|| format!("ALTER TABLE {} OWNER TO {role};", id.quoted())));
+        let has_rows = exists
+            && is_owned
+            && may_create
+            && sql.row(ACTION, &format!("SELECT 1 FROM {} LIMIT 1", id.quoted())).await?.is_some();
+        found.push(TargetTable { name: id.to_string(), has_rows });
+    }
+    Ok(grants)
+}

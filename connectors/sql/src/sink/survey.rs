@@ -1,0 +1,87 @@
+//! Describes the tables that a mirroring sink would write, for `levada mirror`. Nothing is changed.
+
+use super::target::Target;
+use crate::{
+    catalog,
+    connection::Connection,
+    error::{Class, Error, Result},
+};
+use levada_connector_api::{self as api, Config};
+use levada_connector_kit::{
+    debezium::mirror::survey::{JDBC_STATE_TABLES, SourceTable, TargetSurvey, TargetTable},
+    jdbc::{
+        Backend, CHECK_TIMEOUT, run_check,
+        sink::{Dialect, check::Checks, database::Database, route::mirrored_name},
+    },
+};
+
+const ACTION: &str = "the target's tables cannot be inspected";
+
+/// Describes the target of a JDBC sink with `preset=mirror`.
+pub fn survey_target(config: &Config, tables: &[SourceTable]) -> api::Result<TargetSurvey> {
+    let target = Target::new(Dialect::Debezium, config)?;
+    let survey = run_check(async {
+        let mut connection = target.connect_for_check().await?;
+        let survey = describe(target.settings.url.backend, connection.as_mut(), tables).await;
+        if let Some(connection) = connection {
+            connection.close().await;
+        }
+        survey
+    })?;
+    Ok(survey.ok_or_else(|| Error::no_response(CHECK_TIMEOUT.as_secs()))??)
+}
+
+/// `connection` is `None` for an SQLite file that does not exist yet.
+async fn describe(
+    backend: Backend,
+    mut connection: Option<&mut Connection>,
+    tables: &[SourceTable],
+) -> Result<TargetSurvey> {
+    let reserved = JDBC_STATE_TABLES.map(str::to_owned).into();
+    let mut survey = TargetSurvey { reserved, ignores_case: true, ..TargetSurvey::default() };
+    if let Some(connection) = connection.as_deref_mut().filter(|connection| !connection.is_sqlite()) {
+        let settings = connection.rows(ACTION, "SELECT @@lower_case_table_names").await?;
+        survey.ignores_case = settings.first().is_some_and(|row| row.text(0) != "0");
+        survey.obstacles.extend(missing_privileges(connection).await?);
+    }
+    for SourceTable { schema, name, .. } in tables {
+        let name = mirrored_name(backend, schema, name);
+        let mut has_rows = false;
+        if let Some(connection) = connection.as_deref_mut().filter(|_| survey.obstacles.is_empty())
+            && let Some(table) = catalog::load(connection, &name, crate::error::URL_KEY).await?
+        {
+            has_rows = !connection.rows(ACTION, format!("SELECT 1 FROM {} LIMIT 1", table.sql)).await?.is_empty();
+        }
+        survey.tables.push(TargetTable { name: name.name, has_rows });
+    }
+    Ok(survey)
+}
+
+/// MySQL checks privileges when it prepares a statement, and before it looks for the table.
+async fn missing_privileges(connection: &mut Connection) -> Result<Option<String>> {
+    let statements = [
+        "CREATE TABLE levada_probe (id INT)",
+        "SELECT id FROM levada_probe",
+        "INSERT INTO levada_probe VALUES (1)",
+        "UPDATE levada_probe SET id = 1",
+        "DELETE FROM levada_probe",
+        "ALTER TABLE levada_probe ADD other INT",
+        "DROP TABLE levada_probe",
+    ];
+    for statement in statements {
+        if connection.prepare(ACTION, statement.to_owned()).await.is_err_and(|error| error.class() == Class::Denied) {
+            let rows = connection.rows(ACTION, "SELECT CURRENT_USER(), DATABASE()").await?;
+            let (account, database) = rows.first().map(|row| (row.text(0), row.text(1))).unwrap_or_default();
+            let ((user, host), quote) =
+                (account.rsplit_once('@').unwrap_or((&account, "%")), |name| connection.backend.quote(name));
+            return Ok(Some(format!(
+                "user {account} lacks privileges; run as administrator: GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, \
+                 DROP, INDEX ON {}.* TO {}@{};",
+                quote(&database),
+                quote(user),
+                quote(host)
+            )));
+        }
+    }
+    Ok(None)
+}

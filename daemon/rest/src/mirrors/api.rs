@@ -1,0 +1,62 @@
+//! Calls the node's own routes with the caller's credentials. In a group, each call is forwarded as a client's would be.
+
+use crate::{RestState, error::RestError};
+use axum::{
+    Router,
+    body::{Body, to_bytes},
+    http::{HeaderMap, HeaderValue, Method, Request, StatusCode, header},
+};
+use levada_env::time::{self, Duration};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tower::ServiceExt as _;
+
+/// The largest response (invariant 9).
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
+/// How often a change is tried while it conflicts with a rebalance or another operation, and at what interval.
+const ATTEMPTS: u32 = 20;
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(super) struct Api {
+    router: Router,
+    authorization: Option<HeaderValue>,
+}
+
+impl Api {
+    pub(super) fn new(rest: &RestState, headers: &HeaderMap) -> Self {
+        Self { router: crate::router(rest.clone()), authorization: headers.get(header::AUTHORIZATION).cloned() }
+    }
+
+    /// Reads a resource; `None` if that fails.
+    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
+        serde_json::from_value(self.call(Method::GET, path, None).await.ok()?).ok()
+    }
+
+    pub(super) async fn change(&self, method: Method, path: &str, body: Option<&Value>) -> Result<(), RestError> {
+        for _ in 1..ATTEMPTS {
+            match self.call(method.clone(), path, body).await {
+                Err(error) if error.status() == StatusCode::CONFLICT => time::sleep(RETRY_INTERVAL).await,
+                outcome => return outcome.map(drop),
+            }
+        }
+        self.call(method, path, body).await.map(drop)
+    }
+
+    async fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, RestError> {
+        let internal = || RestError::http(StatusCode::INTERNAL_SERVER_ERROR);
+        let mut request = Request::builder().method(method).uri(path).header(header::CONTENT_TYPE, "application/json");
+        if let Some(authorization) = &self.authorization {
+            request = request.header(header::AUTHORIZATION, authorization);
+        }
+        let request = request.body(body.map_or_else(Body::empty, |body| body.to_string().into()));
+        let Ok(response) = self.router.clone().oneshot(request.map_err(|_| internal())?).await;
+        let status = response.status();
+        let bytes = to_bytes(response.into_body(), MAX_RESPONSE_BYTES).await.map_err(|_| internal())?;
+        let body: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        match body["message"].as_str() {
+            _ if status.is_success() => Ok(body),
+            Some(message) => Err(RestError::new(status, message)),
+            None => Err(RestError::http(status)),
+        }
+    }
+}

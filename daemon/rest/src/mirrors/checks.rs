@@ -1,0 +1,193 @@
+//! Decides whether a mirror can be created: the checks of `levada doctor`, and those that concern both databases.
+
+use super::{
+    definition::{Definition, TABLES_KEY, differing_keys, has_preset},
+    name::MirrorName,
+};
+use crate::{
+    RestState,
+    error::RestError,
+    v1::{MirrorFinding, MirrorPlan, PlannedTable},
+};
+use levada_connector_api::Config;
+use levada_connector_cdc::mirror::survey::{SourceSurvey, SourceTable, TargetSurvey};
+use std::collections::BTreeMap;
+
+type Result<T, E = RestError> = std::result::Result<T, E>;
+
+const SOURCE: &str = "source";
+const TARGET: &str = "target";
+/// The tables that a message names.
+const NAMED_TABLES: usize = 20;
+
+fn error(side: &str, message: impl Into<String>) -> MirrorFinding {
+    MirrorFinding { side: side.to_owned(), is_error: true, message: message.into() }
+}
+
+pub(super) fn planned(table: &SourceTable) -> PlannedTable {
+    let name = format!("{}.{}", table.schema, table.name);
+    PlannedTable { table: name, estimated_rows: table.estimated_rows, ..PlannedTable::default() }
+}
+
+/// Runs all checks, and changes nothing.
+pub(super) async fn examine(rest: &RestState, definition: &Definition) -> Result<MirrorPlan> {
+    let (survey_source, survey_target) = (rest.mirrors.source()?.0, rest.mirrors.target(definition.kind)?);
+    let (name, mut plan) = (&definition.name, definition.plan());
+    let (source_name, sink_name) = (name.source(), name.sink());
+    plan.findings = conflicts(rest, definition);
+    let source = rest.herder.inspect(&definition.source, survey_source).await;
+    plan.tables = source.iter().flat_map(|source| &source.tables).map(planned).collect();
+    // A creation or removal that was interrupted leaves a sink alone, or a stopped source without a slot.
+    let (view, has_no_slot) = (rest.herder.view(), source.as_ref().is_ok_and(|source| source.slot_bytes.is_none()));
+    let is_stopped = view.target_state(&source_name) == Some(levada_connect::store::TargetState::Stopped);
+    if !plan.findings.is_empty() {
+        return Ok(plan);
+    }
+    if view.contains(&source_name) && !(is_stopped && has_no_slot) {
+        plan.exists = view.contains(&sink_name);
+        let text =
+            format!("connector {source_name} exists without its sink; first run `levada mirror --remove {name}`");
+        plan.findings.extend((!plan.exists).then(|| error(SOURCE, text)));
+        return Ok(plan);
+    }
+    let (of_source, of_sink) = tokio::join!(
+        doctor(rest, SOURCE, &source_name, &definition.source),
+        doctor(rest, TARGET, &sink_name, &definition.sink)
+    );
+    let (mut of_source, mut of_sink) = (of_source?, of_sink?);
+    let is_usable = |findings: &[MirrorFinding]| !findings.iter().any(|finding| finding.is_error);
+    match &source {
+        Err(cause) if is_usable(&of_source) => of_source = vec![error(SOURCE, cause.to_string())],
+        Err(_) => {}
+        Ok(source) => of_source.extend(source_errors(definition, source)),
+    }
+    if is_usable(&of_sink) {
+        let tables = source.as_ref().map(|source| source.tables.clone()).unwrap_or_default();
+        match rest.herder.inspect(&definition.sink, move |config| survey_target(config, &tables)).await {
+            Err(cause) => of_sink = vec![error(TARGET, cause.to_string())],
+            Ok(target) => {
+                // The survey's statements cover what the sink's own check of privileges has found.
+                of_sink.retain(|_| target.obstacles.is_empty());
+                of_sink.extend(target_errors(&source.unwrap_or_default(), &target, definition.adopts()));
+                for (table, copy) in plan.tables.iter_mut().zip(target.tables) {
+                    (table.target_table, table.target_has_rows) = (Some(copy.name), copy.has_rows);
+                }
+            }
+        }
+    }
+    plan.findings = [of_source, of_sink, topic_errors(rest, name).await?].concat();
+    plan.findings.sort_by_key(|finding| !finding.is_error);
+    Ok(plan)
+}
+
+async fn doctor(rest: &RestState, side: &str, name: &str, config: &Config) -> Result<Vec<MirrorFinding>> {
+    let entries = config.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
+    let raw = entries.chain([("name".to_owned(), Some(name.to_owned()))]).collect();
+    let found = rest.herder.findings(&raw).await?.findings.into_iter().map(|finding| MirrorFinding {
+        side: side.to_owned(),
+        is_error: finding.severity == "error",
+        message: match finding.key.filter(|key| !finding.message.contains(key)) {
+            Some(key) => format!("{key}: {}", finding.message),
+            None => finding.message,
+        },
+    });
+    Ok(found.collect())
+}
+
+/// The connectors that have this mirror's names or topic prefix, and are something else.
+fn conflicts(rest: &RestState, definition: &Definition) -> Vec<MirrorFinding> {
+    let (view, name, mut found) = (rest.herder.view(), &definition.name, Vec::new());
+    for (side, connector, wanted) in
+        [(SOURCE, name.source(), &definition.source), (TARGET, name.sink(), &definition.sink)]
+    {
+        let Some(stored) = view.describe(&connector).map(|stored| stored.config) else { continue };
+        let keys = differing_keys(wanted, &stored);
+        if !has_preset(&stored) {
+            found.push(error(side, format!("connector {connector} exists and is not a mirror's; choose another name")));
+        } else if !keys.is_empty() {
+            let keys = keys.join(", ");
+            let text = format!(
+                "mirror {name} exists with another {keys}; choose another name, change connector {connector}, or first run \
+                 `levada mirror --remove {name}`"
+            );
+            found.push(error(side, text));
+        }
+    }
+    for other in view.names().into_iter().filter(|other| *other != name.source()) {
+        if view.setting(&other, "topic.prefix").is_some_and(|prefix| name.owns_topic(&format!("{}.", prefix.trim()))) {
+            let text = format!("connector {other} writes the topics {}.*; choose another name", name.topic_prefix());
+            found.push(error(SOURCE, text));
+        }
+    }
+    found
+}
+
+/// The topics of a mirror that exist, and the consumer groups other than its sink's that have read them.
+pub(super) async fn topics(rest: &RestState, name: &MirrorName) -> Result<(Vec<String>, Vec<String>)> {
+    let all = rest.admin.topics.list().await?.into_iter().map(|topic| topic.name);
+    let topics: Vec<_> = all.filter(|topic| name.owns_topic(topic)).collect();
+    let mut readers = if topics.is_empty() { Vec::new() } else { rest.admin.groups.readers_of(&topics).await? };
+    readers.retain(|group| *group != format!("connect-{}", name.sink()));
+    Ok((topics, readers))
+}
+
+/// The records of an earlier mirror would be applied to the target, and may be deleted only if nobody else reads them.
+async fn topic_errors(rest: &RestState, name: &MirrorName) -> Result<Vec<MirrorFinding>> {
+    let (_, readers) = topics(rest, name).await?;
+    let text = format!(
+        "the topics {}.* of an earlier mirror are read by the consumer groups {}; choose another name, or delete the topics",
+        name.topic_prefix(),
+        readers.join(", ")
+    );
+    Ok(Vec::from_iter((!readers.is_empty()).then(|| error(SOURCE, text))))
+}
+
+fn source_errors(definition: &Definition, source: &SourceSurvey) -> Vec<MirrorFinding> {
+    let (slot, mut found) = (definition.name.slot(), Vec::new());
+    if source.slot_bytes.is_some() {
+        let text = format!(
+            "replication slot {slot} exists, so another mirror may be using it; choose another name. If nothing will read it \
+             again, run: SELECT pg_drop_replication_slot('{slot}');"
+        );
+        found.push(error(SOURCE, text));
+    }
+    if source.tables.is_empty() && definition.source.contains_key(TABLES_KEY) {
+        let text =
+            "no table is selected; a pattern must match the whole of schema.table, as 'public\\.(orders|items)' does";
+        found.push(error(SOURCE, text));
+    }
+    found
+}
+
+pub(super) fn target_errors(source: &SourceSurvey, target: &TargetSurvey, adopts: bool) -> Vec<MirrorFinding> {
+    if target.identity.as_ref().is_some_and(|identity| identity.is_same(&source.identity)) {
+        return vec![error(
+            TARGET,
+            "it is the source's own database, or its primary or standby; name another database",
+        )];
+    }
+    let mut found: Vec<_> = target.obstacles.iter().map(|obstacle| error(TARGET, obstacle)).collect();
+    let mut copies = BTreeMap::<_, Vec<_>>::new();
+    for (table, copy) in source.tables.iter().zip(&target.tables) {
+        let name = if target.ignores_case { copy.name.to_lowercase() } else { copy.name.clone() };
+        if target.reserved.contains(&name) {
+            found.push(error(TARGET, format!("the sink keeps its own state in table {name}; select the other tables")));
+        }
+        copies.entry(name).or_default().push(planned(table).table);
+    }
+    for (copy, tables) in copies.into_iter().filter(|(_, tables)| tables.len() > 1).take(NAMED_TABLES) {
+        let text = format!("the tables {} would share the table {copy}; select only one of them", tables.join(" and "));
+        found.push(error(TARGET, text));
+    }
+    let filled: Vec<_> = target.tables.iter().filter(|copy| copy.has_rows).map(|copy| copy.name.as_str()).collect();
+    if !filled.is_empty() && !adopts {
+        let more = filled.len().saturating_sub(NAMED_TABLES);
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        let text = format!(
+            "these tables already have rows: {}{more}. Empty them, or pass --adopt to replace their rows with the source's",
+            filled[..filled.len().min(NAMED_TABLES)].join(", ")
+        );
+        found.push(error(TARGET, text));
+    }
+    found
+}

@@ -1,0 +1,107 @@
+//! The two configurations of a mirror. Pure.
+
+use super::{
+    endpoint::{self, TargetKind},
+    name::MirrorName,
+    url::{InvalidMirror, Parser},
+};
+use crate::v1::{MirrorConnector, MirrorPlan, MirrorRequest};
+use levada_connector_api::Config;
+use levada_telemetry::credentials::is_literal;
+
+pub(super) const TABLES_KEY: &str = "table.include.list";
+/// The source's key with which its first snapshot replaces the rows of the target's tables.
+const ADOPT_KEY: &str = "snapshot.reload";
+/// The Iceberg sink's key with which it continues the tables of an earlier mirror.
+const TAKEOVER_KEY: &str = "iceberg.tables.takeover-enabled";
+
+/// A mirror as a request describes it. It holds passwords, so it has no `Debug` (invariant 12).
+pub struct Definition {
+    pub(super) name: MirrorName,
+    pub(super) kind: TargetKind,
+    pub(super) source: Config,
+    pub(super) sink: Config,
+}
+
+fn given(text: Option<&String>) -> Option<&str> {
+    text.map(String::as_str).filter(|text| !text.is_empty())
+}
+
+impl Definition {
+    /// Parses the URLs of a request.
+    pub fn new(request: &MirrorRequest) -> Result<Self, InvalidMirror> {
+        let parser = |side| Parser { side, directory: request.directory.as_deref() };
+        let mut source = endpoint::source(parser("source"), &request.source, given(request.source_password.as_ref()))?;
+        let (kind, mut sink) =
+            endpoint::target(parser("target"), &request.target, given(request.target_password.as_ref()))?;
+        let name = match &request.name {
+            Some(name) => MirrorName::new(name)?,
+            None => MirrorName::of_database(source.get("database.dbname").map_or("", String::as_str))?,
+        };
+        if request.tables.as_deref().is_some_and(|tables| tables.trim().is_empty()) {
+            return Err(InvalidMirror::new("tables", "it is empty; omit it to select all tables"));
+        }
+        let own = [
+            ("topic.prefix", Some(name.topic_prefix())),
+            ("slot.name", Some(name.slot())),
+            ("publication.name", Some(name.slot())),
+            (TABLES_KEY, request.tables.clone()),
+            (ADOPT_KEY, request.adopt.then(|| "true".to_owned())),
+        ];
+        source.extend(own.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
+        sink.insert("topics.regex".to_owned(), format!("{}\\..+", name.topic_prefix()));
+        if request.adopt && kind == TargetKind::Iceberg {
+            sink.insert(TAKEOVER_KEY.to_owned(), "true".to_owned());
+        }
+        Ok(Self { name, kind, source, sink })
+    }
+
+    /// The plan before any check. It has no secret.
+    pub fn plan(&self) -> MirrorPlan {
+        let file = |name: String, side: &str, config: &Config| {
+            let shown = |(key, value): (&String, &String)| {
+                let is_hidden = endpoint::is_secret(key) && is_literal(value);
+                (key.clone(), if is_hidden { placeholder(side, key) } else { value.clone() })
+            };
+            MirrorConnector { name, config: config.iter().map(shown).collect() }
+        };
+        MirrorPlan {
+            name: self.name.to_string(),
+            source: endpoint::address(&self.source),
+            target: endpoint::address(&self.sink),
+            connectors: vec![
+                file(self.name.source(), "SOURCE", &self.source),
+                file(self.name.sink(), "TARGET", &self.sink),
+            ],
+            ..MirrorPlan::default()
+        }
+    }
+
+    pub(super) fn adopts(&self) -> bool {
+        self.source.contains_key(ADOPT_KEY)
+    }
+}
+
+/// A placeholder such as `${env:LEVADA_SOURCE_PASSWORD}`.
+fn placeholder(side: &str, key: &str) -> String {
+    let key =
+        ["database.", "connection.", "iceberg.catalog."].iter().fold(key, |key, start| key.trim_start_matches(start));
+    format!("${{env:LEVADA_{side}_{}}}", key.to_ascii_uppercase().replace(['.', '-'], "_"))
+}
+
+/// The keys in which a stored configuration is not the `wanted` one. Keys that users have added do not count, unless the request
+/// could have set them.
+pub(super) fn differing_keys(wanted: &Config, stored: &Config) -> Vec<String> {
+    let is_placeholder =
+        |key: &str| stored.get(key).is_some_and(|value| endpoint::is_secret(key) && !is_literal(value));
+    let differs = |key: &&str| {
+        ![ADOPT_KEY, TAKEOVER_KEY].contains(key) && !is_placeholder(key) && wanted.get(*key) != stored.get(*key)
+    };
+    let absent = [TABLES_KEY, "database.port"].into_iter().filter(|key| !wanted.contains_key(*key));
+    wanted.keys().map(String::as_str).chain(absent).filter(differs).map(str::to_owned).collect()
+}
+
+/// Whether a stored configuration has `preset=mirror`.
+pub(super) fn has_preset(config: &Config) -> bool {
+    config.get("preset").is_some_and(|preset| preset.trim().eq_ignore_ascii_case("mirror"))
+}

@@ -1,0 +1,131 @@
+//! Creates and removes the connectors of a mirror. Both sequences can be repeated after an interruption at any step.
+
+use super::{
+    api::Api,
+    checks,
+    definition::{Definition, has_preset},
+    name::MirrorName,
+};
+use crate::{RestState, error::RestError, v1::MirrorRemoval};
+use axum::http::{Method, StatusCode};
+use levada_connector_api::Config;
+use serde_json::json;
+
+type Result<T, E = RestError> = std::result::Result<T, E>;
+
+/// Creates a mirror that has passed the checks. After a failure, neither connector exists.
+pub(super) async fn create(rest: &RestState, api: &Api, definition: &Definition) -> Result<()> {
+    let Err(error) = start(rest, api, definition).await else { return Ok(()) };
+    // The source starts last, so there is no slot or publication to drop.
+    let name = &definition.name;
+    let outcome = match delete(api, name).await {
+        Ok(()) => "nothing was created".to_owned(),
+        Err(cause) => format!("{}; run `levada mirror --remove {name}`", cause.message()),
+    };
+    Err(RestError::new(error.status(), format!("{}; {outcome}", error.message())))
+}
+
+/// The connectors are created as stopped, so that nothing of an earlier mirror with this name is left when they start.
+async fn start(rest: &RestState, api: &Api, definition: &Definition) -> Result<()> {
+    let name = &definition.name;
+    let connectors = [(name.sink(), &definition.sink), (name.source(), &definition.source)];
+    delete(api, name).await?;
+    for (connector, config) in &connectors {
+        let body = json!({ "name": connector, "config": config, "initial_state": "STOPPED" });
+        api.change(Method::POST, "/connectors", Some(&body)).await?;
+        reset_offsets(api, connector).await?;
+    }
+    for topic in checks::topics(rest, name).await?.0 {
+        rest.admin.topics.delete(&topic).await?;
+    }
+    for (connector, _) in &connectors {
+        api.change(Method::PUT, &format!("/connectors/{connector}/resume"), None).await?;
+    }
+    Ok(())
+}
+
+async fn reset_offsets(api: &Api, connector: &str) -> Result<()> {
+    let reset = api.change(Method::DELETE, &format!("/connectors/{connector}/offsets"), None).await;
+    reset.map_err(|error| {
+        RestError::new(error.status(), format!("the offsets of {connector} could not be reset: {}", error.message()))
+    })
+}
+
+/// Deletes the connectors that exist. A sink without a source is recognized as a leftover, so the source goes first.
+async fn delete(api: &Api, name: &MirrorName) -> Result<()> {
+    for connector in [name.source(), name.sink()] {
+        match api.change(Method::DELETE, &format!("/connectors/{connector}"), None).await {
+            Err(error) if error.status() != StatusCode::NOT_FOUND => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// The stored configurations of a mirror's source and sink. At least one exists.
+pub(super) fn stored(rest: &RestState, name: &MirrorName) -> Result<(Option<Config>, Option<Config>)> {
+    let config = |connector: String| rest.herder.view().describe(&connector).map(|stored| stored.config);
+    let found = (config(name.source()), config(name.sink()));
+    if found == (None, None) || !found.0.iter().chain(&found.1).all(has_preset) {
+        return Err(RestError::not_found(format!("Mirror {name} not found")));
+    }
+    Ok(found)
+}
+
+/// Removes a mirror, and keeps its target's tables. The connectors stay until the slot is dropped, because only they have the
+/// credentials for that.
+pub(super) async fn remove(rest: &RestState, api: &Api, name: &MirrorName) -> Result<MirrorRemoval> {
+    let (source, sink) = stored(rest, name)?;
+    let connectors = [source.as_ref().map(|_| name.source()), sink.map(|_| name.sink())];
+    for connector in connectors.iter().flatten() {
+        api.change(Method::PUT, &format!("/connectors/{connector}/stop"), None).await?;
+    }
+    let mut leftovers = match &source {
+        Some(config) => release(rest, name, config).await?,
+        None => vec![format!(
+            "connector {} was already deleted, so its database is not known. If they still exist there, run: SELECT \
+             pg_drop_replication_slot('{slot}'); DROP PUBLICATION {slot};",
+            name.source(),
+            slot = name.slot()
+        )],
+    };
+    // The target may be gone. The next mirror with this name resets the offsets again.
+    for connector in connectors.iter().flatten() {
+        leftovers.extend(reset_offsets(api, connector).await.err().map(|error| error.message().to_owned()));
+    }
+    match checks::topics(rest, name).await? {
+        (topics, readers) if readers.is_empty() => {
+            for topic in topics {
+                let deleted = rest.admin.topics.delete(&topic).await;
+                leftovers.extend(deleted.err().map(|error| format!("topic {topic} was not deleted: {error}")));
+            }
+        }
+        (_, readers) => leftovers.push(format!(
+            "the topics {}.* stay, because the consumer groups {} read them; `levada topics delete` deletes them",
+            name.topic_prefix(),
+            readers.join(", ")
+        )),
+    }
+    delete(api, name).await?;
+    Ok(MirrorRemoval { name: name.to_string(), leftovers })
+}
+
+/// Drops the slot, and the publication if it is the mirror's own.
+async fn release(rest: &RestState, name: &MirrorName, config: &Config) -> Result<Vec<String>> {
+    let (release, view, own) = (rest.mirrors.source()?.1, rest.herder.view(), name.slot());
+    let publishes =
+        |connector: &str| view.setting(connector, "publication.name").is_some_and(|name| name.trim() == own);
+    let is_beside = |other: &str| view.setting(other, "database.dbname").as_ref() == config.get("database.dbname");
+    let is_shared = view.names().iter().any(|other| *other != name.source() && publishes(other) && is_beside(other));
+    let is_own = publishes(&name.source()) && !is_shared;
+    let mut leftovers = rest.herder.inspect(config, move |config| release(config, is_own)).await.map_err(|cause| {
+        let text = format!(
+            "the replication slot was not dropped: {cause}. The connectors are stopped; run the command again. If the database \
+             is gone for good, first run `levada connectors delete {}`",
+            name.source()
+        );
+        RestError::new(StatusCode::CONFLICT, text)
+    })?;
+    leftovers.extend((!is_own).then(|| "the publication stays, because other connectors may use it".to_owned()));
+    Ok(leftovers)
+}

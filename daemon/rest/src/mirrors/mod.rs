@@ -1,0 +1,26 @@
+//! Mirrors: a CDC source and a sink with `preset=mirror`, which are created, shown and removed together (ADR 17).
+//!
+//! A mirror has no state of its own. It is the connectors `NAME-source` and `NAME-sink`.
+//!
+//! `url`, `endpoint` and `definition` turn a request into the two configurations, without I/O. `checks` examines the databases,
+//! `lifecycle` creates and removes the connectors, and `status` describes them. Those two use the connectors' own routes through
+//! `api`, so that each step runs on the right worker.
+
+mod api;
+mod checks;
+mod databases;
+mod definition;
+mod endpoint;
+mod lifecycle;
+mod name;
+pub(crate) mod routes;
+mod status;
+#[cfg(test)]
+mod tests;
+mod url;
+
+pub use databases::Mirrors;
+pub use definition::Definition;
+pub use endpoint::TargetKind;
+pub use name::MirrorName;
+pub use url::InvalidMirror;

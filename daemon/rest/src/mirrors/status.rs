@@ -1,0 +1,143 @@
+//! Describes a mirror and its tables, from what its connectors report.
+
+use super::{api::Api, endpoint, lifecycle, name::MirrorName};
+use crate::{
+    RestState,
+    error::RestError,
+    v1::{ChangedTable, ConnectorHealth, Mirror, MirrorTable, TableState, VerificationSummary},
+};
+use levada_connect::herder::Offsets;
+use levada_connector_api::Progress;
+use levada_connector_cdc::{
+    TABLE_KEY,
+    mirror::{Phase, TableCopy},
+};
+use levada_verify::Verdict;
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// The healths from worst to best. In the first [`NOT_RUNNING`], no record moves.
+const HEALTHS: [&str; 7] = ["FAILED", "STALLED", "STOPPED", "PAUSED", "DEGRADED", "STARTING", "HEALTHY"];
+const NOT_RUNNING: usize = 4;
+const SLOT_GAUGE: &str = "postgres_slot_retained_bytes";
+
+/// What the connectors of a mirror report.
+#[derive(Default)]
+pub(super) struct Reports {
+    pub is_running: bool,
+    pub offsets: Offsets,
+    pub progress: Progress,
+    pub changes: Vec<ChangedTable>,
+    pub sink_causes: Vec<String>,
+    /// The sink's lag by topic.
+    pub lags: BTreeMap<String, u64>,
+    /// The last verdicts by target table.
+    pub verdicts: BTreeMap<String, Verdict>,
+}
+
+pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> Result<Mirror, RestError> {
+    let (source_config, sink_config) = lifecycle::stored(rest, name)?;
+    let (source, sink) = (name.source(), name.sink());
+    let (of_source, of_sink) = (health(api, &source).await, health(api, &sink).await);
+    let rank = |health: &ConnectorHealth| HEALTHS.iter().position(|known| *known == health.health).unwrap_or(0);
+    let worst = rank(&of_source).min(rank(&of_sink));
+    let progress: Option<Value> = api.get(&format!("/v1/connectors/{source}/progress")).await;
+    let (positions, verification) = (rest.herder.view().positions(&sink), rest.herder.stored_verification(&sink));
+    let lags = positions.iter().flat_map(|all| {
+        all.partitions.iter().map(|position| (position.partition.topic.to_string(), all.lag_of(position)))
+    });
+    let verdicts = verification.iter().flat_map(|report| &report.tables);
+    let reports = Reports {
+        is_running: worst >= NOT_RUNNING,
+        offsets: rest.herder.offsets(&source).await.unwrap_or_default(),
+        progress: progress
+            .and_then(|body| body["tasks"][0]["progress"].as_object().map(Progress::from_json))
+            .unwrap_or_default(),
+        changes: api.get(&format!("/v1/connectors/{source}/table-changes")).await.unwrap_or_default(),
+        sink_causes: of_sink.causes.clone(),
+        lags: lags.collect(),
+        verdicts: verdicts.map(|table| (table.table.clone(), table.verdict)).collect(),
+    };
+    let slot = reports.progress.gauges.iter().find(|gauge| gauge.name == SLOT_GAUGE);
+    let causes = [&of_source, &of_sink]
+        .into_iter()
+        .flat_map(|health| health.causes.iter().map(|cause| format!("{}: {cause}", health.name)));
+    Ok(Mirror {
+        name: name.to_string(),
+        source: source_config.as_ref().map(endpoint::address).unwrap_or_default(),
+        target: sink_config.as_ref().map(endpoint::address).unwrap_or_default(),
+        health: HEALTHS[worst].to_owned(),
+        causes: causes.collect(),
+        phase: reports.progress.phase.clone(),
+        lag: positions.map(|positions| positions.lag()),
+        slot_bytes: slot.and_then(|gauge| u64::try_from(gauge.value).ok()),
+        verification: verification.map(|report| VerificationSummary {
+            verdict: report.verdict.unwrap_or_default(),
+            finished_ms: report.finished_ms.unwrap_or_default(),
+        }),
+        tables: tables(&reports),
+    })
+}
+
+async fn health(api: &Api, connector: &str) -> ConnectorHealth {
+    api.get(&format!("/v1/connectors/{connector}/health")).await.unwrap_or_else(|| ConnectorHealth {
+        name: connector.to_owned(),
+        causes: vec!["the connector does not exist; remove the mirror, and create it again".to_owned()],
+        ..ConnectorHealth::default()
+    })
+}
+
+/// Whether a message has `name` as a whole word.
+fn mentions(message: &str, name: &str) -> bool {
+    let is_part = |c: char| c.is_alphanumeric() || c == '_';
+    message.match_indices(name).any(|(at, _)| {
+        let (before, after) = (&message[..at], &message[at + name.len()..]);
+        !before.ends_with(|c| is_part(c) || c == '.') && !after.strip_prefix('.').unwrap_or(after).starts_with(is_part)
+    })
+}
+
+/// The names that a target can give the copy of a table.
+fn target_names(table: &str) -> [String; 2] {
+    [table.to_owned(), table.strip_prefix("public.").map_or_else(|| table.replacen('.', "_", 1), str::to_owned)]
+}
+
+pub(super) fn tables(reports: &Reports) -> Vec<MirrorTable> {
+    let histories = reports.offsets.iter().filter_map(|(partition, history)| {
+        Some((partition.get(TABLE_KEY)?.as_str()?, TableCopy::from_offset(history.clone()?)))
+    });
+    let mut copies: BTreeMap<_, _> = histories.filter(|(_, copy)| copy.phase != Phase::Vacated).collect();
+    let reading = || reports.progress.items.iter().filter(|item| !item.finished);
+    for item in reading() {
+        copies.entry(&item.name).or_default();
+    }
+    let describe = |(table, copy): (&&str, &TableCopy)| {
+        let topic = Some(copy.topic()).filter(|topic| !topic.is_empty());
+        let (names, change) = (target_names(table), reports.changes.iter().find(|change| change.table == *table));
+        let is_about = |cause: &&String| {
+            topic.is_some_and(|topic| mentions(cause, topic))
+                || names.iter().any(|name| mentions(cause, &format!("table {name}")))
+        };
+        let stops: Vec<_> = reports.sink_causes.iter().filter(is_about).cloned().collect();
+        let rows_read = reading().find(|item| item.name == *table).map(|item| item.rows.done);
+        let lag = topic.and_then(|topic| reports.lags.get(topic)).copied();
+        let state = match () {
+            () if matches!(copy.phase, Phase::Gone | Phase::Superseded) => TableState::Dropped,
+            () if !stops.is_empty() || !reports.is_running => TableState::Stopped,
+            () if rows_read.is_some() => TableState::Copying,
+            () if change.is_some_and(|change| !change.causes.is_empty()) => TableState::OutOfDate,
+            () if lag.is_none() || copy.phase != Phase::Following => TableState::Waiting,
+            () => TableState::Streaming,
+        };
+        let remarks = change.into_iter().flat_map(|change| change.causes.iter().chain(&change.notices)).cloned();
+        MirrorTable {
+            table: (*table).to_owned(),
+            topic: topic.map(str::to_owned),
+            state,
+            details: stops.into_iter().chain(remarks).collect(),
+            rows_read,
+            lag,
+            verdict: names.iter().find_map(|name| reports.verdicts.get(name)).copied(),
+        }
+    };
+    copies.iter().map(describe).collect()
+}

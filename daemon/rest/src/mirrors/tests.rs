@@ -1,0 +1,134 @@
+//! Tests of the pure parts: URLs, checks and table states.
+
+use super::{
+    checks::target_errors,
+    definition::{Definition, differing_keys},
+    status::{Reports, tables},
+};
+use crate::v1::{MirrorRequest, TableState};
+use levada_connector_cdc::mirror::survey::{SourceSurvey, SourceTable, TargetSurvey, TargetTable};
+use serde_json::json;
+
+const SOURCE: &str = "postgres://app@db/shop";
+
+fn request(source: &str, target: &str) -> MirrorRequest {
+    let directory = Some("/home/me".to_owned());
+    MirrorRequest { source: source.to_owned(), target: target.to_owned(), directory, ..MirrorRequest::default() }
+}
+
+fn define(source: &str, target: &str) -> Definition {
+    Definition::new(&request(source, target)).unwrap()
+}
+
+#[test]
+fn a_source_url_becomes_keys() {
+    let url = "postgresql://a%40b:p@ss%2F+@db:6432/My%20Shop?sslmode=verify-full&sslrootcert=./ca.pem";
+    let expected = json!({
+        "connector.class": "io.debezium.connector.postgresql.PostgresConnector", "preset": "mirror",
+        "database.hostname": "db", "database.port": "6432", "database.dbname": "My Shop", "database.user": "a@b",
+        "database.password": "p@ss/+", "database.sslmode": "verify-full", "database.sslrootcert": "/home/me/ca.pem",
+        "topic.prefix": "mirror-my_shop", "slot.name": "levada_my_shop", "publication.name": "levada_my_shop",
+    });
+    assert_eq!(json!(define(url, "sqlite:a.db").source), expected);
+    for (url, host) in [
+        ("postgres://u@[::1]:5433/d", "[::1]:5433"),
+        ("postgres://u@a:1,b:2/d", "a:1,b:2"),
+        ("postgres://u@/d?host=/run/postgresql&port=5433", "/run/postgresql"),
+    ] {
+        assert_eq!(define(url, "sqlite:a.db").source["database.hostname"], host);
+    }
+}
+
+#[test]
+fn a_target_url_becomes_keys() {
+    for (url, key, value) in [
+        ("postgres://u@h/a%26b?sslkey=k+1", "connection.url", "jdbc:postgresql://h/a%26b?sslkey=/home/me/k%2B1"),
+        ("mysql://u@h:1/d?ssl-ca=/ca", "connection.url", "jdbc:mysql://h:1/d?sslrootcert=/ca&sslMode=VERIFY_CA"),
+        ("sqlite:a b.db", "connection.url", "jdbc:sqlite:/home/me/a b.db"),
+        ("sqlite:///a.db?journal_mode=delete", "connection.url", "jdbc:sqlite:/a.db?journal_mode=delete"),
+        ("iceberg:lake/", "iceberg.catalog.warehouse", "/home/me/lake"),
+        ("iceberg:s3://bucket/a/", "iceberg.catalog.warehouse", "s3://bucket/a"),
+        ("iceberg:s3://id:k%2F@bucket", "iceberg.catalog.s3.secret-access-key", "k/"),
+        ("iceberg:https://id:secret@h/api?warehouse=w", "iceberg.catalog.uri", "https://h/api"),
+        ("iceberg:https://id:secret@h/api?warehouse=w", "iceberg.catalog.credential", "id:secret"),
+    ] {
+        assert_eq!(define(SOURCE, url).sink[key], value, "{url}");
+    }
+}
+
+#[test]
+fn neither_a_plan_nor_an_error_has_a_password() {
+    for target in
+        ["mysql://u:hush@h/d", "iceberg:s3://id:hush@b/p", "iceberg:http://h?token=hush&s3.session-token=hush"]
+    {
+        let plan = json!(define("postgres://u@h/d?password=hush", target).plan()).to_string();
+        assert!(!plan.contains("hush") && plan.contains("${env:LEVADA_SOURCE_PASSWORD}"), "{plan}");
+    }
+    for (url, reason) in [
+        ("postgres://u:1/hush@h/d", "after its host"),
+        ("postgres://u:a?hush@h/d", "after its host"),
+        ("postgres://u:hush/d", "host or port"),
+        ("postgres://u:hush%@h/d", "% escape"),
+        ("postgres://u@h/d?password=a&hush", "no value"),
+        ("postgres://u:hush@h/d?ssl=true", "unknown parameter ssl; it takes sslmode"),
+        ("postgres://u:hush@h/d?sslmode=require&sslmode=disable", "twice"),
+        ("postgres://u:hush@h", "a database"),
+        ("oracle://u:hush@h/d", "write postgres://"),
+    ] {
+        for request in [request(url, "sqlite:a.db"), request(SOURCE, url)] {
+            let error = Definition::new(&request).err().unwrap().to_string();
+            assert!(error.contains(reason) && !error.contains("hush"), "{url}: {error}");
+        }
+    }
+    for target in
+        ["sqlite:", "sqlite::memory:", "iceberg:~/lake", "iceberg:gs://b", "iceberg:lake?a=b", "iceberg:s3://id@b"]
+    {
+        assert!(Definition::new(&request(SOURCE, target)).is_err(), "{target}");
+    }
+    assert!(Definition::new(&MirrorRequest { directory: None, ..request(SOURCE, "sqlite:a.db") }).is_err());
+}
+
+#[test]
+fn a_mirror_with_added_keys_is_the_same_mirror() {
+    let wanted = define(SOURCE, "sqlite:a.db").source;
+    let mut stored = wanted.clone();
+    stored.insert("heartbeat.interval.ms".to_owned(), "1000".to_owned());
+    assert!(differing_keys(&wanted, &stored).is_empty());
+    stored.insert("table.include.list".to_owned(), "public.a".to_owned());
+    assert_eq!(differing_keys(&wanted, &stored), ["table.include.list"]);
+}
+
+#[test]
+fn adoption_does_not_excuse_colliding_names() {
+    let table = |schema: &str, name: &str| SourceTable { schema: schema.into(), name: name.into(), estimated_rows: 0 };
+    let source = SourceSurvey { tables: vec![table("a", "b"), table("public", "A_b")], ..SourceSurvey::default() };
+    let copies = ["a_b", "A_b"].map(|name| TargetTable { name: name.to_owned(), has_rows: true });
+    let target = TargetSurvey { tables: copies.into(), ignores_case: true, ..TargetSurvey::default() };
+    let found = target_errors(&source, &target, true);
+    assert!(matches!(&found[..], [one] if one.message.contains("a.b and public.A_b")), "{found:?}");
+    assert_eq!(target_errors(&source, &target, false).len(), 2);
+}
+
+#[test]
+fn each_table_has_its_own_state() {
+    let history = |table: &str, topic: &str, phase: &str| {
+        let history = json!({ "levada_topic": format!("m.{topic}"), "mirror": { "phase": phase } });
+        (json!({ "levada_table": table }).as_object().cloned().unwrap(), history.as_object().cloned())
+    };
+    let reports = Reports {
+        is_running: true,
+        offsets: vec![
+            history("public.a", "a", "following"),
+            history("public.a_b", "a_b", "following"),
+            history("public.dropped", "dropped", "gone"),
+            history("public.new", "old", "reloading"),
+            history("public.old", "old", "vacated"),
+        ],
+        sink_causes: vec!["the table of topic m.a_b has stopped: a view depends on a column".to_owned()],
+        lags: [("m.a".to_owned(), 3)].into(),
+        ..Reports::default()
+    };
+    let states: Vec<_> = tables(&reports).into_iter().map(|table| (table.state, table.lag)).collect();
+    let expected = [TableState::Streaming, TableState::Stopped, TableState::Dropped, TableState::Waiting];
+    assert_eq!(states, expected.into_iter().zip([Some(3), None, None, None]).collect::<Vec<_>>());
+}

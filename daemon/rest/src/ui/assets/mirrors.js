@@ -1,0 +1,32 @@
+// The list of mirrors.
+import { bytes, count, counted, fill, h, rows, say, short, table } from "./dom.js";
+import { get } from "./api.js";
+import { badge } from "./health.js";
+
+function row({ name }) {
+  const health = h("td.near"), source = h("td.address"), target = h("td.address");
+  const tables = h("td.num"), lag = h("td.num"), slot = h("td.num");
+  const link = h("a", { href: `#/mirror/${encodeURIComponent(name)}` }, name);
+  return { element: h("tr", {}, h("td.name", {}, link), health, source, target, tables, lag, slot), update(mirror) {
+    fill(health, badge(mirror.health));
+    say(source, mirror.source);
+    say(target, mirror.target);
+    say(tables, count(mirror.tables.length));
+    say(lag, short(mirror.lag));
+    say(slot, bytes(mirror.slot_bytes));
+  } };
+}
+
+export function show({ main, life }) {
+  const body = h("tbody"), lead = h("p.lead", {}, "…");
+  const columns = [["Name"], ["Health"], ["Source"], ["Target"], ["Tables", "num"], ["Lag", "num"], ["Slot", "num"]];
+  const list = h("section.card", { hidden: true }, table("Mirrors", columns, body));
+  fill(main, h("div.head", {}, h("div.grow", {}, h("h1", {}, "Mirrors"), lead), h("a.button.admin", { href: "#/new-mirror" }, "New mirror")), list);
+  life.watch(async signal => {
+    const all = await get("/v1/mirrors", signal);
+    say(lead, all.length ? counted(all.length, "mirror") : "No mirrors yet. A mirror copies a PostgreSQL database, and keeps the copy equal through migrations.");
+    list.hidden = !all.length;
+    rows(body, all, mirror => mirror.name, row);
+  });
+  return "Mirrors";
+}

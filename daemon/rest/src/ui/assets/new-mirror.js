@@ -1,0 +1,82 @@
+// The view that creates a mirror: the two databases, the checks, and a picker for the tables.
+import { count, field, fill, h, table } from "./dom.js";
+import { post } from "./api.js";
+
+const TITLE = "New mirror";
+const TARGETS = "postgres://…, mysql://…, sqlite:/PATH/FILE, or iceberg: and a directory, an s3:// location or a catalog's URL. Paths are on the node.";
+
+/** A pattern for exactly this name. An unescaped comma would separate two patterns, and patterns ignore case by default. */
+const literal = name => `(?-i:${name.replace(/[\\^$.|?*+()[\]{},]/g, "\\$&")})`;
+const input = (type, attributes) => h("input", { type, spellcheck: "false", autocomplete: type === "password" ? "new-password" : "off", ...attributes });
+const option = (box, text) => h("label", {}, box, " ", text);
+
+/** The source's tables with a check box each. `pattern` returns null if all are wanted, including future ones. */
+function tablePicker() {
+  const all = h("input", { type: "checkbox", checked: true }), body = h("tbody");
+  const columns = [["Table"], ["Estimated rows", "num"], ["Target table"]];
+  const element = h("section.card.gap", { hidden: true },
+    h("header", {}, h("h2", {}, "Tables"), h("span.grow"), option(all, "All tables, including future ones")), table("Tables", columns, body));
+  let boxes = new Map();
+  all.addEventListener("change", () => { for (const box of boxes.values()) box.checked = all.checked; });
+  function row({ table: name, estimated_rows: size, target_table: copy, target_has_rows: hasRows }, box) {
+    return h("tr", {}, h("td.name", {}, option(box, name)), h("td.num", {}, count(size)), h("td", {}, copy ?? "–", hasRows && [" ", h("span.tag.update", {}, "has rows")]));
+  }
+  return {
+    element,
+    update(tables) {
+      const box = name => h("input", { type: "checkbox", checked: boxes.get(name)?.checked ?? all.checked, onchange: () => { all.checked = false; } });
+      boxes = new Map(tables.map(one => [one.table, box(one.table)]));
+      fill(body, tables.map(one => row(one, boxes.get(one.table))));
+      element.hidden = !tables.length;
+    },
+    pattern() {
+      if (all.checked) return null;
+      const chosen = [...boxes].filter(([, box]) => box.checked).map(([name]) => literal(name));
+      if (!chosen.length) throw new Error("Select at least one table.");
+      return chosen.join(",");
+    },
+  };
+}
+
+export function show({ main }) {
+  const source = input("text", { required: true, placeholder: "postgres://app@db/shop" }), sourcePassword = input("password");
+  const target = input("text", { required: true, placeholder: "sqlite:/var/lib/copies/shop.db" }), targetPassword = input("password");
+  const name = input("text", { placeholder: "The source's database" }), adopt = h("input", { type: "checkbox" });
+  const picker = tablePicker(), findings = h("div.detail", { role: "status" });
+  const check = h("button", { type: "submit" }, "Check"), create = h("button.main", { type: "button" }, "Create mirror");
+  const side = (title, ...children) => h("section.card", {}, h("header", {}, h("h2", {}, title)), h("div.pad.detail", {}, children));
+  const form = h("form", {},
+    h("div.cards", {},
+      side("Source", field("Source URL", source), field("Source password", sourcePassword), field("Name of the mirror", name)),
+      side("Target", field("Target URL", target), h("p.soft.small", {}, TARGETS), field("Target password", targetPassword),
+        option(adopt, "Adopt tables that already have rows, and replace these rows"))),
+    h("div.row", {}, check, create), findings, picker.element);
+  fill(main, h("div.head", {}, h("div.grow", {}, h("div.crumb", {}, h("a", { href: "#/mirrors" }, "Mirrors")), h("h1", {}, TITLE),
+    h("p.lead", {}, "Check lists the tables and what is missing, and changes nothing."))), form);
+
+  const send = (tables, isDryRun) => post("/v1/mirrors", {
+    source: source.value, target: target.value, name: name.value.trim() || null, tables, adopt: adopt.checked,
+    source_password: sourcePassword.value, target_password: targetPassword.value, dry_run: isDryRun,
+  });
+  async function examine() {
+    // The picker needs all tables, and the findings only the chosen ones.
+    const whole = await send(null, true);
+    picker.update(whole.tables);
+    const tables = whole.tables.length ? picker.pattern() : null, plan = tables === null ? whole : await send(tables, true);
+    const lines = plan.findings.map(one => h(`p.finding.${one.is_error ? "error" : "warning"}`, {}, `${one.side}: ${one.message}`));
+    const verdict = plan.exists ? `Mirror ${plan.name} already exists.` : `Mirror ${plan.name} can be created.`;
+    fill(findings, !plan.findings.some(one => one.is_error) && h("p.finding", {}, verdict), lines);
+  }
+  async function start() {
+    location.hash = `#/mirror/${encodeURIComponent((await send(picker.pattern(), false)).name)}`;
+  }
+  async function run(action) {
+    check.disabled = create.disabled = true;
+    fill(findings, h("p.finding.soft", {}, "Connecting to the databases…"));
+    await action().catch(error => fill(findings, h("p.finding.error", {}, error.message)));
+    check.disabled = create.disabled = false;
+  }
+  form.addEventListener("submit", event => { event.preventDefault(); run(examine); });
+  create.addEventListener("click", () => form.reportValidity() && run(start));
+  return TITLE;
+}

@@ -1,0 +1,94 @@
+//! The flags of `levada mirror`, and the request that they make with the caller's environment and directory.
+
+use crate::{
+    cli::{CliError, remote::Access},
+    input_file,
+};
+use clap::Args;
+use levada_env::process::variable;
+use levada_rest::v1::MirrorRequest;
+use std::path::{Path, PathBuf};
+
+/// `levada mirror`.
+#[derive(Args, Clone, Debug)]
+#[command(after_help = r"Examples:
+  levada mirror postgres://app@db/shop --to sqlite:shop.db --wait
+  levada mirror postgres://app@db/shop --to 'mysql://copy@my/shop?sslMode=VERIFY_IDENTITY' --tables 'public\.(orders|items)'
+  levada mirror postgres://app@db/shop --to iceberg:s3://lake/shop --name lake --print
+  levada mirror --remove shop
+
+A password that a URL lacks comes from its file, from LEVADA_SOURCE_PASSWORD or LEVADA_TARGET_PASSWORD, or from PGPASSWORD or MYSQL_PWD.
+The exit code is 2 if a check fails. With --wait it is 0 if all tables are equal, 4 if rows differ, and 1 otherwise.")]
+pub(in crate::cli) struct MirrorArgs {
+    /// Database to copy: `postgres://USER@HOST:PORT/DATABASE`
+    #[arg(required_unless_present = "remove")]
+    pub source: Option<String>,
+    /// Takes a misplaced URL, which clap's own error would print with its password.
+    #[arg(hide = true)]
+    pub surplus: Vec<String>,
+    /// `postgres://...`, `mysql://...`, `sqlite:FILE`, or `iceberg:` and a directory, an `s3://` location or a catalog's URL
+    #[arg(long, value_name = "TARGET", required_unless_present = "remove")]
+    pub to: Option<String>,
+    /// Name of the mirror; its connectors are NAME-source and NAME-sink [default: the source's database]
+    #[arg(long)]
+    pub name: Option<String>,
+    /// Regular expression that matches the whole of schema.table; repeatable [default: all tables, including future ones]
+    #[arg(long, value_name = "REGEX")]
+    pub tables: Vec<String>,
+    /// Accept target tables that already have rows, and replace these rows with the source's
+    #[arg(long)]
+    pub adopt: bool,
+    /// Show each table's progress, and end with a verification
+    #[arg(long)]
+    pub wait: bool,
+    /// Write the two connector files into this directory, and create nothing [default: the current directory]
+    #[arg(long, value_name = "DIR", num_args = 0..=1, require_equals = true, default_missing_value = ".", conflicts_with = "wait")]
+    pub print: Option<PathBuf>,
+    /// File whose first line is the source's password; `-` is standard input
+    #[arg(long, value_name = "FILE")]
+    pub source_password_file: Option<PathBuf>,
+    /// File whose first line is the target's password, secret key or token; `-` is standard input
+    #[arg(long, value_name = "FILE")]
+    pub target_password_file: Option<PathBuf>,
+    /// Delete this mirror's connectors, slot, publication and topics, and keep its target
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["source", "to", "name", "tables", "adopt", "wait", "print"])]
+    pub remove: Option<String>,
+    #[command(flatten)]
+    pub access: Access,
+}
+
+impl MirrorArgs {
+    pub(super) fn request(&self) -> Result<MirrorRequest, CliError> {
+        if !self.surplus.is_empty() {
+            return Err(CliError::config("there is more than one source; write: levada mirror SOURCE --to TARGET"));
+        }
+        let (source, target) = (self.source.clone().unwrap_or_default(), self.to.clone().unwrap_or_default());
+        Ok(MirrorRequest {
+            source_password: password(self.source_password_file.as_deref(), "LEVADA_SOURCE_PASSWORD", &source)?,
+            target_password: password(self.target_password_file.as_deref(), "LEVADA_TARGET_PASSWORD", &target)?,
+            source,
+            target,
+            name: self.name.clone(),
+            tables: (!self.tables.is_empty()).then(|| self.tables.join(",")),
+            adopt: self.adopt,
+            directory: std::path::absolute(".").ok().and_then(|path| path.into_os_string().into_string().ok()),
+            dry_run: false,
+        })
+    }
+}
+
+/// The password from a file, from the variable `own`, or from the variable that the database's own client reads.
+fn password(file: Option<&Path>, own: &str, url: &str) -> Result<Option<String>, CliError> {
+    if let Some(file) = file {
+        let text = input_file::read_input(file).map_err(|cause| CliError::unreadable(file, &cause))?;
+        let line = text.lines().next().filter(|line| !line.is_empty());
+        let empty = || CliError::config(format!("the first line of {} has no password", file.display()));
+        return line.map(|line| Some(line.to_owned())).ok_or_else(empty);
+    }
+    let usual = match url.trim().split_once(':') {
+        Some(("postgres" | "postgresql", _)) => Some("PGPASSWORD"),
+        Some(("mysql" | "mariadb", _)) => Some("MYSQL_PWD"),
+        _ => None,
+    };
+    Ok([own].into_iter().chain(usual).filter_map(variable).find(|password| !password.is_empty()))
+}

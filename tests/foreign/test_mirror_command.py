@@ -1,0 +1,306 @@
+"""`levada mirror` and its page in the web UI, with each kind of target. The source's role is not a superuser."""
+import contextlib
+import json
+import os
+import pathlib
+import re
+import shutil
+import sqlite3
+import subprocess
+import tempfile
+
+import pytest
+from playwright.sync_api import expect
+
+import certificates
+import connect
+import iceberg_readers
+import iceberg_servers
+import levada
+import mariadb
+import postgres
+from test_openapi import Recorder
+from test_ui import View, browser  # noqa: F401
+
+# It needs escapes in a URL.
+PASSWORD, ESCAPED = "hush/p@ss w0rd", "hush%2Fp%40ss%20w0rd"
+TABLES = """
+    CREATE TABLE orders (id int PRIMARY KEY, item text); INSERT INTO orders VALUES (1, 'tea'), (2, 'coffee'), (3, NULL);
+    CREATE SCHEMA audit; CREATE TABLE audit.log (line text); INSERT INTO audit.log VALUES ('a'), ('a');
+    CREATE TABLE empty (id int PRIMARY KEY)"""
+ORDERS = [(1, "tea"), (2, "coffee"), (3, None)]
+ENV_PROVIDER = ["config.providers=env", "config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider"]
+
+
+@pytest.fixture(scope="module")
+def keys():
+    """A directory with the authorities `ca` and `other`, and the certificate of the database server."""
+    with tempfile.TemporaryDirectory(prefix="levada-tls-") as name:
+        directory = pathlib.Path(name)
+        directory.chmod(0o755)
+        certificates.authority(directory)
+        certificates.authority(directory, "other")
+        certificates.certificate(directory, "server")
+        (directory / "server.key").chmod(0o600)
+        if os.geteuid() == 0:
+            shutil.chown(directory / "server.key", "postgres")
+        (directory / "hba.conf").write_text("host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n")
+        yield directory
+
+
+@pytest.fixture(scope="module")
+def server(keys):
+    tls = {"ssl": "on", "ssl_cert_file": keys / "server.pem", "ssl_key_file": keys / "server.key", "hba_file": keys / "hba.conf"}
+    with postgres.temporary_server(fsync="off", max_replication_slots=20, max_wal_senders=20, **tls) as server:
+        server.sql(f"CREATE ROLE app LOGIN REPLICATION PASSWORD '{PASSWORD}'; CREATE ROLE writer LOGIN PASSWORD '{PASSWORD}'")
+        yield server
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("LEVADA_SOURCE_PASSWORD", PASSWORD)
+        node = levada.Daemon(tmp_path_factory.mktemp("levada"), ["group.initial.rebalance.delay.ms=0", *ENV_PROVIDER]).start()
+    yield node
+    assert node.stop() == 0, node.log_tail()
+    assert "hush" not in node.log_path.read_text()
+
+
+class Shop:
+    """A source database, and the command in a directory that is not the node's."""
+
+    def __init__(self, server, node, name, directory):
+        self.server, self.node, self.name, self.directory = server, node, name, directory
+        self.rest, self.url = connect.Connect(node.rest_url), f"postgres://app@127.0.0.1:{server.port}/{name}"
+        server.sql(f"CREATE DATABASE {name} OWNER app")
+        self.sql(TABLES)
+
+    def sql(self, text):
+        return self.server.sql(f"SET ROLE app; {text}", self.name)
+
+    def levada(self, *words, code=0, **variables):
+        """Both outputs of a command."""
+        environment = {"LEVADA_URL": self.node.rest_url, "HOME": str(self.directory), "LEVADA_SOURCE_PASSWORD": PASSWORD, **variables}
+        done = subprocess.run([levada.BINARY, *words], cwd=self.directory, env=environment, capture_output=True, text=True, timeout=300, check=False)
+        output = done.stdout + done.stderr
+        assert done.returncode == code, f"{output}\n{self.node.log_tail()}"
+        assert "hush" not in output
+        return output
+
+    def mirror(self, target, *words, **options):
+        return self.levada("mirror", self.url, "--to", target, *words, **options)
+
+    def objects(self):
+        """All that a mirror of this database has outside its target."""
+        found = self.sql("""SELECT slot_name FROM pg_replication_slots WHERE database = current_database()
+                            UNION ALL SELECT pubname FROM pg_publication""").split()
+        names = [*self.rest.get("/connectors").body, *(topic["name"] for topic in self.rest.get("/v1/topics").body)]
+        return sorted(found + [name for name in names if re.match(rf"(mirror-)?{self.name}\b", name)])
+
+    def sqlite(self, query):
+        with contextlib.closing(sqlite3.connect(self.directory / "copy.db", timeout=30)) as connection, connection:
+            return connection.execute(query).fetchall()
+
+
+@pytest.fixture
+def shop(server, node, unique, scratch):
+    shop = Shop(server, node, unique("shop").replace("-", "_"), scratch)
+    yield shop
+    shop.rest.call("DELETE", f"/v1/mirrors/{shop.name}")
+
+
+def verified(output):
+    """The source's rows in each table that a verification found equal."""
+    return {table: int(rows) for table, rows in re.findall(r"^(\S+) +equal +(\d+)", output, re.MULTILINE)}
+
+
+def test_a_mirror_in_sqlite_is_created_repeated_removed_and_created_again(shop):
+    output = shop.mirror("sqlite:copy.db", "--wait")
+    assert verified(output) == {"orders": 3, "audit_log": 2, "empty": 0}, output
+    assert "public.orders: streaming" in output
+    assert shop.sqlite("SELECT * FROM orders ORDER BY id") == ORDERS
+    created = shop.objects()
+    assert {f"{shop.name}-source", f"{shop.name}-sink", f"levada_{shop.name}", f"mirror-{shop.name}.public.orders"} <= set(created)
+    documented = Recorder(shop.node.rest_url)
+    assert {table["verdict"] for table in documented.get(f"/v1/mirrors/{shop.name}").body["tables"]} == {"equal"}
+    assert documented.get(f"/v1/mirrors/{shop.name}/source").body["slot_bytes"] is not None
+
+    assert "exists" in shop.mirror("sqlite:./copy.db")
+    assert "exists with another connection.url" in shop.mirror("sqlite:other.db", code=2)
+    assert shop.objects() == created
+
+    shop.levada("mirror", "--remove", shop.name)
+    assert shop.objects() == []
+    assert shop.sqlite("SELECT * FROM orders ORDER BY id") == ORDERS
+    assert "not found" in shop.levada("mirror", "--remove", shop.name, code=1)
+
+    # No event has these changes.
+    shop.sql("DELETE FROM orders WHERE id < 3; ALTER TABLE orders RENAME item TO drink; INSERT INTO audit.log VALUES ('b')")
+    assert "already have rows: audit_log, orders" in shop.mirror("sqlite:copy.db", code=2)
+    assert verified(shop.mirror("sqlite:copy.db", "--adopt", "--wait")) == {"orders": 1, "audit_log": 3, "empty": 0}
+    assert shop.sqlite("SELECT id, drink FROM orders") == [(3, None)]
+    assert shop.sqlite("SELECT line FROM audit_log ORDER BY 1") == [("a",), ("a",), ("b",)]
+
+
+def test_the_printed_sql_is_all_that_is_missing_and_leftovers_do_no_harm(shop, server, keys):
+    copy = f"{shop.name}_copy"
+    server.sql(f"CREATE DATABASE {copy}")
+    server.sql(f"CREATE ROLE {shop.name} LOGIN PASSWORD '{PASSWORD}'")
+    server.sql(f"GRANT app TO {shop.name}")
+    shutil.copy(keys / "ca.pem", shop.directory)
+    (shop.directory / "password").write_text(PASSWORD + "\n")
+    tls = "sslmode=verify-ca&sslrootcert=ca.pem"
+    shop.url = f"postgresql://{shop.name}@127.0.0.1:{server.port}/{shop.name}?{tls}"
+    arguments = (f"postgres://writer@127.0.0.1:{server.port}/{copy}?{tls}", "--target-password-file", "password", "--wait")
+
+    missing = re.findall(r"^levada: (source|target): .*run as superuser: (.*)$", shop.mirror(*arguments, code=2), re.MULTILINE)
+    assert {side for side, _ in missing} == {"source", "target"}
+    assert shop.objects() == []
+    for side, statements in missing:
+        server.sql(statements, shop.name if side == "source" else copy)
+    assert verified(shop.mirror(*arguments)) == {"public.orders": 3, "audit.log": 2, "public.empty": 0}
+
+    # Deleting the connectors leaves their offsets, topics, slot and rows in the offset table.
+    for side in ("source", "sink"):
+        shop.levada("connectors", "delete", f"{shop.name}-{side}", "--yes")
+    shop.sql("DELETE FROM orders WHERE id = 1; DELETE FROM audit.log")
+    server.sql("DROP TABLE orders, audit.log", copy)
+    statement = re.search(r"SELECT pg_drop_replication_slot\(\S+", shop.mirror(*arguments, code=2))[0]
+    server.sql(statement, shop.name)
+    assert verified(shop.mirror(*arguments)) == {"public.orders": 2, "audit.log": 0, "public.empty": 0}
+    assert server.sql("SELECT id FROM orders ORDER BY id", copy).split() == ["2", "3"]
+
+
+def test_wrong_requests_create_nothing_and_show_no_password(shop, server, keys):
+    login, place = f"postgres://app:{ESCAPED}@", f"127.0.0.1:{server.port}/{shop.name}"
+    untrusted = f"{login}{place}?sslmode=verify-ca&sslrootcert={keys}/other.pem"
+    shop.sql("CREATE TABLE audit_log (id int PRIMARY KEY)")
+    for words, reason in [
+        ([shop.url, "--to", f"postgres://writer:{ESCAPED}@localhost:{server.port}/{shop.name}", "--adopt"], "the source's own database"),
+        ([shop.url, "--to", "sqlite:copy.db"], "audit.log and public.audit_log would share"),
+        ([shop.url, "--to", "sqlite:absent/copy.db"], "absent does not exist"),
+        ([shop.url, "--to", "sqlite:copy.db", "--tables", "orders"], "whole of schema.table"),
+        ([shop.url, "--to", "sqlite:copy.db", "--tables", "("], "table.include.list"),
+        ([shop.url, "--to", f"mysql://u:hush@127.0.0.1:{levada.free_port()}/d"], "target: cannot connect"),
+        ([shop.url, "--to", untrusted], "target: connection.url"),
+        ([untrusted, "--to", "sqlite:copy.db"], "source: database.sslmode"),
+        ([f"postgres://app:hush-wrong@{place}", "--to", "sqlite:copy.db"], "password authentication failed"),
+        ([f"postgres://app:{PASSWORD}@{place}", "--to", "sqlite:copy.db"], "%2F"),
+        ([f"{login}{place}?ssl=true", "--to", "sqlite:copy.db"], "unknown parameter ssl"),
+        ([shop.url, f"{login}{place}"], "--to"),
+        (["--remove", f"{login}{place}"], "lowercase letters"),
+    ]:
+        assert reason in shop.levada("mirror", *words, code=2), words
+    assert shop.objects() == []
+    assert not list(shop.directory.iterdir())
+
+
+def test_a_creation_that_fails_half_way_is_rolled_back(shop):
+    # The checks pass, and then the sink cannot reset its offsets.
+    shop.sqlite("CREATE TABLE connect_offsets (other text)")
+    assert "nothing was created" in shop.mirror("sqlite:copy.db", code=1)
+    assert shop.objects() == []
+
+
+def test_printed_files_have_no_password_and_can_be_applied(shop):
+    shop.url = shop.url.replace("app@", f"app:{ESCAPED}@")
+    shop.mirror("iceberg:lake", "--print", "--tables", r"public\.orders")
+    files = {file.name: file.read_text() for file in shop.directory.iterdir()}
+    assert sorted(files) == [f"{shop.name}-sink.json", f"{shop.name}-source.json"]
+    assert all("hush" not in text and json.loads(text)["config"]["preset"] == "mirror" for text in files.values())
+    assert shop.objects() == []
+    assert "other content" in shop.mirror("iceberg:lake", "--print", code=2)
+    assert "not checked" in shop.mirror("iceberg:lake", "--print=offline", LEVADA_URL=f"http://127.0.0.1:{levada.free_port()}")
+
+    for name in files:
+        shop.levada("connectors", "apply", name, "--yes")
+    assert verified(shop.mirror("iceberg:lake", "--tables", r"public\.orders", "--wait")) == {"public.orders": 3}
+    warehouse = iceberg_readers.Warehouse(str(shop.directory / "lake"))
+    assert in_iceberg(warehouse) == ORDERS
+
+    shop.levada("mirror", "--remove", shop.name)
+    shop.sql("DELETE FROM orders WHERE id = 1")
+    assert "already have rows: public.orders" in shop.mirror("iceberg:lake", code=2)
+    assert verified(shop.mirror("iceberg:lake", "--adopt", "--wait")) == {"public.orders": 2, "audit.log": 2, "public.empty": 0}
+    assert in_iceberg(warehouse) == ORDERS[1:]
+
+
+def in_iceberg(warehouse):
+    return sorted((row["id"], row["item"]) for row in warehouse.load("public.orders").scan().to_arrow().to_pylist())
+
+
+def test_a_mirror_in_mariadb(shop, tmp_path):
+    target = mariadb.Server(tmp_path / "mariadb")
+    try:
+        target.sql(f"CREATE USER w@localhost IDENTIFIED BY '{PASSWORD}'; GRANT SELECT, CREATE ON copy.* TO w@localhost")
+        url = f"mysql://w@127.0.0.1:{target.port}/copy"
+        target.sql(re.search(r"GRANT SELECT.*", shop.mirror(url, code=2, MYSQL_PWD=PASSWORD))[0])
+        assert "TLS" in shop.mirror(f"{url}?ssl-mode=REQUIRED", code=2, MYSQL_PWD=PASSWORD)
+        assert verified(shop.mirror(url, "--wait", LEVADA_TARGET_PASSWORD=PASSWORD)) == {"orders": 3, "audit_log": 2, "empty": 0}
+        assert target.sql("SELECT item FROM copy.orders ORDER BY id").split() == ["tea", "coffee", "NULL"]
+    finally:
+        target.stop()
+    assert f"offsets of {shop.name}-sink could not be reset" in shop.levada("mirror", "--remove", shop.name)
+    assert shop.objects() == []
+
+
+@pytest.mark.long
+def test_mirrors_on_s3_and_in_a_rest_catalog(shop, tmp_path):
+    with iceberg_servers.servers(tmp_path) as (catalog, on_s3):
+        store = f"s3.endpoint={on_s3.s3}&s3.path-style-access=true&s3.access-key-id={iceberg_readers.S3_KEY}"
+        location = f"s3://{iceberg_servers.BUCKET}/plain"
+        for url, secret, warehouse in [
+            (f"iceberg:{location}?{store}&s3.region={iceberg_readers.S3_REGION}", iceberg_readers.S3_SECRET, iceberg_readers.Warehouse(location, s3=on_s3.s3)),
+            (f"iceberg:{catalog.uri}", "", catalog),
+        ]:
+            assert verified(shop.mirror(url, "--wait", LEVADA_TARGET_PASSWORD=secret)) == {"public.orders": 3, "audit.log": 2, "public.empty": 0}
+            assert in_iceberg(warehouse) == ORDERS
+            shop.levada("mirror", "--remove", shop.name)
+            assert "already have rows" in shop.mirror(url, code=2, LEVADA_TARGET_PASSWORD=secret)
+
+
+@pytest.mark.long
+def test_any_node_of_a_cluster_creates_and_removes_a_mirror(shop, cluster):
+    first, second, third = (node.rest_url for node in cluster.nodes.values())
+    assert verified(shop.mirror("sqlite:copy.db", "--wait", LEVADA_URL=second))["orders"] == 3
+    assert "exists" in shop.mirror("sqlite:copy.db", LEVADA_URL=first)
+    shop.levada("mirror", "--remove", shop.name, LEVADA_URL=third)
+    assert shop.objects() == connect.Connect(second).get("/connectors").body == []
+
+
+def test_the_web_ui_picks_tables_and_shows_their_state(shop, browser):  # noqa: F811
+    odd = "public.<b>a,(b"
+    shop.sql('CREATE TABLE "<b>a,(b" (id int PRIMARY KEY); ANALYZE orders')
+    view = View(browser, shop.node.rest_url)
+    page = view.open("mirrors")
+    page.get_by_role("link", name="New mirror").click()
+    page.get_by_label("Source URL").fill(shop.url)
+    page.get_by_label("Source password").fill(PASSWORD)
+    page.get_by_label("Target URL").fill("sqlite:copy.db")
+    page.get_by_role("button", name="Check").click()
+    expect(page.locator("main")).to_contain_text("a path is relative")
+    page.get_by_label("Target URL").fill(f"sqlite:{shop.directory}/copy.db")
+    page.get_by_role("button", name="Check").click()
+    expect(page.locator("main")).to_contain_text(f"Mirror {shop.name} can be created")
+    page.get_by_label("public.empty").uncheck()
+    view.check("new-mirror")
+    page.get_by_role("button", name="Create mirror").click()
+
+    expect(page.locator("main h1")).to_have_text(shop.name)
+    expect(page.locator("tbody td.name")).to_have_text(["audit.log", odd, "public.orders"])
+    orders = page.locator("tbody tr", has_text="public.orders")
+    expect(orders.locator("td")).to_have_text(["public.orders", "Streaming", "3", "0", "–", ""])  # noqa: RUF001
+    page.get_by_role("button", name="Verify").click()
+    expect(orders).to_contain_text("Equal")
+    expect(page.locator(".figures")).to_contain_text(re.compile(r"WAL in the slot[\d.,]+ .?B"))
+    shop.sql("DROP TABLE audit.log")
+    expect(page.locator("tbody tr", has_text="audit.log")).to_contain_text("Dropped")
+    view.check("mirror")
+
+    page.get_by_role("button", name="Remove…").click()
+    page.get_by_role("button", name="Remove", exact=True).click()
+    expect(page.locator("main h1")).to_have_text("Mirrors")
+    view.check()
+    page.context.close()
+    assert shop.objects() == []
+    assert shop.sqlite("SELECT * FROM orders ORDER BY id") == ORDERS
