@@ -1,11 +1,19 @@
 //! PostgreSQL's part of a fingerprint: the identity of the tables behind a target, and the text of its rows.
 
-use super::{columns::Column, config::Settings, mapping, statement::column, tables::Target};
+use super::{
+    columns::Column,
+    config::Settings,
+    mapping,
+    rows::Plan,
+    statement::{Keys, Time, column},
+    tables::Target,
+};
 use crate::{
     error::{Error, Result},
     net::Sql,
 };
-use levada_connector_kit::jdbc::query::{Cells, Identity, Probe};
+use levada_connector_api::Value;
+use levada_connector_kit::jdbc::query::{COMPARED_CHARACTERS, Cells, Identity, Position, Probe, row_digest};
 use tokio_postgres::SimpleQueryRow;
 
 pub(super) struct TargetProbe<'a> {
@@ -13,23 +21,30 @@ pub(super) struct TargetProbe<'a> {
     pub settings: &'a Settings,
     pub target: &'a Target,
     pub columns: &'a [Column],
-    /// The name of the incrementing column.
-    pub id: &'a str,
+    pub keys: &'a Keys,
+    pub identity_gap: Option<&'static str>,
+}
+
+impl TargetProbe<'_> {
+    /// The name of the incrementing column, or else of the first timestamp column.
+    fn key(&self) -> &str {
+        self.keys.incrementing.as_ref().or(self.keys.times.first().map(|time| &time.name)).map_or("", String::as_str)
+    }
 }
 
 impl Probe for TargetProbe<'_> {
     type Error = Error;
 
     fn id(&self) -> String {
-        column(self.id)
+        column(self.key())
     }
 
     fn columns(&self) -> Vec<(String, String)> {
-        let is_compared = |of: &&Column| of.name != self.id && mapping::field(self.settings, of).is_some();
+        let is_compared = |of: &&Column| of.name != self.key() && mapping::field(self.settings, of).is_some();
         let described = |of: &Column| {
             (
                 format!("{} {} {}", of.name, of.kind.name(), of.modifier),
-                format!("left({}::text, 1000)", column(&of.name)),
+                format!("left({}::text, {COMPARED_CHARACTERS})", column(&of.name)),
             )
         };
         self.columns.iter().filter(is_compared).map(described).collect()
@@ -37,9 +52,14 @@ impl Probe for TargetProbe<'_> {
 
     async fn identity(&mut self) -> Result<Identity> {
         let action = self.target.action();
-        let ids = self.sql.describe(&action, &format!("SELECT {} FROM {} AS _q", self.id(), self.target.from)).await?;
-        // A computed id has no table.
-        let origin = ids.columns().first().and_then(tokio_postgres::Column::table_oid).unwrap_or(0);
+        let ids =
+            self.sql.describe(&action, &format!("SELECT {}, _q.* FROM {} AS _q", self.id(), self.target.from)).await?;
+        // A computed column has no table, so another column names it.
+        let origin = ids.columns().iter().find_map(tokio_postgres::Column::table_oid).unwrap_or(0);
+        self.identity_gap = (origin == 0).then_some(
+            "a recreated table can go unnoticed, so that its rows count as read, because all columns of the query are computed. \
+             Select one column of the table unchanged, or reset the offsets after such a change",
+        );
         match self.sql.row(&action, &identity_query(origin)).await {
             Ok(row) => {
                 let field = |index| row.as_ref().and_then(|row| row.get(index)).unwrap_or_default();
@@ -48,10 +68,38 @@ impl Probe for TargetProbe<'_> {
             // A PostgreSQL-compatible server may lack these catalogs or functions.
             Err(error) if error.code().is_some() => {
                 tracing::debug!(%error, "the table's identity can't be read");
+                self.identity_gap = Some(
+                    "a TRUNCATE or a restore can go unnoticed, so that new rows count as read, because the server rejects the query \
+                     for a table's identity. Grant the user EXECUTE on pg_control_system(), or reset the offsets after such a change",
+                );
                 Ok(Identity::new(&origin.to_string(), false))
             }
             Err(error) => Err(error),
         }
+    }
+
+    fn identity_gap(&self) -> Option<&'static str> {
+        self.identity_gap
+    }
+
+    fn time_is(&self, operator: &str, position: Position) -> String {
+        Time::new(self.keys, &self.settings.zone, self.settings.utc).is(operator, position)
+    }
+
+    async fn has_row(&mut self, position: Position) -> Result<bool> {
+        let (target, mut is_found) = (self.target, false);
+        let (plan, condition) =
+            (Plan::new(self.settings, target, self.columns, self.keys), self.time_is("=", position));
+        let query = format!("COPY (SELECT {} FROM {} AS _q WHERE {condition}) TO STDOUT", plan.list(), target.from);
+        self.sql
+            .copy_out(&target.action(), &query, async |line| {
+                if let Ok((Value::Struct(row), found)) = plan.decode(target, &line) {
+                    is_found |= position.is_of_row(found, row_digest(&line, row.values.len()));
+                }
+                Ok(())
+            })
+            .await?;
+        Ok(is_found)
     }
 
     async fn rows(&mut self, sql: String) -> Result<Vec<Cells>> {

@@ -20,12 +20,9 @@ use crate::{
     stall_probe::{self, ProbeTarget},
 };
 use levada_connector_api::{Bytes, ErrorKind, Problem, SourceTaskContext};
-use levada_connector_kit::jdbc::query::{Batch, Delivery, DeliveryError, Job};
+use levada_connector_kit::jdbc::query::{Batch, Delivery, DeliveryError, Job, bounded_problems};
 use std::sync::{Arc, atomic::Ordering, mpsc::SyncSender};
 use tokio::time::Instant;
-
-/// The maximum number of table problems in the connector's health.
-const MAX_PROBLEMS: usize = 20;
 
 /// A job with the reader's state for it.
 struct Running {
@@ -105,9 +102,9 @@ impl Reader {
             if !std::mem::take(&mut job.has_more) {
                 job.due = Instant::now() + self.settings.poll_interval;
             }
-            let missed = jobs.iter().flat_map(|job| job.job.problems(self.context.connector()));
-            let problems = missed.chain(jobs.iter().flat_map(|job| job.obstacles.texts()).map(str::to_owned));
-            self.problems.set("tables", problems.take(MAX_PROBLEMS).map(Problem::degraded).collect());
+            let missed = jobs.iter().flat_map(|job| job.job.problems(&self.settings, self.context.connector()));
+            let problems = missed.chain(jobs.iter().flat_map(|job| job.obstacles.texts()).map(Problem::degraded));
+            self.problems.set("tables", bounded_problems(problems));
         }
     }
 
@@ -186,7 +183,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Follows or reports a table whose ids have restarted. Returns whether the table may be read in this poll.
+    /// Follows or reports a recreated table. Returns whether the table may be read in this poll.
     async fn check_numbering(
         &self,
         sql: &Sql,
@@ -195,8 +192,8 @@ impl Reader {
         (columns, keys): (&[Column], &Keys),
     ) -> Result<bool> {
         let (settings, Running { job, fence, .. }) = (&*self.settings, running);
-        let Some(id) = &keys.incrementing else { return Ok(true) };
-        let survey = job.survey(settings, &mut TargetProbe { sql, settings, target: &job.target, columns, id }).await?;
+        let mut probe = TargetProbe { sql, settings, target: &job.target, columns, keys, identity_gap: None };
+        let survey = job.survey(settings, &mut probe).await?;
         let counter = obstacle::restarted(sql, settings, job, keys).await.unwrap_or_else(|error| {
             // The role may lack the permission for the sequence.
             tracing::debug!(%error, "the table's sequence can't be inspected");

@@ -78,6 +78,12 @@ impl<'a> Time<'a> {
         )
     }
 
+    /// The condition that compares a row's time with that of a position.
+    pub(super) fn is(&self, operator: &str, position: Position) -> String {
+        let literal = position.timestamp.map(|instant| self.literal_at(instant, position));
+        format!("{} {operator} {}", self.compared(), literal.as_deref().unwrap_or("NULL"))
+    }
+
     /// A literal to compare with [`Self::compared`].
     pub(super) fn literal(&self, instant: Instant) -> String {
         let utc = format!("TIMESTAMP '{}'", instant.text());

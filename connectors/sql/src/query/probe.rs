@@ -9,18 +9,26 @@ use crate::{
 };
 use levada_connector_kit::jdbc::{
     Backend,
-    query::{Cells, Identity, Probe},
+    query::{Cells, Identity, Position, Probe, row_digest},
 };
 use std::collections::BTreeSet;
 
 /// InnoDB scans all of its tables to find one, so their ids are not read on a server with more.
 const MAX_INNODB_TABLES: i64 = 200;
 
+/// Whether InnoDB's table ids are read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum InnodbIds {
+    Readable,
+    Denied,
+    TooMany,
+}
+
 pub(super) struct TargetProbe<'a> {
     pub connection: &'a mut Connection,
     pub select: &'a Select<'a>,
-    /// Whether InnoDB's table ids are read, once that is decided. It needs the `PROCESS` privilege.
-    pub has_innodb_ids: &'a mut Option<bool>,
+    /// Decided by a task's first survey.
+    pub innodb_ids: &'a mut Option<InnodbIds>,
 }
 
 impl Probe for TargetProbe<'_> {
@@ -42,6 +50,37 @@ impl Probe for TargetProbe<'_> {
         let version = self.run("PRAGMA main.schema_version".to_owned()).await?.first().and_then(|row| row.number(0));
         let inode = self.connection.file.as_ref().and_then(SqliteFile::inode);
         Ok(Identity::new(&format!("{} {}", version.unwrap_or(0), inode.unwrap_or(0)), false))
+    }
+
+    fn identity_gap(&self) -> Option<&'static str> {
+        match (*self.innodb_ids)? {
+            InnodbIds::Readable => None,
+            InnodbIds::Denied => Some(
+                "a TRUNCATE can go unnoticed, so that new rows count as read, because the user cannot read InnoDB's table ids. \
+                 Run GRANT PROCESS ON *.* TO the user and restart the task, or reset the offsets after each TRUNCATE",
+            ),
+            InnodbIds::TooMany => Some(
+                "a TRUNCATE can go unnoticed, so that new rows count as read, because the server has too many InnoDB tables to read \
+                 their ids at each poll. Reset the offsets after each TRUNCATE",
+            ),
+        }
+    }
+
+    fn time_is(&self, operator: &str, position: Position) -> String {
+        self.select.time_is(operator, position)
+    }
+
+    async fn has_row(&mut self, position: Position) -> Result<bool> {
+        let (select, mut is_found) = (self.select, false);
+        let action = select.target.action();
+        let sql = format!("{} WHERE {}", select.all_rows(), select.time_is("=", position));
+        let mut rows = self.connection.query(&action, sql);
+        while let Some(row) = rows.next().await? {
+            let row = row.to_bytes();
+            let digest = row_digest(&row, select.width());
+            is_found |= matches!(select.decode(&row), Ok(Some((_, found))) if position.is_of_row(found, digest));
+        }
+        Ok(is_found)
     }
 
     async fn rows(&mut self, sql: String) -> Result<Vec<Cells>> {
@@ -91,19 +130,23 @@ impl TargetProbe<'_> {
         }
         let paths =
             tables.iter().map(|table| format!("CONCAT({schema}, '/', {})", literal::string(backend, &table.text(0))));
-        let ids = self.innodb_ids(paths.collect()).await?;
+        let ids = self.table_ids(paths.collect()).await?;
         let is_complete = target.table.is_some() && !has_view && !ids.is_empty();
         let facts: Vec<_> = tables.iter().map(|table| table.text(2)).chain(ids.iter().map(|id| id.text(0))).collect();
         Ok(Identity::new(&facts.join(" "), is_complete))
     }
 
     /// The ids of the tables with these paths; none if they are not available.
-    async fn innodb_ids(&mut self, paths: Vec<String>) -> Result<Vec<Row>> {
-        if self.has_innodb_ids.is_none() {
+    async fn table_ids(&mut self, paths: Vec<String>) -> Result<Vec<Row>> {
+        if self.innodb_ids.is_none() {
             let count = self.select_from_innodb("COUNT(*)", "").await?.first().and_then(|row| row.number(0));
-            *self.has_innodb_ids = Some(count.is_some_and(|count| (1..=MAX_INNODB_TABLES).contains(&count)));
+            *self.innodb_ids = Some(match count.unwrap_or(0) {
+                ..=0 => InnodbIds::Denied,
+                1..=MAX_INNODB_TABLES => InnodbIds::Readable,
+                _ => InnodbIds::TooMany,
+            });
         }
-        if paths.is_empty() || *self.has_innodb_ids == Some(false) {
+        if paths.is_empty() || *self.innodb_ids != Some(InnodbIds::Readable) {
             return Ok(Vec::new());
         }
         self.select_from_innodb("table_id", &format!("WHERE name IN ({}) ORDER BY table_id", paths.join(", "))).await

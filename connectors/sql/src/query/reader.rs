@@ -1,17 +1,22 @@
 //! Reads the targets of a task in turn, each once per poll interval, on one connection.
 
-use super::{clock, counter, describe, probe::TargetProbe, rowid::NewestRows, select::Select, source};
+use super::{
+    clock, counter, describe,
+    probe::{InnodbIds, TargetProbe},
+    rowid::NewestRows,
+    select::Select,
+    source,
+};
 use crate::{
     connection::Connection,
     error::{Class, Error, Result},
 };
 use levada_connector_api::{Bytes, ConnectorError, Problem};
-use levada_connector_kit::jdbc::query::{Delivery, DeliveryError, Instant, Job, Numbering, ReaderInput, Upper};
+use levada_connector_kit::jdbc::query::{
+    Delivery, DeliveryError, Instant, Job, Numbering, ReaderInput, Upper, bounded_problems,
+};
 use std::{cell::RefCell, mem};
 use tokio::time;
-
-/// The maximum number of problems with tables in the task's health.
-const MAX_PROBLEMS: usize = 20;
 
 /// A job with the reader's state for it.
 struct Running {
@@ -37,7 +42,7 @@ pub(super) async fn run(mut input: ReaderInput) -> Result<()> {
         problem: None,
     };
     let mut jobs: Vec<_> = mem::take(&mut input.jobs).into_iter().map(running).collect();
-    let (mut kept, mut has_innodb_ids) = (None, None);
+    let (mut kept, mut innodb_ids) = (None, None);
     loop {
         let Some((index, running)) = jobs.iter_mut().enumerate().min_by_key(|(_, running)| running.due) else {
             return std::future::pending().await;
@@ -50,7 +55,7 @@ pub(super) async fn run(mut input: ReaderInput) -> Result<()> {
                 None => connect(&input).await?,
             };
             input.problems.set("connection", Vec::new());
-            Box::pin(read(&input, connection, index, running, &mut has_innodb_ids)).await
+            Box::pin(read(&input, connection, index, running, &mut innodb_ids)).await
         };
         match read.await {
             Ok(None) => {}
@@ -75,8 +80,10 @@ pub(super) async fn run(mut input: ReaderInput) -> Result<()> {
             }
         }
         let connector = input.context.connector();
-        let problems = jobs.iter().flat_map(|of| of.problem.clone().into_iter().chain(of.job.problems(connector)));
-        input.problems.set("tables", problems.take(MAX_PROBLEMS).map(Problem::degraded).collect());
+        let problems = jobs.iter().flat_map(|of| {
+            of.problem.clone().map(Problem::degraded).into_iter().chain(of.job.problems(&input.settings, connector))
+        });
+        input.problems.set("tables", bounded_problems(problems));
     }
 }
 
@@ -106,7 +113,7 @@ async fn read(
     mut connection: Connection,
     index: usize,
     running: &mut Running,
-    has_innodb_ids: &mut Option<bool>,
+    innodb_ids: &mut Option<InnodbIds>,
 ) -> Result<Option<Connection>> {
     let (settings, Running { job, is_unsaved, sent, newest, problem, .. }) = (&*input.settings, running);
     let (target, action) = (job.target.clone(), job.target.action());
@@ -141,7 +148,7 @@ async fn read(
     }
     newest.prepare(&mut connection, &mut select, job).await?;
     *is_unsaved |= job.position != before;
-    let mut probe = TargetProbe { connection: &mut connection, select: &select, has_innodb_ids };
+    let mut probe = TargetProbe { connection: &mut connection, select: &select, innodb_ids };
     let survey = job.survey(settings, &mut probe).await?;
     counter::follow(&mut connection, &select, job).await?;
     *is_unsaved |= job.position != before;

@@ -4,10 +4,10 @@
 //! digests of those rows, and continues after the newest one that is unchanged. An update of such a row looks the same, so that
 //! row is delivered again.
 
-use super::select::{Select, digest};
+use super::select::Select;
 use crate::{catalog, connection::Connection, error::Result};
 use levada_connector_kit::jdbc::{
-    query::{Job, Position, Upper},
+    query::{Job, Position, Upper, may_be_same_row, row_digest},
     sink::naming::TableName,
 };
 use std::collections::BTreeMap;
@@ -56,8 +56,7 @@ impl NewestRows {
         let Job { position, numbering, .. } = job;
         let top = digests(connection, select, last, last).await?.remove(&last);
         // No digest can be compared after a column was added or dropped, or in an offset that has none.
-        let is_unchanged =
-            position.row_digest.is_none_or(|known| top.is_some_and(|top| top == known || top >> 32 != known >> 32));
+        let is_unchanged = position.row_digest.is_none_or(|known| top.is_some_and(|top| may_be_same_row(top, known)));
         if is_unchanged {
             if top != position.row_digest || self.digests.len() <= 1 {
                 self.digests = digests(connection, select, last.saturating_sub(MAX_ROWS as i64 - 1), last).await?;
@@ -96,7 +95,8 @@ async fn digests(
         (select.target.action(), Position { incrementing: first.checked_sub(1), ..Position::default() });
     let (mut rows, mut newest) = (connection.query(&action, select.sql(after, Upper::Id(last))), NewestRows::default());
     while let Some(row) = rows.next().await? {
-        let (incrementing, row_digest) = (row.number(select.width()), Some(digest(&row.to_bytes(), select.width())));
+        let (incrementing, row_digest) =
+            (row.number(select.width()), Some(row_digest(&row.to_bytes(), select.width())));
         newest.insert(Position { incrementing, row_digest, ..Position::default() });
     }
     Ok(newest.digests)

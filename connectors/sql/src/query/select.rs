@@ -133,7 +133,7 @@ impl<'a> Select<'a> {
             let is_long = matches!(of.kind.kind, Kind::Text | Kind::Blob);
             (
                 format!("{} {}", of.name, of.kind.declared),
-                if is_long { format!("SUBSTR({value}, 1, 1000)") } else { value },
+                if is_long { format!("SUBSTR({value}, 1, {})", query::COMPARED_CHARACTERS) } else { value },
             )
         };
         let all = self.fields.iter().zip(self.columns);
@@ -211,13 +211,25 @@ impl<'a> Select<'a> {
         ))
     }
 
+    /// The condition that compares a row's time with that of a position.
+    pub(super) fn time_is(&self, operator: &str, position: Position) -> String {
+        let local = self.local_position(position).timestamp.unwrap_or(ZERO_DATE);
+        format!("{} {operator} {}", self.compared_time().unwrap_or_default(), self.local_literal(local))
+    }
+
+    /// The query for all rows, in the form that [`Self::decode`] takes.
+    pub(super) fn all_rows(&self) -> String {
+        let (backend, compared) = (self.settings.url.backend, self.compared_time());
+        let fields = self.fields.iter().zip(self.columns).map(|(field, of)| field.select(column(backend, &of.name)));
+        let list: Vec<_> = fields.chain(compared).chain(self.incrementing.clone()).collect();
+        // Each item gets an alias, so that a preview can select from the result.
+        let list: Vec<_> = list.iter().enumerate().map(|(index, item)| format!("{item} AS _c{index}")).collect();
+        format!("SELECT {} FROM {} AS _q", list.join(", "), self.target.from)
+    }
+
     /// The query for the rows after `position` up to `upper`.
     pub(super) fn sql(&self, position: Position, upper: Upper) -> String {
         let (backend, compared) = (self.settings.url.backend, self.compared_time());
-        let fields = self.fields.iter().zip(self.columns).map(|(field, of)| field.select(column(backend, &of.name)));
-        let list: Vec<_> = fields.chain(compared.clone()).chain(self.incrementing.clone()).collect();
-        // Each item gets an alias, so that a preview can select from the result.
-        let list: Vec<_> = list.iter().enumerate().map(|(index, item)| format!("{item} AS _c{index}")).collect();
         let (compared, incrementing) = (compared.unwrap_or_default(), self.incrementing.as_deref().unwrap_or_default());
         let clauses = |upper| {
             query::conditions(
@@ -253,13 +265,13 @@ impl<'a> Select<'a> {
             _ => {}
         }
         let suffix = self.settings.suffix.trim_end().trim_end_matches(';');
-        format!("SELECT {} FROM {} AS _q{conditions} {suffix}", list.join(", "), self.target.from)
+        format!("{}{conditions} {suffix}", self.all_rows())
     }
 
     /// A row's value and its position. `None` for a row without a position, which is never read.
     pub(super) fn decode(&self, row: &[u8]) -> Result<Option<(Value, Position)>> {
         let (target, mut keys) = (self.target, Cell::all(row).skip(self.width()));
-        let row_digest = self.has_digests.then(|| digest(row, self.width()));
+        let row_digest = self.has_digests.then(|| query::row_digest(row, self.width()));
         let mut position = Position { in_server_zone: self.is_in_server_zone(), row_digest, ..Position::default() };
         if let Some((_, zone)) = &self.time {
             let local = match keys.next().unwrap_or(Cell::Null) {
@@ -314,11 +326,6 @@ fn local_floor(column: &str, first: Instant) -> Option<String> {
     let seconds =
         Some(first.millis() / 1000).filter(|seconds| (86_400..i64::from(i32::MAX) - 86_400).contains(seconds))?;
     Some(format!("{column} >= LEAST(FROM_UNIXTIME({seconds}), FROM_UNIXTIME({seconds} + 7200) - INTERVAL 2 HOUR)"))
-}
-
-/// A digest of a row, with the number of its columns in the upper half.
-pub(super) fn digest(row: &[u8], columns: usize) -> i64 {
-    (columns as i64) << 32 | i64::from(crc32c::crc32c(row))
 }
 
 fn column(backend: Backend, name: &str) -> String {

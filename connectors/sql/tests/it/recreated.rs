@@ -11,6 +11,7 @@ scenarios!(
     reports_rows_that_appear_before_the_offset,
     maintenance_is_no_alarm,
     the_timestamp_modes_read_a_recreated_table,
+    the_timestamp_modes_report_other_rows_before_the_offset,
 );
 
 const BY_ID: [(&str, &str); 1] = [("mode", "incrementing")];
@@ -103,6 +104,9 @@ fn reports_a_truncation_without_the_process_privilege(database: &Database) {
     let offsets = read_three(database, &keys);
     truncate(database, "(4), (5), (6), (7)");
     assert_reported(database, &keys, &offsets);
+    let names_the_grant =
+        |run: &SourceRun| run.context.problems().iter().any(|problem| problem.text.contains("GRANT PROCESS"));
+    database.source(&keys, &offsets).poll_until(names_the_grant);
 }
 
 /// A query has no counter, so its new rows are the only sign.
@@ -153,5 +157,28 @@ fn the_timestamp_modes_read_a_recreated_table(database: &Database) {
             run.commit().unwrap();
             run.stop();
         }
+    }
+}
+
+fn the_timestamp_modes_report_other_rows_before_the_offset(database: &Database) {
+    let load = |value: i32| {
+        database.sql(&format!(
+            "DROP TABLE IF EXISTS t; CREATE TABLE t (id INT NOT NULL, v INT, at DATETIME NOT NULL);
+             INSERT INTO t VALUES (1, 1, '2024-07-01 10:00:00'), (2, {value}, '2024-07-01 11:00:00')"
+        ));
+    };
+    for mode in ["timestamp", "timestamp+incrementing"] {
+        let (keys, offsets) = ([("mode", mode), QUERY[1], ("timestamp.column.name", "at")], Offsets::default());
+        for value in [2, 2, 3] {
+            load(value);
+            let mut run = database.source(&keys, &offsets);
+            run.poll_until(|run| !run.pending.is_empty());
+            assert_eq!(run.pending[0].offset.contains_key("missed_up_to"), value == 3, "{mode}");
+            run.commit().unwrap();
+            run.stop();
+        }
+        let report = "rows up to 2024-07-01 11:00:00.000000 UTC may have been missed";
+        let mut run = database.source(&keys, &offsets);
+        run.poll_until(|run| run.context.problems().iter().any(|problem| problem.text.contains(report)));
     }
 }

@@ -1,6 +1,6 @@
 //! Collects the rows of one poll into batches, each with the position that it reaches.
 
-use super::{Mode, Numbering, Position, Settings, Target};
+use super::{Mode, Numbering, Position, Settings, Target, row_digest};
 use levada_connector_api::{SourceRecord, Value};
 
 /// The approximate size limit of a batch. A batch always holds at least one row.
@@ -30,17 +30,22 @@ pub(super) struct Gathering<'a> {
     /// The position of the last row. It becomes a checkpoint only when a row with another position follows, or the
     /// result ends.
     last: Option<Position>,
+    /// Whether checkpoints have a digest of their row.
+    has_digests: bool,
+    last_row_digest: Option<i64>,
 }
 
 impl<'a> Gathering<'a> {
     /// Starts an empty batch for the target with this index.
     pub(super) fn new(target: &'a Target, settings: &Settings, index: usize) -> Self {
         let batch = Batch { target: index, ..Batch::default() };
-        Self { target, mode: settings.mode, index, max: settings.batch_rows, batch, bytes: 0, last: None }
+        let (mode, max) = (settings.mode, settings.batch_rows);
+        let has_digests = mode.uses_timestamp() && settings.has_fingerprints;
+        Self { target, mode, index, max, batch, bytes: 0, last: None, has_digests, last_row_digest: None }
     }
 
-    /// Adds a row of about `bytes` bytes. Returns the previous batch if it was full.
-    pub(super) fn push(&mut self, value: Value, position: Position, bytes: usize) -> Option<Batch> {
+    /// Adds a row, which was decoded from `bytes`. Returns the previous batch if it was full.
+    pub(super) fn push(&mut self, value: Value, position: Position, bytes: &[u8]) -> Option<Batch> {
         // A checkpoint must follow all rows that share its position. Otherwise a restart would skip the remaining ones.
         if let Some(last) = self.last.filter(|last| *last != position) {
             self.stand(last);
@@ -49,13 +54,17 @@ impl<'a> Gathering<'a> {
         let full = self.batch.records.len() >= self.max || self.bytes >= BATCH_BYTES;
         let batch = full.then(|| self.take());
         self.last = Some(position);
+        if let (true, Value::Struct(row)) = (self.has_digests, &value) {
+            self.last_row_digest = Some(row_digest(bytes, row.values.len()));
+        }
         self.batch.records.push(self.target.record(value));
-        self.bytes += bytes;
+        self.bytes += bytes.len();
         batch
     }
 
     fn stand(&mut self, position: Position) {
         if self.mode != Mode::Bulk {
+            let position = Position { last_row_digest: self.last_row_digest, ..position };
             self.batch.checkpoint = Some((self.batch.records.len(), position));
         }
     }

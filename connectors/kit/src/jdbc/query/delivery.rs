@@ -96,7 +96,7 @@ impl<'a, E, D: Fn(&Bytes) -> Result<Option<(Value, Position)>, E>> Delivery<'a, 
 
     fn gather(&mut self, row: &Bytes) -> Result<(), DeliveryError<E>> {
         if let Some((value, position)) = (self.decode)(row).map_err(DeliveryError::Row)? {
-            self.waiting = self.gathering.push(value, position, row.len());
+            self.waiting = self.gathering.push(value, position, row);
         }
         Ok(())
     }

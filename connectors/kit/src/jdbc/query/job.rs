@@ -1,6 +1,10 @@
 //! A target of a task, with its current position.
 
-use super::{Batch, Instant, Mode, Numbering, Position, Probe, Settings, Target, numbering::Survey, survey};
+use super::{Batch, Instant, Mode, Numbering, Position, Probe, Settings, Target, last_row, numbering::Survey, survey};
+use levada_connector_api::Problem;
+
+/// The maximum number of problems with tables in a task's health.
+const MAX_PROBLEMS: usize = 20;
 
 /// A target and its current position.
 #[derive(Clone)]
@@ -15,11 +19,15 @@ pub struct Job {
     pub numbering: Numbering,
     /// Why the last survey was rejected.
     rejection: Option<String>,
+    /// What the last survey's identity does not show.
+    identity_gap: Option<&'static str>,
+    /// The position at the last survey in a timestamp mode. Later rows may already come from another table.
+    surveyed_at: Option<Position>,
 }
 
 /// The result of [`Job::survey`], for [`Job::apply`].
 #[derive(Debug)]
-pub struct Surveyed(Survey);
+pub struct Surveyed(Survey, Option<&'static str>);
 
 impl Surveyed {
     /// Whether the target had no rows. It must then not be read in this poll, because the fingerprint would not cover its rows.
@@ -33,7 +41,7 @@ impl Job {
     pub(super) fn new(target: Target, stored: Option<(Position, Numbering)>) -> Self {
         let begun = stored.is_some();
         let (position, numbering) = stored.unwrap_or_default();
-        Self { target, position, begun, numbering, rejection: None }
+        Self { target, position, begun, numbering, rejection: None, identity_gap: None, surveyed_at: None }
     }
 
     /// Moves a job without a stored offset to the configured start. Returns true if that is the database's current time, which
@@ -60,6 +68,14 @@ impl Job {
         self.position.incrementing.filter(is_read)
     }
 
+    /// The position's id in `mode=incrementing`, or its time in milliseconds in a timestamp mode.
+    fn last_read(&self, settings: &Settings) -> Option<i64> {
+        if !settings.mode.uses_timestamp() {
+            return self.last_read_id(settings);
+        }
+        self.position.timestamp.map(Instant::millis).filter(|millis| Some(*millis) != settings.initial.timestamp)
+    }
+
     /// Goes back to `counter`, the last id that the table has assigned, which lies before the position.
     pub fn follow_counter(&mut self, counter: i64) {
         self.position.incrementing = Some(counter);
@@ -71,31 +87,42 @@ impl Job {
     /// Compares the target with its fingerprint. Call it before each read, then check the table's counter, and then call
     /// [`Self::apply`], so that a report names the lower of the two positions.
     pub async fn survey<P: Probe>(&self, settings: &Settings, probe: &mut P) -> Result<Surveyed, P::Error> {
-        if settings.mode != Mode::Incrementing || !settings.has_fingerprints {
-            return Ok(Surveyed(Survey::Skipped));
+        if settings.mode == Mode::Bulk || !settings.has_fingerprints {
+            return Ok(Surveyed(Survey::Skipped, None));
         }
-        let (known, last_read_id) = (self.numbering.fingerprint.as_ref(), self.last_read_id(settings));
-        match Box::pin(survey::take(probe, &self.target, known, last_read_id)).await {
-            Err(error) if P::is_rejection(&error) => Ok(Surveyed(Survey::Rejected(error.to_string()))),
-            taken => taken.map(Surveyed),
+        let (target, known) = (&self.target, self.numbering.fingerprint.as_ref());
+        let taken = if settings.mode.uses_timestamp() {
+            // A position without a digest was configured or edited, so no row belongs to it.
+            let is_of_row = |position: &Position| position.last_row_digest.is_some() && position.timestamp.is_some();
+            let mut delivered: Vec<_> = self.surveyed_at.into_iter().chain([self.position]).filter(is_of_row).collect();
+            delivered.dedup();
+            Box::pin(last_row::survey(probe, target, known, &delivered)).await
+        } else {
+            Box::pin(survey::take(probe, target, known, self.last_read_id(settings))).await
+        };
+        match taken {
+            Err(error) if P::is_rejection(&error) => Ok(Surveyed(Survey::Rejected(error.to_string()), None)),
+            taken => Ok(Surveyed(taken?, probe.identity_gap())),
         }
     }
 
     /// Records the result of a survey.
-    pub fn apply(&mut self, settings: &Settings, Surveyed(survey): Surveyed) {
+    pub fn apply(&mut self, settings: &Settings, Surveyed(survey, identity_gap): Surveyed) {
         self.rejection = if let Survey::Rejected(reason) = &survey { Some(reason.clone()) } else { None };
-        self.numbering.apply(survey, self.last_read_id(settings));
+        self.identity_gap = identity_gap;
+        self.surveyed_at = matches!(survey, Survey::Identified { .. }).then_some(self.position);
+        self.numbering.apply(survey, self.last_read(settings));
     }
 
     /// A batch without rows that passes the numbering to the task. It stores an offset if rows have been read, or if the position
     /// has moved without a row.
     pub fn state_batch(&self, settings: &Settings, index: usize, has_moved: bool) -> Batch {
-        let checkpoint = (has_moved || self.last_read_id(settings).is_some()).then_some((0, self.position));
+        let checkpoint = (has_moved || self.last_read(settings).is_some()).then_some((0, self.position));
         Batch { target: index, records: Vec::new(), checkpoint, numbering: Some(self.numbering.clone()) }
     }
 
-    /// The messages about the target's numbering for the health.
-    pub fn problems(&self, connector: &str) -> Vec<String> {
+    /// What the health says about rows before the position.
+    pub fn problems(&self, settings: &Settings, connector: &str) -> impl Iterator<Item = Problem> + use<> {
         let rejection = self.rejection.as_ref().map(|reason| {
             format!(
                 "the first and the last row of {} cannot be read, so a recreated table may go unnoticed: {reason}. Correct that, \
@@ -103,6 +130,18 @@ impl Job {
                 self.target
             )
         });
-        self.numbering.report(&self.target, connector).into_iter().chain(rejection).collect()
+        let missed = self.numbering.report(settings.mode, &self.target, connector);
+        missed.into_iter().chain(rejection).map(Problem::degraded).chain(self.identity_gap.map(Problem::note))
     }
+}
+
+/// The first problems of a task's tables, each once.
+pub fn bounded_problems(all: impl Iterator<Item = Problem>) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for problem in all {
+        if problems.len() < MAX_PROBLEMS && !problems.contains(&problem) {
+            problems.push(problem);
+        }
+    }
+    problems
 }

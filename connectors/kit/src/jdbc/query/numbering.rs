@@ -3,13 +3,13 @@
 //! While the table's counter is below the position, the job goes back to the counter. All other cases show in the table's
 //! fingerprint. The id up to which rows may have been missed is stored in the offset, so the report lasts until the user changes that.
 
-use super::fingerprint::Fingerprint;
+use super::{Instant, Mode, fingerprint::Fingerprint};
 use std::fmt::Display;
 
 /// The result of a survey.
 #[derive(Debug)]
 pub(super) enum Survey {
-    /// No fingerprint is wanted, or the ids are not integers, which the read reports.
+    /// No fingerprint is wanted, or none can be taken yet. The read reports ids that are not integers.
     Skipped,
     /// The database rejected a query, for this reason.
     Rejected(String),
@@ -18,12 +18,14 @@ pub(super) enum Survey {
         /// Whether rows up to the position may never have been read.
         has_unread_rows: bool,
     },
+    /// As `Taken`, in a timestamp mode. The fingerprint has only the identity.
+    Identified { fingerprint: Fingerprint, has_unread_rows: bool },
 }
 
-/// What an offset of `mode=incrementing` says about the rows before it.
+/// What an offset says about the rows before it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Numbering {
-    /// The id up to which rows may have been missed.
+    /// The id up to which rows may have been missed. In a timestamp mode, it is a time in milliseconds.
     pub(super) missed_up_to: Option<i64>,
     pub(super) fingerprint: Option<Fingerprint>,
 }
@@ -34,29 +36,43 @@ impl Numbering {
         self.missed_up_to = self.missed_up_to.max(Some(id));
     }
 
-    /// Applies a survey. `last_read_id` is the position after the table's counter was checked.
-    pub(super) fn apply(&mut self, survey: Survey, last_read_id: Option<i64>) {
-        let Survey::Taken { mut fingerprint, has_unread_rows } = survey else { return };
-        if let Some(id) = last_read_id.filter(|_| has_unread_rows) {
+    /// Applies a survey. `last_read` is the id or time of the position, after the table's counter was checked.
+    pub(super) fn apply(&mut self, survey: Survey, last_read: Option<i64>) {
+        let has_rows = matches!(survey, Survey::Taken { .. });
+        let (Survey::Taken { mut fingerprint, has_unread_rows }
+        | Survey::Identified { mut fingerprint, has_unread_rows }) = survey
+        else {
+            return;
+        };
+        if let Some(id) = last_read.filter(|_| has_unread_rows) {
             self.mark_missed(id);
+        }
+        if !has_rows {
+            self.fingerprint = Some(fingerprint);
+            return;
         }
         let is_new_table = self.fingerprint.as_ref().is_some_and(|known| known.identity != fingerprint.identity);
         // The rows of a restore may still be loading. They must be compared with the old ones.
         if is_new_table && fingerprint.ids.is_none() {
             return;
         }
-        fingerprint.vacant_up_to = last_read_id.filter(|id| fingerprint.ids.is_none_or(|ids| ids.last < *id));
+        fingerprint.vacant_up_to = last_read.filter(|id| fingerprint.ids.is_none_or(|ids| ids.last < *id));
         self.fingerprint = Some(fingerprint);
     }
 
     /// The report for the health, if rows may have been missed.
-    pub(super) fn report(&self, target: &dyn Display, connector: &str) -> Option<String> {
-        let id = self.missed_up_to?;
+    pub(super) fn report(&self, mode: Mode, target: &dyn Display, connector: &str) -> Option<String> {
+        let last = self.missed_up_to?;
+        let (cause, member) = if mode.uses_timestamp() {
+            let time = Instant::of_parts(last, None).text();
+            (format!("was recreated, truncated or restored, so rows up to {time} UTC"), "timestamp")
+        } else {
+            (format!("was recreated or restored, or has reused ids, so rows up to id {last}"), "incrementing")
+        };
         Some(format!(
-            "{target} was recreated or restored, or has reused ids, so rows up to id {id} may have been missed. Run `levada \
-             offsets reset {connector} --stop` to read all tables again. To read only this table again, set \"incrementing\" in \
-             its offset to 0 and remove \"missed_up_to\" with `levada offsets set`; removing only \"missed_up_to\" dismisses this \
-             report"
+            "{target} {cause} may have been missed. Run `levada offsets reset {connector} --stop` to read all tables again. To read \
+             only this table again, set \"{member}\" in its offset to 0 and remove \"missed_up_to\" with `levada offsets set`; \
+             removing only \"missed_up_to\" dismisses this report"
         ))
     }
 }

@@ -22,12 +22,15 @@ pub struct Position {
     pub skipped_local_time: Option<Instant>,
     /// A digest of the last row, if SQLite can give its id to another row.
     pub row_digest: Option<i64>,
+    /// A digest of the last row that was delivered in a timestamp mode.
+    pub last_row_digest: Option<i64>,
 }
 
 /// Keys that the Java connectors ignore. Only the offsets that need them have them.
 const IN_SERVER_ZONE: &str = "in_server_zone";
 const SKIPPED_LOCAL_MICROS: &str = "skipped_local_micros";
 const ROW_DIGEST: &str = "row_digest";
+const LAST_ROW_DIGEST: &str = "last_row_digest";
 const MISSED_UP_TO: &str = "missed_up_to";
 const TABLE_IDENTITY: &str = "table_identity";
 const FIRST_ID: &str = "first_id";
@@ -67,6 +70,7 @@ pub(super) fn parse(offset: &SourceOffset) -> Result<(Position, Numbering), Offs
         in_server_zone: offset.get(IN_SERVER_ZONE) == Some(&Value::Bool(true)),
         skipped_local_time: number(offset, SKIPPED_LOCAL_MICROS)?.or(skipped).map(Instant::of_micros),
         row_digest,
+        last_row_digest: number(offset, LAST_ROW_DIGEST)?,
     };
     let missed_up_to = number(offset, MISSED_UP_TO)?.or(missed);
     Ok((position, Numbering { missed_up_to, fingerprint: parse_fingerprint(offset)? }))
@@ -104,6 +108,7 @@ pub(super) fn of(position: Position, numbering: &Numbering) -> SourceOffset {
         (SKIPPED_LOCAL_MICROS, json!(position.skipped_local_time.map(Instant::micros))),
         // Beside a timestamp, it would be read as the skipped local time of an earlier build.
         (ROW_DIGEST, json!(position.row_digest.filter(|_| position.timestamp.is_none()))),
+        (LAST_ROW_DIGEST, json!(position.last_row_digest)),
         (MISSED_UP_TO, json!(numbering.missed_up_to)),
         (TABLE_IDENTITY, json!(fingerprint.map(|fingerprint| fingerprint.identity))),
         (FIRST_ID, json!(ids.map(|ids| ids.first))),

@@ -1,7 +1,7 @@
 //! The queries that take a fingerprint and compare it with the previous one.
 
 use super::{
-    Target,
+    Position, Target,
     fingerprint::{Fingerprint, Identity, Ids, Rows},
     numbering::Survey,
 };
@@ -11,6 +11,9 @@ use std::fmt::Display;
 const MAX_COLUMNS: usize = 16;
 /// The number of rows that are read for a fingerprint. Only rows that share their ids can exceed it, and then none are compared.
 const MAX_ROWS: usize = 1000;
+
+/// The length of the start of a value that is compared.
+pub const COMPARED_CHARACTERS: usize = 1000;
 
 /// The values of a row, as text or bytes.
 pub type Cells = Vec<Option<Vec<u8>>>;
@@ -28,6 +31,15 @@ pub trait Probe {
 
     /// Reads the target's identity.
     fn identity(&mut self) -> impl Future<Output = Result<Identity, Self::Error>>;
+
+    /// Why the identity that was read last can stay the same when the table is truncated, with the remedy.
+    fn identity_gap(&self) -> Option<&'static str>;
+
+    /// The condition that compares a row's time with that of a position.
+    fn time_is(&self, operator: &str, position: Position) -> String;
+
+    /// Whether one of the rows with a position's time [is its row](Position::is_of_row).
+    fn has_row(&mut self, position: Position) -> impl Future<Output = Result<bool, Self::Error>>;
 
     /// Runs a query with a small result.
     fn rows(&mut self, sql: String) -> impl Future<Output = Result<Vec<Cells>, Self::Error>>;

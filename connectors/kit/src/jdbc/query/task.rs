@@ -165,7 +165,7 @@ impl Progress {
         })?;
         let partition = Arc::new(target.partitions.first().cloned().unwrap_or_default());
         let mut job = Job::new(target, stored);
-        if settings.mode != Mode::Incrementing {
+        if settings.mode == Mode::Bulk {
             job.numbering = Numbering::default();
         } else if !settings.has_fingerprints {
             job.numbering.fingerprint = None;

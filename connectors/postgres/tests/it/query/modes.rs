@@ -13,6 +13,13 @@ fn stored(offsets: &Offsets, table: &str) -> Json {
     offsets.get(&partition(table)).map_or(Json::Null, Json::Object)
 }
 
+/// The members of an offset that the Java connectors store too.
+fn position(offsets: &Offsets, table: &str) -> Json {
+    let mut offset = offsets.get(&partition(table)).unwrap();
+    offset.retain(|member, _| !["last_row_digest", "table_identity"].contains(&member.as_str()));
+    Json::Object(offset)
+}
+
 const INCREMENTING: [(&str, &str); 2] = [("mode", "incrementing"), ("table.whitelist", "t")];
 const TIMESTAMP: [(&str, &str); 3] = [("mode", "timestamp"), ("table.whitelist", "t"), ("timestamp.column.name", "at")];
 
@@ -108,7 +115,7 @@ fn reads_all_rows_of_a_timestamp_across_a_restart() {
     run.poll_until(|run| !run.pending.is_empty());
     run.commit().unwrap();
     assert_eq!(ids(&again)[..10], ids(&first)[..]);
-    assert_eq!(stored(&offsets, "public.t"), json!({"timestamp": 1_709_200_800_000_i64, "timestamp_nanos": 0}));
+    assert_eq!(position(&offsets, "public.t"), json!({"timestamp": 1_709_200_800_000_i64, "timestamp_nanos": 0}));
     run.expect_nothing();
     run.stop();
 }
@@ -145,8 +152,7 @@ fn the_incrementing_column_distinguishes_rows_with_one_timestamp() {
     let mut run = server.query(&keys, &offsets);
     assert_eq!(ids(&run.take(10).unwrap()), (1..=10).collect::<Vec<_>>());
     run.commit().unwrap();
-    let offset = stored(&offsets, "public.t");
-    let text = offset.to_string();
+    let text = position(&offsets, "public.t").to_string();
     assert_eq!(text, r#"{"timestamp_nanos":123456000,"incrementing":10,"timestamp":1709200800123}"#);
     run.stop();
     let mut run = server.query(&keys, &offsets);

@@ -161,3 +161,33 @@ fn the_timestamp_modes_read_a_recreated_table() {
         assert_resumes_healthy(&server, &mut run, mode);
     }
 }
+
+#[test]
+fn the_timestamp_modes_report_other_rows_before_the_offset() {
+    let server = Server::start();
+    let reload = |values: &str| {
+        format!("CREATE TEMP TABLE dump AS TABLE t; TRUNCATE t; INSERT INTO t SELECT {values} FROM dump")
+    };
+    for mode in ["timestamp", "timestamp+incrementing"] {
+        let keys = [("mode", mode), TABLE[1], ("timestamp.column.name", "at")];
+        for change in
+            ["VACUUM FULL t".to_owned(), "ALTER TABLE t ADD more float DEFAULT random()".to_owned(), reload("*")]
+        {
+            let offsets = read_three(&server, &keys);
+            server.sql(&change);
+            assert_resumes_healthy(&server, &mut server.query(&keys, &offsets), &change);
+        }
+        let is_reported = |run: &SourceRun| {
+            run.context.problems().iter().any(|problem| problem.text.contains("UTC may have been missed"))
+        };
+        for values in ["id, -v, at", "id, v, at - interval '1 day'"] {
+            let offsets = read_three(&server, &keys);
+            server.sql(&reload(values));
+            let mut run = server.query(&keys, &offsets);
+            run.poll_until(|run| is_reported(run) && !run.pending.is_empty());
+            run.commit().unwrap();
+            run.stop();
+            assert!(server.query(&keys, &offsets).poll_until(is_reported).is_empty(), "{mode}: {values}");
+        }
+    }
+}

@@ -224,8 +224,8 @@ pub(crate) struct SharedKeys {
     /// higher id or timestamp. New rows are delayed while writing transactions stay open. PostgreSQL only.
     #[config(key = "wait.for.transactions", default = "true", group = "Levada")]
     pub wait: bool,
-    /// With `mode=incrementing`, whether each poll compares the first and the last row with those of the previous poll, to
-    /// report a recreated table whose new ids count as read.
+    /// Whether each poll checks for a recreated table whose new rows count as read. It reads the table's identity, and with
+    /// `mode=incrementing` also the first and the last row.
     #[config(key = "fingerprint.enabled", default = "true", importance = "low", group = "Levada")]
     pub has_fingerprints: bool,
     /// How `numeric` columns without a precision are represented: `decimal` (a Decimal of scale 127), `whole` (a
