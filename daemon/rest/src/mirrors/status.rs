@@ -42,6 +42,8 @@ pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> 
     let rank = |health: &ConnectorHealth| HEALTHS.iter().position(|known| *known == health.health).unwrap_or(0);
     let worst = rank(&of_source).min(rank(&of_sink));
     let progress: Option<Value> = api.get(&format!("/v1/connectors/{source}/progress")).await;
+    let offsets = rest.herder.offsets(&source).await.unwrap_or_default();
+    let changes = api.get(&format!("/v1/connectors/{source}/table-changes")).await.unwrap_or_default();
     let (positions, verification) = (rest.herder.view().positions(&sink), rest.herder.stored_verification(&sink));
     let lags = positions.iter().flat_map(|all| {
         all.partitions.iter().map(|position| (position.partition.topic.to_string(), all.lag_of(position)))
@@ -49,11 +51,11 @@ pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> 
     let verdicts = verification.iter().flat_map(|report| &report.tables);
     let reports = Reports {
         is_running: worst >= NOT_RUNNING,
-        offsets: rest.herder.offsets(&source).await.unwrap_or_default(),
+        offsets,
         progress: progress
             .and_then(|body| body["tasks"][0]["progress"].as_object().map(Progress::from_json))
             .unwrap_or_default(),
-        changes: api.get(&format!("/v1/connectors/{source}/table-changes")).await.unwrap_or_default(),
+        changes,
         sink_causes: of_sink.causes.clone(),
         lags: lags.collect(),
         verdicts: verdicts.map(|table| (table.table.clone(), table.verdict)).collect(),
