@@ -62,6 +62,10 @@ impl Requests {
         }
     }
 
+    pub(super) fn has_paused(&self) -> bool {
+        !self.paused.is_empty()
+    }
+
     fn check(&self, action: &str, partition: &TopicPartition) -> Result<()> {
         if self.assigned.as_ref().is_some_and(|assigned| assigned.contains(partition)) {
             return Ok(());

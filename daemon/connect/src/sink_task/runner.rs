@@ -554,7 +554,9 @@ impl Runner {
     }
 
     fn note_lag(&mut self) {
-        self.shared.set_unread(self.consumer.lag());
+        // A task that has paused partitions and reports why is not stalled by their records.
+        let is_explained = self.context.requests.lock().has_paused() && self.shared.has_problems();
+        self.shared.set_unread(if is_explained { 0 } else { self.consumer.lag() });
         match self.consumer.transient_error() {
             None => self.shared.call_succeeded("fetch"),
             Some(error) => self.shared.call_failed("fetch", &error),

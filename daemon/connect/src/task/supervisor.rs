@@ -13,7 +13,7 @@ use super::{
     thread::{self, Next},
 };
 use levada_bus::{LostRecords, OwnerToken};
-use levada_connector_api::{ConnectorError, Problem, Progress, TaskSignal, TopicPartition};
+use levada_connector_api::{ConnectorError, Problem, Progress, Severity, TaskSignal, TopicPartition};
 use levada_env::{Instant, blocking::block_on};
 use parking_lot::{Condvar, Mutex};
 use std::{
@@ -331,6 +331,11 @@ impl SharedTaskState {
     /// Stores the problems that the task reports (invariant 11).
     pub(crate) fn set_problems(&self, problems: Vec<Problem>) {
         self.problems.replace(problems);
+    }
+
+    /// Whether the task reports a problem that the health shows as a cause.
+    pub(crate) fn has_problems(&self) -> bool {
+        self.problems.list().iter().any(|problem| problem.severity != Severity::Note)
     }
 
     /// Queues a signal for the task.
