@@ -54,7 +54,8 @@ impl Mirroring for Postgres {
              WHERE attrelid = {} AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
             table.oid
         );
-        let mut actual = Actual::default();
+        let mut actual =
+            Actual { is_referenced: check_references(&connection.session, table).await?, ..Actual::default() };
         for row in connection.session.rows(&format!("table {} can't be looked up", table.name), &sql).await? {
             let column = table.columns.iter().find(|column| Some(column.name.as_str()) == row.get(0));
             let column = column.ok_or_else(|| table.altered())?;
@@ -220,6 +221,25 @@ async fn retype(session: &Session, table: &Table, name: &str, sql_type: &str, is
         run(session, &format!("{alter} DROP NOT NULL")).await?;
     }
     run(session, &format!("{alter} DROP DEFAULT, ALTER {column} TYPE {sql_type} USING NULL")).await
+}
+
+/// Whether an enforced foreign key references a table. Fails if one has an action: tables are not written in step, so it could
+/// remove or change rows that the source wrote after the deletion.
+async fn check_references(session: &Session, table: &Table) -> Result<bool> {
+    let sql = format!(
+        "SELECT conrelid::regclass, quote_ident(current_user), confdeltype NOT IN ('a', 'r') FROM pg_constraint WHERE contype = 'f' \
+         AND confrelid = {} AND current_setting('session_replication_role') <> 'replica' ORDER BY 3 DESC LIMIT 1",
+        table.oid
+    );
+    let rows = session.rows("foreign keys can't be read", &sql).await?;
+    let Some(row) = rows.first().filter(|row| row.get(2) == Some("t")) else { return Ok(!rows.is_empty()) };
+    let [child, role] = [0, 1].map(|at| row.get(at).unwrap_or_default());
+    Err(Mismatch(format!(
+        "a foreign key of table {child} has an ON DELETE action, so writes to table {} could lose its rows; as a superuser, run \
+         `ALTER ROLE {role} SET session_replication_role = replica;` in the target, and restart the task",
+        table.name
+    ))
+    .into())
 }
 
 /// Fails with the SQL to run if views depend on a column.

@@ -61,7 +61,11 @@ impl Mirroring for Target {
             generated: column.generated,
             cast: None,
         });
-        Ok(Actual { columns: columns.collect(), key: key.iter().map(|row: &Row| row.text(4)).collect() })
+        Ok(Actual {
+            columns: columns.collect(),
+            key: key.iter().map(|row: &Row| row.text(4)).collect(),
+            is_referenced: false,
+        })
     }
 
     async fn begin_change(connection: &mut Connection, name: &str) -> Result<()> {

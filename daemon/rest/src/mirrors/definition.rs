@@ -14,6 +14,8 @@ pub(super) const TABLES_KEY: &str = "table.include.list";
 const ADOPT_KEY: &str = "snapshot.reload";
 /// The Iceberg sink's key with which it continues the tables of an earlier mirror.
 const TAKEOVER_KEY: &str = "iceberg.tables.takeover-enabled";
+/// The same for the JDBC sinks.
+const ADOPT_TABLES_KEY: &str = "mirror.adopt.tables";
 
 /// A mirror as a request describes it. It holds passwords, so it has no `Debug` (invariant 12).
 pub struct Definition {
@@ -50,8 +52,9 @@ impl Definition {
         ];
         source.extend(own.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
         sink.insert("topics.regex".to_owned(), format!("{}\\..+", name.topic_prefix()));
-        if request.adopt && kind == TargetKind::Iceberg {
-            sink.insert(TAKEOVER_KEY.to_owned(), "true".to_owned());
+        if request.adopt {
+            let key = if kind == TargetKind::Iceberg { TAKEOVER_KEY } else { ADOPT_TABLES_KEY };
+            sink.insert(key.to_owned(), "true".to_owned());
         }
         Ok(Self { name, kind, source, sink })
     }
@@ -95,7 +98,9 @@ pub(super) fn differing_keys(wanted: &Config, stored: &Config) -> Vec<String> {
     let is_placeholder =
         |key: &str| stored.get(key).is_some_and(|value| endpoint::is_secret(key) && !is_literal(value));
     let differs = |key: &&str| {
-        ![ADOPT_KEY, TAKEOVER_KEY].contains(key) && !is_placeholder(key) && wanted.get(*key) != stored.get(*key)
+        ![ADOPT_KEY, TAKEOVER_KEY, ADOPT_TABLES_KEY].contains(key)
+            && !is_placeholder(key)
+            && wanted.get(*key) != stored.get(*key)
     };
     let absent = [TABLES_KEY, "database.port"].into_iter().filter(|key| !wanted.contains_key(*key));
     wanted.keys().map(String::as_str).chain(absent).filter(differs).map(str::to_owned).collect()

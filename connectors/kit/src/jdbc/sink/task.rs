@@ -93,6 +93,10 @@ impl<D: Mirroring> SinkTask for Task<D> {
 
     fn open(&mut self, added: &[Committed], owned: &[TopicPartition]) -> Result<()> {
         self.stops.owned = owned.to_vec();
+        // A partition stays paused through a rebalance, but `close` has forgotten why its table stopped.
+        if self.follower.is_some() {
+            self.context.resume(&added.iter().map(|added| added.partition.clone()).collect::<Vec<_>>())?;
+        }
         match &mut self.writer.ledger {
             Some(ledger) => ledger.claims.opened(added),
             None if self.follower.is_none() => return Ok(()),
@@ -205,7 +209,7 @@ impl<D: Mirroring> Task<D> {
     }
 
     fn report_tables(&self) {
-        let warnings = self.follower.iter().flat_map(|follower| &follower.warnings);
+        let warnings = self.follower.iter().flat_map(Follower::warnings);
         let owned = warnings.filter(|(topic, _)| self.stops.owned.iter().any(|owned| *owned.topic == ***topic));
         self.problems
             .set("tables", self.stops.problems().chain(owned.map(|(_, text)| Problem::degraded(text))).collect());

@@ -9,6 +9,7 @@ use super::world::{Class, connector};
 use crate::server::Server;
 use feed::{Target, Topic};
 use levada_connector_api::{Config, SinkConnector};
+use levada_connector_kit::debezium::mirror::Reload;
 use scenarios::*;
 
 impl Target for Server {
@@ -31,6 +32,7 @@ fn tables_follow_their_source() {
     follows_columns_by_identity(&server);
     changes_one_equal_row_without_a_key(&server);
     reloads_out_of_sight(&server);
+    a_replayed_end_publishes_no_later_reload(&server);
     an_adopted_table_loses_no_column(&server);
     a_key_keeps_dropped_columns(&server);
     an_ordinary_sink_skips_announcements(&server);
@@ -76,4 +78,23 @@ fn advice_names_what_the_targets_constraints_need() {
         server.sql(found.message.split_once(" run ").unwrap().1);
     }
     assert!(advice().is_empty(), "{:?}", advice());
+}
+
+#[test]
+fn an_enforced_foreign_key_loses_no_rows_in_a_reload() {
+    let server = Server::start();
+    server.sql(
+        "CREATE ROLE writer LOGIN; GRANT ALL ON SCHEMA public TO writer; SET ROLE writer; \
+         CREATE TABLE p (id int PRIMARY KEY); CREATE TABLE q (id int PRIMARY KEY); INSERT INTO p VALUES (1); INSERT INTO q VALUES (1); \
+         CREATE TABLE c (p int REFERENCES p, q int REFERENCES q ON DELETE CASCADE); INSERT INTO c VALUES (1, 1)",
+    );
+    let url = format!("jdbc:postgresql://127.0.0.1:{}/d?user=writer", server.port());
+    let (keys, columns) = ([("connection.url", &*url), ("mirror.adopt.tables", "true")], "1 id integer key");
+    let (mut plain, mut cascading) = (Topic::new("p", columns), Topic::new("q", columns));
+    let mut sink = server.mirror(&[&plain, &cascading], &keys);
+    plain.reload(columns, &["1", "2"]).end(Reload::End).write(&mut sink);
+    server.sql(remedy(&cascading.reload(columns, &["1", "2"]).end(Reload::End).problem(&mut sink)));
+    sink.stop();
+    cascading.write(&mut server.mirror(&[&cascading], &keys));
+    assert_eq!(server.sql("SELECT (SELECT count(*) FROM p, q), * FROM c"), "4|1|1");
 }

@@ -27,6 +27,7 @@ scenarios!(
     follows_columns_by_identity,
     changes_one_equal_row_without_a_key,
     reloads_out_of_sight,
+    a_replayed_end_publishes_no_later_reload,
     an_adopted_table_loses_no_column,
     a_key_keeps_dropped_columns,
     a_problem_stops_only_its_table,
@@ -40,43 +41,71 @@ fn sqlite_names_a_blocking_view() {
     a_blocking_view_is_named(&Database::sqlite());
 }
 
+#[test]
+fn names_collide_on_a_server_that_ignores_their_case() {
+    let database = Database::mariadb(&["--lower-case-table-names=1".to_owned()]);
+    let (lower, upper) = (Topic::new("t", COLUMNS), Topic::new("T", COLUMNS));
+    let mut sink = database.mirror(&[&lower, &upper], &[]);
+    lower.write(&mut sink);
+    assert!(upper.problem(&mut sink).contains("already the copy of topic t"));
+}
+
 /// A trigger fails the nth write of the sink's state, which leaves the database as a crash at that point would.
 fn a_change_survives_an_interruption_at_each_step(database: &Database) {
-    for writes in 0.. {
-        database.sql("DROP TABLE IF EXISTS i; DROP TABLE IF EXISTS i2; DROP TABLE IF EXISTS connect_offsets");
-        database.sql("DROP TABLE IF EXISTS levada_tables; DROP TABLE IF EXISTS budget");
-        let mut topic = Topic::new("i", "1 id integer key, 2 a text, 3 b text, 4 c text, 5 n text");
-        let mut sink = database.mirror(&[&topic], &[]);
-        topic.insert(&["1|a|b|c|5"]).write(&mut sink);
-        let fail = if database.is_sqlite() {
-            "SELECT RAISE(ABORT, 'crash') FROM budget WHERE n < 0"
-        } else {
-            "IF (SELECT n FROM budget) < 0 THEN SIGNAL SQLSTATE '45000'; END IF"
-        };
-        database.sql(&format!(
-            "CREATE TABLE budget (n INT); INSERT INTO budget VALUES ({writes}); CREATE TRIGGER crash BEFORE UPDATE ON levada_tables \
-             FOR EACH ROW BEGIN UPDATE budget SET n = n - 1; {fail}; END"
-        ));
-        topic.description.name = "i2".into();
-        topic.alter("1 id integer key, 2 b text, 3 a text, 5 n integer, 6 c text");
-        let before_reload = topic.records.len();
-        topic.reload("1 id integer, 2 a text key, 3 b text, 5 n integer", &["1|x|y|6"]).end(Reload::End);
-        topic.deliver(&mut sink).unwrap();
-        let was_interrupted = !sink.context.problems().is_empty();
-        sink.stop();
-
-        database.sql("DROP TRIGGER crash");
-        let mut sink = database.mirror(&[&topic], &[]);
-        sink.put(&topic.records[..before_reload]).unwrap();
-        if database.sql("SELECT n FROM i2") == ["5"] && writes < 5 {
-            assert_eq!(database.rows("SELECT id, a, b, c FROM i2"), ["1|b|a|"], "after {writes} writes");
-        }
-        topic.write(&mut sink);
-        topic.event("u", "", "2|x|z|7").write(&mut sink);
-        assert_eq!(database.rows("SELECT id, a, b, n FROM i2"), ["2|x|z|7"], "after {writes} writes");
-        if !was_interrupted {
-            assert!(writes > 2);
-            return;
-        }
+    type Migration = fn(&mut Topic) -> &mut Topic;
+    let cases: [(Migration, &str, &str); 4] = [
+        (
+            |topic| {
+                topic.description.name = "j".into();
+                topic.alter("1 id integer key, 2 b text required, 3 a text, 4 n integer, 5 c text")
+            },
+            "id, a, b, n + 1, c FROM j",
+            "1|b|a|6|",
+        ),
+        // The names stay the same.
+        (|topic| topic.alter("1 id integer key, 2 a text, 4 b text, 5 n text"), "* FROM i", "1|a|5|"),
+        // The values cannot be cast.
+        (|topic| topic.alter("1 id integer key, 2 a integer, 3 b text").insert(&["1|7|b"]), "* FROM i", "1|7|b"),
+        (
+            |topic| {
+                let rows = ["1|x|6", "1|y|7"];
+                topic.reload("1 id integer, 2 a text key, 4 n integer", &rows).end(Reload::End).event("u", "", "2|x|8");
+                topic.event("d", "1|y|7", "")
+            },
+            "* FROM i",
+            "2|x|8",
+        ),
+    ];
+    for (migrate, query, row) in cases {
+        let steps = (0..).take_while(|writes| {
+            let was_interrupted = interrupt(database, migrate, *writes);
+            assert_eq!(database.rows(&format!("SELECT {query}")), [row], "after {writes} writes");
+            was_interrupted
+        });
+        assert!(steps.count() > 0);
     }
+}
+
+/// Lets the sink write its state `writes` times, and then restarts it. Returns whether that interrupted the migration.
+fn interrupt(database: &Database, migrate: fn(&mut Topic) -> &mut Topic, writes: u32) -> bool {
+    let tables = ["i", "j", "connect_offsets", "levada_tables", "budget"];
+    database.sql(&tables.map(|table| format!("DROP TABLE IF EXISTS {table}")).join("; "));
+    let mut topic = Topic::new("i", "1 id integer key, 2 a text, 3 b text, 4 n text");
+    let mut sink = database.mirror(&[&topic], &[]);
+    topic.insert(&["1|a|b|5"]).write(&mut sink);
+    let fail = if database.is_sqlite() {
+        "SELECT RAISE(ABORT, 'crash') FROM budget WHERE n < 0"
+    } else {
+        "IF (SELECT n FROM budget) < 0 THEN SIGNAL SQLSTATE '45000'; END IF"
+    };
+    database.sql(&format!(
+        "CREATE TABLE budget (n INT); INSERT INTO budget VALUES ({writes}); CREATE TRIGGER crash BEFORE UPDATE ON levada_tables \
+         FOR EACH ROW BEGIN UPDATE budget SET n = n - 1; {fail}; END"
+    ));
+    migrate(&mut topic).deliver(&mut sink).unwrap();
+    let was_interrupted = !sink.context.problems().is_empty();
+    sink.stop();
+    database.sql("DROP TRIGGER crash");
+    topic.write(&mut database.mirror(&[&topic], &[]));
+    was_interrupted
 }

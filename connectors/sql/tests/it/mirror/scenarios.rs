@@ -11,7 +11,7 @@ use levada_connector_kit::debezium::mirror::Reload;
 pub(super) const COLUMNS: &str = "1 id integer key, 2 a text, 3 b text";
 
 /// The SQL that a message says to run.
-fn remedy(problem: &str) -> &str {
+pub(super) fn remedy(problem: &str) -> &str {
     let start = problem.find("run `").expect(problem) + 5;
     &problem[start..=start + problem[start..].rfind(";`").expect(problem)]
 }
@@ -54,6 +54,7 @@ pub(super) fn follows_columns_by_identity(target: &impl Target) {
     let mut sink = target.mirror(&[&topic], &[]);
     topic.write(&mut sink);
     assert_eq!(target.rows("SELECT * FROM f2 ORDER BY k"), expected);
+    assert!(sink.context.problems()[0].text.contains("may lack values of a,"), "{:?}", sink.context.problems());
     topic.event("t", "", "").write(&mut sink);
     assert_eq!(target.rows("SELECT count(*) FROM f2"), ["0"]);
 }
@@ -98,6 +99,16 @@ pub(super) fn reloads_out_of_sight(target: &impl Target) {
     target.rows(drop_index);
 }
 
+/// Without stored offsets, a restart can replay the end of one reload while the next is being collected.
+pub(super) fn a_replayed_end_publishes_no_later_reload(target: &impl Target) {
+    let (mut topic, keys) = (Topic::new("e", COLUMNS), [("exactly.once.mode", "none")]);
+    let end = topic.reload(COLUMNS, &["1|a|b"]).records.len();
+    topic.end(Reload::End).announce(Some(Reload::Begin));
+    topic.write(&mut target.mirror(&[&topic], &keys));
+    target.mirror(&[&topic], &keys).put(&topic.records[end..]).unwrap();
+    assert_eq!(target.rows("SELECT * FROM e"), ["1|a|b"]);
+}
+
 pub(super) fn an_adopted_table_loses_no_column(target: &impl Target) {
     target.rows(
         "CREATE TABLE parent (id INT PRIMARY KEY); \
@@ -107,6 +118,9 @@ pub(super) fn an_adopted_table_loses_no_column(target: &impl Target) {
     let columns = "1 id integer key, 2 a text required, 3 p integer, 4 twice integer";
     let (mut topic, mut parent) = (Topic::new("own", columns), Topic::new("parent", "1 id integer key"));
     let mut sink = target.mirror(&[&topic, &parent], &[]);
+    assert!(topic.problem(&mut sink).contains("mirror.adopt.tables=true"));
+    sink.stop();
+    let mut sink = target.mirror(&[&topic, &parent], &[("mirror.adopt.tables", "true")]);
     topic.reload(columns, &["1|x|7|2", "3|y||6"]).end(Reload::End);
     topic.alter("1 id integer key, 3 p integer, 4 twice integer, 5 a integer").insert(&["4|8|8|1"]).write(&mut sink);
     let rows = target.rows("SELECT id, a, a_old1, note, p, twice FROM own ORDER BY id");

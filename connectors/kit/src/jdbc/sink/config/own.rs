@@ -40,6 +40,10 @@ pub(crate) struct OwnConfig {
     /// With `preset=mirror`, whether a column that the source has dropped is dropped from a table that the sink created.
     #[config(key = "mirror.drop.columns", default = "true", importance = "low", group = "Levada")]
     pub drop_columns: bool,
+    /// With `preset=mirror`, whether the sink takes over a table with rows that it did not write. A reload or a
+    /// resynchronization then deletes those that the source lacks. Otherwise such a table stops.
+    #[config(key = "mirror.adopt.tables", default = "false", importance = "low", group = "Levada")]
+    pub adopt_tables: bool,
     /// Delivery guarantee. `transaction` stores the offsets in a database table, in the same transaction as the rows,
     /// so that no record is written twice, even after a crash. `none` gives at-least-once delivery.
     #[config(key = "exactly.once.mode", default = "none", group = "Levada")]

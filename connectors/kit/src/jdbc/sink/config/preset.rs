@@ -11,6 +11,8 @@ const NAMING_KEYS: [&str; 2] = ["collection.name.format", "table.name.format"];
 pub struct MirrorSettings {
     /// Whether a column that the source has dropped is dropped.
     pub drops_columns: bool,
+    /// Whether a table with rows of another origin becomes a copy.
+    pub adopts_tables: bool,
     /// Whether a key names the tables, which otherwise keep the source's names.
     pub has_naming_key: bool,
 }

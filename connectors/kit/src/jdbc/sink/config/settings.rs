@@ -321,8 +321,11 @@ impl Settings {
             widen: given.own.widen,
             rounding: given.own.rounding,
             defer: given.own.defer,
-            mirror: (given.own.preset == Preset::Mirror)
-                .then_some(MirrorSettings { drops_columns: given.own.drop_columns, has_naming_key: false }),
+            mirror: (given.own.preset == Preset::Mirror).then_some(MirrorSettings {
+                drops_columns: given.own.drop_columns,
+                adopts_tables: given.own.adopt_tables,
+                has_naming_key: false,
+            }),
             typing: TypingRule::of_keys(given.own.schema_file.as_deref(), given.own.infer)
                 .validating(given.own.validate_schema),
         })

@@ -37,9 +37,11 @@ pub(super) struct Change<'a, D: Mirroring> {
     pub connection: &'a mut D::Connection,
     pub store: &'a Store,
     pub topic: &'a str,
-    /// Whether the topic is read from its start, so that a missing table can be built again.
-    pub is_at_start: bool,
+    /// The offset of the first record.
+    pub offset: i64,
     pub state: State,
+    /// Set if the records cannot be written completely.
+    pub gap: Option<String>,
 }
 
 impl<D: Mirroring> Change<'_, D> {
@@ -67,9 +69,14 @@ impl<D: Mirroring> Change<'_, D> {
             self.reclaim(&wanted).await?;
         }
         let side = match request {
+            // The staging table belongs to a later reload than these replayed records.
+            Request::Write(Side::Staging) | Request::End { .. } if self.offset < self.state.reload_offset => {
+                return Ok(None);
+            }
             Request::Announce => Side::Target,
             Request::Write(side) => side,
             Request::Begin => {
+                self.state.reload_offset = self.offset;
                 self.drop_staging().await?;
                 Side::Staging
             }
@@ -239,6 +246,9 @@ impl<D: Mirroring> Change<'_, D> {
         let rules = Rules { backend: self.backend(), drops, refills };
         let plan = match table {
             Some(table) => {
+                if side == Side::Target && stored.is_none() {
+                    self.check_adoptable(&name).await?;
+                }
                 let actual = D::inspect(self.connection, &table).await?;
                 self.state.may_have_rows |=
                     side == Side::Target && stored.is_none() && wanted.description.key.is_empty();
@@ -247,7 +257,8 @@ impl<D: Mirroring> Change<'_, D> {
                     other => return Ok(other),
                 }
             }
-            None if stored.is_some() && !refills && !self.is_at_start => {
+            // A topic that is read from its start builds the table again.
+            None if stored.is_some() && !refills && self.offset > 0 => {
                 let forget = self.store.forget_own_sql::<D>(self.connection, self.topic);
                 let text = format!(
                     "table {current} is gone; restore it, or run `{forget}` in the target and then `levada resync SOURCE TABLE`"
@@ -264,6 +275,13 @@ impl<D: Mirroring> Change<'_, D> {
             Box::pin(self.step(side, &current, step, after, &plan.mapping)).await?;
             current = table_of(&after.description);
         }
+        if !plan.unwritten.is_empty() {
+            self.gap = Some(format!(
+                "table {current} may lack values of {}, because records from before a change of type were replayed; when the \
+                 replay has ended, run `levada resync SOURCE TABLE`, and restart the task to clear this warning",
+                plan.unwritten.join(", ")
+            ));
+        }
         *self.state.side(side) = Some(plan.result.clone());
         if self.state != before {
             self.save().await?;
@@ -279,6 +297,21 @@ impl<D: Mirroring> Change<'_, D> {
             );
         }
         self.store.check_free::<D>(self.connection, self.topic, name, key).await
+    }
+
+    /// The rows of a table that the sink does not know may have no other copy.
+    async fn check_adoptable(&mut self, name: &TableName) -> DriverResult<(), D> {
+        let sql = format!("SELECT 1 FROM {} LIMIT 1", quoted(self.backend(), name));
+        if self.database.settings().mirror.is_some_and(|mirror| mirror.adopts_tables)
+            || self.execute(name, &sql).await?.is_empty()
+        {
+            return Ok(());
+        }
+        let text = format!(
+            "table {name} has rows that this connector did not write; rename or empty it, or set mirror.adopt.tables=true to \
+             let the source's rows replace them"
+        );
+        Err(Mismatch(text).into())
     }
 
     /// Runs one step on the table `name`.

@@ -46,6 +46,8 @@ pub struct Actual {
     pub columns: Vec<ActualColumn>,
     /// The columns of its primary key.
     pub key: Vec<String>,
+    /// Whether a foreign key that applies to the sink's writes references it, so that it cannot be emptied.
+    pub is_referenced: bool,
 }
 
 /// A column of an [`Actual`] table.
@@ -155,6 +157,8 @@ pub(super) struct Plan {
     pub result: Tracked,
     /// The wanted columns that are written, each with its name in the table.
     pub mapping: Vec<(String, String)>,
+    /// The table's columns that replayed records do not write, because they have another type now.
+    pub unwritten: Vec<String>,
 }
 
 /// Why records cannot be written by key.
@@ -169,7 +173,7 @@ pub(super) enum OtherKey {
 impl Plan {
     fn new(result: Tracked, wanted: &Wanted) -> Self {
         let mapping = wanted.columns.iter().map(|column| (column.name.clone(), column.name.clone())).collect();
-        Self { steps: Vec::new(), result, mapping }
+        Self { steps: Vec::new(), result, mapping, unwritten: Vec::new() }
     }
 
     fn push(&mut self, step: Step) {
@@ -246,7 +250,7 @@ impl Planner<'_> {
         new.version < old.version && (new.id != old.id || highest(new) <= highest(old))
     }
 
-    /// Maps older records to today's columns. A column with another type now is left to the resync that followed its change.
+    /// Maps older records to today's columns. A column with another type now may not take their values, and is left out.
     fn replay(&self) -> Result<Plan, OtherKey> {
         let (today, older) = (&self.stored.description, &self.wanted.description);
         let changes = Changes::between(older, today);
@@ -254,6 +258,7 @@ impl Planner<'_> {
             return Err(OtherKey::Superseded);
         }
         let mut plan = Plan::new(self.stored.clone(), self.wanted);
+        plan.unwritten = changes.retyped().map(|(_, now)| now.name.clone()).collect();
         plan.mapping.retain_mut(|(own, target)| match older.columns.iter().find(|column| column.name == *own) {
             None => self.column(own).is_some(),
             Some(column) => counterpart(today, older, column)
@@ -285,7 +290,7 @@ impl Planner<'_> {
         let rekeys = refills && (changes.key_changed || is_key_retyped && !is_transactional);
         let drops_key = rekeys && !old.key.is_empty() && self.has_key(&key_names(old));
         let has_own_columns = self.actual.columns.len() > changes.matched.len();
-        let merges = !changes.key_changed && !is_key_retyped && has_own_columns;
+        let merges = !changes.key_changed && !is_key_retyped && (has_own_columns || self.actual.is_referenced);
         let merge_key = if merges { new_key.clone() } else { Vec::new() };
 
         let mut plan = Plan::new(self.stored.clone(), self.wanted);
@@ -387,9 +392,13 @@ impl Planner<'_> {
 
         let key = if rekeys { Vec::new() } else { new.key.clone() };
         plan.result.description = Description { version: old.version, columns, key, ..new.clone() };
-        if !(dropped.is_empty() && renamed.is_empty() && added.is_empty()) {
-            let ordered = order_renames(renamed.clone(), |name| self.column(name).is_some());
-            plan.push(Step::Alter(Alteration::Columns { dropped, renamed, ordered, added }));
+        // In one step, a drop, a rename and an addition could leave the same names, and [`names_after`] would show nothing.
+        let added_later = if renamed.is_empty() { Vec::new() } else { std::mem::take(&mut added) };
+        for (dropped, renamed, added) in [(dropped, renamed, added), (Vec::new(), Vec::new(), added_later)] {
+            if !(dropped.is_empty() && renamed.is_empty() && added.is_empty()) {
+                let ordered = order_renames(renamed.clone(), |name| self.column(name).is_some());
+                plan.push(Step::Alter(Alteration::Columns { dropped, renamed, ordered, added }));
+            }
         }
         stays
     }

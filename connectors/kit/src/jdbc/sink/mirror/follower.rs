@@ -51,13 +51,21 @@ pub(in crate::jdbc::sink) struct Follower {
     /// The first offset of each topic that the current batch has not dealt with.
     next: HashMap<Arc<str>, i64>,
     /// The stored warning of each topic that has one.
-    pub warnings: BTreeMap<String, String>,
+    warnings: BTreeMap<String, String>,
+    /// The warning of each topic whose replay was incomplete.
+    gaps: BTreeMap<String, String>,
 }
 
 impl Follower {
     pub(in crate::jdbc::sink) fn new(settings: &Settings, context: Arc<dyn SinkTaskContext>) -> Result<Self> {
-        let (store, (prepared, next, warnings)) = (Store::new(settings, context.connector())?, Default::default());
-        Ok(Self { store, has_store: false, context, prepared, next, warnings })
+        let (store, (prepared, next, warnings, gaps)) =
+            (Store::new(settings, context.connector())?, Default::default());
+        Ok(Self { store, has_store: false, context, prepared, next, warnings, gaps })
+    }
+
+    /// The warnings about tables that run, each with its topic.
+    pub(in crate::jdbc::sink) fn warnings(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.warnings.iter().chain(&self.gaps)
     }
 
     /// Forgets what is known about a topic's table, which a user or another task may have changed.
@@ -112,6 +120,11 @@ impl Follower {
                 let written = writer.write(database, connection, run, &HashMap::new()).await;
                 // A user may have altered or dropped the table, so a retry looks at it again.
                 written.inspect_err(|_| drop(self.prepared.remove(topic)))?;
+            }
+            // Otherwise a restart would apply the announcements since the last row again.
+            if event::is_announcement(first) {
+                let partition = TopicPartition { topic: Arc::clone(topic), partition: first.partition };
+                writer.store(connection, &[(partition, first.offset + 1)]).await?;
             }
             if let Some(last) = run.last().filter(|last| last.partition == 0) {
                 self.next.insert(Arc::clone(topic), last.offset + 1);
@@ -175,8 +188,8 @@ impl Follower {
         self.has_store = true;
 
         let lock = self.store.staging(topic).name;
-        let (store, is_at_start) = (&self.store, first.offset == 0);
-        let mut change = Change { database, connection, store, topic, is_at_start, state: State::default() };
+        let (store, offset) = (&self.store, first.offset);
+        let mut change = Change { database, connection, store, topic, offset, state: State::default(), gap: None };
         let mut way = Way::Skipped;
         D::begin_change(change.connection, &lock).await?;
         let result = Box::pin(async {
@@ -206,6 +219,7 @@ impl Follower {
         D::finish_change(change.connection, &lock, result).await?;
         D::reset(change.connection);
 
+        self.gaps.extend(change.gap.map(|text| (topic.to_string(), text)));
         match change.state.warning {
             Some(warning) => drop(self.warnings.insert(topic.to_string(), warning)),
             None => drop(self.warnings.remove(&**topic)),

@@ -45,6 +45,8 @@ pub(super) struct State {
     pub topic_id: Option<String>,
     pub target: Option<Tracked>,
     pub staging: Option<Tracked>,
+    /// The offset at which the latest reload began.
+    pub reload_offset: i64,
     pub pending: Option<Pending>,
     /// Whether the table was adopted without a key, so that a snapshot would duplicate its rows.
     pub may_have_rows: bool,
@@ -220,7 +222,10 @@ impl Store {
     ) -> DriverResult<(), D> {
         let backend = D::backend(connection);
         let name = D::literal(connection, &quoted(backend, target));
-        let sql = format!("SELECT connector, topic FROM {} WHERE target = {name}", quoted(backend, &self.name));
+        let mut sql = format!("SELECT connector, topic FROM {} WHERE target = {name}", quoted(backend, &self.name));
+        if matches!(backend, Backend::MySql | Backend::MariaDb) {
+            sql = format!("{sql} OR @@lower_case_table_names > 0 AND LOWER(target) = LOWER({name})");
+        }
         for row in D::query(connection, &format!("table {} cannot be read", self.name), &sql).await? {
             if let [connector, other] = &row[..]
                 && (connector, other.as_str()) != (&self.connector, topic)
