@@ -41,6 +41,13 @@ pub struct LayoutColumn {
     pub is_unsent: bool,
 }
 
+impl LayoutColumn {
+    /// Its type with the modifier, which decides too how events and targets represent a value.
+    fn kind(&self) -> (u64, i32) {
+        (self.type_id, self.type_modifier)
+    }
+}
+
 /// A table as the stream announces it.
 #[derive(Clone, Debug, Default)]
 pub struct Announced {
@@ -62,7 +69,7 @@ impl Layout {
 
     /// Whether rows that were written with `other` are found by the same key.
     pub(super) fn has_key_of(&self, other: &Self) -> bool {
-        let type_in = |layout: &Self, number: i32| layout.column(number).map(|column| column.type_id);
+        let type_in = |layout: &Self, number: i32| layout.column(number).map(LayoutColumn::kind);
         self.key == other.key && self.key.iter().all(|number| type_in(self, *number) == type_in(other, *number))
     }
 
@@ -105,7 +112,7 @@ impl Layout {
 
         let names: BTreeSet<_> = layout.columns.iter().map(|column| &column.name).collect();
         // Without a key, a row is found by all its values.
-        let is_retyped = |new: &LayoutColumn| self.column(new.number).is_some_and(|old| old.type_id != new.type_id);
+        let is_retyped = |new: &LayoutColumn| self.column(new.number).is_some_and(|old| old.kind() != new.kind());
         let is_applicable = has_same_key
             && self.has_key_of(present)
             && self.has_key_of(&layout)

@@ -197,6 +197,16 @@ impl TableCopy {
             column.is_filled |= column.number <= self.scanned_highest;
         }
         let mut changes = diff(&before, &after, &BTreeSet::new());
+        // Another precision needs no rewrite, but a target may need another column for it, which then has no values.
+        let is_resized = |new: &&Column| {
+            before
+                .column(new.number)
+                .is_some_and(|old| old.type_id == new.type_id && old.type_modifier != new.type_modifier)
+        };
+        for Column { name, .. } in after.columns.iter().filter(is_resized).filter(|_| !known.is_rewritten_in(&after)) {
+            let text = format!("the length or precision of column {name} changed");
+            changes.push(Change::new(Possible, format!("type {name}"), text).unless_empty(after.id));
+        }
         for change in &mut changes {
             // The stream lacks the truncation of a single partition.
             change.removes_rows |=
