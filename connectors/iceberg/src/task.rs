@@ -31,6 +31,7 @@ const MAX_MISSING_TABLES: usize = 1024;
 /// tables for a moment, so that an idle table is usually maintained when the group's offsets advance.
 const SMALL_ROUND: usize = 10_000;
 const MAINTENANCE_WAIT: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 2 });
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A task that may not be started yet.
 #[derive(Default)]
@@ -267,7 +268,13 @@ impl Running {
                 )));
             }
         }
-        for record in records {
+        // A mirror creates and alters its tables here, which can take long with many of them.
+        let mut reported_at = self.services.settings.keys.is_mirror().then(Instant::now);
+        for (done, record) in records.iter().enumerate() {
+            if reported_at.is_some_and(|at| at.elapsed() >= PROGRESS_INTERVAL) {
+                self.services.report_step("writing", done, records.len());
+                reported_at = Some(Instant::now());
+            }
             if self.rewind.is_some() {
                 self.services.context.request_commit();
                 return Ok(());
