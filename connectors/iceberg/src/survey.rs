@@ -5,7 +5,7 @@ use levada_connector_api::{Config, Result};
 use levada_connector_kit::debezium::mirror::survey::{SourceTable, TargetSurvey, TargetTable};
 use levada_iceberg::{
     Error, MAIN_BRANCH, Table,
-    catalog::{Catalog, CatalogError, TableIdent},
+    catalog::{CatalogError, LoadedTable},
 };
 use std::sync::Arc;
 
@@ -18,20 +18,22 @@ pub fn survey_target(config: &Config, tables: &[SourceTable]) -> Result<TargetSu
     for table in tables {
         // The default names do not use the topic.
         let ident = table_name(&settings.routing, "", &table.schema, &table.name);
-        let has_rows = has_rows(&*catalog, &ident, &settings).map_err(|failure| failure.of_table(&ident))?;
+        let has_rows = match catalog.load_table(&ident) {
+            Err(CatalogError::NotFound(_)) => Ok(false),
+            loaded => loaded.map_err(Failure::from).and_then(|loaded| has_rows(&loaded, MAIN_BRANCH, &settings)),
+        };
+        let has_rows = has_rows.map_err(|failure| failure.of_table(&ident))?;
         survey.tables.push(TargetTable { name: ident.to_string(), has_rows });
     }
     Ok(survey)
 }
 
-fn has_rows(catalog: &dyn Catalog, ident: &TableIdent, settings: &Settings) -> Result<bool, Failure> {
-    let loaded = match catalog.load_table(ident) {
-        Err(CatalogError::NotFound(_)) => return Ok(false),
-        loaded => loaded?,
-    };
-    let Some(head) = loaded.metadata.head(MAIN_BRANCH) else { return Ok(false) };
-    let table = Table::new(Arc::clone(&loaded.metadata), loaded.storage, settings.write_properties.clone())?;
-    let first: Vec<_> = loaded.metadata.schema()?.fields.iter().take(1).cloned().collect();
+/// Whether a branch has a row. One without a commit starts from the main branch.
+pub(crate) fn has_rows(loaded: &LoadedTable, branch: &str, settings: &Settings) -> Result<bool, Failure> {
+    let LoadedTable { metadata, storage, .. } = loaded;
+    let Some(head) = metadata.head(branch).or_else(|| metadata.head(MAIN_BRANCH)) else { return Ok(false) };
+    let table = Table::new(Arc::clone(metadata), Arc::clone(storage), settings.write_properties.clone())?;
+    let first: Vec<_> = metadata.schema()?.fields.iter().take(1).cloned().collect();
     match table.scan(head.snapshot_id, &first).and_then(|mut rows| Ok(rows.next_row()?.is_some())) {
         // The scan cannot apply them, so the table may have rows.
         Err(Error::EqualityDeletes { .. }) => Ok(true),

@@ -76,8 +76,8 @@ pub(crate) struct Keys {
     /// created. Otherwise it stays, and is renamed if its name is needed. Specific to Levada.
     #[config(key = "iceberg.tables.drop-columns-enabled", default = "true", importance = "low", group = "Tables")]
     pub drops_columns: bool,
-    /// With `preset=mirror`: whether the sink continues a table that another connector has mirrored into. That connector
-    /// then stops writing to it. Specific to Levada.
+    /// With `preset=mirror`: whether the sink takes over a table that has rows of other writers, which reloads and repairs
+    /// then delete. Another connector that has mirrored into it stops doing so. Specific to Levada.
     #[config(key = "iceberg.tables.takeover-enabled", default = "false", importance = "low", group = "Tables")]
     pub takes_over: bool,
     /// Whether all columns of a new table are optional, except its id columns.

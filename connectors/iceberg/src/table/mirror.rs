@@ -10,7 +10,9 @@ use crate::{
     error::Failure,
     event::{Action, Event},
     mirror::{Layout, Owner, Rules, Shape, Shapes, State, Tracked, table_name},
+    offsets,
     row::schema,
+    survey::has_rows,
 };
 use levada_connector_api::{ConnectorError, Problem};
 use levada_connector_kit::debezium::mirror::Reload;
@@ -297,6 +299,16 @@ impl Mirror {
                  iceberg.tables.takeover-enabled=true if that connector was removed",
                 other.connector, other.topic
             ))));
+        }
+        // A reload or a repair would delete rows that this source never wrote.
+        let (branch, properties) = (&table.settings.branch, &loaded.metadata.properties);
+        let is_known = State::read(&loaded.metadata)?.is_some()
+            || properties.contains_key(&offsets::key(&self.owner.connector, branch));
+        if !is_known && !settings.keys.takes_over && has_rows(&loaded, branch, settings)? {
+            return Err(Failure::Task(ConnectorError::config(
+                "it has rows that this connector did not write, which the source's would replace; rename or drop it, or \
+                 set iceberg.tables.takeover-enabled=true to accept that",
+            )));
         }
         self.open(table, loaded, replaced, services, assignment)
     }

@@ -4,7 +4,7 @@
 //! either name completes the rename before any other commit.
 
 use super::{Services, target::Target, transition::Current};
-use crate::{assignment::Assignment, error::Failure};
+use crate::{assignment::Assignment, error::Failure, mirror::State};
 use levada_connector_api::ConnectorError;
 use levada_iceberg::catalog::{Catalog, CatalogError, TableIdent};
 use std::sync::Arc;
@@ -20,7 +20,12 @@ enum Holder {
 fn holder(catalog: &dyn Catalog, name: &TableIdent, target: &Target) -> Result<Holder, CatalogError> {
     match catalog.load_table(name) {
         Ok(loaded) if loaded.metadata.table_uuid == target.uuid => Ok(Holder::ThisTable),
-        Ok(_) => Ok(Holder::Other("another table has that name; rename or drop that table".to_owned())),
+        Ok(loaded) => Ok(Holder::Other(match State::read(&loaded.metadata) {
+            Ok(Some(State { owner, .. })) => {
+                format!("the copy of topic {} has that name; rename one of the two source tables", owner.topic)
+            }
+            _ => "another table has that name; rename or drop that table".to_owned(),
+        })),
         Err(CatalogError::NotFound(_)) => Ok(Holder::Nobody),
         Err(error) if error.is_transient() => Err(error),
         Err(error) => Ok(Holder::Other(error.to_string())),

@@ -249,6 +249,28 @@ fn columns_stay_in_a_table_that_the_sink_did_not_create_or_must_not_shrink() {
 }
 
 #[test]
+fn a_table_with_rows_of_another_writer_needs_a_takeover() {
+    for is_foreign in [false, true] {
+        let mut pipeline = Pipeline::new(&[]);
+        let log = Source::new("one", "orders", "1 a int");
+        let mut run = pipeline.warehouse.start(&[("iceberg.tables", ORDERS)], &GroupOffsets::new());
+        super::fixture::write(&mut run, vec![Source::new("t", "orders", "1 a int").insert("9")]);
+        if is_foreign {
+            let removals = vec!["levada.offsets.test".to_owned()];
+            pipeline.warehouse.update(ORDERS, TableUpdate::RemoveProperties { removals });
+        }
+        pipeline.send(log.begin(&["1"]).into_iter().chain([log.end()]));
+        if is_foreign {
+            assert!(pipeline.degraded().contains("table public.orders: it has rows that this connector did not write"));
+            assert_eq!(pipeline.warehouse.rows(ORDERS), ["9"]);
+            pipeline.config.insert("iceberg.tables.takeover-enabled".into(), "true".into());
+            pipeline.restart();
+        }
+        assert!(pipeline.warehouse.rows(ORDERS) == ["1"] && pipeline.degraded().is_empty());
+    }
+}
+
+#[test]
 fn a_table_without_a_key_keeps_exact_duplicates() {
     let mut pipeline = Pipeline::new(&[]);
     let log = Source::new("one", "log", "1 a int, 2 b text");
