@@ -13,6 +13,7 @@ from confluent_kafka.schema_registry.avro import AvroDeserializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 
 import mirror
+import mirror_iceberg
 import mirror_targets
 import postgres
 from mirror import SINK, SOURCE
@@ -56,7 +57,7 @@ def postgres_target(server, name, _directory):
     return contextlib.nullcontext(mirror.PostgresTarget(server, f"{name}_copy"))
 
 
-TARGETS = {"postgres": postgres_target, **mirror_targets.TARGETS}
+TARGETS = {"postgres": postgres_target, "iceberg": mirror_iceberg.iceberg_target, **mirror_targets.TARGETS}
 QUICK = [("postgres", 1), ("postgres", 2), ("postgres", 3)]
 CASES = [pytest.param(*case, marks=[] if case in QUICK else [pytest.mark.long]) for case in itertools.product(TARGETS, range(1, 7))]
 
