@@ -113,6 +113,13 @@ impl Health {
         }
     }
 
+    /// Notes that a configured task has not reported a status yet.
+    pub(crate) fn report_missing_task(&mut self) {
+        if self.state == HealthState::Healthy {
+            self.state = HealthState::Starting;
+        }
+    }
+
     /// The message of each cause.
     pub fn cause_messages(&self) -> Vec<String> {
         self.causes.iter().map(|cause| cause.message.clone()).collect()
@@ -133,6 +140,9 @@ const NO_PROGRESS: Duration = Duration::from_secs(8);
 
 /// A call that keeps failing for longer than this counts as a stall. A call that succeeds on its next retry does not.
 const RETRIED: Duration = Duration::from_secs(5);
+
+/// The name of the operation that starts tasks.
+pub(crate) const STARTING_TASKS: &str = "start of its tasks";
 
 /// Once a cause's message is this long, no further nested causes are appended.
 const LONG_CAUSE: usize = 500;
@@ -172,6 +182,10 @@ pub fn derive(
     causes.extend(tasks.iter().flat_map(|(number, health)| losses(*number, health)));
     let all_failed = !status.tasks.is_empty() && failed.len() == status.tasks.len();
     let unsettled = |state| matches!(state, State::Unassigned | State::Restarting);
+    // The statuses may still be those of the tasks that are being replaced. Tasks that are being started have no
+    // RUNNING status yet, so that operation need not have ended.
+    let is_changing = operation.is_some_and(|(what, _)| what != STARTING_TASKS)
+        || tasks.iter().any(|(_, health)| !health.ended && health.call.is_some_and(|(call, _)| call == "start"));
     let state = if all_failed || (connector == State::Failed && status.tasks.is_empty()) {
         HealthState::Failed
     } else if failures {
@@ -184,7 +198,7 @@ pub fn derive(
         HealthState::Stalled
     } else if !causes.is_empty() {
         HealthState::Degraded
-    } else if unsettled(connector) || status.tasks.iter().any(|(_, task)| unsettled(task.state)) {
+    } else if is_changing || unsettled(connector) || status.tasks.iter().any(|(_, task)| unsettled(task.state)) {
         HealthState::Starting
     } else {
         HealthState::Healthy

@@ -134,7 +134,7 @@ impl ReconcileStep {
             Self::Reconfigure => Some("generation of its task configurations"),
             Self::StopTasks(_) => Some("stop of its tasks"),
             Self::Fence => Some("fencing of its former tasks"),
-            Self::StartTasks(_) => Some("start of its tasks"),
+            Self::StartTasks(_) => Some(crate::health::STARTING_TASKS),
             Self::Nothing | Self::SetPaused(..) | Self::Forget => None,
         }
     }

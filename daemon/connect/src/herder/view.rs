@@ -226,6 +226,10 @@ impl View {
         let tasks = running.iter().filter(|(id, _)| *id.connector == *name);
         let tasks: Vec<_> = tasks.map(|(id, task)| (id.task, task.health())).collect();
         let mut health = health::derive(status, &tasks, self.operation(name));
+        let configured = self.config.read().connector(name).map_or(0, |entry| entry.tasks.len());
+        if status.is_some_and(|status| status.tasks.len() < configured) {
+            health.report_missing_task();
+        }
         super::lost_records::report(&self.statuses.read(|all| all.lost(name)), &mut health);
         if let Some(positions) = self.positions(name) {
             health.findings.extend(positions.findings());
