@@ -2,6 +2,7 @@
 
 use crate::{
     description::{Description, Validation},
+    java::JavaPlugin,
     protocol::{HOST, MAX_DATA_BYTES, Reply, VERSION, decode},
     spec::{Deadline, HostSpec},
     supervisor::{self, Process, Watched},
@@ -23,6 +24,9 @@ pub struct Host {
     last_object: AtomicU32,
     /// The log level that was last sent to the child.
     log_level: Mutex<&'static str>,
+    runs_inline_stages: bool,
+    /// The Java plugins that were last sent to the child.
+    plugins: Mutex<Arc<[JavaPlugin]>>,
 }
 
 impl Host {
@@ -32,7 +36,13 @@ impl Host {
             .map_err(|_| ConnectorError::fatal("the plugin's path is not valid UTF-8; rename it"))?;
         let log_level = supervisor::log_level();
         let process = supervisor::start(spec)?;
-        let host = Self { process, last_object: AtomicU32::new(HOST), log_level: Mutex::new(log_level) };
+        let mut host = Self {
+            process,
+            last_object: AtomicU32::new(HOST),
+            log_level: Mutex::new(log_level),
+            runs_inline_stages: false,
+            plugins: Mutex::default(),
+        };
         let hello = json!({
             "protocol": VERSION,
             "name": spec.name,
@@ -49,7 +59,25 @@ impl Host {
                 result["protocol"]
             )));
         }
+        host.runs_inline_stages = result["inline_stages"] == true;
         Ok(Arc::new(host))
+    }
+
+    /// Whether the child's tasks accept [`crate::InlineStages`]. The Java hosts of earlier releases do not.
+    pub fn runs_inline_stages(&self) -> bool {
+        self.runs_inline_stages
+    }
+
+    /// Lets a JVM load classes from these plugins. Does nothing for other children.
+    pub fn share_plugins(&self, plugins: &Arc<[JavaPlugin]>) -> Result<()> {
+        let mut shared = self.plugins.lock();
+        if self.runs_inline_stages && *shared != *plugins {
+            let list = serde_json::to_value(&**plugins)
+                .map_err(|_| ConnectorError::fatal("a plugin's path is not valid UTF-8; rename it"))?;
+            self.call_host("plugins", self.process.limits.call, json!({ "plugins": list }))?;
+            *shared = Arc::clone(plugins);
+        }
+        Ok(())
     }
 
     /// The child's process id.

@@ -9,6 +9,7 @@
 
 mod description;
 mod host;
+mod java;
 mod pool;
 mod protocol;
 mod proxy;
@@ -18,8 +19,10 @@ mod supervisor;
 
 pub use description::{Class, ClassKind, Description, KeyValues, Rejected, StageSpec, Validation};
 pub use host::Host;
+pub use java::{InlineClass, InlineStages, InlineTransform, JavaPlugin, StageFailure, Withheld, stored_offset};
 pub use levada_env::child::Program;
 pub use protocol::{MAX_DATA_BYTES, is_host_failure};
 pub use proxy::Stage;
 pub use server::{NewConnector, Plugins, serve};
-pub use spec::{Deadline, HostSpec, Limits, Load};
+pub use spec::{Deadline, HostSpec, Limits, Load, TaskSetup};
+pub use supervisor::running_jvms;

@@ -1,5 +1,6 @@
 //! What a child runs, and its limits.
 
+use crate::java::InlineStages;
 use levada_env::child::Program;
 use serde::{Deserialize, Serialize};
 use std::{fmt, path::PathBuf, time::Duration};
@@ -37,6 +38,15 @@ pub enum Load {
     },
 }
 
+/// How the tasks of one connector run in a child.
+#[derive(Clone, Debug, Default)]
+pub struct TaskSetup {
+    /// Replaces [`Limits::task_call`].
+    pub call_deadline: Option<Deadline>,
+    /// Only for a host that [runs them](crate::Host::runs_inline_stages).
+    pub stages: Option<InlineStages>,
+}
+
 /// A time limit, and the setting that changes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Deadline {
@@ -72,7 +82,7 @@ pub struct Limits {
     pub call: Deadline,
     /// For a call to a task or a stage.
     pub task_call: Deadline,
-    /// For a call to a task that has been asked to stop.
+    /// For a call to a stage or a task that has been asked to stop. A Java task is exempt.
     pub stop: Deadline,
 }
 

@@ -247,6 +247,7 @@ impl Node {
         self.herder.shutdown().await;
         self.crash_watch.stop().await;
         self.membership.leave().await;
+        levada_connect::plugin::wait_for_jvms().await;
         if let Some(broker) = self.broker {
             broker.shutdown().await;
         }

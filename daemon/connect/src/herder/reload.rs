@@ -2,7 +2,8 @@
 
 use super::{command::Command, error::HerderError, handle::HerderHandle};
 use crate::{
-    plugin::{Change, ComponentKind},
+    plugin::{Change, ComponentKind, Registry},
+    stages,
     worker::{WorkerOptions, converter_of},
 };
 use levada_connector_api::Config;
@@ -44,7 +45,7 @@ impl HerderHandle {
         let mut names = view.names();
         names.retain(|name| {
             view.config_of(name)
-                .is_ok_and(|config| previous.differs_for(&next, &config, &components(&config, &self.options)))
+                .is_ok_and(|config| previous.differs_for(&next, &config, &components(&next, &config, &self.options)))
         });
         let restarted = self.request(|reply| Command::PluginsChanged { names, reply }).await?;
         let _ = tokio::task::spawn_blocking(move || loader.save_cache()).await;
@@ -53,7 +54,8 @@ impl HerderHandle {
 }
 
 /// The classes of a connector's transforms, predicates and converters that are not built in.
-fn components(config: &Config, options: &WorkerOptions) -> Vec<(ComponentKind, String)> {
+fn components(registry: &Registry, config: &Config, options: &WorkerOptions) -> Vec<(ComponentKind, String)> {
+    let config = &stages::selected(registry, config);
     let mut classes = Vec::new();
     for (list, kind) in [("transforms", ComponentKind::Transformation), ("predicates", ComponentKind::Predicate)] {
         let types = levada_transforms::aliases(config, list).into_iter();
@@ -65,8 +67,9 @@ fn components(config: &Config, options: &WorkerOptions) -> Vec<(ComponentKind, S
         ("value.converter", &options.value_converter, ComponentKind::Converter),
         ("header.converter", &options.header_converter, ComponentKind::HeaderConverter),
     ] {
-        classes.push((kind, converter_of(config, key, default).0));
+        let (class, own) = converter_of(config, key, default);
+        classes.push((kind, stages::selected_converter(registry, kind, &class, &own).0));
     }
-    classes.retain(|(kind, class)| !crate::stages::is_built_in(*kind, class));
+    classes.retain(|(kind, class)| !stages::is_built_in(*kind, class));
     classes
 }

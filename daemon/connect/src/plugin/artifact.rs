@@ -94,7 +94,7 @@ pub(super) struct Artifact {
 }
 
 /// Starts the processes of one artifact for one connector.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(super) struct Launcher {
     artifact: Arc<Artifact>,
     spec: HostSpec,
@@ -151,16 +151,21 @@ fn jvm(java: &Java, memory_bytes: u64, lifetime: Lifetime) -> Program {
 impl Launcher {
     /// The connector's running process, or a new one. Blocks.
     pub(super) fn host(&self) -> Result<Arc<Host>> {
-        if self.is_shared {
-            self.artifact.processes.shared(&self.spec, self.artifact.revision)
+        self.with_plugins(if self.is_shared {
+            self.artifact.processes.shared(&self.spec, self.artifact.revision)?
         } else {
-            Host::spawn(&self.spec)
-        }
+            Host::spawn(&self.spec)?
+        })
+    }
+
+    fn with_plugins(&self, host: Arc<Host>) -> Result<Arc<Host>> {
+        let plugins = Arc::clone(&self.artifact.processes.java_plugins.lock());
+        host.share_plugins(&plugins).map(|()| host)
     }
 
     /// Runs the checks of a connector class in a process of their own. Blocks.
     pub(super) fn validate(&self, class: &str, config: &Config) -> Result<Validation> {
         let _turn = self.artifact.processes.validation_turn()?;
-        Host::spawn(&self.spec)?.validate(class, config)
+        self.with_plugins(Host::spawn(&self.spec)?)?.validate(class, config)
     }
 }

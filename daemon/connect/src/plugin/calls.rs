@@ -17,9 +17,9 @@ use std::{
 const RUNNING: u8 = 0;
 const DONE: u8 = 1;
 const ABANDONED: u8 = 2;
-/// The maximum number of requests to a plugin process in one call: `hello`, `create`, two queries about transaction
+/// The maximum number of requests to a plugin process in one call: `hello`, `plugins`, `create`, two queries about transaction
 /// support, and `task`.
-const MAX_PROCESS_REQUESTS: u32 = 5;
+const MAX_PROCESS_REQUESTS: u32 = 6;
 
 /// Why a connector or task could not be started, as reported in its status.
 #[derive(Clone, Debug, PartialEq, Eq)]

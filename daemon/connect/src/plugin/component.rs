@@ -9,7 +9,7 @@ use levada_connector_api::{
     abi::stage::{StageClass, StageInfo},
 };
 use levada_plugin_host::Host;
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 
 pub use levada_connector_api::abi::stage::StageKind as ComponentKind;
 
@@ -31,6 +31,35 @@ pub struct Component {
     pub(super) artifact: Arc<Artifact>,
     /// `Some` if the library is loaded into the daemon.
     loaded: Option<StageClass>,
+}
+
+/// A class name with the choices of its `plugin.placement` and `plugin.version` keys, written as
+/// `[java:]CLASS[@VERSION]`. No built-in class has such a name, so every lookup by name reaches the registry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Selector<'a> {
+    pub(crate) class: &'a str,
+    /// Whether only jars count.
+    pub(crate) is_java: bool,
+    pub(crate) version: Option<&'a str>,
+}
+
+impl<'a> Selector<'a> {
+    pub(crate) fn parse(name: &'a str) -> Self {
+        let (is_java, name) = name.strip_prefix("java:").map_or((false, name), |name| (true, name));
+        let (class, version) = name.split_once('@').map_or((name, None), |(class, version)| (class, Some(version)));
+        Self { class, is_java, version }
+    }
+
+    pub(super) fn is_plain(self) -> bool {
+        !self.is_java && self.version.is_none()
+    }
+}
+
+impl fmt::Display for Selector<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", if self.is_java { "java:" } else { "" }, self.class)?;
+        self.version.map_or(Ok(()), |version| write!(f, "@{version}"))
+    }
 }
 
 /// Where the instances of a component are created.

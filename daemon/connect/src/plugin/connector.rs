@@ -8,7 +8,7 @@ use levada_connector_api::{
     Config, ConnectorError, ConnectorInfo, ConnectorKind, SinkConnector, SourceConnector,
     config::{KeyError, Rule},
 };
-use levada_plugin_host::Validation;
+use levada_plugin_host::{TaskSetup, Validation};
 use std::{fmt, sync::Arc};
 
 /// Creates connectors of one class.
@@ -56,6 +56,8 @@ pub struct Plugin {
     pub(super) task_class: Option<String>,
     /// The code that a plugin process loads for this plugin; `None` on a worker that starts no processes.
     pub(super) artifact: Option<Arc<Artifact>>,
+    /// Starts the process of `factory`, once the plugin is bound to a connector that has one.
+    pub(super) launcher: Option<Launcher>,
     /// The plugin from another origin that has the same class.
     pub(super) namesake: Option<Arc<Plugin>>,
 }
@@ -64,7 +66,7 @@ impl Plugin {
     /// A connector that is compiled in.
     pub fn built_in(info: ConnectorInfo, factory: Factory) -> Self {
         let (origin, placement) = (Origin::Static, Placement::Static);
-        Self { info, factory, origin, placement, task_class: None, artifact: None, namesake: None }
+        Self { info, factory, origin, placement, task_class: None, artifact: None, launcher: None, namesake: None }
     }
 
     /// A connector of a library or jar that is never loaded into the daemon.
@@ -77,6 +79,7 @@ impl Plugin {
             placement: if artifact.jvm.is_some() { Placement::Java } else { Placement::Process },
             task_class,
             artifact: Some(Arc::clone(artifact)),
+            launcher: None,
             namesake: None,
         }
     }
@@ -104,8 +107,22 @@ impl Plugin {
                 checks.validate(&class, config).map_or_else(|error| vec![unchecked(&error)], |found| found.advice)
             })];
         }
-        let factory = process_factory(&info, artifact.launcher(config, lifetime));
-        Arc::new(Self { info, factory, placement, ..Self::clone(self) })
+        let launcher = artifact.launcher(config, lifetime);
+        let factory = process_factory(&info, launcher.clone());
+        Arc::new(Self { info, factory, placement, launcher: Some(launcher), ..Self::clone(self) })
+    }
+
+    /// A factory of connectors whose tasks have this setup, and whether they run its stages. Blocks.
+    pub(crate) fn factory_with(&self, mut setup: TaskSetup) -> levada_connector_api::Result<(Factory, bool)> {
+        let Some(launcher) = &self.launcher else { return Ok((self.factory.clone(), false)) };
+        let (host, info) = (launcher.host()?, self.info.clone());
+        setup.stages.take_if(|_| !host.runs_inline_stages());
+        let runs_stages = setup.stages.is_some();
+        let factory = match info.kind {
+            ConnectorKind::Source => Factory::Source(Arc::new(move || host.source_with(&info, setup.clone()))),
+            ConnectorKind::Sink => Factory::Sink(Arc::new(move || host.sink_with(&info, setup.clone()))),
+        };
+        Ok((factory, runs_stages))
     }
 
     /// Runs the plugin's own checks in a process, which for a Java plugin also recommends values. Blocks.

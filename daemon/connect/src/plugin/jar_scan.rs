@@ -36,7 +36,7 @@ pub(super) fn scan(
     previous: &[Arc<Bundle>],
 ) -> JarScan {
     let (locations, unreadable) = jars::locations(disk, &settings.path);
-    let mut scan = JarScan::default();
+    let mut scan = JarScan { notes: jars::tar_archives(disk, &settings.path), ..JarScan::default() };
     scan.found.extend(unreadable.into_iter().map(|it| Found::Failed(Failed::java(it.path, None, it.reason))));
     if locations.is_empty() {
         return scan;

@@ -15,6 +15,11 @@ const MAX_ENTRIES: usize = 100_000;
 /// Locations that are scanned.
 const MAX_LOCATIONS: usize = 1000;
 
+/// The name prefix of the directories that `levada plugins install` works in. They are not plugins.
+pub const INSTALLING_PREFIX: &str = ".levada-install-";
+/// The remedy for an archive that contains a plugin's jars.
+pub(super) const UNPACK: &str = "unpack it with `levada plugins install FILE`, and remove the archive";
+
 /// An archive or a directory that may hold Java plugins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Location {
@@ -34,12 +39,31 @@ pub(super) fn is_archive(path: &Path) -> bool {
     path.extension().is_some_and(|extension| ["jar", "zip"].iter().any(|known| extension.eq_ignore_ascii_case(known)))
 }
 
+/// A note for each tar archive in the directories `entries`.
+pub(super) fn tar_archives(disk: &dyn Disk, entries: &[PathBuf]) -> Vec<SkippedFile> {
+    let mut notes = Vec::new();
+    for entry in entries {
+        for child in disk.read_dir(entry).unwrap_or_default() {
+            let name = child.name.to_ascii_lowercase();
+            if child.kind != FileKind::Dir && [".tar.gz", ".tgz", ".tar"].iter().any(|suffix| name.ends_with(suffix)) {
+                let reason = format!("a tar archive is not loaded; {UNPACK}");
+                notes.push(SkippedFile { path: entry.join(child.name), reason });
+            }
+        }
+    }
+    notes
+}
+
 /// The locations of `entries` in order, and those that cannot be read. The search for libraries reports unreadable entries.
 pub(super) fn locations(disk: &dyn Disk, entries: &[PathBuf]) -> (Vec<Location>, Vec<SkippedFile>) {
     let (mut found, mut skipped) = (Vec::<Location>::new(), Vec::new());
     for entry in entries {
         let children = match disk.read_dir(entry) {
-            Ok(children) => children.iter().map(|child| entry.join(&child.name)).collect(),
+            Ok(children) => children
+                .iter()
+                .filter(|child| !child.name.starts_with(INSTALLING_PREFIX))
+                .map(|child| entry.join(&child.name))
+                .collect(),
             Err(_) if is_archive(entry) => vec![entry.clone()],
             Err(_) => Vec::new(),
         };

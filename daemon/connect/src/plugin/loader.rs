@@ -9,6 +9,7 @@ use super::{
     dylib,
     jar_cache::JarCache,
     jar_scan::{self, JarScan},
+    jars,
     processes::Processes,
 };
 use levada_bus::BoxFuture;
@@ -112,6 +113,11 @@ impl Loader {
         })
     }
 
+    /// The entries of `plugin.path`.
+    pub fn path(&self) -> &[PathBuf] {
+        &self.settings.path
+    }
+
     /// Saves the results of the last jar scan. Blocks.
     pub fn save_cache(&self) {
         let cache = self.cache.lock().clone();
@@ -208,13 +214,20 @@ impl Loader {
             }
         }
         bundles.sort_by_key(|bundle| bundle.artifact.jvm.is_some());
-        for bundle in bundles {
+        for bundle in &bundles {
             if bundle.classes().is_empty() && bundle.rejected.is_empty() {
-                let reason = "it has no connector, transform, predicate or converter".to_owned();
-                registry.skip(SkippedFile { path: bundle.path().to_owned(), reason });
+                let (path, reason) =
+                    (bundle.path().to_owned(), "it has no connector, transform, predicate or converter");
+                if path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("zip")) {
+                    let reason = format!("{reason}. Jars within an archive are not loaded; {}", jars::UNPACK);
+                    registry.skip_with_hint(SkippedFile { path, reason });
+                } else {
+                    registry.skip(SkippedFile { path, reason: reason.to_owned() });
+                }
             }
-            registry.add_bundle(bundle);
+            registry.add_bundle(Arc::clone(bundle), &bundles);
         }
+        *self.processes.java_plugins.lock() = registry.java_plugins();
         registry.failed = failed;
         registry
     }

@@ -2,7 +2,8 @@
 
 use super::artifact::Revision;
 use levada_connector_api::{ConnectorError, Result};
-use levada_plugin_host::{Host, HostSpec};
+use levada_env::{Instant, time};
+use levada_plugin_host::{Host, HostSpec, JavaPlugin, running_jvms};
 use parking_lot::{Condvar, Mutex};
 use std::{
     sync::{Arc, Weak},
@@ -11,6 +12,17 @@ use std::{
 
 /// Processes that validate at a time (invariant 9).
 const MAX_VALIDATIONS: usize = 4;
+
+/// How long a node that shuts down waits for its JVMs.
+const JVM_SHUTDOWN_TIME: Duration = Duration::from_secs(5);
+
+/// Lets the JVMs of stopped connectors run their shutdown hooks before the node's exit kills them.
+pub async fn wait_for_jvms() {
+    let began = Instant::now();
+    while running_jvms() > 0 && began.elapsed() < JVM_SHUTDOWN_TIME {
+        time::sleep(Duration::from_millis(10)).await;
+    }
+}
 
 /// The limits of plugin processes.
 #[derive(Clone, Debug)]
@@ -30,6 +42,8 @@ pub struct ProcessSettings {
 #[derive(Debug)]
 pub(super) struct Processes {
     pub(super) settings: ProcessSettings,
+    /// The Java plugins of the latest registry, which every JVM can load.
+    pub(super) java_plugins: Mutex<Arc<[JavaPlugin]>>,
     shared: Mutex<Vec<Arc<Shared>>>,
     validations: Mutex<usize>,
     validation_ended: Condvar,
@@ -54,7 +68,13 @@ pub(super) struct Turn<'a>(&'a Processes);
 
 impl Processes {
     pub(super) fn new(settings: ProcessSettings) -> Self {
-        Self { settings, shared: Mutex::default(), validations: Mutex::new(0), validation_ended: Condvar::new() }
+        Self {
+            settings,
+            java_plugins: Mutex::default(),
+            shared: Mutex::default(),
+            validations: Mutex::new(0),
+            validation_ended: Condvar::new(),
+        }
     }
 
     /// The running process for `spec`, or a new one. Blocks.

@@ -1,14 +1,18 @@
 //! Looks up plugins by name, and explains why a name is not found.
 
 use super::{
-    Component, ComponentKind, Loader, Origin, Placement, Plugin, artifact::Lifetime, bundle::Bundle, changes::Failed,
-    connector::is_name_of,
+    Component, ComponentKind, Loader, Origin, Placement, Plugin, Selector, artifact::Lifetime, bundle::Bundle,
+    changes::Failed, connector::is_name_of, version,
 };
 use levada_connector_api::{Config, ConnectorKind};
+use levada_plugin_host::JavaPlugin;
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
 };
+
+/// The key that selects one of the versions of a connector's class.
+pub(crate) const VERSION_KEY: &str = "connector.plugin.version";
 
 /// A file of `plugin.path` that provides no plugin, or that has an unusable class.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +58,18 @@ pub enum NotFound {
         /// Possible reasons why jars were not found, as additional sentences.
         hints: String,
     },
+    /// No jar has the class in the requested version.
+    #[error(
+        "{VERSION_KEY}={wanted} matches no installed version of {class} ({installed}); install that version, or change the key"
+    )]
+    NoVersion {
+        /// The class name as configured.
+        class: String,
+        /// The requested version or range.
+        wanted: String,
+        /// The installed versions.
+        installed: String,
+    },
     /// A file has the class, but it cannot run.
     #[error("{}: {reason}", path.display())]
     Unusable {
@@ -71,6 +87,8 @@ pub struct Registry {
     plugins: Vec<Arc<Plugin>>,
     /// The connectors from jars, including those hidden by a native plugin of the same class.
     jars: Vec<Arc<Plugin>>,
+    /// The connectors from jars of which another jar has a newer version.
+    older_jars: Vec<Arc<Plugin>>,
     components: Vec<Arc<Component>>,
     superseded: Vec<Superseded>,
     skipped: Vec<SkippedFile>,
@@ -118,11 +136,21 @@ impl Registry {
         self.superseded.push(Superseded { class, version, origin: plugin.origin.clone(), by: by.clone() });
     }
 
-    /// Adds the classes of a library or Java plugin; libraries come first. Of two files with one class, the first is used.
-    pub(super) fn add_bundle(&mut self, bundle: Arc<Bundle>) {
+    /// Adds the classes of a library or Java plugin; libraries come first. Of several jars with one class, the first with
+    /// the newest version is used, and of several libraries the first. `all` are the bundles of the registry.
+    pub(super) fn add_bundle(&mut self, bundle: Arc<Bundle>, all: &[Arc<Bundle>]) {
         let (path, is_jar) = (bundle.path(), bundle.artifact.jvm.is_some());
+        let jars = all.iter().filter(|other| is_jar && other.artifact.jvm.is_some());
         for plugin in &bundle.connectors {
             let class = &plugin.info.class;
+            let versions = jars.clone().flat_map(|jar| &jar.connectors).filter(|other| other.info.class == *class);
+            if let Some(newest) = version::newest(versions, |other| &other.info.version)
+                && version::compare(&newest.info.version, &plugin.info.version).is_gt()
+            {
+                self.supersede(plugin, &newest.origin);
+                self.older_jars.push(Arc::new(Plugin { namesake: self.native(class).cloned(), ..plugin.clone() }));
+                continue;
+            }
             let rivals = if is_jar { &self.jars } else { &self.plugins };
             match rivals.iter().find(|known| known.info.class == *class).and_then(|known| known.origin.path()) {
                 Some(first) => {
@@ -135,7 +163,9 @@ impl Registry {
         }
         for component in &bundle.components {
             let same = |known: &&Arc<Component>| known.kind == component.kind && known.class == component.class;
-            match self.components.iter().find(same) {
+            let versions = jars.clone().flat_map(|jar| &jar.components).filter(same);
+            let newest = version::newest(versions, |other| &other.version);
+            match self.components.iter().find(same).or(newest.filter(|newest| !Arc::ptr_eq(newest, component))) {
                 Some(first) => self.superseded.push(Superseded {
                     class: component.class.clone(),
                     version: component.version.clone(),
@@ -211,6 +241,19 @@ impl Registry {
 
     /// The plugin of the connector with this configuration, for its description.
     pub fn lookup(&self, config: &Config) -> Option<&Arc<Plugin>> {
+        let default = self.default_version(config)?;
+        let Some(wanted) = version::requirement(config.get(VERSION_KEY)) else { return Some(default) };
+        let fits = |plugin: &&Arc<Plugin>| version::satisfies(&plugin.info.version, wanted);
+        let of_jar = || version::newest(self.jar_versions(default).filter(fits), |plugin| &plugin.info.version);
+        // A native class also runs a configuration that was stored by Kafka Connect. Validation rejects a new one.
+        Some(default).filter(fits).or_else(of_jar).or(Some(default).filter(|it| it.placement != Placement::Java))
+    }
+
+    fn jar_versions<'a>(&'a self, plugin: &'a Plugin) -> impl Iterator<Item = &'a Arc<Plugin>> {
+        self.jars.iter().chain(&self.older_jars).filter(|other| other.info.class == plugin.info.class)
+    }
+
+    fn default_version(&self, config: &Config) -> Option<&Arc<Plugin>> {
         let class = config.get("connector.class")?.trim();
         if Placement::requested(config) == Some(Placement::Java) {
             named(self.jars.iter(), class)
@@ -225,6 +268,11 @@ impl Registry {
             return Ok(plugin.placed(config, lifetime));
         }
         let name = config.get("connector.class").map_or("", |class| class.trim());
+        if let Some((default, wanted)) = self.default_version(config).zip(config.get(VERSION_KEY)) {
+            let installed: Vec<_> = self.jar_versions(default).map(|plugin| plugin.info.version.as_str()).collect();
+            let (class, wanted, installed) = (name.to_owned(), wanted.clone(), installed.join(", "));
+            return Err(NotFound::NoVersion { class, wanted, installed });
+        }
         if let Some((_, path, reason)) = self.unusable.iter().find(|(class, ..)| is_name_of(class, name)).cloned() {
             return Err(NotFound::Unusable { path, reason });
         }
@@ -239,8 +287,15 @@ impl Registry {
     /// Hints on why no transform, predicate or converter has this name, as sentences to append to an error. Often
     /// empty.
     pub fn why_missing(&self, name: &str) -> String {
-        match self.unusable.iter().find(|(class, ..)| is_name_of(class, name)) {
+        let selector = Selector::parse(name);
+        let mut installed: Vec<_> = self.selectable(selector).map(|component| component.version.as_str()).collect();
+        installed.dedup();
+        match self.unusable.iter().find(|(class, ..)| is_name_of(class, selector.class)) {
             Some((_, path, reason)) => format!(". {}: {reason}", path.display()),
+            None if selector.version.is_some() && !installed.is_empty() => {
+                format!(". Its plugin.version matches none of the installed versions: {}", installed.join(", "))
+            }
+            None if selector.is_java => format!(". Its plugin.placement is java, but no jar has it{}", self.hints()),
             None => self.hints(),
         }
     }
@@ -253,9 +308,46 @@ impl Registry {
     /// Finds a transform, predicate or converter of a library or jar. Matches the full class name first, and then any
     /// other name that is unambiguous.
     pub fn component(&self, kind: ComponentKind, name: &str) -> Option<&Arc<Component>> {
+        let selector = Selector::parse(name);
         let mut of_kind = self.components.iter().filter(|component| component.kind == kind);
-        let called = of_kind.clone().filter(|component| component.is_called(name));
-        of_kind.find(|component| component.class == name).or_else(|| only(called))
+        let called = of_kind.clone().filter(|component| component.is_called(selector.class));
+        let default = of_kind.find(|component| component.class == selector.class).or_else(|| only(called))?;
+        if selector.is_plain() {
+            return Some(default);
+        }
+        let versions = self.selectable(selector).filter(|other| other.kind == kind && other.class == default.class);
+        let fitting =
+            versions.filter(|it| selector.version.is_none_or(|wanted| version::satisfies(&it.version, wanted)));
+        version::newest(fitting, |component| &component.version)
+    }
+
+    /// The version of `component` that lies in the plugin of the connector with this configuration, if there is one.
+    pub(crate) fn beside_connector(&self, component: &Component, connector: &Config) -> Option<&Arc<Component>> {
+        let origin = &self.lookup(connector)?.origin;
+        let bundle = self.bundles.iter().find(|bundle| bundle.artifact.origin == *origin)?;
+        bundle.components.iter().find(|own| own.kind == component.kind && own.class == component.class)
+    }
+
+    /// Every version of the components that `selector` names.
+    fn selectable(&self, selector: Selector<'_>) -> impl Iterator<Item = &Arc<Component>> {
+        let bundles = self.bundles.iter().filter(move |bundle| !selector.is_java || bundle.artifact.jvm.is_some());
+        bundles.flat_map(|bundle| &bundle.components).filter(move |component| component.is_called(selector.class))
+    }
+
+    /// The Java plugins, each with the classes for which it is the default.
+    pub(super) fn java_plugins(&self) -> Arc<[JavaPlugin]> {
+        let connectors = self.jars.iter().map(|plugin| (&plugin.info.class, &plugin.origin));
+        let defaults = connectors.chain(self.components.iter().map(|component| (&component.class, &component.origin)));
+        let describe = |bundle: &Arc<Bundle>| {
+            let own = defaults.clone().filter(|(_, origin)| **origin == bundle.artifact.origin);
+            Some(JavaPlugin {
+                location: bundle.path().to_owned(),
+                class_path: bundle.artifact.jvm.as_ref()?.1.clone(),
+                revision: format!("{:?}", bundle.artifact.revision),
+                classes: own.map(|(class, _)| class.clone()).collect(),
+            })
+        };
+        self.bundles.iter().filter(|bundle| !bundle.classes().is_empty()).filter_map(describe).collect()
     }
 
     /// `source`, `sink` or `unknown` for a connector, as in REST responses.

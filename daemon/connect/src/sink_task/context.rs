@@ -8,12 +8,14 @@ use super::{
 };
 use crate::task::{ErrorPolicy, FailedRecord, SharedTaskState, Stage, TaskFailure};
 use bytes::Bytes;
-use levada_bus::ConsumedRecord;
+use levada_bus::{BusError, ConsumedRecord, ConsumerOptions, PartitionRecords};
 use levada_connector_api::{
     ConnectorError, ErrorKind, OutputRecord, OutputTopic, Problem, Progress, RawHeader, Result, SinkRecord,
     SinkTaskContext, TopicPartition, verify::REPAIR_HEADER,
 };
 use levada_converters::{Converter, HeaderConverter};
+use levada_env::time;
+use levada_plugin_host::StageFailure;
 use parking_lot::Mutex;
 use std::{
     collections::HashMap,
@@ -35,6 +37,8 @@ pub(super) struct Context {
     /// Ids of the topics that the task reads, by name.
     topic_ids: Mutex<HashMap<Arc<str>, String>>,
     outputs: Mutex<Outputs>,
+    /// The last fetch for a late report. The next reports are usually about the records that follow.
+    refetched: Mutex<Option<PartitionRecords>>,
 }
 
 /// The state for handling the errant records that a task reports.
@@ -46,6 +50,8 @@ pub(super) struct Reports {
     pub(super) header_converter: Arc<dyn HeaderConverter>,
     /// Longest wait for the dead letter queue.
     pub(super) timeout: Duration,
+    /// How a record that is no longer retained is fetched again.
+    pub(super) consumer: ConsumerOptions,
 }
 
 /// The class that Connect names for records that a task reports.
@@ -62,15 +68,46 @@ impl Context {
             requests: Mutex::default(),
             topic_ids: Mutex::default(),
             outputs: Mutex::default(),
+            refetched: Mutex::default(),
         }
     }
 
-    /// The record as it was fetched. If it is no longer retained, it is serialized again.
+    /// Reads a record from the log again. `None` if retention or compaction has removed it.
+    fn refetch(&self, partition: &TopicPartition, offset: i64) -> Result<Option<ConsumedRecord>> {
+        let find = |fetched: &PartitionRecords| {
+            let at = fetched.records.binary_search_by_key(&offset, |record| record.offset).ok()?;
+            fetched.records.get(at).filter(|_| fetched.partition == *partition).cloned()
+        };
+        let mut last = self.refetched.lock();
+        if let Some(found) = last.as_ref().and_then(find) {
+            return Ok(Some(found));
+        }
+        let (bus, after) = (&self.shared.runtime.bus, self.reports.timeout / 4);
+        let fetch = async { time::timeout(after, bus.peek(&self.reports.consumer, partition, offset)).await };
+        let timeout = |_| Err(BusError::Timeout { action: "fetch".to_owned(), after });
+        match self.shared.block_on(fetch).unwrap_or_else(timeout) {
+            Ok(fetched) => Ok(find(last.insert(fetched))),
+            Err(error) if error.is_retriable() => Err(ConnectorError::retries_used_up(
+                "could not read a reported record again for the dead letter queue",
+                ConnectorError::retriable(error.to_string()),
+            )),
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// The record as it was fetched. Only if the log no longer has it, the task's copy is serialized instead.
     fn original(&self, partition: &TopicPartition, record: &SinkRecord) -> Result<ConsumedRecord> {
         let kept = self.reports.dead_letters.lock().as_ref().and_then(|queue| queue.original(partition, record.offset));
         if let Some(kept) = kept {
             return Ok(kept);
         }
+        if let Some(fetched) = self.refetch(partition, record.offset)? {
+            return Ok(fetched);
+        }
+        tracing::warn!(
+            connector = %self.shared.id.connector, topic = %partition.topic, partition = partition.partition,
+            offset = record.offset, "a reported record is no longer in the log, so its dead letter record is the task's copy"
+        );
         let back = |converter: &dyn Converter, schema, value| {
             let mut scratch = Vec::new();
             let bytes = converter.from_connect(&record.topic, schema, value, &mut scratch)?;
@@ -153,7 +190,11 @@ impl SinkTaskContext for Context {
     fn report(&self, record: &SinkRecord, error: ConnectorError) -> Result<()> {
         let (shared, topic) = (&*self.shared, record.original_topic());
         let position = format!("topic {topic}, partition {}, offset {}", record.partition, record.offset);
-        let failed = FailedRecord { stage: Stage::TaskPut, class: SINK_TASK, position };
+        let (stage, class, error) = match StageFailure::from_report(error) {
+            Ok(StageFailure { stage, class, error }) => (Stage::of_plugin(&stage), class, error),
+            Err(error) => (Stage::TaskPut, SINK_TASK.to_owned(), error),
+        };
+        let failed = FailedRecord { stage, class: &class, position };
         let now = shared.runtime.clock.wall_ms();
         if !self.reports.errors.tolerates(&shared.id, &shared.metrics, &failed, &error, now) {
             // A repair only repeats a row, and the comparison that follows it reports the row again. A constraint that rejects
@@ -171,7 +212,7 @@ impl SinkTaskContext for Context {
         }
         let partition = TopicPartition { topic: Arc::clone(topic), partition: record.partition };
         let original = self.original(&partition, record)?;
-        let failed = Failed { stage: Stage::TaskPut, class: SINK_TASK, error: &error };
+        let failed = Failed { stage, class: &class, error: &error };
         match &mut *self.reports.dead_letters.lock() {
             Some(queue) => queue.report(shared, &partition, &original, &failed).map_err(unreported),
             None => Ok(()),

@@ -10,6 +10,7 @@ mod dead_letters;
 mod offsets;
 mod options;
 mod outputs;
+mod put_limit;
 mod record;
 mod requests;
 mod runner;

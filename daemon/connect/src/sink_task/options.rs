@@ -10,6 +10,9 @@ use levada_java::regex::JavaRegex;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+/// The default of `max.poll.records` in Kafka Connect.
+pub(super) const KAFKA_MAX_POLL_RECORDS: usize = 500;
+
 /// Options of one sink task.
 #[derive(Clone, Debug, Default)]
 pub struct SinkTaskOptions {
@@ -21,6 +24,8 @@ pub struct SinkTaskOptions {
     pub errors: ErrorPolicy,
     /// Topics, group and client defaults with `consumer.override.*` applied.
     pub consumer: ConsumerOptions,
+    /// Whether `max.poll.records` decides the size of batches. Otherwise the runner adapts it to the sink's speed.
+    pub has_fixed_batch_size: bool,
     /// `errors.deadletterqueue.*`; `None` without a topic.
     pub dead_letters: Option<DeadLetterOptions>,
     /// Keys that are accepted and have no effect, for the herder to warn about.
@@ -56,6 +61,22 @@ impl DeadLetterOptions {
 }
 
 impl SinkTaskOptions {
+    /// The key by which Kafka Connect's users give a slow sink more time.
+    pub(crate) const POLL_INTERVAL_KEY: &str = "consumer.override.max.poll.interval.ms";
+
+    /// The value of [`Self::POLL_INTERVAL_KEY`], if it exceeds the worker's deadline for calls and so replaces it.
+    pub(crate) fn longer_call_timeout(config: &Config, times: TaskTimes) -> Option<Duration> {
+        let millis: u64 = config.get(Self::POLL_INTERVAL_KEY)?.trim().parse().ok()?;
+        Some(Duration::from_millis(millis.min(i32::MAX as u64))).filter(|interval| *interval > times.call_timeout)
+    }
+
+    /// Applies Kafka Connect's default of `max.poll.records`, which Java sinks are written for.
+    pub(crate) fn use_kafkas_batch_size(&mut self) {
+        if !std::mem::replace(&mut self.has_fixed_batch_size, true) {
+            self.consumer.max_poll_records = KAFKA_MAX_POLL_RECORDS;
+        }
+    }
+
     /// The group of a connector's sink tasks.
     pub fn group(connector: &str, config: &Config) -> String {
         config.get("consumer.override.group.id").cloned().unwrap_or_else(|| format!("connect-{connector}"))
@@ -69,6 +90,7 @@ impl SinkTaskOptions {
         client_id: String,
     ) -> Result<Self, OptionsError> {
         let mut options = Self { times, errors: ErrorPolicy::from_config(config)?, ..Self::default() };
+        options.times.call_timeout = Self::longer_call_timeout(config, times).unwrap_or(times.call_timeout);
         options.consumer.instance_id = instance_id(&client_id);
         options.consumer.client_id = client_id;
         options.consumer.group = Self::group(connector, config);
@@ -124,7 +146,10 @@ impl SinkTaskOptions {
                     _ => return Err(wrong("read_committed or read_uncommitted")),
                 };
             }
-            "max.poll.records" => consumer.max_poll_records = (number()?.clamp(1, 1_000_000)) as usize,
+            "max.poll.records" => {
+                consumer.max_poll_records = (number()?.clamp(1, 1_000_000)) as usize;
+                self.has_fixed_batch_size = true;
+            }
             // Keys are applied in order, so keep any lower limit that `fetch.max.bytes` has already set.
             "fetch.max.bytes" => consumer.fetch_bytes = consumer.fetch_bytes.min(fetch_bytes(number()?)),
             "max.partition.fetch.bytes" => {

@@ -8,6 +8,7 @@ use super::{
     context::{Context, Reports},
     dead_letters::DeadLetters,
     offsets::Offsets,
+    put_limit::PutLimit,
     record::{SharedDeadLetters, convert},
     unrecoverable,
 };
@@ -72,6 +73,7 @@ fn run(
             value_converter: Arc::clone(&spec.value_converter),
             header_converter: Arc::clone(&spec.header_converter),
             timeout: spec.options.times.call_timeout,
+            consumer: spec.options.consumer.clone(),
         },
     ));
     let started = {
@@ -84,6 +86,7 @@ fn run(
     let timer = CommitTimer::new(times, Instant::now());
     let runner = Box::new(Runner {
         shared: Arc::clone(shared),
+        put_limit: PutLimit::new(&spec.options),
         spec,
         is_movable: task.is_movable(),
         idle_puts: task.idle_put_interval().map(IdlePuts::new),
@@ -121,6 +124,8 @@ struct Batch {
     /// How many records were read, including those that were dropped.
     read: u64,
     attempts: u32,
+    /// The duration of its failed puts.
+    spent: Duration,
 }
 
 /// A finished call of `put`.
@@ -163,6 +168,7 @@ struct Runner {
     retry_at: Option<Instant>,
     /// Records that were fetched before the task paused their partition; one partition in each batch.
     held: Vec<Batch>,
+    put_limit: PutLimit,
     /// `None` unless the task wants empty puts.
     idle_puts: Option<IdlePuts>,
     /// Memory for the next batch.
@@ -375,7 +381,7 @@ impl Runner {
         unrecoverable::report(&self.shared, &self.consumer.take_unrecoverable());
         let started = Instant::now();
         let (records, ends) = (std::mem::take(&mut self.spare), Vec::with_capacity(fetched.len()));
-        let mut batch = Batch { records, ends, read: 0, attempts: 0 };
+        let mut batch = Batch { records, ends, read: 0, attempts: 0, spent: Duration::ZERO };
         for partition in fetched {
             batch.ends.push((partition.partition.clone(), partition.next_offset));
             let count = partition.records.len() as u64;
@@ -401,8 +407,13 @@ impl Runner {
         self.apply_requests()?;
         while !self.paused
             && self.retry_at.is_none_or(|retry_at| !has_tried && retry_at <= Instant::now())
-            && let Some(batch) = self.waiting.pop_front()
+            && let Some(mut batch) = self.waiting.pop_front()
         {
+            let rest = batch.split_after(self.put_limit.records());
+            let is_split = rest.is_some();
+            if let Some(rest) = rest {
+                self.waiting.push_front(rest);
+            }
             (self.retry_at, has_tried) = (None, true);
             let is_expensive = self.last_put.min(self.last_conversion) >= MIN_OVERLAP;
             if !self.commit_start(&batch)? {
@@ -416,6 +427,10 @@ impl Runner {
                 self.put_done(put)?;
             }
             self.apply_requests()?;
+            // A slow sink must be able to commit, rebalance and stop between the parts.
+            if is_split {
+                break;
+            }
         }
         Ok(has_tried)
     }
@@ -466,11 +481,13 @@ impl Runner {
                     self.idle_puts.iter_mut().for_each(IdlePuts::postpone);
                     metrics.sink_batch_put(first.timestamp, self.shared.runtime.clock.wall_ms());
                 }
+                self.put_limit.accepted(batch.records.len(), batch.spent + took);
                 batch.records.clear();
                 (self.spare, self.last_put) = (batch.records, took);
                 Ok(())
             }
             Err(error) if error.kind == ErrorKind::Retriable => {
+                batch.spent += took;
                 self.retry_later(batch, &error);
                 Ok(())
             }

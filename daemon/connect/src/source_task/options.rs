@@ -35,6 +35,9 @@ pub struct SourceTaskOptions {
     pub ignored: Vec<String>,
     /// The task's configuration entries that contain config provider placeholders, unresolved.
     pub unresolved: Config,
+    /// Whether a stopping task is polled for the records that it has already taken from its source. Java sources may
+    /// rely on that, because Kafka Connect writes whatever `poll` has returned.
+    pub writes_last_poll: bool,
 }
 
 impl SourceTaskOptions {

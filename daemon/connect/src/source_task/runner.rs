@@ -118,6 +118,7 @@ fn run(
         context,
         idle_polls: 0,
         has_warned: false,
+        has_gap: false,
     });
     match started {
         Ok(()) => {
@@ -157,6 +158,8 @@ struct Runner {
     idle_polls: u32,
     /// Whether the warning about a commit without a checkpoint was logged.
     has_warned: bool,
+    /// Whether a stop left polled records unsent. Later records must not be sent, because their offsets cover those.
+    has_gap: bool,
 }
 
 impl Runner {
@@ -210,7 +213,7 @@ impl Runner {
                 self.idle_polls = 0;
                 self.timer.touch(Instant::now());
                 if !self.renew_transactional_id()? {
-                    break;
+                    return Ok(None);
                 }
             }
             self.poll_ahead(records);
@@ -234,7 +237,21 @@ impl Runner {
                 return Ok(Some(duration.min(flush_interval.unwrap_or(Duration::MAX))));
             }
         }
-        Ok(None)
+        self.write_last_poll().map(|()| None)
+    }
+
+    /// Sends what a stopping task still holds. Such a task reads nothing new, so an empty poll is its last.
+    fn write_last_poll(&mut self) -> Result<(), TaskFailure> {
+        let is_wanted = self.spec.options.writes_last_poll && self.shared.check_raised().is_ok();
+        while is_wanted && !self.has_gap && !self.shared.owner.is_revoked() {
+            let began_before_stop = self.task.is_pending();
+            match self.poll()? {
+                Some((batch, ends)) if !batch.records.is_empty() || !ends.is_empty() => self.send(batch, ends)?,
+                _ if began_before_stop => {}
+                _ => break,
+            }
+        }
+        Ok(())
     }
 
     /// Starts the next poll on a second thread, if the source is busy and its polls are expensive.
@@ -379,7 +396,10 @@ impl Runner {
                 }
                 Sent::Skipped => self.outcomes.iter_mut().for_each(|outcomes| outcomes.push(false)),
                 // The rest of the batch is not sent, so its checkpoints must not count.
-                Sent::Stopping => return Ok(()),
+                Sent::Stopping => {
+                    self.has_gap = true;
+                    return Ok(());
+                }
             }
         }
         for checkpoint in checkpoints {

@@ -11,6 +11,19 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The name of the retried call in the task's health.
 const LOOKUP: &str = "lookup of a topic";
 
+/// How long a step may continue after a stop request, if the task writes its last poll.
+const LAST_POLL_GRACE: std::time::Duration = std::time::Duration::from_secs(1);
+
+/// Waits for `step`; `None` if the task must stop first.
+fn wait<F: Future>(shared: &SharedTaskState, options: &SourceTaskOptions, step: F) -> Option<F::Output> {
+    let mut step = std::pin::pin!(step);
+    let done = shared.wait_or_stop(&mut step);
+    if done.is_some() || !options.writes_last_poll || shared.owner.is_revoked() || shared.check_raised().is_err() {
+        return done;
+    }
+    shared.block_on(async { levada_env::time::timeout(LAST_POLL_GRACE, step).await.ok() })
+}
+
 /// Loads `topic` into the producer, and creates it by the rules of `topic.creation.*` if necessary. Waits without
 /// limit, and returns `false` if the task is asked to stop first.
 pub(super) fn ensure(
@@ -26,7 +39,7 @@ pub(super) fn ensure(
         shared.call_failed(LOOKUP, &format!("could not {doing}: {error}"));
     };
     loop {
-        match shared.wait_or_stop(producer.load_topic(topic, create)) {
+        match wait(shared, options, producer.load_topic(topic, create)) {
             None => return Ok(false),
             Some(Ok(Some(partitions))) => {
                 shared.call_succeeded(LOOKUP);
@@ -37,7 +50,7 @@ pub(super) fn ensure(
             }
             Some(Ok(None)) => {
                 if let Some(creation) = &options.topic_creation {
-                    let created = shared.wait_or_stop(shared.runtime.bus.create_topic(creation.topic(topic)));
+                    let created = wait(shared, options, shared.runtime.bus.create_topic(creation.topic(topic)));
                     match created {
                         None => return Ok(false),
                         Some(Ok(made)) => {

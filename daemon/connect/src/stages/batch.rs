@@ -59,6 +59,18 @@ impl<'a, R: Chained> StagedBatch<'a, R> {
         self.fates
     }
 
+    /// Settles the records for which `fate` returns one, before any stage sees them.
+    pub(crate) fn settle_early(&mut self, fate: impl Fn(&R) -> Option<Fate<R>>) {
+        for (record, index) in std::mem::take(&mut self.records).into_iter().zip(std::mem::take(&mut self.indexes)) {
+            if let Some(fate) = fate(&record) {
+                self.fates[index] = fate;
+            } else {
+                self.records.push(record);
+                self.indexes.push(index);
+            }
+        }
+    }
+
     /// Runs the chain.
     pub(crate) fn transform(&mut self, chain: &mut [Box<dyn Transform<R>>]) -> Result<(), Halt> {
         for transform in chain {

@@ -1,5 +1,6 @@
 //! Finds the classes of plugins that a configuration names, and opens their instances in the right process.
 
+use super::selection::{is_built_in, select, selected, stage_keys};
 use crate::{
     plugin::{Code, Component, Origin, Registry},
     task::TaskHandle,
@@ -68,7 +69,10 @@ impl<'a> PluginStages<'a> {
 
     /// A connector's transforms. It does not block.
     pub(crate) fn chain<R: Chained>(&self, connector: &Config) -> Result<Vec<Box<dyn Transform<R>>>> {
-        levada_transforms::chain_with_plugins(connector, &|kind, name| self.find(kind, name))
+        let selected = self.registry.map(|registry| selected(registry, connector));
+        levada_transforms::chain_with_plugins(selected.as_ref().unwrap_or(connector), &|kind, name| {
+            self.find(kind, name)
+        })
     }
 
     /// A converter with the keys `own`, if `class` is a plugin's. It does not block.
@@ -79,8 +83,9 @@ impl<'a> PluginStages<'a> {
         class: &str,
         own: &Config,
     ) -> Option<Arc<PluginConverter>> {
-        let class = self.find(converter_kind(part), class)?;
-        let stage = Stage::new(&class, connector, own.clone(), part == RecordPart::Key);
+        let (name, own) = selected_converter(self.registry?, converter_kind(part), class, own);
+        let class = self.find(converter_kind(part), &name)?;
+        let stage = Stage::new(&class, connector, own, part == RecordPart::Key);
         Some(Arc::new(PluginConverter::new(stage, part)))
     }
 }
@@ -89,18 +94,13 @@ pub(crate) fn converter_kind(part: RecordPart) -> StageKind {
     if part == RecordPart::Headers { StageKind::HeaderConverter } else { StageKind::Converter }
 }
 
-/// Whether the daemon has a transform, predicate or converter of this name. It takes precedence over those of libraries
-/// and jars.
-pub fn is_built_in(kind: StageKind, name: &str) -> bool {
-    match kind {
-        StageKind::Transformation => levada_transforms::find(name).is_some(),
-        StageKind::Predicate => levada_transforms::predicate::find(name).is_some(),
-        StageKind::Converter => levada_converters::is_built_in(name, RecordPart::Value),
-        StageKind::HeaderConverter => levada_converters::is_built_in(name, RecordPart::Headers),
-    }
+/// The name under which to look up a converter with the keys `own`, and the keys that it gets.
+pub(crate) fn selected_converter(registry: &Registry, kind: StageKind, class: &str, own: &Config) -> (String, Config) {
+    let mut own = own.clone();
+    (select(registry, kind, class, &mut own, ""), own)
 }
 
-fn component<'a>(registry: &'a Registry, kind: StageKind, name: &str) -> Option<&'a Arc<Component>> {
+pub(super) fn component<'a>(registry: &'a Registry, kind: StageKind, name: &str) -> Option<&'a Arc<Component>> {
     registry.component(kind, name).filter(|_| !is_built_in(kind, name))
 }
 
@@ -149,21 +149,9 @@ impl RawStage for ProcessStage {
 
 /// The keys that the plugins' transforms, predicates and converters of a connector declare as passwords, under their full names.
 pub fn password_keys(registry: &Registry, connector: &Config) -> Vec<Key> {
-    // The kind, the key that names the class, and the prefix of the class's keys.
-    let mut stages = Vec::new();
-    for (kind, list) in [(StageKind::Transformation, "transforms"), (StageKind::Predicate, "predicates")] {
-        let aliases = levada_transforms::aliases(connector, list).into_iter();
-        stages.extend(aliases.map(|alias| (kind, format!("{list}.{alias}.type"), format!("{list}.{alias}."))));
-    }
-    for (kind, key) in [
-        (StageKind::Converter, "key.converter"),
-        (StageKind::Converter, "value.converter"),
-        (StageKind::HeaderConverter, "header.converter"),
-    ] {
-        stages.push((kind, key.to_owned(), format!("{key}.")));
-    }
+    let connector = &selected(registry, connector);
     let mut keys = Vec::new();
-    for (kind, class_key, prefix) in stages {
+    for (kind, class_key, prefix) in stage_keys(connector) {
         let class = connector.get(&class_key).and_then(|name| component(registry, kind, name.trim()));
         let passwords = class.iter().flat_map(|class| &class.config_def.keys).filter(|key| key.is_secret());
         keys.extend(passwords.map(|key| Key { name: format!("{prefix}{}", key.name), ..key.clone() }));

@@ -1,12 +1,17 @@
 //! Transforms, predicates and converters of libraries and jars, in the runtime.
 //!
-//! Validation, previews and task launches find their classes through one lookup, in which built-in classes win. A task that has
+//! Validation, previews and task launches find their classes through one lookup, in which built-in classes win unless the
+//! stage asks for a jar. A Java task runs its adjacent Java stages itself. Otherwise a task that has
 //! such a stage moves each batch through one stage at a time, so that a stage costs one round trip for the batch. Other tasks keep
 //! their per-record path.
 
 mod batch;
+pub(crate) mod inline;
 mod lookup;
+mod selection;
 
 pub(crate) use batch::{Fate, Halt, RecordFailure, StagedBatch};
-pub(crate) use lookup::{PluginStages, converter_kind, with_password_keys};
-pub use lookup::{is_built_in, password_keys};
+pub use lookup::password_keys;
+pub(crate) use lookup::{PluginStages, converter_kind, selected_converter, with_password_keys};
+pub use selection::is_built_in;
+pub(crate) use selection::{selected, selection_errors};

@@ -131,8 +131,10 @@ impl OffsetStore {
         offsets: &[(Arc<SourcePartition>, SourceOffset)],
     ) -> levada_bus::Result<(Arc<str>, Vec<WriteRecord>)> {
         self.topic.ensure().await?;
-        let offsets: Vec<_> =
-            offsets.iter().map(|(partition, offset)| ((**partition).clone(), Some(offset.clone()))).collect();
+        let offsets: Vec<_> = offsets
+            .iter()
+            .map(|(partition, offset)| ((**partition).clone(), levada_plugin_host::stored_offset(offset)))
+            .collect();
         let (mut records, former) = self.records(connector, &offsets).await?;
         records.extend(former);
         Ok((self.topic.name().into(), records))

@@ -25,6 +25,12 @@ pub enum Stage {
 }
 
 impl Stage {
+    /// The converter's stage with this name; any other stage of a plugin is a transform.
+    pub(crate) fn of_plugin(name: &str) -> Self {
+        let converters = [Self::KeyConverter, Self::ValueConverter, Self::HeaderConverter];
+        converters.into_iter().find(|stage| stage.name() == name).unwrap_or(Self::Transformation)
+    }
+
     /// Connect's name.
     pub fn name(self) -> &'static str {
         match self {

@@ -186,7 +186,8 @@ pub fn validate(
     let mut items = Items::default();
     items.add(base, base.validate(config));
     let stages = PluginStages::for_request(registry);
-    let mut slips = transforms::check(&mut items, &stages, config);
+    let selected = &crate::stages::selected(registry, config);
+    let mut slips = transforms::check(&mut items, &stages, selected);
     rules::topic_creation(&mut items, plugin.info.kind, config, policy);
     let violations = policy.restrictions.violations(plugin, config);
     // Skip the plugin's rules after a violation or in an offline validation, because they could open the forbidden file
@@ -195,9 +196,10 @@ pub fn validate(
     let default_placement = registry.lookup(&stored).map_or(plugin.placement, |listed| listed.placement);
     plugin_checks::placement_keys(&mut items, default_placement, &stored);
     slips.extend(placement::warning(default_placement, &stored));
-    rules::converters(&mut items, converters, &stages, config);
+    rules::converters(&mut items, converters, &stages, selected);
+    plugin_checks::selections(&mut items, plugin, selected);
     if !policy.is_offline {
-        let warnings = plugin_stages::check(&mut items, &stages, config);
+        let warnings = plugin_stages::check(&mut items, &stages, selected);
         slips.extend(warnings.iter().map(|warning| masks.masked(&resolved.masked(warning)).into_owned()));
     }
     if plugin.info.kind == ConnectorKind::Sink {
@@ -222,7 +224,7 @@ pub fn validate(
     for error in unresolved {
         items.error(&error.0, stored.get(&error.0).map(String::as_str), error.1);
     }
-    let mut warnings = unknown_keys(plugin, converters, config);
+    let mut warnings = unknown_keys(plugin, converters, selected);
     warnings.append(&mut slips);
     Ok(Validation { class, plugin: Arc::clone(plugin), items, warnings })
 }
@@ -282,7 +284,7 @@ pub(crate) fn is_worker_key(key: &str) -> bool {
     let overrides = ["producer.override.", "consumer.override.", "admin.override."];
     let exact = ["topics", "topics.regex", "connector.class", "exactly.once.support"];
     exact.contains(&key)
-        || [placement::PLACEMENT_KEY, placement::MEMORY_KEY].contains(&key)
+        || [placement::PLACEMENT_KEY, placement::MEMORY_KEY, crate::plugin::VERSION_KEY].contains(&key)
         || is_converter_key(key)
         || prefixes.iter().chain(&overrides).any(|prefix| key.starts_with(prefix))
 }

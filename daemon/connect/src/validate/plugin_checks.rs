@@ -2,10 +2,10 @@
 
 use super::{Items, base_def};
 use crate::{
-    plugin::{Placement, Plugin, placement},
-    preset,
+    plugin::{Placement, Plugin, VERSION_KEY, placement, version},
+    preset, stages,
 };
-use levada_connector_api::{Config, ConfigDef};
+use levada_connector_api::{Config, ConfigDef, config::KeyError};
 
 /// Adds the plugin's keys and, with `runs_rules`, the errors that its own code finds.
 pub(super) fn own_keys(items: &mut Items, plugin: &Plugin, config: &Config, runs_rules: bool) {
@@ -56,4 +56,17 @@ pub fn placement_findings(plugin: &Plugin, config: &Config) -> Vec<String> {
         .chain(placement::warning(plugin.placement, config))
         .chain(preset::warnings(plugin.info.kind, config))
         .collect()
+}
+
+/// Checks the keys that choose among the versions and placements of classes. `selected` is the result of
+/// [`stages::selected`].
+pub(super) fn selections(items: &mut Items, plugin: &Plugin, selected: &Config) {
+    let installed = &plugin.info.version;
+    let wanted =
+        version::requirement(selected.get(VERSION_KEY)).filter(|wanted| !version::satisfies(installed, wanted));
+    let reason = format!("no jar has this version, and the native class has {installed}; remove the key");
+    let mismatch = wanted.map(|wanted| KeyError::invalid(VERSION_KEY, wanted, &reason));
+    for error in mismatch.into_iter().chain(stages::selection_errors(selected)) {
+        items.error(&error.key, selected.get(&error.key).map(String::as_str), error.message);
+    }
 }

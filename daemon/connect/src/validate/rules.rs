@@ -114,17 +114,10 @@ fn prefixed(mut def: ConfigDef, prefix: &str) -> ConfigDef {
 
 /// Rejects keys that Kafka Connect supports and this worker does not, instead of ignoring them.
 pub(crate) fn not_yet(items: &mut Items, config: &Config) {
-    let names = [
-        ("offsets.storage.topic", "an offsets topic per connector is not supported yet; remove the key"),
-        ("connector.plugin.version", "choosing a plugin version is not supported yet; remove the key"),
-        ("key.converter.plugin.version", "choosing a converter version is not supported yet; remove the key"),
-        ("value.converter.plugin.version", "choosing a converter version is not supported yet; remove the key"),
-        ("header.converter.plugin.version", "choosing a converter version is not supported yet; remove the key"),
-    ];
-    for (key, fix) in names {
-        if let Some(value) = given(config, key) {
-            items.error(key, Some(value), format!("Invalid value {value} for configuration {key}: {fix}"));
-        }
+    let key = "offsets.storage.topic";
+    if let Some(value) = given(config, key) {
+        let fix = "an offsets topic per connector is not supported yet; remove the key";
+        items.error(key, Some(value), format!("Invalid value {value} for configuration {key}: {fix}"));
     }
 }
 

@@ -7,22 +7,23 @@ use super::{
 };
 use crate::{
     config_provider::Resolved,
-    plugin::Plugin,
+    plugin::{Placement, Plugin},
     schemas::SchemaRegistry,
     sink_task::{SinkTaskOptions, SinkTaskSpec},
     source_task::{self, SourceTaskOptions, SourceTaskSpec},
-    stages::{PluginStages, with_password_keys},
+    stages::{PluginStages, inline, with_password_keys},
     store::OffsetStore,
     task::{SignalError, StartError, TaskHandle, TaskHealth, TaskMetrics, TaskRuntime},
     validate::Transactions,
 };
 use levada_bus::{BoxFuture, OwnerToken};
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorError, OffsetChange, Progress, SinkTask, SourceOffset, SourcePartition,
-    SourceTask, TaskSignal,
+    Config, ConnectorContext, ConnectorError, ConnectorKind, OffsetChange, Progress, SinkTask, SourceOffset,
+    SourcePartition, SourceTask, TaskSignal,
 };
 use levada_converters::{BuiltinRegistry, Converter, HeaderConverter, RecordPart};
 use levada_env::{crash::ThreadLabel, time::Duration};
+use levada_plugin_host::{Deadline, TaskSetup, stored_offset};
 use levada_telemetry::secrets;
 use std::sync::Arc;
 
@@ -88,19 +89,25 @@ impl ConnectWorker {
         );
         // A task may start from an older configuration than its connector's.
         secrets::add_config(&launch.plugin.info.config_def, &launch.config);
-        let (factory, name) = (launch.plugin.factory.clone(), Arc::clone(&launch.id.connector));
+        let (setup, rest) = self.setup(&launch);
+        let (plugin, name) = (Arc::clone(&launch.plugin), Arc::clone(&launch.id.connector));
         let (policy, config) = (self.options.policy.clone(), launch.connector.clone());
         let make = move || {
             let _label = ThreadLabel::new(&name);
-            Ok(match Instance::make(&factory)? {
+            let (factory, runs_stages) = plugin.factory_with(setup)?;
+            let task = match Instance::make(&factory)? {
                 Instance::Source(connector) => {
                     let transactions = policy.transactions(&*connector, &config).map_err(ConnectorError::config)?;
                     NewTask::Source { task: connector.task(), transactions }
                 }
                 Instance::Sink(connector) => NewTask::Sink(connector.task()),
-            })
+            };
+            Ok((task, runs_stages))
         };
-        let task = self.calls.in_placement(launch.plugin.placement).call("task", make).await?;
+        let (task, runs_stages) = self.calls.in_placement(launch.plugin.placement).call("task", make).await?;
+        if let Some(rest) = rest.filter(|_| runs_stages) {
+            launch.connector = rest;
+        }
         let stages = PluginStages::for_task(&launch.registry);
         let handle = match task {
             NewTask::Source { task, transactions } => self.source(task, &transactions, &launch, &stages, unresolved)?,
@@ -108,6 +115,23 @@ impl ConnectWorker {
         };
         stages.attach(&handle);
         Ok(Arc::new(handle))
+    }
+
+    /// How the task runs in a plugin process. For a Java task, also the connector's configuration without the stages
+    /// that the task runs itself.
+    fn setup(&self, launch: &TaskLaunch) -> (TaskSetup, Option<Config>) {
+        let (options, kind) = (&self.options, launch.plugin.info.kind);
+        let call_deadline = SinkTaskOptions::longer_call_timeout(&launch.connector, options.times)
+            .filter(|_| kind == ConnectorKind::Sink)
+            .map(|time| Deadline { key: SinkTaskOptions::POLL_INTERVAL_KEY, time });
+        let split = (launch.plugin.placement == Placement::Java).then(|| {
+            let defaults = [&options.key_converter, &options.value_converter, &options.header_converter];
+            let converters =
+                std::array::from_fn(|at| converter_of(&launch.connector, inline::CONVERTER_KEYS[at], defaults[at]));
+            inline::split(&launch.registry, kind, &launch.connector, converters)
+        });
+        let (stages, rest) = split.unzip();
+        (TaskSetup { call_deadline, stages }, rest)
     }
 
     fn source(
@@ -125,6 +149,7 @@ impl ConnectWorker {
         let runtime = self.runtime_of(launch, &options.ignored);
         options.reserved_topics = self.options.policy.restrictions.reserved_topics();
         options.unresolved = unresolved;
+        options.writes_last_poll = launch.plugin.placement == Placement::Java;
         match transactions {
             Transactions::Preferred | Transactions::Required => {
                 options.producer.transactional_id = Some(self.options.transactional_id(&launch.id));
@@ -159,6 +184,9 @@ impl ConnectWorker {
         let name = &launch.id.connector;
         let mut options = SinkTaskOptions::from_config(name, &launch.connector, self.options.times, client)
             .map_err(config_failure)?;
+        if launch.plugin.placement == Placement::Java {
+            options.use_kafkas_batch_size();
+        }
         options.consumer.excluded_topics = self.options.policy.restrictions.reserved_topics();
         let runtime = self.runtime_of(launch, &options.ignored);
         let spec = SinkTaskSpec {
@@ -342,7 +370,7 @@ impl source_task::OffsetStore for Offsets {
     ) -> BoxFuture<'a, levada_bus::Result<()>> {
         Box::pin(async move {
             let offsets: Vec<_> =
-                offsets.iter().map(|(partition, offset)| ((**partition).clone(), Some(offset.clone()))).collect();
+                offsets.iter().map(|(partition, offset)| ((**partition).clone(), stored_offset(offset))).collect();
             self.store.put(connector, &offsets, Some(owner)).await
         })
     }

@@ -9,6 +9,7 @@ use crate::{
     description::ClassKind,
     host::Host,
     protocol::{Message, Reply, decode, is_host_failure, millis, payload, unknown_method},
+    spec::TaskSetup,
     supervisor::Listener,
 };
 use levada_connector_api::{
@@ -22,12 +23,13 @@ use std::sync::Arc;
 pub(super) struct ConnectorProxy {
     object: Object,
     info: ConnectorInfo,
+    setup: TaskSetup,
 }
 
 impl ConnectorProxy {
-    pub(super) fn create(host: &Arc<Host>, kind: ClassKind, info: &ConnectorInfo) -> Result<Self> {
+    pub(super) fn create(host: &Arc<Host>, kind: ClassKind, info: &ConnectorInfo, setup: TaskSetup) -> Result<Self> {
         let object = Object::create(host, json!({ "kind": kind, "class": info.class }), host.process.limits.call)?;
-        Ok(Self { object, info: info.clone() })
+        Ok(Self { object, info: info.clone(), setup })
     }
 
     fn start(&mut self, context: ConnectorContext, config: &Config) -> Result<()> {
@@ -74,7 +76,7 @@ impl SourceConnector for ConnectorProxy {
     }
 
     fn task(&self) -> Box<dyn SourceTask> {
-        Box::new(SourceProxy::new(TaskObject::of(&self.object)))
+        Box::new(SourceProxy::new(TaskObject::of(&self.object, &self.setup)))
     }
 
     fn exactly_once_support(&self, config: &Config) -> ExactlyOnceSupport {
@@ -118,7 +120,7 @@ impl SinkConnector for ConnectorProxy {
     }
 
     fn task(&self) -> Box<dyn SinkTask> {
-        Box::new(SinkProxy::new(TaskObject::of(&self.object)))
+        Box::new(SinkProxy::new(TaskObject::of(&self.object, &self.setup)))
     }
 
     fn alter_offsets(&self, config: &Config, changes: &[OffsetChange]) -> Result<bool> {

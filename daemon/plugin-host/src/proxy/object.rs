@@ -2,8 +2,8 @@
 
 use crate::{
     host::Host,
-    protocol::{Reply, decode, is_host_failure},
-    spec::Deadline,
+    protocol::{Reply, decode, is_host_failure, millis},
+    spec::{Deadline, TaskSetup},
     supervisor::{Cancellation, Listener, Watched},
 };
 use levada_connector_api::{ConnectorError, Result};
@@ -31,9 +31,11 @@ impl Object {
     }
 
     /// Has this connector create a task.
-    pub(super) fn create_task(&self) -> Result<Self> {
-        let mut task = Self::reserve(&self.host, self.host.process.limits.task_call);
-        self.request("task", json!({ "task": task.id }))?;
+    pub(super) fn create_task(&self, setup: &TaskSetup) -> Result<Self> {
+        let limits = &self.host.process.limits;
+        let mut task = Self::reserve(&self.host, setup.call_deadline.unwrap_or(limits.task_call));
+        let params = json!({ "task": task.id, "stages": setup.stages, "stop_timeout_ms": millis(limits.stop.time) });
+        self.request("task", params)?;
         task.exists = true;
         Ok(task)
     }
@@ -58,6 +60,12 @@ impl Object {
         let call =
             Watched { object: self.id, method, deadline: self.deadline, cancellation: self.cancellation.clone() };
         self.host.call(call, params, data)
+    }
+
+    /// The cancellation of this task. As in Kafka Connect, a Java task may finish a slow stop after the runtime has
+    /// abandoned it, because killing its JVM would end the connector's other tasks.
+    pub(super) fn cancelled_when(&self, is_cancelled: impl Fn() -> bool + Send + Sync + 'static) -> Arc<Cancellation> {
+        Cancellation::new(is_cancelled, !self.host.process.is_jvm)
     }
 
     /// A call without data.
@@ -112,8 +120,8 @@ impl Drop for Object {
 pub(super) struct TaskObject(Result<Object, Option<ConnectorError>>);
 
 impl TaskObject {
-    pub(super) fn of(connector: &Object) -> Self {
-        Self(connector.create_task().map_err(Some))
+    pub(super) fn of(connector: &Object, setup: &TaskSetup) -> Self {
+        Self(connector.create_task(setup).map_err(Some))
     }
 
     pub(super) fn get(&mut self) -> Result<&mut Object> {

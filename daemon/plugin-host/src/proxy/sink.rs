@@ -2,8 +2,9 @@
 
 use super::object::TaskObject;
 use crate::{
+    java::StageFailure,
     protocol::{MAX_DATA_BYTES, Message, Reply, error_from_json, payload, unknown_method},
-    supervisor::{Cancellation, Listener},
+    supervisor::Listener,
 };
 use levada_connector_api::{
     Committed, Config, ConnectorError, ErrorKind, OutputTopic, Problem, Progress, Result, SinkRecord, SinkTask,
@@ -41,8 +42,9 @@ impl SinkTask for SinkProxy {
             "has_error_reporter": context.has_error_reporter(),
         });
         let listener = Arc::new(Context(Arc::clone(&context)));
-        self.started =
-            self.task.get()?.start(listener, Some(Cancellation::new(move || context.cancelled())), params)?;
+        let object = self.task.get()?;
+        let cancellation = object.cancelled_when(move || context.cancelled());
+        self.started = object.start(listener, Some(cancellation), params)?;
         Ok(())
     }
 
@@ -169,7 +171,10 @@ impl Listener for Context {
             "pause" => runtime.pause(&json::to_topic_partitions(&message.params["partitions"])?),
             "resume" => runtime.resume(&json::to_topic_partitions(&message.params["partitions"])?),
             "report" => match &batch::read_sink(message.data.clone())?[..] {
-                [record] => runtime.report(record, error_from_json(&message.params["error"])),
+                [record] => match StageFailure::from_json(&message.params) {
+                    Some(failure) => runtime.report(record, failure.into_report()),
+                    None => runtime.report(record, error_from_json(&message.params["error"])),
+                },
                 _ => Err(ConnectorError::fatal("a report must have exactly one record")),
             },
             "flush_reports" => runtime.flush_reports(),

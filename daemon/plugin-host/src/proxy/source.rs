@@ -3,7 +3,7 @@
 use super::object::TaskObject;
 use crate::{
     protocol::{HOST, MAX_DATA_BYTES, Message, Reply, is_host_failure, millis, payload, unknown_method},
-    supervisor::{Cancellation, Listener, Process, Watched},
+    supervisor::{Listener, Process, Watched},
 };
 use levada_connector_api::{
     Config, ConnectorError, Problem, Progress, RecordMetadata, Result, SourceBatch, SourceOffset, SourcePartition,
@@ -38,13 +38,17 @@ impl SourceTask for SourceProxy {
         let params = json!({ "connector": context.connector(), "task": context.task(), "config": config });
         let process = Arc::downgrade(&object.host.process);
         let listener = Context { runtime: Arc::clone(&context), process, object: object.id, waker: OnceLock::new() };
-        let result = object.start(Arc::new(listener), Some(Cancellation::new(move || context.cancelled())), params)?;
+        let cancellation = object.cancelled_when(move || context.cancelled());
+        let result = object.start(Arc::new(listener), Some(cancellation), params)?;
         result["version"].as_str().unwrap_or_default().clone_into(&mut self.version);
         Ok(())
     }
 
     fn poll(&mut self, max_wait: Duration) -> Result<SourceBatch> {
-        let Reply { result, data } = self.task.get()?.call("poll", json!({ "max_wait_ms": millis(max_wait) }), &[])?;
+        let object = self.task.get()?;
+        let is_last = object.cancellation.as_ref().is_some_and(|cancellation| cancellation.is_cancelled());
+        let params = json!({ "max_wait_ms": millis(max_wait), "last": is_last });
+        let Reply { result, data } = object.call("poll", params, &[])?;
         let batch = batch::read_source(data)?;
         self.transaction_ends = payload::to_transaction_ends(result, batch.records.len())?;
         Ok(batch)

@@ -13,7 +13,7 @@ pub struct Stage(pub(super) Object);
 impl Stage {
     /// Once `is_stopping` is true, a call gets the deadline of a task that must stop.
     pub fn cancel_when(&mut self, is_stopping: impl Fn() -> bool + Send + Sync + 'static) {
-        self.0.cancellation = Some(Cancellation::new(is_stopping));
+        self.0.cancellation = Some(Cancellation::new(is_stopping, true));
     }
 
     /// Returns the outcomes for an encoded batch. An error concerns the whole call and not a record.

@@ -15,16 +15,22 @@ use std::{
 pub(crate) struct Cancellation {
     is_cancelled: Box<dyn Fn() -> bool + Send + Sync>,
     is_sent: AtomicBool,
+    /// Whether the child is killed if a call outlasts the stop deadline.
+    has_deadline: bool,
 }
 
 impl Cancellation {
-    pub(crate) fn new(is_cancelled: impl Fn() -> bool + Send + Sync + 'static) -> Arc<Self> {
-        Arc::new(Self { is_cancelled: Box::new(is_cancelled), is_sent: AtomicBool::new(false) })
+    pub(crate) fn new(is_cancelled: impl Fn() -> bool + Send + Sync + 'static, has_deadline: bool) -> Arc<Self> {
+        Arc::new(Self { is_cancelled: Box::new(is_cancelled), is_sent: AtomicBool::new(false), has_deadline })
+    }
+
+    pub(crate) fn is_cancelled(&self) -> bool {
+        (self.is_cancelled)()
     }
 
     /// Returns true once after the cancellation, when the child must be notified.
     pub(super) fn take_unsent(&self) -> bool {
-        (self.is_cancelled)() && !self.is_sent.swap(true, Ordering::AcqRel)
+        self.is_cancelled() && !self.is_sent.swap(true, Ordering::AcqRel)
     }
 }
 
@@ -68,8 +74,8 @@ impl Calls {
             if now.duration_since(*since) >= call.deadline.enforced() {
                 return Err(Cause::Deadline { method: call.method, deadline: call.deadline });
             }
-            let Some(cancellation) = call.cancellation.as_ref().filter(|task| (task.is_cancelled)()) else { continue };
-            if now.duration_since(*cancelled_since.get_or_insert(now)) >= stop.enforced() {
+            let Some(cancellation) = call.cancellation.as_ref().filter(|task| task.is_cancelled()) else { continue };
+            if cancellation.has_deadline && now.duration_since(*cancelled_since.get_or_insert(now)) >= stop.enforced() {
                 return Err(Cause::NotStopping { method: call.method, deadline: stop });
             }
             if cancellation.take_unsent() {
@@ -90,7 +96,7 @@ mod tests {
     fn a_cancelled_task_is_notified_once_and_gets_the_shorter_deadline() {
         let (limits, start, stops) = (Limits::default(), Instant::now(), Arc::new(AtomicBool::new(false)));
         let flag = Arc::clone(&stops);
-        let cancellation = Some(Cancellation::new(move || flag.load(Ordering::Relaxed)));
+        let cancellation = Some(Cancellation::new(move || flag.load(Ordering::Relaxed), true));
         let mut calls = Calls::default();
         let key = calls.begin(Watched { object: 7, method: "put", deadline: limits.task_call, cancellation }, start);
         let check = |calls: &mut Calls, seconds| {

@@ -16,6 +16,8 @@ pub(super) enum Cause {
         bytes: u64,
         limit: u64,
     },
+    /// A JVM ended because of an `OutOfMemoryError`.
+    Heap,
     Deadline {
         method: &'static str,
         deadline: Deadline,
@@ -44,6 +46,15 @@ impl fmt::Display for Cause {
                 f,
                 "was killed because it used {bytes} bytes of memory, more than plugin.process.memory.bytes={limit}; \
                  raise the limit if the connector needs more"
+            ),
+            Self::Heap => write!(
+                f,
+                "ran out of heap memory (OutOfMemoryError); raise plugin.process.memory.bytes of the connector or the worker"
+            ),
+            Self::Deadline { method: "put", deadline } => write!(
+                f,
+                "was killed because put did not return within {deadline}; if the sink is only slow, lower \
+                 consumer.override.max.poll.records or raise consumer.override.max.poll.interval.ms"
             ),
             Self::Deadline { method, deadline } => {
                 write!(f, "was killed because {method} did not return within {deadline}")

@@ -13,4 +13,5 @@ mod watch;
 pub(crate) use calls::{Cancellation, Watched};
 pub(crate) use output::log_level;
 pub(crate) use process::{Listener, Process};
+pub use watch::running_jvms;
 pub(crate) use watch::start;

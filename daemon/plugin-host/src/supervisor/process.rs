@@ -7,7 +7,7 @@ use super::{
 use crate::{
     pool::Pool,
     protocol::{Message, Peer, Reply, host_failure},
-    spec::Limits,
+    spec::{HostSpec, Limits, Load},
 };
 use levada_connector_api::{ConnectorError, Result};
 use levada_env::{Instant, child::Socket};
@@ -34,6 +34,7 @@ pub(crate) struct Process {
     pub(crate) name: String,
     pub(crate) pid: u32,
     pub(crate) limits: Limits,
+    pub(crate) is_jvm: bool,
     pub(crate) peer: Peer,
     pub(super) pool: Pool,
     pub(super) calls: Mutex<Calls>,
@@ -60,11 +61,12 @@ struct Listeners {
 }
 
 impl Process {
-    pub(super) fn new(name: String, pid: u32, limits: Limits, socket: Socket) -> Self {
+    pub(super) fn new(spec: HostSpec, pid: u32, socket: Socket) -> Self {
         Self {
-            name,
+            name: spec.name,
             pid,
-            limits,
+            limits: spec.limits,
+            is_jvm: matches!(spec.load, Load::Java { .. }),
             peer: Peer::new(socket),
             pool: Pool::default(),
             calls: Mutex::default(),

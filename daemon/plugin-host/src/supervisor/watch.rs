@@ -11,7 +11,11 @@ use levada_env::{
 use serde_json::Value as Json;
 use std::{
     io,
-    sync::{Arc, mpsc},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+        mpsc,
+    },
     time::Duration,
 };
 
@@ -23,9 +27,20 @@ const TICK: Duration = Duration::from_millis(100);
 const EXIT_TICK: Duration = Duration::from_millis(2);
 /// How long a child may take to exit once the connection has ended.
 const EXIT_TIME: Duration = Duration::from_secs(2);
+/// The same for a JVM, which runs the shutdown hooks of its plugins.
+const JVM_EXIT_TIME: Duration = Duration::from_secs(5);
+/// The exit code of `-XX:+ExitOnOutOfMemoryError`.
+const JVM_OUT_OF_MEMORY: Exit = Exit::Code(3);
 /// The number of final reads, which is enough to drain both pipes. It is limited because a process that has left the
 /// child's process group could write forever.
 const LAST_READS: usize = 256;
+
+static RUNNING_JVMS: AtomicUsize = AtomicUsize::new(0);
+
+/// The number of JVMs that have not exited. The kernel kills them when the node exits.
+pub fn running_jvms() -> usize {
+    RUNNING_JVMS.load(Ordering::Relaxed)
+}
 
 /// Starts a child and its threads.
 pub(crate) fn start(spec: &HostSpec) -> Result<Arc<Process>> {
@@ -35,7 +50,9 @@ pub(crate) fn start(spec: &HostSpec) -> Result<Arc<Process>> {
     let supervise = move || match spawn(own) {
         Ok((child, process)) => {
             drop(sender.send(Ok(Arc::clone(&process))));
+            RUNNING_JVMS.fetch_add(process.is_jvm.into(), Ordering::Relaxed);
             watch(child, &process);
+            RUNNING_JVMS.fetch_sub(process.is_jvm.into(), Ordering::Relaxed);
         }
         Err(error) => drop(sender.send(Err(error))),
     };
@@ -51,7 +68,7 @@ pub(crate) fn start(spec: &HostSpec) -> Result<Arc<Process>> {
 
 fn spawn(spec: HostSpec) -> io::Result<(Child, Arc<Process>)> {
     let (child, socket) = Child::spawn(&spec.program, HIDDEN_VARIABLES)?;
-    let process = Arc::new(Process::new(spec.name, child.id(), spec.limits, socket));
+    let process = Arc::new(Process::new(spec, child.id(), socket));
     let reader = Arc::clone(&process);
     thread::spawn("plugin-read", move || dispatch::read(&reader))?;
     Ok((child, process))
@@ -69,9 +86,12 @@ fn watch(mut child: Child, process: &Arc<Process>) {
         }
     }
     let is_released = matches!(process.ending.lock().exit, Some((_, Cause::Released)));
-    let cause =
-        reason.unwrap_or(if is_released && exit == Exit::Code(0) { Cause::Released } else { Cause::Exited(exit) });
     let last_lines = output.finish();
+    let cause = reason.unwrap_or_else(|| match exit {
+        Exit::Code(0) if is_released => Cause::Released,
+        JVM_OUT_OF_MEMORY if process.is_jvm && last_lines.contains("OutOfMemoryError") => Cause::Heap,
+        exit => Cause::Exited(exit),
+    });
     if matches!(cause, Cause::Released | Cause::Killed) {
         tracing::debug!(connector, pid, "the plugin process {cause}");
     } else {
@@ -83,6 +103,7 @@ fn watch(mut child: Child, process: &Arc<Process>) {
 /// Returns the reason to kill the child, or `None` once it has exited.
 fn wait_for_end(child: &mut Child, process: &Arc<Process>, output: &mut Output) -> Option<Cause> {
     let (mut checked, mut timeout) = (Instant::now(), TICK);
+    let exit_time = if process.is_jvm { JVM_EXIT_TIME } else { EXIT_TIME };
     loop {
         let was_active = child.read_output(timeout, |stream, bytes| output.push(stream, bytes));
         let (has_exited, now) = (child.has_exited(), Instant::now());
@@ -90,7 +111,7 @@ fn wait_for_end(child: &mut Child, process: &Arc<Process>, output: &mut Output) 
         if has_exited || ending.kill.is_some() {
             return ending.kill.take();
         }
-        if let Some((_, cause)) = ending.exit.take_if(|(since, _)| now.duration_since(*since) >= EXIT_TIME) {
+        if let Some((_, cause)) = ending.exit.take_if(|(since, _)| now.duration_since(*since) >= exit_time) {
             return Some(cause);
         }
         let is_exiting = ending.exit.is_some() || (was_active && !child.has_output());

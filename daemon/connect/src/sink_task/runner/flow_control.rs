@@ -5,7 +5,7 @@ use crate::{
     sink_task::requests::Changes,
     task::{MIN_RETRY_DELAY, TaskFailure},
 };
-use levada_connector_api::{ErrorKind, TopicPartition};
+use levada_connector_api::{ErrorKind, SinkRecord, TopicPartition};
 use levada_env::Instant;
 use std::time::Duration;
 
@@ -44,7 +44,24 @@ impl Batch {
             .collect();
         let read = self.read.min(records.len() as u64);
         self.read -= read;
-        Some(Self { records, ends, read, attempts: 0 })
+        Some(Self { records, ends, read, attempts: 0, spent: Duration::ZERO })
+    }
+
+    /// Moves the records beyond `limit` into a batch of their own. A batch that is being retried stays whole.
+    pub(super) fn split_after(&mut self, limit: usize) -> Option<Self> {
+        if self.records.len() <= limit || self.attempts > 0 {
+            return None;
+        }
+        let records = self.records.split_off(limit);
+        // Records are in the order of `ends`, so the first one that moves decides which partitions are unfinished.
+        let first: &SinkRecord = records.first()?;
+        let partition = TopicPartition { topic: first.original_topic().clone(), partition: first.partition };
+        let unfinished = self.ends.iter().position(|(known, _)| *known == partition).unwrap_or(0);
+        let ends = self.ends.split_off(unfinished);
+        self.ends.push((partition, first.offset));
+        let read = self.read.min(records.len() as u64);
+        self.read -= read;
+        Some(Self { records, ends, read, attempts: 0, spent: Duration::ZERO })
     }
 }
 

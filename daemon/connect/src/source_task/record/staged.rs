@@ -9,6 +9,7 @@ use crate::{
 use bytes::Bytes;
 use levada_connector_api::{Header, SourceRecord, Value};
 use levada_converters::{serialized_header, serialized_value};
+use levada_plugin_host::{StageFailure, Withheld};
 use std::{collections::VecDeque, sync::Arc};
 
 /// The stage that a record has reached before it is sent.
@@ -22,7 +23,8 @@ pub(super) enum Prepared {
     Stopping,
 }
 
-/// Replaces each record with its result, and returns the state of each. Without a plugin's stage it does nothing.
+/// Replaces each record with its result, and returns the state of each. It does nothing unless a plugin has
+/// a stage, or a Java task has withheld a record.
 pub(super) fn prepare(
     shared: &SharedTaskState,
     spec: &mut SourceTaskSpec,
@@ -32,13 +34,18 @@ pub(super) fn prepare(
         [spec.key_converter.as_plugin(), spec.value_converter.as_plugin(), spec.header_converter.as_plugin()]
             .iter()
             .any(Option::is_some);
-    let is_staged = serializes || spec.transforms.iter_mut().any(|transform| transform.as_batch_link().is_some());
+    let has_markers = records.iter().any(Withheld::is_marker);
+    let is_staged =
+        serializes || has_markers || spec.transforms.iter_mut().any(|transform| transform.as_batch_link().is_some());
     let Some(first) = records.first().filter(|_| is_staged) else { return Ok(VecDeque::new()) };
     // Checkpoints refer to records by index, so a record that is not sent leaves this placeholder.
     let placeholder = SourceRecord::new(Arc::clone(&first.topic), Value::Null);
     let count = records.len();
     let mut batch = StagedBatch::new(shared, spec.options.errors, std::mem::take(records));
     records.resize(count, placeholder);
+    if has_markers {
+        batch.settle_early(withheld);
+    }
     let mut result = batch.transform(&mut spec.transforms);
     if serializes {
         result = result.and_then(|()| serialize(shared, spec, &mut batch));
@@ -57,6 +64,18 @@ pub(super) fn prepare(
         Fate::Failed(failure) => Prepared::Failed(failure),
     });
     Ok(prepared.collect())
+}
+
+fn withheld(record: &SourceRecord) -> Option<Fate<SourceRecord>> {
+    Some(match Withheld::of(record)? {
+        Withheld::Dropped => Fate::Dropped,
+        Withheld::Failed(topic, StageFailure { stage, class, error }) => Fate::Failed(Box::new(RecordFailure {
+            stage: Stage::of_plugin(&stage),
+            class,
+            error,
+            position: (topic, None),
+        })),
+    })
 }
 
 /// Headers come first, as in Connect, because a plugin's converter sees them and may add its own.

@@ -1,8 +1,6 @@
 package levada.host;
 
 import java.io.IOException;
-import java.nio.file.Path;
-import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
@@ -11,9 +9,9 @@ import java.util.concurrent.Executors;
 import levada.host.connector.HostedConnector;
 import levada.host.connector.Validation;
 import levada.host.json.Json;
-import levada.host.json.JsonValue;
 import levada.host.plugin.Kind;
 import levada.host.plugin.Location;
+import levada.host.plugin.PluginPath;
 import levada.host.plugin.Plugins;
 import levada.host.rpc.Connection;
 import levada.host.rpc.Failure;
@@ -21,6 +19,7 @@ import levada.host.rpc.HostedObject;
 import levada.host.rpc.Peer;
 import levada.host.rpc.Request;
 import levada.host.rpc.Response;
+import levada.host.stage.Chain;
 import levada.host.stage.HostedStage;
 import levada.host.telemetry.LogForwarder;
 
@@ -42,6 +41,7 @@ final class Host {
     private final Connection connection;
     private final ExecutorService pool = Executors.newCachedThreadPool();
     private final Map<Integer, Slot> slots = new ConcurrentHashMap<>();
+    private final PluginPath pluginPath = new PluginPath();
     private volatile Plugins plugins;
 
     Host(Connection connection) {
@@ -97,6 +97,10 @@ final class Host {
         }
         return Response.of(switch (request.method()) {
             case "hello" -> hello(request);
+            case "plugins" -> {
+                pluginPath.update(request.param("plugins").items());
+                yield null;
+            }
             case "describe" -> plugins.describe();
             case "validate" -> Validation.run(plugins, request.param("class").text(), request.param("config").strings());
             default -> throw request.unknown();
@@ -110,10 +114,8 @@ final class Host {
         }
         LogForwarder.setThreshold(request.param("log_level").textOr("info"));
         connection.setMaxDataBytes((int) Math.min(request.param("max_data_bytes").longValue(), 1 << 30));
-        JsonValue load = request.param("load");
-        List<Path> classPath = load.get("class_path").items().stream().map(entry -> Path.of(entry.text())).toList();
-        plugins = new Plugins(new Location(Path.of(load.get("location").text()), classPath));
-        return Json.object("protocol", PROTOCOL);
+        plugins = pluginPath.own(Location.of(request.param("load")));
+        return Json.object("protocol", PROTOCOL, "inline_stages", true);
     }
 
     private Response handleForObject(Request request, Slot slot) throws Exception {
@@ -133,7 +135,8 @@ final class Host {
                     throw request.unknown();
                 }
                 int number = request.param("task").intValue();
-                slots.put(number, new Slot(number, connector.task(new Peer(connection, number))));
+                slots.put(number, new Slot(number, connector.task(new Peer(connection, number), new Chain(pluginPath, request.param("stages")),
+                        request.param("stop_timeout_ms"))));
             }
             case "release" -> {
                 slot.thread.shutdown();

@@ -24,7 +24,7 @@ public final class Main {
             System.err.println("levada-java-host: the connection to the node failed: " + e);
             status = 1;
         }
-        // Neither a plugin's threads nor its shutdown hooks may keep the process alive.
-        Runtime.getRuntime().halt(status);
+        // A plugin's threads must not keep the process alive. The node kills it if a shutdown hook hangs.
+        System.exit(status);
     }
 }

@@ -80,7 +80,8 @@ public final class BatchWriter {
     }
 
     private void write(ConnectRecord<?> record) {
-        Integer partition = record.kafkaPartition();
+        // The node identifies a sink record by its position in the log, whatever a transform has made of its partition.
+        Integer partition = sink ? ((SinkRecord) record).originalKafkaPartition() : record.kafkaPartition();
         if (partition != null && partition < 0) {
             throw new DataException("its partition is " + partition);
         }

@@ -7,7 +7,6 @@ import org.apache.kafka.connect.data.Decimal;
 import org.apache.kafka.connect.data.Schema;
 import org.apache.kafka.connect.data.Time;
 import org.apache.kafka.connect.data.Timestamp;
-import org.apache.kafka.connect.errors.DataException;
 
 /** Converts between Java's objects for Decimal, Date, Time and Timestamp and the base types that a batch holds. */
 final class LogicalTypes {
@@ -35,19 +34,19 @@ final class LogicalTypes {
             }
             if (Date.LOGICAL_NAME.equals(name)) {
                 if (millis % DAY_MS != 0) {
-                    throw new DataException("a Date value has a time of day");
+                    throw new BadValue("a Date value has a time of day", null);
                 }
                 return Math.toIntExact(millis / DAY_MS);
             }
             if (Time.LOGICAL_NAME.equals(name)) {
                 if (millis < 0 || millis > DAY_MS) {
-                    throw new DataException("a Time value has a date");
+                    throw new BadValue("a Time value has a date", null);
                 }
                 return (int) millis;
             }
         }
-        throw new DataException("a " + value.getClass().getName() + " is not a Connect value"
-                + (schema == null ? " without a schema" : " of " + schema));
+        throw new BadValue("a " + value.getClass().getName() + " is not a Connect value"
+                + (schema == null ? " without a schema" : " of " + schema), null);
     }
 
     static Object fromInt32(Schema schema, int value) {
@@ -74,7 +73,7 @@ final class LogicalTypes {
         try {
             return value.setScale(Integer.parseInt(scale), RoundingMode.UNNECESSARY).unscaledValue().toByteArray();
         } catch (ArithmeticException | NumberFormatException e) {
-            throw new DataException("a Decimal value of scale " + value.scale() + " does not fit its schema's scale " + scale, e);
+            throw new BadValue("a Decimal value of scale " + value.scale() + " does not fit its schema's scale " + scale, e);
         }
     }
 }

@@ -63,8 +63,8 @@ final class ValueWriter {
             Object value = field.schema().defaultValue() == null ? struct.get(field) : struct.getWithoutDefault(field.name());
             try {
                 write(field.schema(), value, depth + 1);
-            } catch (DataException e) {
-                throw new DataException("field " + field.name() + ": " + e.getMessage(), e.getCause());
+            } catch (BadValue e) {
+                throw new BadValue("field " + field.name() + ": " + e.getMessage(), e.getCause());
             }
         }
     }

@@ -13,6 +13,7 @@ import levada.host.rpc.Request;
 import levada.host.rpc.Response;
 import levada.host.sink.HostedSinkTask;
 import levada.host.source.HostedSourceTask;
+import levada.host.stage.Chain;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.connect.connector.Connector;
 import org.apache.kafka.connect.sink.SinkConnector;
@@ -25,6 +26,7 @@ import org.apache.kafka.connect.source.SourceTask;
 /** Serves the requests to a connector. */
 public final class HostedConnector implements HostedObject {
     private static final String TASK_CLASS = "task.class";
+    private static final long DEFAULT_STOP_TIMEOUT_MS = 5000;
 
     private final Plugins plugins;
     private final Connector connector;
@@ -38,11 +40,12 @@ public final class HostedConnector implements HostedObject {
     }
 
     /** A task, whose plugin object is created when it starts. */
-    public HostedObject task(Peer taskPeer) {
+    public HostedObject task(Peer taskPeer, Chain chain, JsonValue stopTimeoutMs) {
         if (connector instanceof SourceConnector) {
-            return new HostedSourceTask(taskPeer, taskConfig -> createTask(taskConfig, SourceTask.class));
+            return new HostedSourceTask(taskPeer, chain, stopTimeoutMs.longValueOr(DEFAULT_STOP_TIMEOUT_MS),
+                    taskConfig -> createTask(taskConfig, SourceTask.class));
         }
-        return new HostedSinkTask(taskPeer, taskConfig -> createTask(taskConfig, SinkTask.class));
+        return new HostedSinkTask(taskPeer, chain, taskConfig -> createTask(taskConfig, SinkTask.class));
     }
 
     @Override
@@ -66,6 +69,7 @@ public final class HostedConnector implements HostedObject {
     }
 
     private void start(Map<String, String> config) {
+        plugins.registerJdbcDrivers();
         connector.initialize(new Context(peer));
         needsStop = true;
         connector.start(config);
@@ -99,11 +103,13 @@ public final class HostedConnector implements HostedObject {
 
     /** The configuration names the class, since this connector may not be started. One that a native connector stored may not. */
     private <T> T createTask(Map<String, String> taskConfig, Class<T> baseType) {
+        plugins.registerJdbcDrivers();
         String named = taskConfig.get(TASK_CLASS);
         return plugins.create(named != null && plugins.provides(named, baseType) ? named : connector.taskClass().getName(), baseType);
     }
 
     private boolean alterOffsets(Map<String, String> config, List<JsonValue> changes) {
+        plugins.registerJdbcDrivers();
         try {
             return connector instanceof SourceConnector source
                     ? source.alterOffsets(config, sourceOffsets(changes))

@@ -22,6 +22,7 @@ public final class Validation {
     /** The result of {@code validate}. A failure of the plugin itself becomes an error of {@code connector.class}. */
     public static Map<String, Object> run(Plugins plugins, String className, Map<String, String> config) {
         try {
+            plugins.registerJdbcDrivers();
             Config result = plugins.create(className, Connector.class).validate(config);
             return describe(Objects.requireNonNull(result, className + ".validate returned null"));
         } catch (RuntimeException | LinkageError e) {

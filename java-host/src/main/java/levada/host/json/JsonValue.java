@@ -33,6 +33,10 @@ public record JsonValue(Object value) {
         return as(Long.class);
     }
 
+    public long longValueOr(long fallback) {
+        return value == null ? fallback : longValue();
+    }
+
     public int intValue() {
         return Math.toIntExact(longValue());
     }

@@ -1,6 +1,7 @@
 package levada.host.plugin;
 
 import java.io.IOException;
+import java.io.UncheckedIOException;
 import java.net.MalformedURLException;
 import java.net.URL;
 import java.net.URLClassLoader;
@@ -8,8 +9,9 @@ import java.util.Collections;
 import java.util.Enumeration;
 import java.util.List;
 import java.util.stream.Stream;
+import org.apache.kafka.connect.mirror.MirrorClientConfig;
 
-/** Looks in the plugin first, except for the types that the plugin must share with the host. */
+/** Looks in the plugin first, except for the types that the plugin must share with the host, and in other plugins last. */
 final class PluginLoader extends URLClassLoader {
     private static final String CONNECT = "org.apache.kafka.connect.";
 
@@ -17,9 +19,9 @@ final class PluginLoader extends URLClassLoader {
     private static final List<String> SHARED =
             List.of("java.", "javax.", "org.w3c.dom.", "org.xml.sax.", "org.ietf.jgss.", "org.slf4j.", "org.apache.kafka.");
 
-    /** Kafka's own plugins, of which a location may bring another version. */
-    private static final List<String> KAFKA_PLUGINS = List.of(CONNECT + "transforms.", CONNECT + "json.", CONNECT + "file.",
-            CONNECT + "mirror.", CONNECT + "converters.");
+    /** Kafka's own plugins and a library of its worker, of which a location may bring another version. */
+    private static final List<String> REPLACEABLE = List.of(CONNECT + "transforms.", CONNECT + "json.", CONNECT + "file.",
+            CONNECT + "mirror.", CONNECT + "converters.", "javax.activation.");
 
     /** The interfaces that lie in the packages of Kafka's own plugins. */
     private static final List<String> INTERFACES =
@@ -29,17 +31,40 @@ final class PluginLoader extends URLClassLoader {
         registerAsParallelCapable();
     }
 
-    PluginLoader(Location location) throws MalformedURLException {
+    private final PluginPath others;
+
+    PluginLoader(Location location, PluginPath others) {
         super(new URL[0], PluginLoader.class.getClassLoader());
+        this.others = others;
         for (var entry : location.classPath()) {
-            addURL(entry.toUri().toURL());
+            try {
+                addURL(entry.toUri().toURL());
+            } catch (MalformedURLException e) {
+                throw new UncheckedIOException(e);
+            }
+        }
+        // MirrorMaker's connectors use package-private members of its client library, which needs the same loader for that.
+        if (findResource("org/apache/kafka/connect/mirror/MirrorConnectorConfig.class") != null) {
+            addURL(MirrorClientConfig.class.getProtectionDomain().getCodeSource().getLocation());
         }
     }
 
     @Override
     protected Class<?> loadClass(String name, boolean resolve) throws ClassNotFoundException {
+        try {
+            return loadWithoutOthers(name);
+        } catch (ClassNotFoundException missing) {
+            Plugins other = others.providing(name);
+            if (other == null) {
+                throw missing;
+            }
+            return ((PluginLoader) other.loader()).loadWithoutOthers(name);
+        }
+    }
+
+    private Class<?> loadWithoutOthers(String name) throws ClassNotFoundException {
         if (isShared(name)) {
-            return super.loadClass(name, resolve);
+            return super.loadClass(name, false);
         }
         synchronized (getClassLoadingLock(name)) {
             Class<?> loaded = findLoadedClass(name);
@@ -64,7 +89,7 @@ final class PluginLoader extends URLClassLoader {
     }
 
     private static boolean isShared(String name) {
-        return INTERFACES.contains(name) || startsWithAny(name, SHARED) && !startsWithAny(name, KAFKA_PLUGINS);
+        return INTERFACES.contains(name) || startsWithAny(name, SHARED) && !startsWithAny(name, REPLACEABLE);
     }
 
     private static boolean startsWithAny(String name, List<String> prefixes) {

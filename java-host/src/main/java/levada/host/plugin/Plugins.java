@@ -1,10 +1,12 @@
 package levada.host.plugin;
 
-import java.io.IOException;
 import java.lang.reflect.InvocationTargetException;
+import java.sql.Driver;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.ServiceConfigurationError;
+import java.util.ServiceLoader;
 import java.util.Set;
 import levada.host.json.Json;
 import levada.host.rpc.Failure;
@@ -22,14 +24,28 @@ public final class Plugins {
 
     private final Location location;
     private final ClassLoader loader;
+    private boolean hasDrivers;
 
-    public Plugins(Location location) throws IOException {
+    Plugins(Location location, PluginPath others) {
         this.location = location;
-        this.loader = new PluginLoader(location);
+        this.loader = new PluginLoader(location, others);
     }
 
     public ClassLoader loader() {
         return loader;
+    }
+
+    /** {@code DriverManager} searches only the first class loader that calls it, so plugins rely on the worker to load their drivers. */
+    public synchronized void registerJdbcDrivers() {
+        if (hasDrivers) {
+            return;
+        }
+        hasDrivers = true;
+        try {
+            ServiceLoader.load(Driver.class, loader).forEach(driver -> LOG.debug("registered the JDBC driver {}", driver));
+        } catch (ServiceConfigurationError | LinkageError e) {
+            LOG.warn("a JDBC driver of {} cannot be loaded", location.path(), e);
+        }
     }
 
     /** @throws Failure with the reason and the fix, if the class cannot be hosted */

@@ -16,6 +16,7 @@ import levada.host.rpc.HostedObject;
 import levada.host.rpc.Peer;
 import levada.host.rpc.Request;
 import levada.host.rpc.Response;
+import levada.host.stage.Chain;
 import levada.host.telemetry.Gauges;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.connect.errors.RetriableException;
@@ -28,6 +29,7 @@ public final class HostedSinkTask implements HostedObject {
     private static final long IDLE_PUT_INTERVAL_MS = 1000;
 
     private final Peer peer;
+    private final Chain chain;
     private final Function<Map<String, String>, SinkTask> factory;
     private final Gauges gauges;
     private final Reporter reporter;
@@ -35,10 +37,13 @@ public final class HostedSinkTask implements HostedObject {
     private final BatchReader reader = new BatchReader();
     private SinkTask task;
     private Commits commits;
+    /** The batch that the node will send again; or null. */
+    private Delivery retried;
     private boolean needsStop;
 
-    public HostedSinkTask(Peer peer, Function<Map<String, String>, SinkTask> factory) {
+    public HostedSinkTask(Peer peer, Chain chain, Function<Map<String, String>, SinkTask> factory) {
         this.peer = peer;
+        this.chain = chain;
         this.factory = factory;
         gauges = Gauges.ofTask(peer);
         reporter = new Reporter(peer);
@@ -72,6 +77,7 @@ public final class HostedSinkTask implements HostedObject {
         try {
             stop();
         } finally {
+            chain.close();
             reporter.close();
             gauges.close();
         }
@@ -79,6 +85,7 @@ public final class HostedSinkTask implements HostedObject {
 
     private void start(Map<String, String> config, boolean hasReporter) {
         task = factory.apply(config);
+        chain.openForSink();
         Context context = new Context(peer, config, assignment, hasReporter ? reporter : null, gauges);
         commits = new Commits(task, context);
         task.initialize(context);
@@ -99,19 +106,26 @@ public final class HostedSinkTask implements HostedObject {
     }
 
     private void put(byte[] data) {
+        Delivery delivery = retried != null && retried.isOf(data) ? retried : decode(data);
+        retried = null;
+        try {
+            task.put(delivery.records(reporter));
+        } catch (RetriableException e) {
+            retried = delivery;
+            reporter.throwIfNotTolerated();
+            throw Failure.of(Failure.Kind.RETRIABLE, e);
+        }
+        reporter.throwIfNotTolerated();
+    }
+
+    private Delivery decode(byte[] data) {
         BatchReader.Records batch = reader.open(new Input(data));
         List<SinkRecord> records = new ArrayList<>(batch.count());
         for (int i = 0; i < batch.count(); i++) {
             records.add((SinkRecord) batch.next());
         }
         assignment.delivering(records);
-        try {
-            task.put(records);
-        } catch (RetriableException e) {
-            reporter.throwIfNotTolerated();
-            throw Failure.of(Failure.Kind.RETRIABLE, e);
-        }
-        reporter.throwIfNotTolerated();
+        return new Delivery(data, records, chain);
     }
 
     private List<Object> preCommit(List<JsonValue> positions) {
@@ -123,6 +137,7 @@ public final class HostedSinkTask implements HostedObject {
     }
 
     private void close(List<TopicPartition> partitions) {
+        retried = null;
         try {
             if (!partitions.isEmpty()) {
                 task.close(new ArrayList<>(partitions));

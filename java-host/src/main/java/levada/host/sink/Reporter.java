@@ -1,5 +1,6 @@
 package levada.host.sink;
 
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
@@ -9,6 +10,7 @@ import levada.host.batch.Output;
 import levada.host.json.Json;
 import levada.host.rpc.Failure;
 import levada.host.rpc.Peer;
+import levada.host.stage.Outcome;
 import org.apache.kafka.connect.sink.ErrantRecordReporter;
 import org.apache.kafka.connect.sink.SinkRecord;
 
@@ -27,17 +29,22 @@ final class Reporter implements ErrantRecordReporter {
     @Override
     public Future<Void> report(SinkRecord record, Throwable error) {
         try {
-            BatchWriter batch = BatchWriter.sink();
-            batch.add(record.newRecord(record.topic(), record.originalKafkaPartition(), record.keySchema(), record.key(),
-                    record.valueSchema(), record.value(), record.timestamp()));
-            Output out = new Output(batch.size());
-            batch.writeTo(out);
-            peer.callWithData("report", Json.object("error", Failure.of(Failure.Kind.DATA, error).toJson()), out.view());
+            send(record instanceof StagedRecord staged ? staged.input() : record,
+                    Json.object("error", Failure.of(Failure.Kind.DATA, error).toJson()));
         } catch (RuntimeException e) {
             notTolerated = Failure.fatal(e.getMessage(), error);
             throw notTolerated;
         }
         return scheduleFlush().copy();
+    }
+
+    /** Reports a record that one of the task's stages has rejected. Throws unless errors are tolerated. */
+    void reject(SinkRecord input, Outcome.Rejection rejection) {
+        try {
+            send(input, rejection.toJson());
+        } catch (Failure e) {
+            throw Failure.fatal("Tolerance exceeded in error handler: " + e.getMessage(), rejection.failure().getCause());
+        }
     }
 
     /** Fails the task for a record that was not tolerated, even if the plugin has swallowed the exception. */
@@ -49,6 +56,14 @@ final class Reporter implements ErrantRecordReporter {
 
     void close() {
         flusher.shutdown();
+    }
+
+    private void send(SinkRecord record, Map<String, Object> params) {
+        BatchWriter batch = BatchWriter.sink();
+        batch.add(record);
+        Output out = new Output(batch.size());
+        batch.writeTo(out);
+        peer.callWithData("report", params, out.view());
     }
 
     private synchronized CompletableFuture<Void> scheduleFlush() {

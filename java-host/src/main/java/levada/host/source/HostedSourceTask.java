@@ -1,5 +1,6 @@
 package levada.host.source;
 
+import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -17,6 +18,9 @@ import levada.host.rpc.HostedObject;
 import levada.host.rpc.Peer;
 import levada.host.rpc.Request;
 import levada.host.rpc.Response;
+import levada.host.stage.Chain;
+import levada.host.stage.Outcome;
+import levada.host.telemetry.DebeziumMonitor;
 import levada.host.telemetry.Gauges;
 import org.apache.kafka.connect.source.SourceRecord;
 import org.apache.kafka.connect.source.SourceTask;
@@ -26,13 +30,14 @@ import org.apache.kafka.connect.source.SourceTask;
  * {@code commitRecord} and {@code commit} come from another.
  */
 public final class HostedSourceTask implements HostedObject {
-    /** How long {@code stop} waits for the last {@code poll}: less than {@code task.shutdown.graceful.timeout.ms}. */
-    private static final long LAST_POLL_TIMEOUT_MS = 2000;
     /** How long a cumulative {@code commit} waits for a running {@code poll}, which may have received records already. */
     private static final long COMMIT_POLL_TIMEOUT_MS = 1000;
     private static final long FULL_WAIT_MS = 10;
 
     private final Peer peer;
+    private final Chain chain;
+    /** How long a stopping task may stay in {@code poll}. The node needs the rest of its timeout to write and commit. */
+    private final long lastPollTimeoutMs;
     private final Function<Map<String, String>, SourceTask> factory;
     private final Gauges gauges;
     private final ExecutorService taskThread;
@@ -40,11 +45,17 @@ public final class HostedSourceTask implements HostedObject {
     private SourceTask task;
     private Transactions transactions;
     private Acknowledgements acknowledgements;
+    private DebeziumMonitor monitor;
+    /** The polled records that a stage is to retry, and their progress; or null. */
+    private List<SourceRecord> polled;
+    private volatile Chain.Run run;
     private boolean isCommitDue;
     private boolean needsStop;
 
-    public HostedSourceTask(Peer peer, Function<Map<String, String>, SourceTask> factory) {
+    public HostedSourceTask(Peer peer, Chain chain, long stopTimeoutMs, Function<Map<String, String>, SourceTask> factory) {
         this.peer = peer;
+        this.chain = chain;
+        lastPollTimeoutMs = stopTimeoutMs / 5 * 3;
         this.factory = factory;
         gauges = Gauges.ofTask(peer);
         taskThread = Executors.newSingleThreadExecutor(work -> new Thread(work, "levada-source-task-" + peer.object()));
@@ -59,7 +70,7 @@ public final class HostedSourceTask implements HostedObject {
                 return Response.of(Json.object("version", Plugins.version(task::version)));
             }
             case "poll" -> {
-                return poll(request.param("max_wait_ms").longValue());
+                return request.param("last").isTrue() ? respond(poller.last(lastPollTimeoutMs)) : poll(request.param("max_wait_ms").longValue());
             }
             case "records_committed" -> {
                 acknowledgements.recordsCommitted(
@@ -90,12 +101,14 @@ public final class HostedSourceTask implements HostedObject {
             stop();
         } finally {
             taskThread.shutdownNow();
+            chain.close();
             gauges.close();
         }
     }
 
     private void start(Map<String, String> config) {
         task = factory.apply(config);
+        chain.openForSource();
         transactions = peer.call("define_transactions").isTrue() ? new Transactions() : null;
         acknowledgements = new Acknowledgements(task, transactions != null);
         if (acknowledgements.areWanted() && !peer.call("request_record_metadata").isTrue()) {
@@ -104,14 +117,18 @@ public final class HostedSourceTask implements HostedObject {
         task.initialize(new Context(config, new OffsetReader(peer), transactions, gauges));
         needsStop = true;
         task.start(new LinkedHashMap<>(config));
+        monitor = DebeziumMonitor.start(task, config, peer);
     }
 
     private Response poll(long maxWaitMs) throws InterruptedException {
-        if (acknowledgements.isFull() || isCommitDue && poller.isDrained()) {
+        if (acknowledgements.isFull() || isCommitDue && poller.isDrained() && run == null) {
             Thread.sleep(Math.min(maxWaitMs, FULL_WAIT_MS));
             return Response.EMPTY;
         }
-        PolledBatch batch = poller.next(maxWaitMs);
+        return respond(poller.next(maxWaitMs));
+    }
+
+    private Response respond(PolledBatch batch) {
         if (batch == null) {
             return Response.EMPTY;
         }
@@ -120,12 +137,19 @@ public final class HostedSourceTask implements HostedObject {
     }
 
     private List<PolledBatch> pollTask() throws InterruptedException {
-        List<SourceRecord> records = Objects.requireNonNullElse(task.poll(), List.of());
-        acknowledgements.polled(records.size());
-        return PolledBatch.encode(records, transactions, peer.connection().maxDataBytes() / 4);
+        if (run == null) {
+            polled = new ArrayList<>(Objects.requireNonNullElse(task.poll(), List.of()));
+            acknowledgements.polled(polled.size());
+            run = chain.begin(polled);
+        }
+        List<Outcome> outcomes = run.finish();
+        List<SourceRecord> records = polled;
+        run = null;
+        polled = null;
+        return PolledBatch.encode(records, outcomes, chain, transactions, peer.connection().maxDataBytes() / 4);
     }
 
-    /** The node discards its last poll when the task stops, so a cumulative commit must not cover records that are not written yet. */
+    /** A crash loses the records that are not written yet, so a cumulative commit must not cover them. */
     private void commitIfDue() throws InterruptedException {
         if (!isCommitDue) {
             return;
@@ -147,11 +171,13 @@ public final class HostedSourceTask implements HostedObject {
             return;
         }
         needsStop = false;
-        poller.cancel();
-        if (poller.awaitIdle(LAST_POLL_TIMEOUT_MS)) {
+        if (monitor != null) {
+            monitor.close();
+        }
+        if (poller.end(lastPollTimeoutMs)) {
             onTaskThread(task::stop);
         } else {
-            // The API allows this, and some tasks end their poll only when they are stopped. Others need the interrupt.
+            // The API allows this, and some tasks end their poll only when they are stopped.
             taskThread.shutdownNow();
             task.stop();
         }

@@ -5,29 +5,43 @@ import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import levada.host.batch.BadValue;
 import levada.host.batch.BatchWriter;
 import levada.host.batch.Output;
 import levada.host.json.Json;
+import levada.host.rpc.Failure;
 import levada.host.rpc.Response;
+import levada.host.stage.Chain;
+import levada.host.stage.Outcome;
+import org.apache.kafka.connect.errors.DataException;
 import org.apache.kafka.connect.source.SourceRecord;
 
 /** The response to one {@code poll} request: encoded records, their offsets, and the ends of transactions among them. */
 record PolledBatch(List<SourceRecord> records, ByteBuffer data, List<Map<String, Object>> transactionEnds) {
+    /** The topic of a marker, which stands for a record that is not sent. */
+    private static final String WITHHELD = "\0";
+    /** The offset that deletes the stored one. */
+    private static final Map<String, ?> DELETED = Map.of("__levada.deleted", true);
+    private static final String KEEP_IN_JVM =
+            "to convert such values in the JVM, set value.converter.plugin.placement=java, and use only transforms of Kafka or of jars";
+
     /**
      * Encodes what the task's {@code poll} returned, in parts of about {@code maxBytes}. There is no part if there is nothing
      * to report.
      *
+     * @param outcomes what the task's stages have made of each record
      * @param transactions null unless the task defines them
      */
-    static List<PolledBatch> encode(List<SourceRecord> records, Transactions transactions, int maxBytes) {
+    static List<PolledBatch> encode(List<SourceRecord> records, List<Outcome> outcomes, Chain chain, Transactions transactions, int maxBytes) {
         List<PolledBatch> parts = new ArrayList<>(1);
-        Builder part = new Builder();
-        for (SourceRecord record : records) {
+        Builder part = new Builder(chain);
+        for (int i = 0; i < records.size(); i++) {
+            SourceRecord record = records.get(i);
             if (!part.isEmpty() && part.writer.size() >= maxBytes) {
                 parts.add(part.build());
-                part = new Builder();
+                part = new Builder(chain);
             }
-            part.add(record);
+            part.add(record, outcomes.get(i));
             if (transactions != null) {
                 part.end(transactions.takeEndAfter(record));
             }
@@ -56,17 +70,45 @@ record PolledBatch(List<SourceRecord> records, ByteBuffer data, List<Map<String,
         private final List<Map<String, Object>> ends = new ArrayList<>();
         /** The last offset of each source partition since the previous checkpoints. */
         private final Map<Map<String, ?>, Map<String, ?>> offsets = new LinkedHashMap<>();
+        private final Chain chain;
+
+        Builder(Chain chain) {
+            this.chain = chain;
+        }
 
         boolean isEmpty() {
             return records.isEmpty() && ends.isEmpty();
         }
 
-        void add(SourceRecord record) {
-            writer.add(record);
-            records.add(record);
-            if (record.sourceOffset() != null) {
-                offsets.put(OffsetReader.stored(record.sourcePartition()), record.sourceOffset());
+        void add(SourceRecord record, Outcome outcome) {
+            if (outcome.record() == null) {
+                withhold(record, outcome.rejection());
+            } else {
+                try {
+                    writer.add(outcome.record());
+                } catch (DataException e) {
+                    // Only a record that would fail in Kafka Connect's converter too may be skipped.
+                    if (!BadValue.caused(e) || !chain.isConverterStrict()) {
+                        throw Failure.fatal(e.getMessage() + "; " + KEEP_IN_JVM, e);
+                    }
+                    withhold(record, new Outcome.Rejection("VALUE_CONVERTER", BatchWriter.class.getName(), Failure.of(e)));
+                }
             }
+            records.add(record);
+            if (record.sourceOffset() != null || chain.allowsMarkers()) {
+                offsets.put(OffsetReader.stored(record.sourcePartition()), record.sourceOffset() != null ? record.sourceOffset() : DELETED);
+            }
+        }
+
+        /** @param rejection null if a transform dropped the record */
+        private void withhold(SourceRecord record, Outcome.Rejection rejection) {
+            byte[] reason = null;
+            if (rejection != null) {
+                Map<String, Object> json = rejection.toJson();
+                json.put("topic", String.valueOf(record.topic()));
+                reason = Json.write(json);
+            }
+            writer.add(new SourceRecord(null, null, WITHHELD, null, reason));
         }
 
         void end(Transactions.End end) {

@@ -7,12 +7,17 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.Executor;
 import java.util.concurrent.TimeUnit;
 import levada.host.rpc.Failure;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
 
 /**
  * Gives a task's {@code poll}, which may block for ever, a time limit. A call that exceeds it keeps running, and a later request
  * gets its result.
  */
 final class Poller {
+    private static final Logger LOG = LoggerFactory.getLogger(Poller.class);
+    /** How long an interrupted {@code poll} gets to return what it has. */
+    private static final long INTERRUPTED_WAIT_MS = 200;
     /** Long enough for a task that has records at hand to return them. */
     private static final long MIN_WAIT_MS = 20;
     /** Some tasks return at once when they have nothing. They are polled at growing intervals up to this one. */
@@ -24,7 +29,11 @@ final class Poller {
     private final Queue<PolledBatch> ready = new ArrayDeque<>();
     private Throwable error;
     private boolean running;
+    /** The thread that is in {@code poll}; or null. */
+    private Thread polling;
     private boolean cancelled;
+    private long cancelledAtNs;
+    private boolean interrupted;
     private long lastStartNs = System.nanoTime();
     private long idleIntervalNs;
 
@@ -59,8 +68,34 @@ final class Poller {
     }
 
     synchronized void cancel() {
-        cancelled = true;
+        if (!cancelled) {
+            cancelled = true;
+            cancelledAtNs = System.nanoTime();
+        }
         notifyAll();
+    }
+
+    /** The next part of what the last call has returned; null after all of them. Starts no call. */
+    synchronized PolledBatch last(long timeoutMs) throws InterruptedException {
+        end(timeoutMs);
+        if (error != null && !interrupted) {
+            LOG.warn("the last poll of the stopping task failed", error);
+        }
+        error = null;
+        return ready.poll();
+    }
+
+    /** Gives the running call until {@code timeoutMs} after the cancellation, and then interrupts it. Returns whether it has ended. */
+    synchronized boolean end(long timeoutMs) throws InterruptedException {
+        cancel();
+        if (!interrupted && !awaitIdle(timeoutMs - TimeUnit.NANOSECONDS.toMillis(System.nanoTime() - cancelledAtNs))) {
+            interrupted = true;
+            if (polling != null) {
+                polling.interrupt();
+            }
+            awaitIdle(INTERRUPTED_WAIT_MS);
+        }
+        return !running;
     }
 
     /** Whether no call of {@code poll} is running, at the latest after {@code timeoutMs}. */
@@ -73,6 +108,9 @@ final class Poller {
     }
 
     private void run() {
+        synchronized (this) {
+            polling = Thread.currentThread();
+        }
         try {
             finish(poll.call(), null);
         } catch (Throwable e) {
@@ -84,6 +122,7 @@ final class Poller {
         ready.addAll(batches);
         error = thrown;
         running = false;
+        polling = null;
         idleIntervalNs = batches.isEmpty() ? Math.min(2 * idleIntervalNs + MIN_IDLE_INTERVAL_NS, MAX_IDLE_INTERVAL_NS) : 0;
         notifyAll();
     }

@@ -1,6 +1,7 @@
 package levada.host.stage;
 
 import java.util.Objects;
+import java.util.function.UnaryOperator;
 import org.apache.kafka.common.header.Headers;
 import org.apache.kafka.common.header.internals.RecordHeaders;
 import org.apache.kafka.connect.connector.ConnectRecord;
@@ -40,7 +41,23 @@ final class Conversions {
         return with(record, null, headers);
     }
 
-    private static ConnectRecord<?> with(ConnectRecord<?> record, SchemaAndValue converted, ConnectHeaders headers) {
+    /** Converts the key or the value of a whole record with a stage that calls {@link #convert}. */
+    static ConnectRecord<?> ofPart(ConnectRecord<?> record, boolean isKey, UnaryOperator<ConnectRecord<?>> stage) {
+        ConnectRecord<?> datum = isKey ? with(record, new SchemaAndValue(record.keySchema(), record.key()), record.headers()) : record;
+        ConnectRecord<?> result = stage.apply(datum);
+        return record.newRecord(record.topic(), record.kafkaPartition(),
+                isKey ? result.valueSchema() : record.keySchema(), isKey ? result.value() : record.key(),
+                isKey ? record.valueSchema() : result.valueSchema(), isKey ? record.value() : result.value(),
+                record.timestamp(), record instanceof SinkRecord ? record.headers() : result.headers());
+    }
+
+    /** Converts the headers of a whole record with a stage that calls {@link #convertHeaders}. */
+    static ConnectRecord<?> ofHeaders(ConnectRecord<?> record, UnaryOperator<ConnectRecord<?>> stage) {
+        return record.newRecord(record.topic(), record.kafkaPartition(), record.keySchema(), record.key(), record.valueSchema(),
+                record.value(), record.timestamp(), stage.apply(record).headers());
+    }
+
+    private static ConnectRecord<?> with(ConnectRecord<?> record, SchemaAndValue converted, Iterable<Header> headers) {
         SchemaAndValue value = Objects.requireNonNullElse(converted, SchemaAndValue.NULL);
         return record.newRecord(record.topic(), record.kafkaPartition(), null, null, value.schema(), value.value(), record.timestamp(),
                 headers);

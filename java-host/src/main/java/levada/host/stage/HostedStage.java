@@ -1,5 +1,6 @@
 package levada.host.stage;
 
+import levada.host.batch.BadValue;
 import levada.host.batch.BatchReader;
 import levada.host.batch.BatchWriter;
 import levada.host.batch.Input;
@@ -10,9 +11,8 @@ import levada.host.rpc.Failure;
 import levada.host.rpc.HostedObject;
 import levada.host.rpc.Request;
 import levada.host.rpc.Response;
-import levada.host.telemetry.Gauges;
-import org.apache.kafka.common.metrics.Monitorable;
 import org.apache.kafka.connect.connector.ConnectRecord;
+import org.apache.kafka.connect.errors.DataException;
 import org.apache.kafka.connect.errors.RetriableException;
 
 /** Serves the requests to a stage: a batch comes in, and an outcome for each record goes out. */
@@ -33,9 +33,6 @@ public final class HostedStage implements HostedObject {
                 create.param("is_key").isTrue());
         isPredicate = kind == Kind.PREDICATE;
         maxResponseBytes = Math.min(MAX_RESPONSE_BYTES, maxDataBytes / 4);
-        if (stage.plugin() instanceof Monitorable monitorable) {
-            monitorable.withPluginMetrics(Gauges.unreported().pluginMetrics());
-        }
     }
 
     @Override
@@ -66,22 +63,34 @@ public final class HostedStage implements HostedObject {
 
     /** Returns false after a retriable failure, so that a stateful plugin sees its records in order. */
     private boolean applyToNext(BatchReader.Records records, BatchWriter changed, Output outcomes) {
+        ConnectRecord<?> result;
         try {
-            ConnectRecord<?> result = stage.function().apply(records.next());
-            if (result == null) {
-                outcomes.u8(DROPPED);
-            } else if (isPredicate) {
-                outcomes.u8(TRUE);
-            } else {
-                // Even the same object counts as changed: plugins modify headers and values in place.
-                changed.add(result);
-                outcomes.u8(CHANGED);
-            }
-            return true;
+            result = stage.function().apply(records.next());
         } catch (Exception e) {
-            Failure failure = Failure.of(e instanceof RetriableException ? Failure.Kind.RETRIABLE : Failure.Kind.DATA, e);
-            outcomes.u8(FAILED).i32(failure.kind().ordinal() + 1).text(failure.getMessage()).text(failure.trace());
-            return failure.kind() != Failure.Kind.RETRIABLE;
+            return failed(e, outcomes);
         }
+        if (result == null || isPredicate) {
+            outcomes.u8(result == null ? DROPPED : TRUE);
+            return true;
+        }
+        try {
+            // Even the same object counts as changed: plugins modify headers and values in place.
+            changed.add(result);
+        } catch (DataException e) {
+            // Kafka Connect would pass this record on, so errors.tolerance must not skip it.
+            if (records.isSink() || !BadValue.caused(e)) {
+                throw Failure.fatal(e.getMessage() + "; such values need a Java connector, with only transforms of Kafka or of jars"
+                        + " between it and " + stage.plugin().getClass().getName(), e);
+            }
+            return failed(e, outcomes);
+        }
+        outcomes.u8(CHANGED);
+        return true;
+    }
+
+    private static boolean failed(Exception error, Output outcomes) {
+        Failure failure = Failure.of(error instanceof RetriableException ? Failure.Kind.RETRIABLE : Failure.Kind.DATA, error);
+        outcomes.u8(FAILED).i32(failure.kind().ordinal() + 1).text(failure.getMessage()).text(failure.trace());
+        return failure.kind() != Failure.Kind.RETRIABLE;
     }
 }

@@ -4,6 +4,8 @@ import java.util.Map;
 import java.util.function.UnaryOperator;
 import levada.host.plugin.Kind;
 import levada.host.plugin.Plugins;
+import levada.host.telemetry.Gauges;
+import org.apache.kafka.common.metrics.Monitorable;
 import org.apache.kafka.connect.connector.ConnectRecord;
 import org.apache.kafka.connect.sink.SinkRecord;
 import org.apache.kafka.connect.storage.Converter;
@@ -13,9 +15,18 @@ import org.apache.kafka.connect.transforms.predicates.Predicate;
 
 /** A configured plugin as a function of one record. Null drops the record; a predicate returns the record for true. */
 record Stage(AutoCloseable plugin, UnaryOperator<ConnectRecord<?>> function) {
+    static Stage create(Plugins plugins, Kind kind, String className, Map<String, String> config, boolean isKey) {
+        plugins.registerJdbcDrivers();
+        Stage stage = configure(plugins, kind, className, config, isKey);
+        if (stage.plugin() instanceof Monitorable monitorable) {
+            monitorable.withPluginMetrics(Gauges.unreported().pluginMetrics());
+        }
+        return stage;
+    }
+
     // A plugin's record type is erased, and the same class serves sources and sinks.
     @SuppressWarnings({"rawtypes", "unchecked"})
-    static Stage create(Plugins plugins, Kind kind, String className, Map<String, String> config, boolean isKey) {
+    private static Stage configure(Plugins plugins, Kind kind, String className, Map<String, String> config, boolean isKey) {
         switch (kind) {
             case TRANSFORMATION -> {
                 Transformation transformation = plugins.create(className, Transformation.class);
@@ -47,7 +58,8 @@ record Stage(AutoCloseable plugin, UnaryOperator<ConnectRecord<?>> function) {
         if (result == null || !(input instanceof SinkRecord)) {
             return result;
         }
-        return input.newRecord(result.topic(), input.kafkaPartition(), result.keySchema(), result.key(), result.valueSchema(),
+        Integer partition = result.kafkaPartition() != null ? result.kafkaPartition() : input.kafkaPartition();
+        return input.newRecord(result.topic(), partition, result.keySchema(), result.key(), result.valueSchema(),
                 result.value(), result.timestamp(), result.headers());
     }
 }
