@@ -493,6 +493,7 @@ paths:
                 required: [plugins, components, superseded, refused]
                 properties:
                   plugins: {type: array, items: {$ref: "#/components/schemas/LoadedPlugin"}, description: Connectors}
+                  path: {type: array, items: {type: string}, description: "The entries of the node's plugin.path"}
                   components:
                     type: array
                     items: {$ref: "#/components/schemas/LoadedPlugin"}

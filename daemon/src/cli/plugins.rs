@@ -1,5 +1,8 @@
 //! `levada plugins`: the connectors, converters and transforms that a node has.
 
+mod archive;
+mod install;
+
 use super::{
     CliError, complete,
     output::{Cell, Format, Output, Table, Tone, clean, painted, say},
@@ -18,6 +21,7 @@ const TYPES: [&str; 6] = ["source", "sink", "transform", "predicate", "converter
   levada plugins
   levada plugins list --type transform
   levada plugins get file-source
+  levada plugins install debezium-connector-mysql-3.7.1.Final-plugin.tar.gz
   levada plugins reload")]
 pub(super) struct PluginsArgs {
     /// Without a subcommand, connectors, transforms and predicates are listed.
@@ -47,6 +51,8 @@ pub(super) enum PluginsCommand {
         #[arg(add = ArgValueCandidates::new(complete::plugins))]
         plugin: String,
     },
+    /// Unpack a Java plugin into the plugin.path of the node on this machine, and load it
+    Install(install::InstallArgs),
     /// Load new, replaced and removed libraries and jars on one node, and restart the connectors that use them
     Reload,
 }
@@ -54,8 +60,13 @@ pub(super) enum PluginsCommand {
 /// Runs `levada plugins`.
 pub(super) fn run(arguments: &PluginsArgs) -> Result<(), CliError> {
     let rest = Rest::new(&arguments.access.target()?)?;
-    if matches!(arguments.command, Some(PluginsCommand::Reload)) {
-        return block_on(reload(&rest, arguments.access.output));
+    match &arguments.command {
+        Some(PluginsCommand::Reload) => return block_on(reload(&rest, arguments.access.output)),
+        Some(PluginsCommand::Install(install)) => {
+            return block_on(async { reload_output(install::run(&rest, install).await?) })?
+                .print(arguments.access.output);
+        }
+        _ => {}
     }
     let response = block_on(async {
         match &arguments.command {
@@ -107,6 +118,16 @@ async fn list(rest: &Rest, types: Option<&[&str]>) -> Result<Output, CliError> {
 /// Fails if a change had no effect, so that a deployment script notices.
 async fn reload(rest: &Rest, format: Format) -> Result<(), CliError> {
     let data = rest.call(Method::POST, &["v1", "plugins", "reload"], &[], None).await?;
+    let PluginReload { changes, .. } = decode(&data)?;
+    reload_output(data)?.print(format)?;
+    let failures: Vec<String> = changes
+        .iter()
+        .filter_map(|change| Some(format!("{}: {}", change.path, clean(change.reason.as_ref()?))))
+        .collect();
+    if failures.is_empty() { Ok(()) } else { Err(CliError::runtime(failures.join("\n"))) }
+}
+
+fn reload_output(data: serde_json::Value) -> Result<Output, CliError> {
     let PluginReload { worker, changes, restarted } = decode(&data)?;
     let mut table = Table::new(["CHANGE", "PATH", "CLASSES"]);
     for change in &changes {
@@ -120,12 +141,7 @@ async fn reload(rest: &Rest, format: Format) -> Result<(), CliError> {
     if !restarted.is_empty() {
         lines.push(format!("Restarting on {}: {}\n", clean(&worker), clean(&restarted.join(", "))));
     }
-    Output { data, names: restarted, text: lines.concat() }.print(format)?;
-    let failures: Vec<String> = changes
-        .iter()
-        .filter_map(|change| Some(format!("{}: {}", change.path, clean(change.reason.as_ref()?))))
-        .collect();
-    if failures.is_empty() { Ok(()) } else { Err(CliError::runtime(failures.join("\n"))) }
+    Ok(Output { data, names: restarted, text: lines.concat() })
 }
 
 async fn keys(rest: &Rest, plugin: &str) -> Result<Output, CliError> {

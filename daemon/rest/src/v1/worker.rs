@@ -23,6 +23,8 @@ pub struct PluginCatalog {
     /// Files in `plugin.path` that provided no plugin.
     #[serde(rename = "refused")]
     pub rejected: Vec<RejectedLibrary>,
+    /// The entries of the node's `plugin.path`, as absolute paths.
+    pub path: Vec<String>,
 }
 
 /// A plugin class.

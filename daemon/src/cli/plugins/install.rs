@@ -1,0 +1,142 @@
+//! `levada plugins install`: unpacks a download into `plugin.path` and reloads. If the node finds no usable plugin in it,
+//! the directory is restored.
+//!
+//! The command writes local files. No route accepts code, so that access to the REST API does not allow running any.
+
+use super::archive;
+use crate::cli::{
+    CliError,
+    output::{clean, say},
+    remote::{Rest, decode},
+};
+use clap::Args;
+use levada_connect::plugin::INSTALLING_PREFIX;
+use levada_env::{Disk, RealDisk, disk::FileKind};
+use levada_rest::v1::{PluginCatalog, PluginReload};
+use reqwest::Method;
+use serde_json::Value as Json;
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+/// The download is read into memory.
+const MAX_FILE_BYTES: u64 = 2 << 30;
+
+/// `levada plugins install`.
+#[derive(Args, Clone, Debug)]
+pub(in crate::cli) struct InstallArgs {
+    /// A .zip, .tar.gz, .tgz, .tar or .jar file; the plugin's directory gets its name
+    pub file: PathBuf,
+
+    /// The directory of plugin.path, as this machine sees it [default: the node's first]
+    #[arg(long, value_name = "DIRECTORY")]
+    pub into: Option<PathBuf>,
+
+    /// Replace an installed plugin of the same name, and restart the connectors that use it
+    #[arg(long)]
+    pub replace: bool,
+}
+
+/// Returns the response of the reload.
+pub(super) async fn run(rest: &Rest, arguments: &InstallArgs) -> Result<Json, CliError> {
+    let (disk, file) = (RealDisk::new(), &arguments.file);
+    let file_name = file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    let name = archive::plugin_name(file_name).ok_or_else(|| {
+        CliError::config(format!("{} is not a .zip, .tar.gz, .tgz, .tar or .jar file", file.display()))
+    })?;
+    let bytes = disk.read_file(file, MAX_FILE_BYTES).map_err(|cause| failed("read", file, &cause))?;
+    let catalog: PluginCatalog = decode(&rest.get(&["v1", "plugins"]).await?)?;
+    let directory = directory(&disk, arguments, &catalog)?;
+    let target = directory.join(name);
+    if disk.exists(&target) && !arguments.replace {
+        return Err(CliError::runtime(format!("{} exists; pass --replace to replace it", target.display())));
+    }
+    let work = directory.join(format!("{INSTALLING_PREFIX}{}", std::process::id()));
+    disk.create_dir_all(&work).map_err(|cause| failed("write to", &directory, &cause))?;
+    let (new, old) = (work.join("new"), work.join("old"));
+    let unpacked = archive::unpack(file_name, &bytes, &mut |path, data| {
+        let path = new.join(path);
+        disk.create_dir_all(path.parent().unwrap_or(&new))?;
+        disk.write_file_atomic(&path, data)
+    });
+    let result = match unpacked {
+        Ok(()) => activate(rest, &disk, (&new, &old), &target).await,
+        Err(error) => {
+            Err(CliError::runtime(format!("{} was not installed: {}", file.display(), clean(&error.to_string()))))
+        }
+    };
+    // If the previous version could not be restored, this is its only copy.
+    if result.is_err() && disk.exists(&old) {
+        say(&format!("The previous version is in {}.", old.display()));
+    } else if let Err(cause) = disk.remove_dir_all(&work) {
+        say(&format!("Could not remove {}: {cause}", work.display()));
+    }
+    result
+}
+
+fn directory(disk: &dyn Disk, arguments: &InstallArgs, catalog: &PluginCatalog) -> Result<PathBuf, CliError> {
+    let is_directory = |path: &PathBuf| disk.metadata(path).is_ok_and(|metadata| metadata.kind == FileKind::Dir);
+    let message = match (&arguments.into, catalog.path.iter().map(PathBuf::from).find(is_directory)) {
+        (Some(given), _) if is_directory(given) => return Ok(given.clone()),
+        (None, Some(first)) => return Ok(first),
+        (Some(given), _) => format!("--into {} is not a directory", given.display()),
+        _ if catalog.path.is_empty() => "the node has no plugin.path; start it with --plugin-path DIRECTORY".to_owned(),
+        _ => format!(
+            "no directory of the node's plugin.path ({}) exists on this machine; create it, run the command on the node, or pass \
+             --into",
+            clean(&catalog.path.join(", "))
+        ),
+    };
+    Err(CliError::config(message))
+}
+
+/// Moves `new` to `target`, and what was there to `old`. Undoes that unless the node loads the plugin.
+async fn activate(rest: &Rest, disk: &dyn Disk, (new, old): (&Path, &Path), target: &Path) -> Result<Json, CliError> {
+    let rename = |from: &Path, to: &Path| disk.rename(from, to).map_err(|cause| failed("move", from, &cause));
+    let reload = || rest.call(Method::POST, &["v1", "plugins", "reload"], &[], None);
+    let replaces = disk.exists(target);
+    if replaces {
+        rename(target, old)?;
+    }
+    rename(new, target)?;
+    let reason = match reload().await {
+        Ok(response) => match rejection(rest, &decode(&response)?, target).await {
+            None => return Ok(response),
+            Some(reason) => clean(&reason),
+        },
+        Err(failure) => CliError::from(failure).message,
+    };
+    rename(target, new)?;
+    if replaces {
+        rename(old, target)?;
+    }
+    // The first failure is the one to report.
+    let _ = reload().await;
+    Err(CliError::runtime(format!("{} was not installed: {reason}", target.display())))
+}
+
+/// Why the reload has not loaded the plugin at `target`, which the node may see under another parent.
+async fn rejection(rest: &Rest, reload: &PluginReload, target: &Path) -> Option<String> {
+    let is_target = |path: &str| Path::new(path).file_name() == target.file_name();
+    if let Some(change) = reload.changes.iter().find(|change| is_target(&change.path) && change.change != "removed") {
+        return change.reason.clone();
+    }
+    let catalog = rest.get(&["v1", "plugins"]).await.ok().and_then(|catalog| decode::<PluginCatalog>(&catalog).ok());
+    let PluginCatalog { rejected, path, .. } = catalog.unwrap_or_default();
+    // A node without Java reports the whole directory.
+    let is_entry = |other: &str| path.iter().any(|entry| Path::new(entry).ends_with(other));
+    let skipped =
+        rejected.iter().find(|it| is_target(&it.path)).or_else(|| rejected.iter().find(|it| is_entry(&it.path)));
+    Some(skipped.map_or_else(
+        || {
+            "the node does not see that directory; run the command on the node, in a directory of its plugin.path"
+                .to_owned()
+        },
+        |skipped| skipped.reason.clone(),
+    ))
+}
+
+fn failed(action: &str, path: &Path, cause: &io::Error) -> CliError {
+    CliError::runtime(format!("could not {action} {}: {cause}", path.display()))
+}
