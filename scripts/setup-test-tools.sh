@@ -369,7 +369,7 @@ setup_mongodb() {
 
 # What the long tests run in the Java host, and the servers that those connectors need.
 setup_java_long() {
-  setup_java_plugins debezium-mariadb mongodb; setup_debezium; setup_mongodb
+  setup_java_plugins debezium-mariadb mirror mongodb; setup_debezium; setup_mongodb
   pip_install python-mongodb tests/foreign/java-plugins/mongodb/requirements.txt "MongoDB's Python client"
 }
 

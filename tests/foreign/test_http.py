@@ -22,6 +22,7 @@ class Endpoint:
 
     def __init__(self, refuses=lambda body: None):
         self.posted = collections.defaultdict(list)
+        self.delay = 0
         endpoint = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -29,6 +30,7 @@ class Endpoint:
 
             def do_POST(self):
                 body = self.rfile.read(int(self.headers["Content-Length"])).decode()
+                time.sleep(endpoint.delay)
                 status = refuses(body) or 200
                 if status == 200:
                     endpoint.posted[self.path].append(body)
@@ -129,6 +131,29 @@ def test_a_refused_record_is_a_dead_letter_and_the_others_go_on(daemons, scratch
     headers = {name: value.decode() for name, value in letter.headers() if value}
     assert letter.value() == b"bad 100"
     assert headers["__connect.errors.offset"] == "100" and "responds with 422" in headers["__connect.errors.exception.message"], headers
+    endpoint.stop()
+
+
+def test_a_sink_commits_between_the_parts_of_a_backlog_for_a_slow_server(daemons, scratch):
+    """The server stops responding in the middle of what the sink has fetched."""
+    proceed = threading.Event()
+    endpoint = Endpoint(refuses=lambda body: None if "line 700" not in body or proceed.wait(120) else 500)
+    daemon = daemons()
+    worker = connect.Connect(daemon.rest_url)
+    lines = [f"line {number}" for number in range(1500)]
+    (scratch / "in").write_text("\n".join(lines) + "\n")
+    worker.create("in", connect.levada_source(scratch / "in", "lines"))
+    levada.wait_for(lambda: "lines" in worker.get("/connectors/in/topics").text and len(values(daemon, "lines")) == 1500, 60, "the backlog is written")
+    try:
+        endpoint.delay = 0.25
+        worker.create("out", {"connector.class": "http-sink", "topics": "lines", "http.api.url": endpoint.url, "batch.max.size": "100",
+                              "batch.separator": "\n", "key.converter": connect.STRING, "value.converter": connect.STRING})
+        levada.wait_for(lambda: [entry["offset"] for entry in worker.get("/connectors/out/offsets").body["offsets"]] == [{"kafka_offset": 500}],
+                        60, lambda: worker.get("/connectors/out/offsets").text)
+        endpoint.delay = 0
+    finally:
+        proceed.set()
+    levada.wait_for(lambda: [line for body in endpoint.posted["/"] for line in body.split("\n")] == lines, 60, "each line arrives once")
     endpoint.stop()
 
 

@@ -1,12 +1,15 @@
 """Real Java connectors from Maven Central in the Java host, against real servers."""
 import contextlib
+import json
 import os
 import signal
 import subprocess
 import threading
 
+import confluent_kafka
 import pytest
 
+import admin
 import connect
 import java_host
 import levada
@@ -126,6 +129,24 @@ def test_debezium_restarts_if_mariadb_was_down_when_its_task_started(node_with, 
     wait_until_equal(node, source, target)
 
 
+def test_debezium_is_stalled_while_mariadb_is_down(node_with, source, target):
+    node = node_with("debezium-mariadb")
+    replicate(node, source, target)
+    source.sql(INSERT.format(ROWS + 1, ROWS + 10))
+    wait_until_equal(node, source, target)
+    # These rows can only come from the binary log.
+    source.sql(INSERT.format(ROWS + 11, ROWS + 20))
+    wait_until_equal(node, source, target)
+    rest = connect.Connect(node.rest_url)
+    assert rest.get("/v1/connectors/shop/health").body["health"] == "HEALTHY"
+    source.kill9()
+    rest.wait_for_stall("shop", "not connected to its database")
+    source.start()
+    source.sql(INSERT.format(ROWS + 21, ROWS + 30))
+    wait_until_equal(node, source, target)
+    levada.wait_for(lambda: rest.get("/v1/connectors/shop/health").body["health"] == "HEALTHY", SETTLE, lambda: statuses(node))
+
+
 def test_debezium_for_mariadb_into_the_postgresql_sink_survives_kill_9_of_the_jvm_and_the_node(node_with, source, target):
     node = node_with("debezium-mariadb")
     replicate(node, source, target)
@@ -229,3 +250,41 @@ def test_the_guide_streams_changes_from_mysql(checkout, tmp_path):
         script = script.replace("3306", str(port)).replace("levada serve", f"levada serve --set plugin.java.host={java_host.HOST}")
         output = test_docs.run_in_one_shell(script, checkout)
     assert '"after":{"id":1,"item":"tea"}' in output, output
+
+
+def test_the_guide_migrates_topics_and_group_offsets_from_apache_kafka(apache_kafka, node_with):
+    admin.create_topic(apache_kafka.bootstrap, "orders", 1, retention_ms="123456789")
+    producer = confluent_kafka.Producer({"bootstrap.servers": apache_kafka.bootstrap})
+    for number in range(1000):
+        producer.produce("orders", f"order {number}", str(number), headers={"origin": "shop"})
+    assert producer.flush(120) == 0
+
+    def billing(servers):
+        return contextlib.closing(confluent_kafka.Consumer({"bootstrap.servers": servers, "group.id": "billing"}))
+
+    def commits():
+        # A new broker rejects commits until it has loaded its offsets topic.
+        with billing(apache_kafka.bootstrap) as consumer, contextlib.suppress(confluent_kafka.KafkaException):
+            return consumer.commit(offsets=[confluent_kafka.TopicPartition("orders", 0, 1000)], asynchronous=False)
+        return None
+
+    levada.wait_for(commits, SETTLE, "Kafka stores the group's offset")
+
+    node = node_with("mirror")
+    for block in test_docs.blocks("docs/guides/migrate-from-kafka.md", "json"):
+        definition = json.loads(block.replace("kafka:9092", apache_kafka.bootstrap).replace("levada:9092", node.bootstrap))
+        create(node, definition["name"], definition["config"])
+    levada.wait_for(lambda: "orders" in admin.client(node.bootstrap).list_topics(timeout=60).topics, SETTLE, lambda: statuses(node))
+    copied = levada.wait_for(lambda: java_host.committed_records(node, "orders")[999:], SETTLE, lambda: statuses(node))
+    # Transaction markers shift the offsets of the copy.
+    end = copied[0].offset() + 1
+    with billing(node.bootstrap) as consumer:
+        levada.wait_for(lambda: consumer.committed([confluent_kafka.TopicPartition("orders", 0)], 60)[0].offset == end, SETTLE, lambda: statuses(node))
+
+    def content(cluster):
+        return [(record.key(), record.value(), record.headers(), record.timestamp()) for record in java_host.committed_records(cluster, "orders")]
+
+    assert content(node) == content(apache_kafka) and len(content(node)) == 1000
+    assert "123456789" in connect.Connect(node.rest_url).get("/v1/topics/orders").text
+    levada.wait_for(lambda: "heartbeats" in admin.client(node.bootstrap).list_topics(timeout=60).topics, SETTLE, lambda: statuses(node))
+    assert levada.wait_for(lambda: java_host.committed_records(node, "heartbeats"), SETTLE, lambda: statuses(node))
