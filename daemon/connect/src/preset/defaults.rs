@@ -71,6 +71,7 @@ impl Presets {
             self.add_converter(&mut config, key, is_source);
         }
         add(&mut config, "", &[("header.converter", HEADERS)]);
+        keep_truncations(&mut config);
         add(&mut config, "", if is_source { SOURCE } else { SINK });
         if is_source && self.creates_topics {
             add(&mut config, "", TOPICS);
@@ -90,6 +91,16 @@ impl Presets {
         add(config, &prefix, &[("ignore.default.for.nullables", "true")]);
         if is_source {
             add(config, &prefix, &[("relax.compatibility", "true")]);
+        }
+    }
+}
+
+/// Makes each transform that flattens change events pass truncations on. Otherwise the copy would keep the old rows.
+fn keep_truncations(config: &mut Config) {
+    let aliases = config.get("transforms").cloned().unwrap_or_default();
+    for prefix in aliases.split(',').map(|alias| format!("transforms.{}.", alias.trim())) {
+        if config.get(&format!("{prefix}type")).is_some_and(|class| class.trim().ends_with("ExtractNewRecordState")) {
+            add(config, &prefix, &[("keep.truncate.events", "true")]);
         }
     }
 }

@@ -67,6 +67,9 @@ pub(super) struct Config {
     /// Whether null field values are replaced by source-defined defaults when rewriting the record.
     #[config(key = "replace.null.with.default", default = "true", importance = "low")]
     replace_null: bool,
+    /// Whether truncate events pass unchanged instead of being dropped. `preset=mirror` turns it on. Specific to Levada.
+    #[config(key = "keep.truncate.events", default = "false", importance = "low")]
+    keeps_truncations: bool,
     /// Debezium 2's key for whether tombstones are removed. Prefer delete.tombstone.handling.mode.
     #[config(key = "drop.tombstones", importance = "low")]
     old_drop_tombstones: Option<bool>,
@@ -170,6 +173,9 @@ impl Plugin for ExtractNewRecordState {
         let (schema, value) = record.part_mut(Part::Value);
         if value.is_null() {
             return Ok(self.tombstone(record));
+        }
+        if self.config.keeps_truncations && is_truncation(value) {
+            return Ok(Some(record));
         }
         match (schema.as_deref(), std::mem::take(value)) {
             (Some(schema), Value::Struct(envelope))
@@ -355,6 +361,15 @@ impl ExtractNewRecordState {
         }
         Ok(Some(record))
     }
+}
+
+fn is_truncation(event: &Value) -> bool {
+    let op = match event {
+        Value::Struct(envelope) => envelope.schema.field("op").and_then(|(index, _)| envelope.values.get(index)),
+        Value::Map(envelope) => entry(envelope, "op"),
+        _ => None,
+    };
+    matches!(op, Some(Value::String(op)) if op.as_str() == "t")
 }
 
 /// Truncations and messages have no row.
