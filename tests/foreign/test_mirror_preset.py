@@ -2,6 +2,8 @@
 import json
 import pathlib
 import re
+import shutil
+import subprocess
 
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -11,6 +13,7 @@ import levada
 import mirror
 import postgres
 from mirror import KEYED, SINK, SOURCE
+from mirror_targets import SqliteTarget
 
 # 1 % of these rows is three.
 LARGE = "CREATE TABLE {t} (id int PRIMARY KEY, a text, n int); INSERT INTO {t} SELECT g, 'x' || g, g FROM generate_series(1, 300) g"
@@ -78,6 +81,40 @@ def test_other_converters_carry_the_descriptions(mirrors, converter):
     mirror.follow_all(pipe, source=keys, sink=keys)
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("flattened_in", [SOURCE, SINK])
+def test_identities_survive_flattening_and_a_replay(mirrors, flattened_in):
+    """The converters reach the registry over HTTP, as they reach an external one."""
+    pipe = mirrors()
+    names = {"swap_columns", "drop_and_add", "rename_idle", "text_to_int", "change_key", "truncated", "detach_partition", "rename_table"}
+    registry = {f"{part}.converter.schema.registry.url": f"{pipe.node.rest_url}/registry" for part in ("key", "value")}
+    flatten = {"transforms": "flat", "transforms.flat.type": "io.debezium.transforms.ExtractNewRecordState"}
+    keys = {SOURCE: registry, SINK: registry, flattened_in: registry | flatten}
+    mirror.follow_all(pipe, [one for one in mirror.MIGRATIONS if one.table in names], **keys)
+    assert pipe.rest.get("/registry/config/shop.public.text_to_int-value").body == {"compatibilityLevel": "NONE"}
+    assert pipe.rest.get("/registry/config/shop.public.truncated-key").status == 404
+    assert pipe.rest.get("/registry/config").body["compatibilityLevel"] == "BACKWARD"
+
+    with pipe.stopped(SINK):
+        # Only a replay of the oldest records restores this row.
+        pipe.target.database.sql("DELETE FROM swap_columns WHERE id = 2")
+        stored = pipe.rest.get(f"/connectors/{SINK}/offsets").body["offsets"]
+        rewound = [{"partition": one["partition"], "offset": {"kafka_offset": 0}} for one in stored]
+        assert pipe.rest.call("PATCH", f"/connectors/{SINK}/offsets", {"offsets": rewound}).status == 200
+    pipe.wait_until_equal()
+    pipe.verify()
+
+
+@pytest.mark.long
+def test_a_subject_with_a_level_of_its_own_is_not_relaxed(mirrors):
+    pipe = mirrors()
+    assert pipe.rest.put("/registry/config/shop.public.strict-value", {"compatibility": "FULL"}).status == 200
+    started(pipe, KEYED, "strict")
+    pipe.source.sql("ALTER TABLE strict ALTER a TYPE int USING id; INSERT INTO strict VALUES (9)")
+    assert "shop.public.strict-value" in pipe.rest.wait_for_failure(SOURCE)
+    assert pipe.rest.get("/registry/config/shop.public.strict-value").body == {"compatibilityLevel": "FULL"}
+
+
 def test_maintenance_and_renames_read_no_rows(mirrors, server):
     pipe = mirrors()
     server.sql(f"ALTER DATABASE {pipe.source.name} SET log_statement = 'all'")
@@ -132,21 +169,102 @@ def test_the_copy_of_a_dropped_table_is_overwritten_only_after_a_confirmation(mi
     pipe.wait_until_settled()
 
 
+def assert_held_until_a_confirmation(pipe):
+    """The source's table `items` has lost a row that its copy has."""
+    wait_for_cause(pipe, SOURCE, "is held", "`levada resync source public.items`")
+    pipe.source.sql("UPDATE items SET n = -1")
+    pipe.crash()
+    wait_for_cause(pipe, SOURCE, "is held")
+    assert "is held" in run(pipe, 1, "verify", SINK, "--repair")
+    assert pipe.target.database.sql("SELECT count(*), min(n) FROM items") == [[301, 1]]
+    run(pipe, 0, "resync", SOURCE)
+    assert not pipe.differences()
+    pipe.wait_until_settled()
+
+
 @pytest.mark.long
 def test_another_server_changes_nothing_until_a_confirmation(mirrors):
-    pipe = started(mirrors(), LARGE, "items")
+    pipe = started(mirrors(), LARGE + "; INSERT INTO {t} VALUES (301)", "items")
     with postgres.temporary_server(fsync="off") as other:
         pipe.source = mirror.Database(other, pipe.source.name)
-        pipe.source.sql(LARGE.format(t="items"), "UPDATE items SET n = 0; DELETE FROM items WHERE id = 1")
+        pipe.source.sql(LARGE.format(t="items"))
         pipe.create(SOURCE, pipe.source_config())
-        wait_for_cause(pipe, SOURCE, "is held", "`levada resync source public.items`")
-        pipe.source.sql("UPDATE items SET n = -1")
-        pipe.crash()
-        wait_for_cause(pipe, SOURCE, "is held")
-        assert pipe.target.database.sql("SELECT count(*), min(n) FROM items") == [[300, 1]]
-        run(pipe, 0, "resync", SOURCE)
-        assert not pipe.differences()
-        pipe.wait_until_settled()
+        assert_held_until_a_confirmation(pipe)
+
+
+@pytest.mark.long
+def test_a_restored_server_changes_nothing_until_a_confirmation(mirrors):
+    pipe = mirrors()
+    with postgres.temporary_server(fsync="off") as own:
+        pipe.source = mirror.Database(own, pipe.source.name)
+        started(pipe, LARGE, "items")
+        own.stop()
+        subprocess.run(["cp", "-a", own.data, f"{own.data}.backup"], check=True)
+        own.start()
+        own.sql("SELECT pg_switch_wal()")
+        pipe.source.sql("INSERT INTO items VALUES (301)")
+        pipe.wait_until_equal()
+        own.stop()
+        shutil.rmtree(own.data)
+        shutil.move(f"{own.data}.backup", own.data)
+        own.start()
+        assert_held_until_a_confirmation(pipe)
+
+
+def test_only_the_rows_of_the_source_are_deleted_without_a_confirmation(mirrors):
+    pipe = started(mirrors(), mirror.PARTITIONED, "shared")
+    pipe.target.database.sql("INSERT INTO shared VALUES (1000, 'the only copy')")
+    pipe.source.sql("ALTER TABLE shared RENAME id TO k; ALTER TABLE shared RENAME TO common; DROP TABLE shared_low")
+    wait_for_cause(pipe, SOURCE, "1 extra rows were kept", "`levada resync source public.common`")
+    assert pipe.target.database.sql("SELECT array_agg(k ORDER BY k) FROM common") == [[[5, 6, 7, 8, 1000]]]
+    run(pipe, 0, "resync", SOURCE, "common")
+    assert not pipe.differences()
+
+
+@pytest.mark.long
+def test_a_stopped_table_does_not_hold_up_the_repair_of_another(mirrors):
+    pipe = started(mirrors(), mirror.PARTITIONED, "viewed", "other")
+    pipe.target.database.sql("CREATE VIEW blocker AS SELECT a FROM viewed")
+    pipe.source.sql("ALTER TABLE viewed DROP a; DROP TABLE viewed_low, other_low")
+    pipe.wait_until_equal({"other"})
+    pipe.target.database.sql("DROP VIEW blocker")
+    pipe.wait_until_equal()
+    pipe.wait_until_settled()
+
+
+@pytest.mark.long
+def test_an_automatic_comparison_keeps_to_the_rate_and_to_the_limit_of_runs(mirrors, server, tmp_path):
+    pipe, others = mirrors(), [f"plain{number}" for number in range(4)]
+    server.sql(f"ALTER DATABASE {pipe.source.name} SET log_statement = 'all'")
+    pipe.source.sql(LARGE.format(t="items"))
+    pipe.start(sink={"verify.rows.per.second": "2"})
+    # Sinks without the preset get no announcements, and can be verified when their topic ends with one.
+    for name in others:
+        pipe.create(name, {**SqliteTarget(tmp_path / name).config(), "topics": "shop.public.items", "insert.mode": "upsert",
+                           "primary.key.mode": "record_key", "schema.evolution": "basic", "verify.table.changes": "false",
+                           "key.converter": "AvroConverter", "value.converter": "AvroConverter"})
+    pipe.wait_until_equal()
+    pipe.source.sql("ALTER TABLE items ALTER a SET NOT NULL")
+    run(pipe, 0, "verify", others[0])
+    assert any("set preset=mirror on it too" in finding for finding in pipe.health(others[0])["findings"])
+
+    def request(method, sink):
+        return pipe.rest.call(method, f"/v1/connectors/{sink}/verifications", {"rows_per_second": 1} if method == "POST" else None)
+
+    def pages(rows):
+        """A page has the rows of one second."""
+        return pathlib.Path(server.home, "log").read_text().count(f'ORDER BY "id" LIMIT {rows})')
+
+    assert [request("POST", name).status for name in others] == [202] * 4
+    server.sql("VACUUM FULL items", pipe.source.name)
+    levada.wait_for(lambda: "comparing changed tables" in pipe.rest.get(f"/v1/connectors/{SOURCE}/events").text, 60, "a comparison is due")
+    read = pages(1)
+    levada.wait_for(lambda: pages(1) > read + 24, 60, "the four runs continue")
+    assert pages(2) == 0
+    request("DELETE", others[0])
+    levada.wait_for(lambda: pages(2) > 1, 60, "the comparison reads two rows at a time")
+    rejected = request("POST", others[0])
+    assert rejected.status == 409 and "4 verifications are running" in rejected.text, rejected
 
 
 def test_a_view_stops_only_its_table_and_a_reload_keeps_the_table(mirrors):
@@ -177,8 +295,12 @@ def test_rows_that_a_policy_hides_are_never_deleted(mirrors):
     pipe = started(mirrors(), mirror.PARTITIONED, "guarded")
     pipe.source.sql("""ALTER TABLE guarded ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY few ON guarded USING (id = 5);
                        DROP TABLE guarded_low""")
-    wait_for_cause(pipe, SOURCE, "public.guarded", "levada resync")
+    wait_for_cause(pipe, SOURCE, "row-level security", "`levada resync source public.guarded`")
+    assert "row-level security" in run(pipe, 1, "resync", SOURCE, "guarded")
     assert copied(pipe, "guarded") == 8
+    pipe.source.sql("ALTER TABLE guarded NO FORCE ROW LEVEL SECURITY")
+    pipe.wait_until_equal()
+    pipe.wait_until_settled()
 
 
 def test_the_effective_values_are_shown_and_broken_guarantees_are_rejected(mirrors):

@@ -84,6 +84,7 @@ pub(super) fn run(arguments: &VerifyArgs) -> Result<(), CliError> {
         show_values: arguments.show_values,
         rows_per_second: arguments.rows_per_second,
         timeout_ms: arguments.timeout,
+        ..Request::default()
     };
     let (mut data, mut report) = block_on(follow(&rest, &path, &request))?;
     if asks && report.verdict == Some(Verdict::Different) {

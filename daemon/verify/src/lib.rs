@@ -22,6 +22,7 @@ mod round;
 mod run;
 mod spill;
 mod tables;
+mod written;
 
 pub use control::Control;
 pub use host::{Host, Obstacle, Source, SpillFile};

@@ -74,7 +74,17 @@ impl Log<'_> {
         }
         self.control.set_phase(format!("waiting for {}", host.sink()));
         let ends = self.ends()?;
-        self.wait(host.sink(), || host.demand_commit(host.sink()), || self.has_committed(&ends))?;
+        let mut last = None;
+        let has_caught_up = || {
+            let Some(next) = self.first_uncommitted(&ends)? else { return Ok(true) };
+            let (topic, has_stalled) = (&next.0.topic, last.replace(next.clone()).as_ref() == Some(&next));
+            // As an error, this ends the wait after the grace period, so that a stopped table does not hold up other runs.
+            let cause = has_stalled.then(|| host.stopped_table(topic)).flatten();
+            cause.map_or(Ok(false), |cause| {
+                Err(ConnectorError::retriable(format!("it waits in topic {topic}: {cause}")))
+            })
+        };
+        self.wait(host.sink(), || host.demand_commit(host.sink()), has_caught_up)?;
         Ok(ends)
     }
 
@@ -84,19 +94,19 @@ impl Log<'_> {
         Ok(self.host.positions()?.into_iter().map(|position| (position.partition, position.high_watermark)).collect())
     }
 
-    /// Whether the sink has committed all records before `ends`. Transaction markers may follow its last record.
-    pub(crate) fn has_committed(&self, ends: &Offsets) -> Result<bool> {
+    /// Where the sink has yet to commit a record before `ends`. Transaction markers may follow its last record.
+    pub(crate) fn first_uncommitted(&self, ends: &Offsets) -> Result<Option<(TopicPartition, i64)>> {
         for GroupPosition { partition, committed, start, .. } in self.host.positions()? {
             let (mut offset, end) = (committed.unwrap_or(start).max(start), ends.get(&partition).copied().unwrap_or(0));
             while offset < end {
                 let fetched = self.host.fetch(&partition, offset)?;
                 if fetched.next_offset <= offset || fetched.records.iter().any(|record| record.offset < end) {
-                    return Ok(false);
+                    return Ok(Some((partition, offset)));
                 }
                 offset = fetched.next_offset;
             }
         }
-        Ok(true)
+        Ok(None)
     }
 
     /// Passes the records between two sets of offsets to `each`.

@@ -83,6 +83,11 @@ impl Stages<SourceRecord> {
 }
 
 impl Stages<SinkRecord> {
+    /// Deserializes only the key of a record.
+    pub(crate) fn key_of(&self, topic: &str, raw: &ConsumedRecord) -> Result<Value> {
+        Ok(self.key.to_connect_with(topic, &raw.headers, raw.key.clone())?.value)
+    }
+
     /// Deserializes and transforms a record.
     pub(crate) fn receive(&mut self, from: &TopicPartition, raw: ConsumedRecord) -> Result<Option<SinkRecord>> {
         let topic = &from.topic;

@@ -9,6 +9,7 @@ use crate::{
     report::{Difference, RepairReport},
     round::Comparison,
     tables::{Table, Tables},
+    written::WrittenKeys,
 };
 use levada_connector_api::{
     ErrorKind, Result, TaskSignal,
@@ -34,10 +35,10 @@ struct Keys {
 }
 
 /// The steps of a repair.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Step {
-    /// The rows that only the target has.
-    Deletes,
+#[derive(Clone, Copy)]
+enum Step<'a> {
+    /// The rows that only the target has. With a set of keys, only those among them.
+    Deletes(Option<&'a WrittenKeys>),
     /// The rows that the source has.
     Writes,
 }
@@ -50,25 +51,38 @@ pub(crate) fn repair(run: &mut Comparison<'_>) -> Result<BTreeMap<usize, RepairR
     let differing = tables.all.iter().enumerate().filter(|(_, table)| !table.report.differences.is_empty());
     let mut reports: BTreeMap<_, _> =
         differing.map(|(index, table)| (index, plan(table, control.request.max_deletes, obstacle.as_ref()))).collect();
+    let log = Log { host: run.sink.host, control };
+    let deletes = |report: &RepairReport| report.reason.is_none() && report.found.contains_key(&Difference::Extra);
+    let feeds = reports.iter().filter(|(_, report)| deletes(report)).flat_map(|(table, _)| &tables.all[*table].feeds);
+    let topics = feeds.flat_map(|feed| run.feeds[*feed].topics.iter().cloned()).collect();
+    let written = control.request.keeps_foreign_rows.then(|| WrittenKeys::read(&topics, &run.sink, log)).transpose()?;
     // The target may take an extra key for a missing one, as under a case-insensitive collation, so deletes come first.
-    send_all(run, Step::Deletes, &mut reports)?;
+    let foreign = send_all(run, Step::Deletes(written.as_ref()), &mut reports)?;
     if reports.values().any(|report| report.sent > 0) {
-        Log { host: run.sink.host, control }.barrier(run.sources)?;
+        log.barrier(run.sources)?;
     }
     send_all(run, Step::Writes, &mut reports)?;
     for report in reports.values_mut().filter(|report| report.reason.is_none()) {
         report.not_repairable = report.found.values().sum::<u64>().saturating_sub(report.sent);
     }
+    for (table, rows) in foreign {
+        let reason = format!("{rows} extra rows were kept, because nothing shows that this source wrote them");
+        reports.entry(table).or_default().reason = Some(reason);
+    }
     Ok(reports)
 }
 
-/// Sends the keys of one step.
-fn send_all(run: &mut Comparison<'_>, step: Step, reports: &mut BTreeMap<usize, RepairReport>) -> Result<()> {
+/// Sends the keys of one step. Returns the number of other writers' rows that it has kept, for each table that has some.
+fn send_all(
+    run: &mut Comparison<'_>,
+    step: Step<'_>,
+    reports: &mut BTreeMap<usize, RepairReport>,
+) -> Result<BTreeMap<usize, u64>> {
     let Comparison { control, sink, feeds, tables, repairs, .. } = run;
     let log = Log { host: sink.host, control };
     let mut waiting: BTreeMap<(usize, usize), Keys> = BTreeMap::new();
     control.set_phase("repairing".to_owned());
-    let mut previous = None;
+    let (mut previous, mut foreign) = (None, BTreeMap::new());
     repairs.grouped(&mut |entry| {
         // A key occurs twice if the comparison of its table was restarted.
         if previous.replace(entry.hash) == Some(entry.hash) {
@@ -80,7 +94,7 @@ fn send_all(run: &mut Comparison<'_>, step: Step, reports: &mut BTreeMap<usize, 
         let (Detail { cells, source }, table) = (Detail::decode(entry.detail), &tables.all[entry.table]);
         let derive = |feed: &usize| Some((*feed, source_key(&feeds[*feed], table, &cells)?));
         let is_seen = source.is_some();
-        if is_seen != (step == Step::Writes) {
+        if is_seen != matches!(step, Step::Writes) {
             return Ok(());
         }
         // With several source tables, a delete through one of them could remove a row that another has just written.
@@ -94,14 +108,17 @@ fn send_all(run: &mut Comparison<'_>, step: Step, reports: &mut BTreeMap<usize, 
             keys.derived.push((key, entry.hash));
         }
         if keys.seen.len() + keys.derived.len() >= SIGNAL_KEYS || keys.bytes >= SIGNAL_BYTES {
-            report.sent += send(&feeds[feed], std::mem::take(keys), sink, tables, log)?;
+            let kept = foreign.entry(entry.table).or_default();
+            report.sent += send(&feeds[feed], std::mem::take(keys), (step, kept), sink, tables, log)?;
         }
         Ok(())
     })?;
     for ((table, feed), keys) in waiting {
-        reports.entry(table).or_default().sent += send(&feeds[feed], keys, sink, tables, log)?;
+        let kept = foreign.entry(table).or_default();
+        reports.entry(table).or_default().sent += send(&feeds[feed], keys, (step, kept), sink, tables, log)?;
     }
-    Ok(())
+    foreign.retain(|_, rows| *rows > 0);
+    Ok(foreign)
 }
 
 /// The report before a repair. It has a reason if the table must not be repaired.
@@ -132,8 +149,15 @@ fn source_key(feed: &Feed, table: &Table, cells: &[Option<String>]) -> Option<Ve
     feed.table.key.iter().map(value).collect::<Option<Vec<_>>>().filter(|key| !key.is_empty())
 }
 
-/// Sends keys, and waits until their events are committed. Returns how many were sent.
-fn send(feed: &Feed, keys: Keys, sink: &mut Sink<'_>, tables: &mut Tables, log: Log<'_>) -> Result<u64> {
+/// Sends keys, and waits until their events are committed. Returns how many were sent, and adds those of other writers' rows to `kept`.
+fn send(
+    feed: &Feed,
+    keys: Keys,
+    (step, kept): (Step<'_>, &mut u64),
+    sink: &mut Sink<'_>,
+    tables: &mut Tables,
+    log: Log<'_>,
+) -> Result<u64> {
     let (source, name, mut all) = (&mut *feed.source.lock(), &feed.table.name, keys.seen);
     let mut untested: Vec<_> = keys.derived.chunks(256).collect();
     while let Some(group) = untested.pop() {
@@ -141,9 +165,16 @@ fn send(feed: &Feed, keys: Keys, sink: &mut Sink<'_>, tables: &mut Tables, log: 
         match source.check.reread(name, &group.iter().map(|(key, _)| key.clone()).collect::<Vec<_>>()) {
             Ok(events) => {
                 for ((key, hash), events) in group.iter().zip(events) {
+                    let wires: Vec<_> = events.into_iter().map(|event| source.stages.send(event)).collect();
+                    if let (Step::Deletes(Some(written)), Some(Ok(Some(wire)))) = (step, wires.first())
+                        && !written.contains(sink, wire)?
+                    {
+                        *kept += 1;
+                        continue;
+                    }
                     // The events must reach exactly the row from whose key they were derived.
-                    let effects = sink.effects_of(&mut source.stages, events)?;
-                    let is_that_row = |effect: &Effect| {
+                    let effects = sink.effects(wires.into_iter())?;
+                    let is_that_row = |(_, effect): &(usize, Effect)| {
                         let (Effect::Write(layout, row) | Effect::Delete(layout, row)) = effect else { return false };
                         let binding = tables.bind(layout);
                         tables.entry(&binding, row, true, Origin::Source).hash == *hash

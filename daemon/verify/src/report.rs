@@ -20,6 +20,9 @@ pub struct Request {
     pub repair: bool,
     /// The most rows that a repair may delete from a table, instead of 1 % of them.
     pub max_deletes: Option<u64>,
+    /// Whether a repair keeps the extra rows that the source has not written. No user has confirmed such a repair.
+    #[serde(skip)]
+    pub keeps_foreign_rows: bool,
     /// Whether the report has the values of differing columns.
     pub show_values: bool,
     /// The most rows that are read from a database in a second.

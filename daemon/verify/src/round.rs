@@ -161,7 +161,7 @@ impl Round {
             }
         }
         host.check_unchanged()?;
-        if !log.has_committed(barrier)? {
+        if log.first_uncommitted(barrier)?.is_some() {
             return Err(ConnectorError::retriable("the sink's offsets were reset during the run"));
         }
         control.set_phase("comparing".to_owned());

@@ -7,7 +7,9 @@ use super::table_reports::{Assessment, ChangedTable, KeyedSink, Step, notices, o
 use crate::store::{Certainty, Review, TableChange, TableRecord, Undecided};
 
 /// A repair that is still inconclusive this long after the change counts as failed. It is retried nevertheless.
-const PATIENCE_MS: i64 = 3_600_000;
+const INCONCLUSIVE_TIMEOUT_MS: i64 = 3_600_000;
+/// So does one that has been inconclusive for the same reason in this many further attempts, as after a revoked privilege.
+const MAX_REPEATS: u32 = 2;
 
 /// The changes for which the source holds the table. Neither a dismissal nor an equal copy lifts a hold.
 pub(super) fn holds<'a>(record: &'a TableRecord, own: &Review) -> Vec<&'a TableChange> {
@@ -80,7 +82,9 @@ fn assess_copies(
             continue;
         }
         named_since_ms = named_since_ms.min(review.settled_ms);
-        let is_overdue = |attempt: &&Undecided| attempt.is_final || attempt.started_ms - last_ms > PATIENCE_MS;
+        let is_overdue = |attempt: &&Undecided| {
+            attempt.is_final || attempt.repeats >= MAX_REPEATS || attempt.started_ms - last_ms > INCONCLUSIVE_TIMEOUT_MS
+        };
         let failure = since(review.failed.as_ref(), last_ms).or(undecided.filter(is_overdue));
         let failure = failure.map(|failure| failure.reason.as_str());
         if let Some(reason) = failure.or((!compares).then_some("it has verify.table.changes=false")) {
@@ -117,7 +121,7 @@ mod tests {
     }
 
     fn attempt(started_ms: i64, is_final: bool) -> Undecided {
-        Undecided { started_ms, is_final, reason: "no".to_owned() }
+        Undecided { started_ms, is_final, reason: "no".to_owned(), repeats: 0 }
     }
 
     /// `D` for DEGRADED, `f` for a finding or `-` for nothing, and the steps. Only DEGRADED may name the command.
@@ -147,7 +151,8 @@ mod tests {
             (none(), "f [Repair(0)]"),
             (Review { settled_ms: 11, ..none() }, "- [] settled"),
             (Review { undecided: Some(attempt(11, false)), ..none() }, "f [Repair(0)]"),
-            (Review { undecided: Some(attempt(11 + PATIENCE_MS, false)), ..none() }, "D [Repair(0)]"),
+            (Review { undecided: Some(attempt(11 + INCONCLUSIVE_TIMEOUT_MS, false)), ..none() }, "D [Repair(0)]"),
+            (Review { undecided: Some(Undecided { repeats: 2, ..attempt(11, false) }), ..none() }, "D [Repair(0)]"),
             (Review { undecided: Some(attempt(11, true)), ..none() }, "D []"),
             (Review { failed: Some(attempt(11, false)), ..none() }, "D [Repair(0)]"),
             (Review { failed: Some(attempt(9, false)), ..none() }, "f [Repair(0)]"),

@@ -31,6 +31,7 @@ mod reports;
 mod restarts;
 mod resync_model;
 mod retention;
+mod sink_copies;
 mod slot;
 mod table_changes;
 mod table_reports;

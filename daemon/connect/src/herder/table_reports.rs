@@ -206,7 +206,7 @@ mod tests {
     fn the_health_follows_the_certainty_and_the_comparisons() {
         let none = Review::default;
         let undecided = |started_ms, is_final| Review {
-            undecided: Some(Undecided { started_ms, is_final, reason: String::new() }),
+            undecided: Some(Undecided { started_ms, is_final, ..Undecided::default() }),
             ..none()
         };
         assert_eq!(outcomes(&none(), &[]), "f f - f");

@@ -2,7 +2,7 @@
 
 use super::view::View;
 use crate::{
-    health::HealthState,
+    health::{CauseKind, HealthState},
     plugin::{Factory, Lifetime, Plugin, Registry},
     preset,
     sink_task::SinkTaskOptions,
@@ -231,6 +231,13 @@ impl Host for Worker<'_> {
 
     fn is_mirror(&self) -> bool {
         preset::is_mirror(&self.sink.config)
+    }
+
+    fn stopped_table(&self, topic: &str) -> Option<String> {
+        let (view, name) = (&self.services.view, &self.sink.name);
+        let causes = view.health(name, view.status(name).as_ref(), &view.running_tasks()).1.causes.into_iter();
+        let reported = causes.filter(|cause| self.is_mirror() && cause.kind == CauseKind::Reported);
+        reported.map(|cause| cause.message).max_by_key(|message| message.contains(&format!("topic {topic} ")))
     }
 
     fn subscribes(&self, topic: &str) -> bool {

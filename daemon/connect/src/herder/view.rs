@@ -8,6 +8,7 @@ use super::{
     plan::TaskSet,
     positions::SinkPositions,
     resync_model::{Resync, ResyncRun},
+    sink_copies::keeps_by_key,
     table_reports::{self, ChangedTable},
     verdicts,
     workload::Workload,
@@ -241,10 +242,32 @@ impl View {
         if let Some(tables) = self.changed_tables.read().get(name) {
             table_reports::report(name, tables, &mut health);
         }
+        health.findings.extend(self.unfollowed_mirror(name).map(|source| {
+            format!(
+                "source {source} has preset=mirror, and does not report the migrations that a sink with the preset follows, such \
+                 as a renamed column or a swapped table. This sink's tables would become out of date; set preset=mirror on it too"
+            )
+        }));
         if let Some(cause) = self.outage.cause() {
             health.report_outage(cause);
         }
         (tasks, health)
+    }
+
+    /// A source with `preset=mirror` whose tables this sink keeps by key, although it lacks the preset.
+    fn unfollowed_mirror(&self, sink: &str) -> Option<String> {
+        let sources: Vec<_> = {
+            let all = self.config.read();
+            let own = all.config(sink).filter(|own| !preset::is_mirror(own) && keeps_by_key(&Config::new(), own))?;
+            let is_source = |config: &Config| {
+                preset::is_mirror(config) && config.contains_key("topic.prefix") && keeps_by_key(config, own)
+            };
+            all.names().filter(|name| all.config(name).is_some_and(is_source)).map(str::to_owned).collect()
+        };
+        sources.into_iter().find(|source| {
+            let read = self.topics(sink);
+            self.topics(source).iter().any(|topic| read.contains(topic))
+        })
     }
 
     /// The tables that a source reports as changed without row events. Only its owner knows them.

@@ -38,6 +38,8 @@ pub(crate) struct Undecided {
     /// Whether another attempt would end in the same way.
     pub is_final: bool,
     pub reason: String,
+    /// The attempts immediately before it that ended for the same reason. They are counted only for a mirror.
+    pub repeats: u32,
 }
 
 impl Review {

@@ -1,8 +1,7 @@
 //! Compares some tables of a sink, and records for each source table whether its copy is equal.
 
-use super::consumers::Tolerance;
 use crate::{
-    herder::{handle::HerderHandle, verify_host::Services, view::View},
+    herder::{handle::HerderHandle, sink_copies::Tolerance, verify_host::Services, view::View},
     store::{NamedReview, OffsetStore, Review, TableRecord, Undecided},
 };
 use levada_connector_api::{ConnectorError, ErrorKind};
@@ -60,7 +59,7 @@ impl Outcome {
 
     fn review(&self, started_ms: i64, is_repair: bool) -> Review {
         let is_final = self.verdict == Verdict::NotVerifiable;
-        let attempt = Some(Undecided { started_ms, is_final, reason: self.reason.clone() });
+        let attempt = Some(Undecided { started_ms, is_final, reason: self.reason.clone(), repeats: 0 });
         match self.verdict {
             Verdict::Equal => Review { settled_ms: started_ms, ..Review::default() },
             Verdict::Different => {
@@ -87,22 +86,37 @@ fn outcomes(view: &View, source: &str, sink: &str, tables: &[TableReport]) -> BT
     outcomes
 }
 
-/// The reviews of a source's tables, by the [names](TableRecord::review_name) under which they are stored.
+/// A sink's reviews of a source's tables, by the [names](TableRecord::review_name) under which they are stored.
 async fn reviews(
     (view, offsets): (&View, &OffsetStore),
-    source: &str,
+    (source, sink): (&str, &str),
     outcomes: &BTreeMap<String, Outcome>,
     review: impl Fn(&Outcome) -> Review,
 ) -> Vec<NamedReview> {
-    let named = |name: String, outcome| ((source.to_owned(), name), review(outcome));
     if !view.is_mirror(source) {
-        return outcomes.iter().map(|(table, outcome)| named(table.clone(), outcome)).collect();
+        return outcomes.iter().map(|(table, outcome)| ((source.to_owned(), table.clone()), review(outcome))).collect();
     }
     // Without the offsets nothing is stored, and the tables are compared again.
     let stored = offsets.all(source).await.unwrap_or_default();
-    TableRecord::all(&stored)
-        .filter_map(|record| Some(named(record.review_name(true), outcomes.get(&record.table)?)))
-        .collect()
+    let named = |record: TableRecord| {
+        let (name, review) = (record.review_name(true), review(outcomes.get(&record.table)?));
+        let before = view.statuses.reviews.get(sink, source, &name);
+        Some(((source.to_owned(), name), count_repeats(review, &before, record.last_ms())))
+    };
+    // The former name of a renamed table has the same topic, and so the same reviews.
+    TableRecord::all(&stored).filter(|record| !record.is_gone).filter_map(named).collect()
+}
+
+/// Counts the attempts since a change that have had the same result. A migration during a run, such as a rename, can make a
+/// table look not verifiable, so the first such result is not final.
+fn count_repeats(mut review: Review, before: &Review, changed_ms: i64) -> Review {
+    if let Some(attempt) = &mut review.undecided {
+        let last = before.undecided.as_ref().filter(|last| last.started_ms >= changed_ms);
+        attempt.repeats =
+            last.filter(|last| last.reason == attempt.reason).map_or(0, |last| last.repeats.saturating_add(1));
+        attempt.is_final &= attempt.repeats > 0;
+    }
+    review
 }
 
 /// Stores reviews. If that fails, they hold until this worker restarts.
@@ -120,9 +134,8 @@ pub(in crate::herder) async fn record_verification(view: &View, offsets: &Offset
     for source in &report.sources {
         let mut outcomes = outcomes(view, source, &report.connector, &report.tables);
         outcomes.retain(|_, outcome| matches!(outcome.verdict, Verdict::Equal | Verdict::Different));
-        all.extend(
-            reviews((view, offsets), source, &outcomes, |outcome| outcome.review(report.started_ms, false)).await,
-        );
+        let review = |outcome: &Outcome| outcome.review(report.started_ms, false);
+        all.extend(reviews((view, offsets), (source, &report.connector), &outcomes, review).await);
     }
     store(view, &report.connector, all).await;
 }
@@ -184,7 +197,7 @@ impl Comparison {
         if !control.is_cancelled() {
             let started_ms = control.report().started_ms;
             let review = |outcome: &Outcome| outcome.review(started_ms, is_repair);
-            store(view, &sink, reviews((view, &herder.offset_store), &source, &outcomes, review).await).await;
+            store(view, &sink, reviews((view, &herder.offset_store), (&source, &sink), &outcomes, review).await).await;
             clear_differences(view, &sink, &tables).await;
         }
         outcomes
@@ -202,5 +215,20 @@ async fn clear_differences(view: &View, sink: &str, tables: &[TableReport]) {
         && let Err(error) = view.statuses.write_notes(vec![view.statuses.notes.set_result(sink, Some(last))]).await
     {
         tracing::warn!(connector = sink, %error, "the result of a comparison could not be stored");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mirror_gives_up_only_after_the_same_result_twice() {
+        let attempt = |reason, started_ms| Outcome::new(Verdict::NotVerifiable, reason).review(started_ms, true);
+        let is_final = |before| count_repeats(attempt("no table a", 20), &before, 10).undecided.unwrap().is_final;
+        assert!(is_final(attempt("no table a", 11)));
+        assert!(!is_final(Review::default()));
+        assert!(!is_final(attempt("no table b", 11)));
+        assert!(!is_final(attempt("no table a", 9)), "that attempt was about an earlier change");
     }
 }

@@ -284,7 +284,7 @@ impl Job {
         for table in self.run.report.lock().tables.iter_mut().filter(|table| unfinished.contains(&table.table)) {
             table.reason = Some(UNREAD.to_owned());
         }
-        let failed = Undecided { started_ms: confirmed_ms, is_final: false, reason: UNREAD.to_owned() };
+        let failed = Undecided { started_ms: confirmed_ms, reason: UNREAD.to_owned(), ..Undecided::default() };
         self.review(|record| {
             let failed = unfinished.contains(&record.table).then(|| failed.clone());
             Some(Review { sent_ms: if failed.is_some() { 0 } else { record.last_ms() }, failed, ..Review::default() })

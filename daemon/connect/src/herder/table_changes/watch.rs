@@ -175,6 +175,7 @@ impl Watch {
             source: check.named_source.clone(),
             repair: check.repairs,
             max_deletes: check.has_lost_rows.then_some(u64::MAX),
+            keeps_foreign_rows: true,
             ..Request::default()
         };
         let comparison = Comparison::new(&self.herder.view, source, sink, request);

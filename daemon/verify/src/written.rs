@@ -1,0 +1,74 @@
+//! The keys that the sink's topics have carried. They distinguish a source's rows in a target from those of other writers.
+
+use crate::{
+    feed::Sink,
+    log::{Log, Offsets},
+    pipeline::Wire,
+};
+use levada_bus::ConsumedRecord;
+use levada_connector_api::{ErrorKind, Result, Value};
+use std::{collections::BTreeSet, sync::Arc};
+use xxhash_rust::xxh3::xxh3_128;
+
+/// The limits of the filter's size (invariant 9). Between them it has 32 bits for each record.
+const WORDS: (i64, i64) = (1 << 12, 1 << 22);
+/// The bits that a key sets. With 32 bits for each key, about five in a million other keys match.
+const PROBES: u64 = 8;
+
+/// A Bloom filter of the keys of some topics.
+pub(crate) struct WrittenKeys {
+    filter: Vec<u64>,
+    /// The topics that have lost their first records. They are not read.
+    incomplete: BTreeSet<Arc<str>>,
+}
+
+impl WrittenKeys {
+    /// Reads `topics` from their beginning.
+    pub(crate) fn read(topics: &BTreeSet<Arc<str>>, sink: &Sink<'_>, log: Log<'_>) -> Result<Self> {
+        let mut positions = log.host.positions()?;
+        positions.retain(|position| topics.contains(&position.partition.topic));
+        let trimmed = positions.iter().filter(|position| position.start > 0);
+        let incomplete: BTreeSet<_> = trimmed.map(|position| Arc::clone(&position.partition.topic)).collect();
+        positions.retain(|position| !incomplete.contains(&position.partition.topic));
+        let ends: Offsets = positions.into_iter().map(|position| (position.partition, position.end)).collect();
+        let words = (ends.values().sum::<i64>() / 2).clamp(WORDS.0, WORDS.1);
+        let mut keys = Self { filter: vec![0; words as usize], incomplete };
+        log.read(&Offsets::new(), &ends, |fetched| {
+            for raw in &fetched.records {
+                for (word, mask) in keys.bits(sink, &fetched.partition.topic, raw)?.into_iter().flatten() {
+                    keys.filter[word] |= mask;
+                }
+            }
+            Ok(())
+        })?;
+        Ok(keys)
+    }
+
+    /// Whether the row with this record's key counts as the source's. If its topic cannot show that, only the rows of a sink
+    /// with `preset=mirror` do, because such a sink shares its tables with no other.
+    pub(crate) fn contains(&self, sink: &Sink<'_>, (partition, raw): &Wire) -> Result<bool> {
+        if self.incomplete.contains(&partition.topic) {
+            return Ok(sink.host.is_mirror());
+        }
+        let bits = self.bits(sink, &partition.topic, raw)?;
+        Ok(bits.is_some_and(|mut bits| bits.all(|(word, mask)| self.filter[word] & mask != 0)))
+    }
+
+    /// The bits of a record's key, if it has a valid one. Only its values count, because a key column may have been renamed.
+    fn bits(
+        &self,
+        sink: &Sink<'_>,
+        topic: &str,
+        raw: &ConsumedRecord,
+    ) -> Result<Option<impl Iterator<Item = (usize, u64)> + use<>>> {
+        let text = match sink.stages.key_of(topic, raw) {
+            Err(error) if error.kind == ErrorKind::Retriable => return Err(error),
+            Ok(Value::Null) | Err(_) => return Ok(None),
+            Ok(Value::Struct(key)) => format!("{topic} {:?}", key.values),
+            Ok(key) => format!("{topic} {key:?}"),
+        };
+        let (hash, size) = (xxh3_128(text.as_bytes()), self.filter.len() as u64 * 64);
+        let place = move |probe: u64| (hash as u64).wrapping_add(probe.wrapping_mul((hash >> 64) as u64 | 1)) % size;
+        Ok(Some((0..PROBES).map(place).map(|bit| ((bit / 64) as usize, 1 << (bit % 64)))))
+    }
+}
