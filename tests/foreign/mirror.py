@@ -276,8 +276,8 @@ MIGRATIONS = [
     Migration("truncated_and_filled", ["TRUNCATE {t}"]),
     Migration("new_table", [KEYED], setup=""),
     Migration("new_empty_table", ["CREATE TABLE {t} (id int PRIMARY KEY, a text)"], setup="", writes=""),
-    Migration("attach_partition", ["CREATE TABLE {t}_far (LIKE {t}); INSERT INTO {t}_far VALUES (200, 'far', 1);"
-                                   "ALTER TABLE {t} ATTACH PARTITION {t}_far FOR VALUES FROM (100) TO (300)"], PARTITIONED),
+    Migration("attach_partition", [("CREATE TABLE {t}_far (LIKE {t}); INSERT INTO {t}_far VALUES (200, 'far', 1);"
+                                    "ALTER TABLE {t} ATTACH PARTITION {t}_far FOR VALUES FROM (100) TO (300)")], PARTITIONED),
     Migration("detach_partition", ["ALTER TABLE {t} DETACH PARTITION {t}_low"], PARTITIONED),
     Migration("drop_partition", ["DROP TABLE {t}_low"], PARTITIONED),
     Migration("swap_table", [REBUILT + "; DROP TABLE {t}; ALTER TABLE {t}_new RENAME TO {t}"]),
