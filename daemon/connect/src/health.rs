@@ -296,7 +296,7 @@ fn suggested_fix(stage: Stage) -> &'static str {
 
 /// Summarizes a trace in one line: its messages without Java class names, and without Kafka Connect's generic wrapper
 /// messages.
-fn cause(trace: Option<&str>) -> String {
+pub fn cause(trace: Option<&str>) -> String {
     const WRAPPERS: [&str; 2] =
         ["Exiting WorkerSinkTask due to unrecoverable exception.", "Tolerance exceeded in error handler"];
     let mut line = String::new();

@@ -10,9 +10,9 @@ use clap::Args;
 use clap_complete::ArgValueCandidates;
 use jiff::Timestamp;
 use levada_broker::cluster::{ClusterHealth, Problem, ProblemKind};
-use levada_connect::health::shell_word;
+use levada_connect::health::{cause, shell_word};
 use levada_env::time::{self, Duration};
-use levada_rest::v1::{CauseKind, FindingList};
+use levada_rest::v1::{CauseKind, ConnectorEvent, ConnectorEvents, FindingList};
 use serde_json::{Value as Json, json};
 use std::fmt::Write;
 
@@ -141,7 +141,11 @@ fn is_unhealthy(health: &str) -> bool {
     matches!(health, "FAILED" | "STALLED" | "DEGRADED")
 }
 
-async fn diagnose(rest: &Rest, found: Overview) -> Diagnosis {
+async fn diagnose(rest: &Rest, mut found: Overview) -> Diagnosis {
+    if found.health == "STARTING" {
+        let response = rest.get(&["v1", "connectors", &found.name, "events"]).await.unwrap_or_default();
+        found.findings.extend(last_failure(&decode::<ConnectorEvents>(&response).unwrap_or_default().events));
+    }
     // This also contacts the servers that the configuration names. If it fails, the diagnosis uses the causes alone.
     let response = match found.health.as_str() {
         "PAUSED" => None,
@@ -159,6 +163,14 @@ async fn diagnose(rest: &Rest, found: Overview) -> Diagnosis {
     let errors: Vec<_> = check.iter().filter(|(severity, ..)| severity == "error").map(|(_, key, _)| &**key).collect();
     let advice = advice(&found, &errors);
     Diagnosis { found, check, advice }
+}
+
+/// The last failure of the current configuration. While a connector restarts, its statuses no longer have the trace.
+fn last_failure(events: &[ConnectorEvent]) -> Option<String> {
+    let mut current = events.iter().rev().take_while(|event| event.kind != "updated");
+    let failure = current.find(|event| event.kind == "failed")?;
+    let at = Timestamp::from_millisecond(failure.timestamp).ok()?;
+    Some(format!("it last failed at {at:.0}: {}", cause(Some(&failure.text))))
 }
 
 /// The steps that the user should take, in order. `wrong_keys` has the key of each error that the check has found.
@@ -257,6 +269,16 @@ impl Diagnosis {
 mod tests {
     use super::*;
     use crate::cli::connectors::Task;
+
+    #[test]
+    fn a_restarting_connector_shows_its_failure_until_it_is_reconfigured() {
+        let event =
+            |kind: &str, text: &str| ConnectorEvent { kind: kind.into(), text: text.into(), ..Default::default() };
+        let mut events = vec![event("failed", "a.ConnectException: out of heap\n\tat b"), event("health", "STARTING")];
+        assert_eq!(last_failure(&events).unwrap(), "it last failed at 1970-01-01T00:00:00Z: out of heap");
+        events.push(event("updated", "configuration updated"));
+        assert_eq!(last_failure(&events), None);
+    }
 
     #[test]
     fn advice_has_the_command_that_helps() {
