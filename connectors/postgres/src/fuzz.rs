@@ -59,8 +59,8 @@ fn parse(bytes: &[u8]) {
         Ok(Message::Relation(relation)) => assert!(is_bounded(relation.columns.capacity())),
         Ok(Message::Truncate(tables)) => assert!(is_bounded(tables.capacity())),
         Ok(Message::Insert(_, row)) => decode(row),
-        Ok(Message::Delete(_, old)) => decode(old.row),
-        Ok(Message::Update(_, old, row)) => old.map(|old| old.row).into_iter().chain([row]).for_each(decode),
+        Ok(Message::Delete(_, old)) => decode(old),
+        Ok(Message::Update(_, old, row)) => old.into_iter().chain([row]).for_each(decode),
         _ => {}
     }
 }

@@ -31,15 +31,6 @@ pub(crate) struct RelationColumn {
     pub modifier: i32,
 }
 
-/// The row before a change.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct OldRow<'a> {
-    /// Whether all columns are in it, not the replica identity's only.
-    pub full: bool,
-    /// The row.
-    pub row: Tuple<'a>,
-}
-
 /// A message.
 #[derive(Clone, Debug)]
 pub(crate) enum Message<'a> {
@@ -69,9 +60,9 @@ pub(crate) enum Message<'a> {
     /// A new row.
     Insert(u32, Tuple<'a>),
     /// A changed row.
-    Update(u32, Option<OldRow<'a>>, Tuple<'a>),
+    Update(u32, Option<Tuple<'a>>, Tuple<'a>),
     /// A deleted row.
-    Delete(u32, OldRow<'a>),
+    Delete(u32, Tuple<'a>),
     /// Truncated tables.
     Truncate(Vec<u32>),
     /// A message of `pg_logical_emit_message`.
@@ -109,8 +100,7 @@ impl<'a> Message<'a> {
             b'U' => update(&mut read)?,
             b'D' => {
                 let oid = read.u32()?;
-                let full = old(read.u8()?)?;
-                Self::Delete(oid, OldRow { full, row: Tuple::take(&mut read)? })
+                Self::Delete(oid, old_row(read.u8()?, &mut read)?)
             }
             b'T' => {
                 let count = read.u32()?;
@@ -133,10 +123,10 @@ fn expect(read: &mut Reader<'_>, kind: u8) -> Result<()> {
     if read.u8()? == kind { Ok(()) } else { Err(Error::Protocol("a row of an unknown kind".to_owned())) }
 }
 
-fn old(kind: u8) -> Result<bool> {
+/// The row before a change. Its columns outside the replica identity are null.
+fn old_row<'a>(kind: u8, read: &mut Reader<'a>) -> Result<Tuple<'a>> {
     match kind {
-        b'O' => Ok(true),
-        b'K' => Ok(false),
+        b'O' | b'K' => Tuple::take(read),
         _ => Err(Error::Protocol("a row of an unknown kind".to_owned())),
     }
 }
@@ -146,8 +136,7 @@ fn update<'a>(read: &mut Reader<'a>) -> Result<Message<'a>> {
     let mut kind = read.u8()?;
     let mut before = None;
     if kind != b'N' {
-        let full = old(kind)?;
-        before = Some(OldRow { full, row: Tuple::take(read)? });
+        before = Some(old_row(kind, read)?);
         kind = read.u8()?;
     }
     if kind != b'N' {
@@ -179,7 +168,7 @@ mod tests {
         let mut bytes = vec![b'U', 0, 0, 0, 7, b'K', 0, 2, b't', 0, 0, 0, 1, b'1', b'n', b'N', 0, 2];
         bytes.extend([b't', 0, 0, 0, 1, b'2', b'u']);
         let Message::Update(7, Some(old), mut new) = Message::parse(&bytes).unwrap() else { panic!() };
-        assert!(!old.full);
+        assert_eq!((old.text(0), old.text(1)), (Some(&b"1"[..]), None));
         assert_eq!(new.next().unwrap(), Some(Cell::Text(b"2")));
         assert_eq!(new.next().unwrap(), Some(Cell::Unchanged));
         assert_eq!(new.next().unwrap(), None);

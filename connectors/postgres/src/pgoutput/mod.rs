@@ -5,7 +5,7 @@ mod reader;
 mod streamed;
 mod tuple;
 
-pub(crate) use message::{Message, OldRow, Relation, RelationColumn};
+pub(crate) use message::{Message, Relation, RelationColumn};
 pub(crate) use streamed::Piece;
 pub(crate) use tuple::Cell;
 pub(crate) use tuple::Tuple;

@@ -37,6 +37,14 @@ impl<'a> Tuple<'a> {
         usize::from(self.left)
     }
 
+    /// The value at this index, unless it is null or was not sent.
+    pub(crate) fn text(mut self, place: usize) -> Option<&'a [u8]> {
+        match std::iter::from_fn(|| self.next().ok().flatten()).nth(place)? {
+            Cell::Text(text) => Some(text),
+            Cell::Null | Cell::Unchanged => None,
+        }
+    }
+
     /// The next cell.
     pub(crate) fn next(&mut self) -> Result<Option<Cell<'a>>> {
         if self.left == 0 {

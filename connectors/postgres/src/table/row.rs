@@ -76,12 +76,13 @@ impl DecodedRow {
 }
 
 impl Table {
-    /// Decodes a row of the stream. A large value that did not change is taken from `before` where that has it.
+    /// Decodes a row of the stream. A large value that did not change is taken from the `old` row where that has it,
+    /// which the server ensures for the columns of the replica identity.
     pub(crate) fn decode(
         &self,
         mut row: Tuple<'_>,
         owner: &Bytes,
-        before: Option<&DecodedRow>,
+        old: Option<Tuple<'_>>,
     ) -> Result<DecodedRow, RowError> {
         let sent = row.len();
         if sent + self.unsent != self.columns.len() {
@@ -95,26 +96,20 @@ impl Table {
             let Some(plan) = column else { continue };
             let value = match cell {
                 Cell::Text(text) if text.len() > self.max => {
-                    return Err(self.too_large(index, text.len(), |place| cell_text(whole, place)));
+                    let key = |place| Some(String::from_utf8_lossy(whole.text(place)?).into_owned());
+                    return Err(self.too_large(index, text.len(), key));
                 }
                 Cell::Text(text) => self.value(index, plan, text, owner)?,
                 Cell::Null => plan.missing.clone(),
-                Cell::Unchanged => {
-                    let old = before.and_then(|before| before.values.get(decoded.values.len()));
-                    match old.filter(|_| plan.in_value).filter(|value| !value.is_null()) {
-                        Some(old) => {
-                            // It was masked when it was decoded.
-                            decoded.values.push(old.clone());
-                            continue;
+                Cell::Unchanged => match old.and_then(|old| old.text(index)) {
+                    Some(text) => self.value(index, plan, text, owner)?,
+                    None => {
+                        if plan.in_value {
+                            decoded.unavailable.push(decoded.values.len());
                         }
-                        None => {
-                            if plan.in_value {
-                                decoded.unavailable.push(decoded.values.len());
-                            }
-                            plan.placeholder.clone()
-                        }
+                        plan.placeholder.clone()
                     }
-                }
+                },
             };
             decoded.push(plan, value);
         }
@@ -255,17 +250,6 @@ fn masked(plan: &ColumnPlan, value: Value) -> Value {
     match &plan.mask {
         Some(mask) if mask.hides_null() || !value.is_null() => mask.apply(value),
         _ => value,
-    }
-}
-
-/// A cell of a row of the stream, as text.
-fn cell_text(mut row: Tuple<'_>, place: usize) -> Option<String> {
-    for _ in 0..place {
-        row.next().ok().flatten()?;
-    }
-    match row.next().ok().flatten()? {
-        Cell::Text(text) => Some(String::from_utf8_lossy(text).into_owned()),
-        Cell::Null | Cell::Unchanged => None,
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{capture::Capture, chunk::HeldChunk};
 use crate::{
     event::Moment,
-    pgoutput::{OldRow, Tuple},
+    pgoutput::Tuple,
     table::{RowError, Table},
 };
 use levada_connector_api::Bytes;
@@ -16,9 +16,9 @@ pub(super) enum Change<'a> {
     /// A new row.
     Insert(Tuple<'a>),
     /// The old row, if the server sends it, and the new row.
-    Update(Option<OldRow<'a>>, Tuple<'a>),
+    Update(Option<Tuple<'a>>, Tuple<'a>),
     /// A deleted row.
-    Delete(OldRow<'a>),
+    Delete(Tuple<'a>),
     /// All rows are deleted.
     Truncate,
 }
@@ -37,7 +37,7 @@ impl<'a> Change<'a> {
     /// The row before the change.
     pub(super) fn before(&self) -> Option<Tuple<'a>> {
         match *self {
-            Self::Update(Some(old), _) | Self::Delete(old) => Some(old.row),
+            Self::Update(Some(old), _) | Self::Delete(old) => Some(old),
             _ => None,
         }
     }
@@ -68,26 +68,25 @@ impl<'a> Change<'a> {
                 if let Some(held) = held {
                     held.drop_row(table, &row);
                 }
-                let incomplete = capture.incomplete.check(table, cells, &row);
+                let incomplete = capture.incomplete.check(table, cells, None, &row);
                 emitter.insert(table, row, moment, batch);
                 incomplete
             }
             Self::Update(old, cells) => {
-                let is_full = old.is_some_and(|old| old.full);
-                let before = old.map(|old| table.decode(old.row, owner, None)).transpose()?;
-                let after = table.decode(cells, owner, before.as_ref().filter(|_| is_full))?;
+                let before = old.map(|old| table.decode(old, owner, None)).transpose()?;
+                let after = table.decode(cells, owner, old)?;
                 if let Some(held) = held {
                     if let Some(row) = &before {
                         held.drop_row(table, row);
                     }
                     held.update_row(table, &after);
                 }
-                let incomplete = capture.incomplete.check(table, cells, &after);
+                let incomplete = capture.incomplete.check(table, cells, old, &after);
                 emitter.update(table, before, after, moment, batch);
                 incomplete
             }
             Self::Delete(old) => {
-                let row = table.decode(old.row, owner, None)?;
+                let row = table.decode(old, owner, None)?;
                 if let Some(held) = held {
                     held.drop_row(table, &row);
                 }

@@ -6,7 +6,7 @@ use crate::{
     config::Reselect,
     error::{Error, Result},
     event::{Batch, UNSENT},
-    pgoutput::{Cell, Tuple},
+    pgoutput::Tuple,
     table::{DecodedRow, Table},
 };
 use levada_connector_api::{Bytes, ErrorKind, Headers, SourceRecord, Value};
@@ -72,8 +72,14 @@ impl IncompleteRows {
         Self { config, rows: Vec::new(), in_flight: Vec::new(), failed: None }
     }
 
-    /// Finds the values that a row lacks. Call this before its event is built.
-    pub(crate) fn check(&self, table: &Arc<Table>, mut cells: Tuple<'_>, row: &DecodedRow) -> Option<IncompleteRow> {
+    /// Finds the values that a row lacks. Call this before its event is built. An unchanged large key is only in the `old` row.
+    pub(crate) fn check(
+        &self,
+        table: &Arc<Table>,
+        cells: Tuple<'_>,
+        old: Option<Tuple<'_>>,
+        row: &DecodedRow,
+    ) -> Option<IncompleteRow> {
         let config = self.config.as_ref()?;
         let wanted = |field: &usize| {
             let null = config.nulls && row.values.get(*field).is_some_and(Value::is_null);
@@ -85,13 +91,8 @@ impl IncompleteRows {
         if fields.is_empty() || places.is_empty() {
             return None;
         }
-        let mut texts = Vec::with_capacity(cells.len());
-        while let Ok(Some(cell)) = cells.next() {
-            texts.push(cell);
-        }
-        let text = |(place, _): &(usize, String)| match texts.get(*place) {
-            Some(Cell::Text(text)) => Some(String::from_utf8_lossy(text).into_owned()),
-            _ => None,
+        let text = |(place, _): &(usize, String)| {
+            Some(String::from_utf8_lossy(cells.text(*place).or_else(|| old?.text(*place))?).into_owned())
         };
         let key = places.iter().map(text).collect::<Option<_>>()?;
         Some(IncompleteRow { record: 0, table: Arc::clone(table), fields, key })

@@ -7,11 +7,7 @@
 //! sent.
 
 use super::{changes::Change, commits::DatabaseSnapshot};
-use crate::{
-    offset::Covered,
-    pgoutput::{Cell, Tuple},
-    table::Table,
-};
+use crate::{offset::Covered, pgoutput::Tuple, table::Table};
 use std::collections::HashSet;
 
 /// The maximum bytes of remembered keys (invariant 9).
@@ -92,9 +88,7 @@ fn key(table: &Table, row: Tuple<'_>) -> Option<Vec<u8>> {
     let places = table.row_key(true);
     let mut key = Vec::new();
     for (place, _) in places {
-        let mut row = row;
-        let cell = std::iter::from_fn(|| row.next().ok().flatten()).nth(*place)?;
-        let Cell::Text(text) = cell else { return None };
+        let text = row.text(*place)?;
         key.extend_from_slice(&text.len().to_be_bytes());
         key.extend_from_slice(text);
     }
