@@ -1,6 +1,10 @@
 //! The transaction that reads one chunk of an incremental snapshot.
 
-use super::{conditions::check_condition, database::Database, snapshot::estimate};
+use super::{
+    conditions::check_condition,
+    database::Database,
+    snapshot::{estimate, own_rows},
+};
 use crate::{
     catalog::TableInfo,
     cdc::machine::{ChunkOutcome, ChunkRequest, ChunkRows, DatabaseSnapshot, Planner},
@@ -115,10 +119,15 @@ pub(crate) fn repair_statement(
         list(&column),
         identifier(first),
         list(&|name| identifier(name)),
-        info.id.quoted(),
+        source(info, table),
         info.published.rows.as_deref().unwrap_or("true"),
         equal.collect::<Vec<_>>().join(" AND ")
     ))
+}
+
+/// What a query reads. A mirror gives each inheriting table its own copy.
+fn source(info: &TableInfo, table: &Table) -> String {
+    if table.mirrored.is_some() { own_rows(info) } else { info.id.quoted() }
 }
 
 async fn greatest_key(
@@ -158,7 +167,7 @@ fn statement(
     format!(
         "COPY (SELECT {} FROM {} WHERE {} ORDER BY {key} LIMIT {rows}) TO STDOUT",
         list(table.column_names()),
-        info.id.quoted(),
+        source(info, table),
         conditions.join(" AND "),
     )
 }

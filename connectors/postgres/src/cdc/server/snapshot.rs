@@ -186,7 +186,7 @@ impl SnapshotSession {
 }
 
 /// A table with its partitions, but without the tables that inherit from it.
-fn own_rows(table: &TableInfo) -> String {
+pub(super) fn own_rows(table: &TableInfo) -> String {
     format!("{}{}", if table.kind == b'p' { "" } else { "ONLY " }, table.id.quoted())
 }
 
