@@ -63,7 +63,8 @@ impl TableChanges {
     pub(crate) fn load(config: &SourceConfig, context: &dyn SourceTaskContext) -> api::Result<Self> {
         let mut histories =
             Histories::load(offset::histories(&config.capture.topic_prefix, &context.stored_offsets()?));
-        for table in histories.prune() {
+        // A mirror never forgets a dropped table, because another one with its name would overwrite its copy.
+        for table in if config.preset.is_mirror() { Vec::new() } else { histories.prune() } {
             if let Err(error) = context.store_offset(&partition(config, table), None) {
                 tracing::debug!(%error, "the offsets of dropped tables are kept");
                 break;
