@@ -26,6 +26,8 @@ const DIVERGED_TEXT: &str = "the server is another one, or its log went back as 
 pub struct Observation {
     /// The captured tables.
     pub tables: Vec<SeenTable>,
+    /// The ids of the selected tables that are not published, by qualified name. They must be listed after `tables`.
+    pub unpublished: BTreeMap<String, u64>,
     /// The probed relations that have no rows.
     pub empty: BTreeSet<u64>,
     /// The tables whose layout the stream has changed since the scan, so that the scan's may be older.
@@ -141,7 +143,7 @@ impl Copies {
     /// Notes that the stream lacks changes. If the server `has_diverged` from the one that the copies are of, they are held.
     pub fn lose_changes(&mut self, has_diverged: bool, now_ms: i64) {
         for (name, mut copy) in self.by_name.clone() {
-            let is_open = copy.is_fed() || copy.phase == Phase::Awaiting;
+            let is_open = copy.is_fed() || matches!(copy.phase, Phase::Awaiting | Phase::Replaced);
             if has_diverged {
                 if is_open {
                     hold(&mut copy, DIVERGED, DIVERGED_TEXT, now_ms);
@@ -250,7 +252,8 @@ impl Copies {
 
     /// Takes a scan that the stream has reached. `is_selected` says whether the configuration selects a table name.
     pub fn observe(&mut self, scan: &Observation, is_selected: impl Fn(&str) -> bool, now_ms: i64) {
-        let names: HashSet<_> = scan.tables.iter().map(SeenTable::qualified).collect();
+        let names: HashSet<_> =
+            scan.tables.iter().map(SeenTable::qualified).chain(scan.unpublished.keys().cloned()).collect();
         let is_diverged = |copy: &TableCopy| copy.history.changes.iter().any(|change| change.subject == DIVERGED);
         let holds_new = self.by_name.values().any(|copy| copy.phase == Phase::Held && is_diverged(copy));
         let (mut updated, mut topics) = (BTreeMap::new(), None);
@@ -298,9 +301,19 @@ impl Copies {
         }
         for (name, known) in &self.by_name {
             if !updated.contains_key(name) && !matches!(known.phase, Phase::Gone | Phase::Superseded | Phase::Vacated) {
-                let mut copy = ended(known, if known.phase == Phase::Unread { Phase::Superseded } else { Phase::Gone });
-                let text =
-                    "it was dropped, unpublished or renamed to a name that is not captured, and its copy is kept";
+                // A table that is swapped in is published a moment later.
+                let is_replaced = scan.unpublished.get(name).is_some_and(|id| *id != known.table_id);
+                let mut copy = match known.phase {
+                    Phase::Replaced if is_replaced => continue,
+                    Phase::Following | Phase::Reloading if is_replaced => ended(known, Phase::Replaced),
+                    Phase::Unread => ended(known, Phase::Superseded),
+                    _ => ended(known, Phase::Gone),
+                };
+                let text = if copy.phase == Phase::Replaced {
+                    "another table has taken its name, and is not published yet"
+                } else {
+                    "it was dropped, unpublished or renamed to a name that is not captured, and its copy is kept"
+                };
                 copy.history.set_notice(GONE, is_selected(name).then(|| text.to_owned()), now_ms);
                 updated.insert(name.clone(), copy);
             }

@@ -57,6 +57,8 @@ pub enum Phase {
     Gone,
     /// Its table has replaced another one, and feeds that one's copy.
     Superseded,
+    /// Another table has taken its table's name, and feeds it once that one is published.
+    Replaced,
     /// It was renamed. Only this marker has the old name.
     Vacated,
 }

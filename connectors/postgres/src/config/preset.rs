@@ -3,7 +3,7 @@
 use levada_connector_api::{Config, ConnectorConfig, config::KeyError};
 
 /// The defaults of `preset=mirror`.
-const MIRROR: [(&str, &str); 11] = [
+const MIRROR: [(&str, &str); 12] = [
     ("plugin.name", "pgoutput"),
     ("publication.autocreate.mode", "filtered"),
     ("publish.via.partition.root", "true"),
@@ -15,6 +15,8 @@ const MIRROR: [(&str, &str); 11] = [
     ("field.name.adjustment.mode", "avro"),
     ("extended.headers.enabled", "false"),
     ("status.update.interval.ms", "1000"),
+    // An event with such a value in its old and its new row still fits the topics that the preset creates.
+    ("max.value.bytes", "33554432"),
 ];
 
 /// The keys that `preset=mirror` restricts, with their supported values and the reason.
@@ -74,4 +76,20 @@ pub(super) fn check(config: &Config) -> Vec<KeyError> {
         (!fine.iter().any(|fine| fine.eq_ignore_ascii_case(value))).then(|| KeyError::invalid(key, value, reason))
     };
     RESTRICTED.iter().filter(|_| selects_mirror(config)).filter_map(rejected).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_preset_rejects_keys_that_contradict_it() {
+        let errors = |pairs: &[(&str, &str)]| {
+            check(&pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()).len()
+        };
+        for (key, fine, _) in RESTRICTED {
+            assert_eq!(errors(&[("preset", "Mirror"), (key, "never")]), 1, "{key}");
+            assert_eq!(errors(&[("preset", "mirror"), (key, fine[0])]) + errors(&[(key, "never")]), 0, "{key}");
+        }
+    }
 }

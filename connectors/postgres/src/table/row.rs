@@ -159,6 +159,9 @@ impl Table {
                 plan.missing.clone()
             } else {
                 let plain = unescaped(text);
+                if self.mirrored.is_some() && plain.len() > self.max {
+                    return Err(self.too_large(place, plain.len(), |_| Some("?".to_owned())));
+                }
                 self.value(place, plan, &plain, &plain)?
             };
             values.push(masked(plan, value));

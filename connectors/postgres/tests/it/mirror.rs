@@ -111,10 +111,15 @@ struct Mirror {
 
 impl Mirror {
     fn new(server: Server, tables: &str) -> Self {
+        Self::with(server, tables, &[])
+    }
+
+    fn with(server: Server, tables: &str, keys: &[(&str, &str)]) -> Self {
         server.sql(
             "CREATE ROLE app LOGIN REPLICATION; GRANT CREATE ON DATABASE d TO app; GRANT ALL ON SCHEMA public TO app",
         );
-        let keys = [("preset", "mirror"), ("database.user", "app"), ("status.update.interval.ms", "100")];
+        let keys =
+            [&[("preset", "mirror"), ("database.user", "app"), ("status.update.interval.ms", "100")], keys].concat();
         let mut config = PostgresSource::default().preset_defaults(&server.config(&keys));
         config.extend(server.config(&keys));
         let verifier = PostgresSource::default().verifier(&config).unwrap().unwrap();
@@ -140,7 +145,11 @@ impl Mirror {
         self.run = Some(self.run.take().unwrap_or_else(start));
         until(what, || {
             let run = self.run.as_mut().unwrap();
-            for record in (0..50).map(|_| run.poll().unwrap()).take_while(|records| !records.is_empty()).flatten() {
+            let poll = |_| match run.poll() {
+                Err(error) if error.to_string().contains("the mirror starts again") => Vec::new(),
+                records => records.unwrap(),
+            };
+            for record in (0..50).map(poll).take_while(|records| !records.is_empty()).flatten() {
                 self.copies.entry(record.topic.to_string()).or_default().apply(&record);
             }
             run.commit().unwrap();
@@ -365,6 +374,103 @@ fn one_table_never_stops_the_others_or_the_application() {
     mirror.settle();
     mirror.assert_equal("t");
     mirror.assert_equal("parted");
+}
+
+#[test]
+fn an_unchanged_large_key_keeps_its_row() {
+    let mut mirror = Mirror::new(
+        Server::start(),
+        "CREATE TABLE t (id text PRIMARY KEY, n int, big text);
+         ALTER TABLE t ALTER id SET STORAGE EXTERNAL, ALTER big SET STORAGE EXTERNAL;
+         INSERT INTO t VALUES (repeat('k', 2500), 1, repeat('x', 9000))",
+    );
+    mirror.sql("UPDATE t SET n = 2");
+    mirror.settle();
+    mirror.assert_equal("t");
+    assert_eq!(mirror.copy("t").reads, 1);
+}
+
+#[test]
+fn a_value_above_the_limit_stops_only_its_table() {
+    let create =
+        |name| format!("CREATE TABLE {name} (id int PRIMARY KEY, v text); INSERT INTO {name} VALUES (1, 'v');");
+    let tables = ["loaded", "streamed", "chunked", "other"];
+    let setup = tables.map(create).concat() + "UPDATE loaded SET v = repeat('x', 101)";
+    let mut mirror = Mirror::with(Server::start(), &setup, &[("max.value.bytes", "100")]);
+    mirror.sql("UPDATE streamed SET v = repeat('x', 101); ALTER TABLE chunked ALTER v TYPE text USING repeat(v, 101)");
+    mirror.settle();
+    assert_eq!(mirror.resync("1", &["public.chunked"], false).as_array().unwrap().len(), 3);
+    mirror.sql("UPDATE other SET v = 'w'");
+    mirror.settle();
+    mirror.assert_equal("other");
+    assert_eq!(mirror.copy("streamed").lines(), ["1|v"]);
+    for table in &tables[..3] {
+        assert!(mirror.has_problem(&format!("table public.{table} is stopped: column v")), "{table}");
+        mirror.sql(&format!("UPDATE {table} SET v = 'short'"));
+    }
+    assert_eq!(mirror.resync("2", &["public.(loaded|streamed|chunked)"], true), json!([]));
+    for table in tables {
+        mirror.assert_equal(table);
+    }
+    assert!(!mirror.has_problem("is stopped"));
+}
+
+#[test]
+fn rows_written_while_a_table_is_published_arrive() {
+    let mut mirror = Mirror::new(Server::start(), "CREATE TABLE other (id int PRIMARY KEY)");
+    // The source's role cannot publish this table.
+    mirror.server.sql("CREATE TABLE t (id int PRIMARY KEY); GRANT SELECT ON t TO app");
+    let mut load = mirror.server.transaction("INSERT INTO t VALUES (1)");
+    mirror.server.sql("ALTER PUBLICATION dbz_publication ADD TABLE t");
+    // Tables are attempted in the order of their names.
+    mirror.sql("CREATE TABLE u (id int PRIMARY KEY)");
+    mirror.poll_until("the later table is read", |mirror| mirror.copies.contains_key("p.public.u"));
+    load.run("COMMIT").unwrap();
+    mirror.settle();
+    assert_eq!(mirror.copy("t").lines(), ["1"]);
+}
+
+#[test]
+fn an_inheriting_table_has_its_own_copy() {
+    let tables = "CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (PRIMARY KEY (id)) INHERITS (parent);
+                  INSERT INTO parent VALUES (2); INSERT INTO child VALUES (1)";
+    let mut mirror = Mirror::new(Server::start(), tables);
+    mirror.resync("1", &["public.parent"], false);
+    assert_eq!((mirror.copy("parent").lines(), mirror.copy("parent").reads), (vec!["2".to_owned()], 2));
+    mirror.assert_equal("child");
+}
+
+#[test]
+fn a_dropped_publication_or_an_unpublished_table_is_a_gap_that_is_reported() {
+    for (server, damage) in [
+        (Server::start(), "DROP PUBLICATION dbz_publication"),
+        (Server::newer(&[]), "DROP PUBLICATION dbz_publication"),
+        (Server::start(), "ALTER PUBLICATION dbz_publication DROP TABLE t, keyless"),
+    ] {
+        let mut mirror = Mirror::new(server, "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE keyless (v int)");
+        mirror.sql(&format!("{damage}; INSERT INTO t VALUES (1); INSERT INTO keyless VALUES (1)"));
+        mirror.poll_until("the gap is found", |mirror| mirror.copy("keyless").reloads.len() > 1);
+        mirror.settle();
+        assert!(!mirror.changes("t").is_empty(), "{damage}");
+        mirror.resync("1", &["public.t"], false);
+        mirror.sql("INSERT INTO t VALUES (2); INSERT INTO keyless VALUES (2)");
+        mirror.settle();
+        mirror.assert_equal("t");
+        mirror.assert_equal("keyless");
+    }
+}
+
+#[test]
+fn snapshot_reload_replaces_only_the_targets_of_the_first_tables() {
+    let table = |name| format!("CREATE TABLE {name} (id int PRIMARY KEY); INSERT INTO {name} VALUES (1)");
+    let mut mirror = Mirror::with(Server::start(), &table("t"), &[("snapshot.reload", "true")]);
+    mirror.stop();
+    mirror.sql(&table("later"));
+    mirror.settle();
+    for (table, reloads) in [("t", &[Reload::End][..]), ("later", &[])] {
+        assert_eq!(mirror.copy(table).reloads, reloads);
+        mirror.assert_equal(table);
+    }
 }
 
 #[test]

@@ -22,6 +22,7 @@ const TOPICS: Entries = &[
     ("topic.creation.default.partitions", "1"),
     ("topic.creation.default.replication.factor", "-1"),
     ("topic.creation.default.cleanup.policy", "delete"),
+    ("topic.creation.default.max.message.bytes", "100000000"),
 ];
 const SINK: Entries = &[
     ("consumer.override.isolation.level", "read_committed"),

@@ -19,16 +19,15 @@ use crate::{
 };
 use levada_connector_api::ErrorKind;
 use levada_connector_cdc::mirror::Phase;
-use std::{
-    collections::{BTreeMap, HashMap},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 /// The interval between requests for the server's position, and between attempts while a commit is pending.
 const RETRY: Duration = Duration::from_millis(50);
 /// The pauses after a read that could not begin yet, and after one that the server rejected.
 const DEFERRED_RETRY: Duration = Duration::from_millis(500);
 const REJECTED_RETRY: Duration = Duration::from_secs(5);
+/// The longest pause after a read that met a bad row. These pauses double, because each attempt may fill the topic.
+const MAX_BAD_ROW_RETRY: Duration = Duration::from_secs(3600);
 /// How long a read may be deferred before it is reported.
 const REPORT_AFTER: Duration = Duration::from_secs(15);
 /// The pause after a scan is at least this many times its duration, and at most [`MAX_PAUSE`].
@@ -41,6 +40,7 @@ const MAX_PROBLEMS: usize = 20;
 #[derive(Debug)]
 struct Deferred {
     since: Duration,
+    /// Zero if a signal has asked for the next attempt.
     retry_at: Duration,
     /// The report, once it is one.
     problem: Option<String>,
@@ -73,6 +73,13 @@ impl Mirror {
     /// Makes the jobs due, because a copy has changed.
     pub(super) fn wake(&mut self) {
         self.due_at = Duration::ZERO;
+    }
+
+    /// Attempts the deferred reads at once, because a signal has asked for tables.
+    pub(super) fn retry_reads(&mut self, capture: &mut Capture) {
+        self.deferred.values_mut().for_each(|deferred| deferred.retry_at = Duration::ZERO);
+        capture.ledger.stuck.clear();
+        self.wake();
     }
 
     /// Does the job that is due at the stream's `moment`.
@@ -160,6 +167,8 @@ impl Mirror {
         self.routes.forget(oid);
         self.wake();
         let name = capture.planner.copies.fed_by(oid.into()).map(|copy| copy.qualified()).unwrap_or_default();
+        let since = self.deferred.get(&oid).map_or(now.elapsed, |deferred| deferred.since);
+        let mut pause = REJECTED_RETRY;
         let (cause, is_rejected) = match outcome {
             Ok(ReadOutcome::Complete | ReadOutcome::Retyped) => {
                 // The held scan is older than the read.
@@ -173,6 +182,18 @@ impl Mirror {
             Ok(ReadOutcome::NotReady) => {
                 (format!("table {name} is not read until it has a usable replica identity"), false)
             }
+            Ok(ReadOutcome::Written) => {
+                (format!("table {name} is not read until its open write transactions end; pg_locks lists them"), false)
+            }
+            Err(Error::Data(cause)) => {
+                pause = now.elapsed.saturating_sub(since).clamp(REJECTED_RETRY, MAX_BAD_ROW_RETRY);
+                (
+                    format!(
+                        "table {name} is stopped: {cause}. After you change the row, `levada resync` resumes the table"
+                    ),
+                    true,
+                )
+            }
             Err(error @ Error::Server { .. }) => {
                 let is_rejected = error.kind() != ErrorKind::Retriable;
                 let fix = match error.code() {
@@ -183,22 +204,20 @@ impl Mirror {
             }
             Err(error) => return Err(error),
         };
-        let since = self.deferred.get(&oid).map_or(now.elapsed, |deferred| deferred.since);
         let problem = (is_rejected || now.elapsed > since + REPORT_AFTER).then_some(cause);
         if problem.is_some() {
             capture.ledger.note_unread(name);
         }
-        let retry_at = now.elapsed + if problem.is_some() { REJECTED_RETRY } else { DEFERRED_RETRY };
+        let retry_at = now.elapsed + if problem.is_some() { pause } else { DEFERRED_RETRY };
         self.deferred.insert(oid, Deferred { since, retry_at, problem });
         self.report(capture);
         Ok(Command::Checkpoint)
     }
 
     fn report(&self, capture: &mut Capture) {
-        let stuck: HashMap<_, _> =
-            self.deferred.iter().filter_map(|(oid, read)| Some((*oid, read.problem.clone()?))).collect();
-        capture.ledger.stuck = stuck.keys().copied().collect();
-        let mut unread: Vec<_> = stuck.into_values().collect();
+        let stuck = self.deferred.iter().filter(|(_, read)| read.problem.is_some() && !read.retry_at.is_zero());
+        capture.ledger.stuck = stuck.map(|(oid, _)| *oid).collect();
+        let mut unread: Vec<_> = self.deferred.values().filter_map(|read| read.problem.clone()).collect();
         unread.sort_unstable();
         unread.truncate(MAX_PROBLEMS);
         let held =
@@ -218,7 +237,10 @@ impl Mirror {
             return if matches!(outcome, ChunkOutcome::Unordered) { ChunkOutcome::Empty } else { outcome };
         };
         let misfit = rows.lines.iter().filter(|_| !is_repair).find_map(|line| rows.table.decode_line(line).err());
-        if misfit.is_some_and(|error| capture.planner.make_textual(&rows.table, &error)) {
+        if let Some((error, own)) = misfit.zip(rows.table.mirrored.as_ref()) {
+            if !capture.planner.make_textual(&rows.table, &error) && capture.output.rejects_bad_rows() {
+                capture.planner.copies.doubt(own.oid.into());
+            }
             self.wake();
         }
         let copy = rows.table.mirrored.as_ref().and_then(|own| capture.planner.copies.fed_by(own.oid.into()));

@@ -20,6 +20,8 @@ pub(crate) enum ReadOutcome {
     Retyped,
     /// The table was renamed or dropped just now, or still lacks its replica identity.
     NotReady,
+    /// A transaction that may have written to the table before it was published is still open.
+    Written,
 }
 
 /// A table while it is read.

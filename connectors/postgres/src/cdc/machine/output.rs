@@ -107,6 +107,11 @@ impl Output {
         self.notices.push(Notice::Table(table.clone(), event));
     }
 
+    /// Whether [`Self::bad_row`] fails.
+    pub(crate) fn rejects_bad_rows(&self) -> bool {
+        matches!(self.on_bad_row, FailureMode::Fail)
+    }
+
     /// Handles a row that cannot be represented according to `event.processing.failure.handling.mode`: fails, warns or
     /// skips it.
     pub(crate) fn bad_row(&mut self, reason: &RowError) -> Result<()> {

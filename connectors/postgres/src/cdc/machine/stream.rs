@@ -314,7 +314,8 @@ impl Stream {
         self.emit(change, table, owner, &moment)
     }
 
-    /// Emits the events of a change. A mirror sends a column as text once it has a value that its schema cannot hold.
+    /// Emits the events of a change. A mirror sends a column as text once it has a value that its schema cannot hold. If
+    /// that does not help, only this table stops: its reload fails on the same row, and reports it.
     fn emit(&mut self, change: Change<'_>, mut table: Arc<Table>, owner: &Bytes, moment: &Moment) -> Result<()> {
         while let Err(error) = change.emit(&mut self.capture, self.backfill.held.as_mut(), &table, owner, moment) {
             let Some((mirror, own)) = self.mirror.as_mut().zip(table.mirrored.as_ref()) else {
@@ -326,7 +327,10 @@ impl Stream {
                 break;
             }
             if !self.capture.planner.make_textual(&table, &error) {
-                return self.capture.output.bad_row(&error);
+                if self.capture.output.bad_row(&error).is_ok() {
+                    break;
+                }
+                self.capture.planner.copies.doubt(oid.into());
             }
             mirror.routes.forget(oid);
             mirror.wake();
@@ -549,7 +553,7 @@ impl Stream {
             }
             Response::Captured(captured) => {
                 self.signals.captured_listed(capture, &captured);
-                self.mirror.iter_mut().for_each(Mirror::wake);
+                self.mirror.iter_mut().for_each(|mirror| mirror.retry_reads(capture));
                 self.signals.follow(capture, &mut self.backfill)
             }
             Response::Xmin(xmin) => {

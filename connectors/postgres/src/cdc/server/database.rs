@@ -1,5 +1,6 @@
 //! The reader's SQL session, and its queries about tables, types and transactions.
 
+use super::writers::Writers;
 use crate::{
     catalog::{self, Publication, Slot, TableId, TableIdentity, TableInfo},
     cdc::machine::{DatabaseSnapshot, PendingCommits, Planner, Reload},
@@ -35,6 +36,8 @@ pub(crate) struct Database<'a> {
     pub slot: Slot,
     /// The publication.
     pub publication: Publication,
+    /// The transactions that the first reads of a mirror wait for.
+    pub writers: Writers,
     dialer: Dialer,
     credentials: Credentials,
 }
@@ -46,7 +49,7 @@ impl<'a> Database<'a> {
         let sql = net::connect(config, &dialer, &credentials).await?;
         let version = catalog::server_version(&sql).await?;
         let (slot, publication) = (Slot::new(&config.streaming), Publication::new(&config.streaming));
-        Ok(Self { config, sql, version, slot, publication, dialer, credentials })
+        Ok(Self { config, sql, version, slot, publication, writers: Writers::default(), dialer, credentials })
     }
 
     /// Opens a further SQL session.

@@ -8,6 +8,7 @@ mod inspect;
 mod published;
 mod reselect;
 mod snapshot;
+mod writers;
 
 pub(crate) use chunk::{abandon_chunk, begin_chunk, read_chunk, repair_statement};
 pub(crate) use conditions::{bare, check_plan};

@@ -11,7 +11,7 @@ use crate::{
     event::Moment,
 };
 use levada_connector_cdc::mirror::{Observation, Phase};
-use std::sync::atomic::Ordering;
+use std::{collections::HashSet, sync::atomic::Ordering};
 
 /// Executes a query.
 pub(super) async fn run(
@@ -44,22 +44,37 @@ async fn scan(database: &Database<'_>, capture: &mut Capture) -> Result<MirrorSc
     let (from, signals) = (database.end_of_log().await?.0, config.snapshot.source_table());
     let is_captured = |id: &TableId| planner.filters().table(&id.schema, &id.name) && signals.as_ref() != Some(id);
     let identities = catalog::identities(sql, *version, publication.name(), true, is_captured).await?;
+    let published: HashSet<_> = identities.iter().map(|table| table.oid).collect();
+    let selected = publication.candidates(sql, *version).await?.into_iter().filter(|(_, id)| is_captured(id));
+    let unpublished = selected
+        .map(|(oid, id)| (id.to_string(), u64::from(oid)))
+        .filter(|(_, oid)| !published.contains(oid))
+        .collect();
     let types = identities.iter().flat_map(|table| &table.columns).map(|column| column.type_oid);
     database.load_new_types(types, planner).await?;
     let tables: Vec<_> = identities.into_iter().map(|table| planner.see(table).0).collect();
     let empty = catalog::empty_relations(sql, &planner.copies.relations_to_probe(&tables)).await?;
-    let observation =
-        Observation { tables, empty, replaces_targets: config.preset.replaces_targets, ..Observation::default() };
+    let observation = Observation {
+        tables,
+        unpublished,
+        empty,
+        replaces_targets: config.preset.replaces_targets,
+        ..Observation::default()
+    };
     Ok(MirrorScan { observation, from, until: database.end_of_log().await?.0 })
 }
 
 async fn read(
     around: Context<'_>,
-    database: &Database<'_>,
+    database: &mut Database<'_>,
     capture: &mut Capture,
     oid: u32,
     moment: Moment,
 ) -> Result<ReadOutcome> {
+    let is_first = capture.planner.copies.fed_by(oid.into()).is_some_and(|copy| copy.read.is_none());
+    if is_first && !database.writers.have_ended(&database.sql, oid).await? {
+        return Ok(ReadOutcome::Written);
+    }
     let Some(locked) = catalog::table_info(&database.sql, oid).await? else { return Ok(ReadOutcome::NotReady) };
     let (session, point) = match SnapshotSession::begin_locked(database, &locked).await {
         // undefined_table
@@ -101,6 +116,7 @@ async fn read(
         return if is_retyped { Ok(ReadOutcome::Retyped) } else { Err(error) };
     }
     session.commit().await;
+    database.writers.forget(oid);
     progress.end_table(&name);
     read.end(capture, point, wall_time());
     Ok(ReadOutcome::Complete)
