@@ -393,11 +393,15 @@ mod tests {
         SeenTable { schema: "s".to_owned(), name: name.to_owned(), topic, identity, layout: layout("id a") }
     }
 
-    /// Observes the tables after a restart, and reads those that wait. Returns how each read ended.
+    /// Observes the tables after a restart, and reads those that wait. Returns how each read ended. A `-` before a name
+    /// marks a table that is not published.
     fn scan(copies: &mut Copies, tables: &[(&str, u64)]) -> Vec<(String, Option<Reload>)> {
         *copies = Copies::load(copies.by_name.iter().map(|(name, copy)| (name.clone(), copy.to_offset())));
-        let tables: Vec<_> = tables.iter().map(|(name, id)| seen(name, *id)).collect();
-        copies.observe(&Observation { tables: tables.clone(), ..Observation::default() }, |_| true, 1);
+        let unpublished =
+            tables.iter().filter_map(|(name, id)| Some((format!("s.{}", name.strip_prefix('-')?), *id))).collect();
+        let tables: Vec<_> =
+            tables.iter().filter(|(name, _)| !name.starts_with('-')).map(|(name, id)| seen(name, *id)).collect();
+        copies.observe(&Observation { tables: tables.clone(), unpublished, ..Observation::default() }, |_| true, 1);
         let mut reads = Vec::new();
         for table in tables {
             if copies.fed_by(table.identity.id).is_some_and(|copy| copy.phase != Phase::Following) {
@@ -428,6 +432,21 @@ mod tests {
         scan(copies, &[("t", 1), ("new", 2)]);
         assert_eq!(scan(copies, &[("t", 2), ("old", 1)]), [read("p.s.t", Some(Reload::End)), read("p.s.old", None)]);
         assert_eq!(scan(copies, &[("t", 2), ("old", 1), ("new", 3)]), [read("p.s.new", Some(Reload::End))]);
+    }
+
+    #[test]
+    fn a_swap_is_followed_although_the_new_table_is_published_later() {
+        let copies = &mut Copies::default();
+        scan(copies, &[("t", 1)]);
+        for _ in 0..2 {
+            assert_eq!(scan(copies, &[("-t", 2)]), []);
+        }
+        assert_eq!(scan(copies, &[("t", 2)]), [read("p.s.t", Some(Reload::End))]);
+        assert_eq!(scan(copies, &[("-t", 3), ("old", 2)]), [read("p.s.old", None)]);
+        assert_eq!(scan(copies, &[("t", 3), ("old", 2)]), [read("p.s.t", Some(Reload::End))]);
+        scan(copies, &[("-t", 4), ("old", 2)]);
+        scan(copies, &[("old", 2)]);
+        assert_eq!(scan(copies, &[("t", 5), ("old", 2)]), [], "a scan has seen no table with its name");
     }
 
     #[test]
