@@ -146,24 +146,25 @@ def test_the_printed_sql_is_all_that_is_missing_and_leftovers_do_no_harm(shop, s
     copy = f"{shop.name}_copy"
     server.sql(f"CREATE DATABASE {copy}")
     server.sql(f"CREATE ROLE {shop.name} LOGIN PASSWORD '{PASSWORD}'")
-    server.sql(f"GRANT app TO {shop.name}")
+    server.sql("ALTER TABLE audit.log OWNER TO postgres", shop.name)
     shutil.copy(keys / "ca.pem", shop.directory)
     (shop.directory / "password").write_text(PASSWORD + "\n")
     tls = "sslmode=verify-ca&sslrootcert=ca.pem"
     shop.url = f"postgresql://{shop.name}@127.0.0.1:{server.port}/{shop.name}?{tls}"
     arguments = (f"postgres://writer@127.0.0.1:{server.port}/{copy}?{tls}", "--target-password-file", "password", "--wait")
 
-    missing = re.findall(r"^levada: (source|target): .*run as superuser: (.*)$", shop.mirror(*arguments, code=2), re.MULTILINE)
+    missing = re.findall(r"^levada: (source|target): .*run as [^:]+: (.*)$", shop.mirror(*arguments, code=2), re.MULTILINE)
     assert {side for side, _ in missing} == {"source", "target"}
     assert shop.objects() == []
     for side, statements in missing:
         server.sql(statements, shop.name if side == "source" else copy)
     assert verified(shop.mirror(*arguments)) == {"public.orders": 3, "audit.log": 2, "public.empty": 0}
+    assert server.sql(f"SELECT pg_has_role('{shop.name}', 'postgres', 'MEMBER')").strip() == "f"
 
     # Deleting the connectors leaves their offsets, topics, slot and rows in the offset table.
     for side in ("source", "sink"):
         shop.levada("connectors", "delete", f"{shop.name}-{side}", "--yes")
-    shop.sql("DELETE FROM orders WHERE id = 1; DELETE FROM audit.log")
+    server.sql("DELETE FROM orders WHERE id = 1; DELETE FROM audit.log", shop.name)
     server.sql("DROP TABLE orders, audit.log", copy)
     statement = re.search(r"SELECT pg_drop_replication_slot\(\S+", shop.mirror(*arguments, code=2))[0]
     server.sql(statement, shop.name)
@@ -180,6 +181,7 @@ def test_wrong_requests_create_nothing_and_show_no_password(shop, server, keys):
         ([shop.url, "--to", "sqlite:copy.db"], "audit.log and public.audit_log would share"),
         ([shop.url, "--to", "sqlite:absent/copy.db"], "absent does not exist"),
         ([shop.url, "--to", "sqlite:copy.db", "--tables", "orders"], "whole of schema.table"),
+        ([f"postgres://app@127.0.0.1:{server.port}/postgres", "--to", "sqlite:copy.db"], "has no table"),
         ([shop.url, "--to", "sqlite:copy.db", "--tables", "("], "table.include.list"),
         ([shop.url, "--to", f"mysql://u:hush@127.0.0.1:{levada.free_port()}/d"], "target: cannot connect"),
         ([shop.url, "--to", untrusted], "target: connection.url"),
@@ -283,7 +285,7 @@ def test_the_web_ui_picks_tables_and_shows_their_state(shop, browser):  # noqa: 
     page.get_by_role("button", name="Check").click()
     expect(page.locator("main")).to_contain_text(f"Mirror {shop.name} can be created")
     page.get_by_label("public.empty").uncheck()
-    view.check("new-mirror")
+    view.check()
     page.get_by_role("button", name="Create mirror").click()
 
     expect(page.locator("main h1")).to_have_text(shop.name)
@@ -295,7 +297,7 @@ def test_the_web_ui_picks_tables_and_shows_their_state(shop, browser):  # noqa: 
     expect(page.locator(".figures")).to_contain_text(re.compile(r"WAL in the slot[\d.,]+ .?B"))
     shop.sql("DROP TABLE audit.log")
     expect(page.locator("tbody tr", has_text="audit.log")).to_contain_text("Dropped")
-    view.check("mirror")
+    view.check()
 
     page.get_by_role("button", name="Remove…").click()
     page.get_by_role("button", name="Remove", exact=True).click()
@@ -304,3 +306,29 @@ def test_the_web_ui_picks_tables_and_shows_their_state(shop, browser):  # noqa: 
     page.context.close()
     assert shop.objects() == []
     assert shop.sqlite("SELECT * FROM orders ORDER BY id") == ORDERS
+
+
+@pytest.mark.long
+def test_a_table_that_a_view_blocks_stops_alone_and_ends_the_wait(server, node, scratch, browser):  # noqa: F811
+    """The scene of the guide's picture."""
+    shop, target = Shop(server, node, "store", scratch), f"postgres://writer:{ESCAPED}@127.0.0.1:{server.port}/reports"
+    server.sql("CREATE DATABASE reports OWNER writer")
+    shop.sql("""ALTER TABLE empty RENAME TO refunds; INSERT INTO orders SELECT n, 'tea' FROM generate_series(4, 9210) n;
+        CREATE TABLE customers AS SELECT n AS id, 'customer ' || n AS name, 'none' AS fax FROM generate_series(1, 1200) n;
+        ALTER TABLE customers ADD PRIMARY KEY (id); CREATE TABLE coupons (code text PRIMARY KEY); ANALYZE""")
+    assert verified(shop.mirror(target, "--wait"))["public.orders"] == 9210
+    server.sql("CREATE VIEW faxes AS SELECT fax FROM customers", "reports")
+    shop.sql("ALTER TABLE customers DROP fax; DROP TABLE coupons; INSERT INTO refunds VALUES (1)")
+    view = View(browser, node.rest_url)
+    page = view.open("mirror/store")
+    expect(page.locator("tbody td:nth-child(2)")).to_have_text(["Streaming", "Dropped", "Stopped", "Streaming", "Streaming"])
+    view.check("mirror")
+    page.context.close()
+
+    output = shop.mirror(target, "--wait", code=1)
+    assert "public.customers: stopped" in output and "faxes" in output, output
+    assert server.sql("SELECT id FROM refunds", "reports").split() == ["1"]
+    server.sql("DROP VIEW faxes", "reports")
+    levada.wait_for(lambda: shop.rest.get("/v1/mirrors/store").body["health"] == "HEALTHY", 120, "the table resumes")
+    assert verified(shop.mirror(target, "--wait"))["public.customers"] == 1200
+    shop.levada("mirror", "--remove", "store")

@@ -540,7 +540,7 @@ def test_the_keyboard_is_enough(view, rest):
     page = view.open("connectors")
     page.keyboard.press("Tab")
     expect(page.get_by_role("link", name="Skip to the content")).to_be_focused()
-    for _ in range(4):
+    for _ in range(5):
         page.keyboard.press("Tab")
     expect(page.get_by_role("link", name="Topics")).to_be_focused()
     page.keyboard.press("Enter")

@@ -20,6 +20,8 @@ pub(crate) struct TableFacts {
     pub readable: bool,
     /// Whether the role owns it.
     pub owned: bool,
+    /// Its owner, unless that is a superuser or a predefined role, in which no membership should be granted.
+    pub owner: Option<String>,
     /// `d`, `n`, `f` or `i`.
     pub identity: u8,
     /// Whether it has a primary key.
@@ -152,7 +154,8 @@ async fn tables(sql: &Sql, mut listed: Vec<(u32, TableId)>, filters: &Filters) -
     let mut names: HashMap<_, _> = listed.into_iter().map(|(oid, id)| (oid.to_string(), id)).collect();
     let query = "SELECT c.oid, has_schema_privilege(n.oid, 'USAGE') AND (has_table_privilege(c.oid, 'SELECT') OR \
          has_any_column_privilege(c.oid, 'SELECT')), pg_has_role(c.relowner, 'USAGE'), c.relreplident, \
-         EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisprimary) \
+         EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisprimary), \
+         (SELECT rolname FROM pg_roles WHERE oid = c.relowner AND NOT rolsuper AND rolname !~ '^pg_') \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
          WHERE c.relkind IN ('r', 'p') ORDER BY n.nspname, c.relname";
     let rows = sql.rows("the tables' privileges can't be read", query).await?;
@@ -161,6 +164,7 @@ async fn tables(sql: &Sql, mut listed: Vec<(u32, TableId)>, filters: &Filters) -
             id: names.remove(text(row, 0))?,
             readable: text(row, 1) == "t",
             owned: text(row, 2) == "t",
+            owner: Some(text(row, 5).to_owned()).filter(|owner| !owner.is_empty()),
             identity: text(row, 3).bytes().next().unwrap_or(b'd'),
             keyed: text(row, 4) == "t",
         })

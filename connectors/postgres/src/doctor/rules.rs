@@ -196,13 +196,13 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
                 findings.add("publication.autocreate.mode", Error, text);
             }
             if streaming.publication_mode == PublicationMode::Filtered {
-                foreign(facts, &all, &create, findings);
+                foreign(config, facts, &all, &create, findings);
             }
         }
         (PublicationMode::Filtered, Some(false)) if !missing.is_empty() => {
             let fix = add(&missing);
             if facts.owns_publication {
-                foreign(facts, &missing, &fix, findings);
+                foreign(config, facts, &missing, &fix, findings);
                 uncaptured_tables(config, facts, &all, findings);
             } else {
                 let text = format!(
@@ -310,20 +310,43 @@ fn signals(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
 }
 
 /// Tables that only their owners may publish.
-fn foreign(facts: &Facts, tables: &[&TableId], fix: &str, findings: &mut Findings) {
+fn foreign(config: &SourceConfig, facts: &Facts, tables: &[&TableId], fix: &str, findings: &mut Findings) {
     let owned = |id: &TableId| facts.tables.iter().any(|table| table.id == *id && table.owned);
     let foreign: Vec<_> = tables.iter().copied().filter(|id| !owned(id)).collect();
     if facts.superuser || foreign.is_empty() {
         return;
     }
+    // A mirror goes on altering its publication and its tables, so publishing them once is not enough.
+    let remedy = if config.preset.is_mirror() {
+        format!("run as superuser: {}", owning(facts, &foreign))
+    } else {
+        format!("let a superuser run: {fix} and set publication.autocreate.mode to disabled")
+    };
     let text = format!(
-        "role {} does not own {} captured tables ({}), and only owners publish; let a superuser run: {fix} and set \
-         publication.autocreate.mode to disabled",
+        "role {} does not own {} captured tables ({}), and only owners publish; {remedy}",
         facts.role,
         foreign.len(),
         names(&foreign)
     );
     findings.add("publication.autocreate.mode", Error, text);
+}
+
+/// The SQL that gives the role the rights of these tables' owners. No owner loses a right, and the role becomes no superuser.
+fn owning(facts: &Facts, tables: &[&TableId]) -> String {
+    let (role, named) = (identifier(&facts.role), tables.iter().copied().collect::<BTreeSet<_>>());
+    let (mut owners, mut taken) = (BTreeSet::new(), BTreeSet::new());
+    for table in facts.tables.iter().filter(|table| named.contains(&table.id)) {
+        match &table.owner {
+            Some(owner) => owners.insert(owner),
+            None => taken.insert(&table.id),
+        };
+    }
+    // A partition keeps its owner when that of its table changes.
+    let partitions = facts.keyless.iter().filter(|(table, _)| taken.contains(table)).map(|(_, keyless)| keyless);
+    let taken: BTreeSet<_> = taken.iter().copied().chain(partitions).collect();
+    let grants = owners.iter().map(|owner| format!("GRANT {} TO {role};", identifier(owner)));
+    let transfers = taken.iter().map(|id| format!("ALTER TABLE {} OWNER TO {role};", id.quoted()));
+    grants.chain(transfers).collect::<Vec<_>>().join(" ")
 }
 
 /// Finds tables on which the server will reject UPDATE and DELETE.
@@ -481,7 +504,7 @@ pub(super) mod tests {
             missing_signals: None,
             idle_slots: Vec::new(),
             endless_log: false,
-            tables: vec![TableFacts { id, readable: true, owned: true, identity: b'd', keyed: true }],
+            tables: vec![TableFacts { id, readable: true, owned: true, owner: None, identity: b'd', keyed: true }],
             keyless: Vec::new(),
             missing_keys: Vec::new(),
         }
@@ -539,7 +562,7 @@ pub(super) mod tests {
     fn statements_name_every_table() {
         let table = |number| {
             let id = TableId { schema: "public".to_owned(), name: format!("t{number}") };
-            TableFacts { id, readable: false, owned: false, identity: b'd', keyed: false }
+            TableFacts { id, readable: false, owned: false, owner: None, identity: b'd', keyed: false }
         };
         let tables: Vec<_> = (0..25).map(table).collect();
         let keyless = tables.iter().map(|table| (table.id.clone(), table.id.clone())).collect();

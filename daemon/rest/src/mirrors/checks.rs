@@ -59,7 +59,11 @@ pub(super) async fn examine(rest: &RestState, definition: &Definition) -> Result
     match &source {
         Err(cause) if is_usable(&of_source) => of_source = vec![error(SOURCE, cause.to_string())],
         Err(_) => {}
-        Ok(source) => of_source.extend(source_errors(definition, source)),
+        Ok(source) => {
+            // The source's own message about an empty selection names keys that the user has not written.
+            of_source.retain(|finding| !source.tables.is_empty() || !finding.message.starts_with(TABLES_KEY));
+            of_source.extend(source_errors(definition, source));
+        }
     }
     if is_usable(&of_sink) {
         let tables = source.as_ref().map(|source| source.tables.clone()).unwrap_or_default();
@@ -151,9 +155,12 @@ fn source_errors(definition: &Definition, source: &SourceSurvey) -> Vec<MirrorFi
         );
         found.push(error(SOURCE, text));
     }
-    if source.tables.is_empty() && definition.source.contains_key(TABLES_KEY) {
-        let text =
-            "no table is selected; a pattern must match the whole of schema.table, as 'public\\.(orders|items)' does";
+    if source.tables.is_empty() {
+        let text = if definition.source.contains_key(TABLES_KEY) {
+            "no table is selected; a pattern must match the whole of schema.table, as 'public\\.(orders|items)' does"
+        } else {
+            "the database has no table; name another database, or create a table first"
+        };
         found.push(error(SOURCE, text));
     }
     found

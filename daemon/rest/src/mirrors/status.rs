@@ -19,6 +19,8 @@ use std::collections::BTreeMap;
 /// The healths from worst to best. In the first [`NOT_RUNNING`], no record moves.
 const HEALTHS: [&str; 7] = ["FAILED", "STALLED", "STOPPED", "PAUSED", "DEGRADED", "STARTING", "HEALTHY"];
 const NOT_RUNNING: usize = 4;
+/// What a sink says of a table that it does not write. Its other causes, such as a discarded reload, are warnings.
+const SINK_STOP: &str = "has stopped";
 const SLOT_GAUGE: &str = "postgres_slot_retained_bytes";
 
 /// What the connectors of a mirror report.
@@ -28,6 +30,7 @@ pub(super) struct Reports {
     pub offsets: Offsets,
     pub progress: Progress,
     pub changes: Vec<ChangedTable>,
+    pub source_causes: Vec<String>,
     pub sink_causes: Vec<String>,
     /// The sink's lag by topic.
     pub lags: BTreeMap<String, u64>,
@@ -56,6 +59,7 @@ pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> 
             .and_then(|body| body["tasks"][0]["progress"].as_object().map(Progress::from_json))
             .unwrap_or_default(),
         changes,
+        source_causes: of_source.causes.clone(),
         sink_causes: of_sink.causes.clone(),
         lags: lags.collect(),
         verdicts: verdicts.map(|table| (table.table.clone(), table.verdict)).collect(),
@@ -119,23 +123,28 @@ pub(super) fn tables(reports: &Reports) -> Vec<MirrorTable> {
             topic.is_some_and(|topic| mentions(cause, topic))
                 || names.iter().any(|name| mentions(cause, &format!("table {name}")))
         };
-        let stops: Vec<_> = reports.sink_causes.iter().filter(is_about).cloned().collect();
+        let of_sink: Vec<_> = reports.sink_causes.iter().filter(is_about).collect();
+        // The source names a table that it does not follow if it holds the table, or cannot read it.
+        let is_unread = |cause: &&String| copy.phase != Phase::Following && mentions(cause, table);
+        let of_source: Vec<_> = reports.source_causes.iter().filter(is_unread).collect();
+        let is_stopped = !of_source.is_empty() || of_sink.iter().any(|cause| cause.contains(SINK_STOP));
         let rows_read = reading().find(|item| item.name == *table).map(|item| item.rows.done);
         let lag = topic.and_then(|topic| reports.lags.get(topic)).copied();
         let state = match () {
             () if matches!(copy.phase, Phase::Gone | Phase::Superseded) => TableState::Dropped,
-            () if !stops.is_empty() || !reports.is_running => TableState::Stopped,
+            () if is_stopped || !reports.is_running => TableState::Stopped,
             () if rows_read.is_some() => TableState::Copying,
             () if change.is_some_and(|change| !change.causes.is_empty()) => TableState::OutOfDate,
             () if lag.is_none() || copy.phase != Phase::Following => TableState::Waiting,
             () => TableState::Streaming,
         };
-        let remarks = change.into_iter().flat_map(|change| change.causes.iter().chain(&change.notices)).cloned();
+        let remarks = change.into_iter().flat_map(|change| change.causes.iter().chain(&change.notices));
+        let remarks = remarks.filter(|remark| !of_source.iter().any(|cause| cause.contains(*remark)));
         MirrorTable {
             table: (*table).to_owned(),
             topic: topic.map(str::to_owned),
             state,
-            details: stops.into_iter().chain(remarks).collect(),
+            details: of_source.iter().copied().chain(of_sink).chain(remarks).cloned().collect(),
             rows_read,
             lag,
             verdict: names.iter().find_map(|name| reports.verdicts.get(name)).copied(),

@@ -70,6 +70,7 @@ fn neither_a_plan_nor_an_error_has_a_password() {
         ("postgres://u:hush/d", "host or port"),
         ("postgres://u:hush%@h/d", "% escape"),
         ("postgres://u@h/d?password=a&hush", "no value"),
+        ("postgres://u@h/d?password=a&hush=b", "unknown parameter in position 2"),
         ("postgres://u:hush@h/d?ssl=true", "unknown parameter ssl; it takes sslmode"),
         ("postgres://u:hush@h/d?sslmode=require&sslmode=disable", "twice"),
         ("postgres://u:hush@h", "a database"),
@@ -121,14 +122,20 @@ fn each_table_has_its_own_state() {
             history("public.a", "a", "following"),
             history("public.a_b", "a_b", "following"),
             history("public.dropped", "dropped", "gone"),
+            history("public.held", "held", "held"),
             history("public.new", "old", "reloading"),
             history("public.old", "old", "vacated"),
         ],
-        sink_causes: vec!["the table of topic m.a_b has stopped: a view depends on a column".to_owned()],
+        source_causes: vec!["table public.held is held: the server is another one".to_owned()],
+        sink_causes: vec![
+            "the table of topic m.a_b has stopped: a view depends on a column".to_owned(),
+            "a reload of table a was discarded".to_owned(),
+        ],
         lags: [("m.a".to_owned(), 3)].into(),
         ..Reports::default()
     };
     let states: Vec<_> = tables(&reports).into_iter().map(|table| (table.state, table.lag)).collect();
-    let expected = [TableState::Streaming, TableState::Stopped, TableState::Dropped, TableState::Waiting];
-    assert_eq!(states, expected.into_iter().zip([Some(3), None, None, None]).collect::<Vec<_>>());
+    let expected =
+        [TableState::Streaming, TableState::Stopped, TableState::Dropped, TableState::Stopped, TableState::Waiting];
+    assert_eq!(states, expected.into_iter().zip([Some(3), None, None, None, None]).collect::<Vec<_>>());
 }

@@ -101,7 +101,13 @@ impl Parser<'_> {
             let Some((names, kind)) = known.iter().find(|(names, _)| names.contains(&name)) else {
                 let all: Vec<_> = known.iter().map(|(names, _)| names[0]).collect();
                 let fix = if all.is_empty() { "none".to_owned() } else { all.join(", ") };
-                return Err(self.invalid(format!("the URL has the unknown parameter {name}; it takes {fix}")));
+                // After an unescaped &, the name would be the rest of a password.
+                let which = if parameters.is_empty() {
+                    format!("the unknown parameter {name}")
+                } else {
+                    format!("an unknown parameter in position {}", parameters.len() + 1)
+                };
+                return Err(self.invalid(format!("the URL has {which}; it takes {fix}")));
             };
             if parameters.iter().any(|(earlier, _)| *earlier == names[0]) {
                 return Err(self.invalid(format!("the URL has the parameter {name} twice")));

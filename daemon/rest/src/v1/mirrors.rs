@@ -157,7 +157,7 @@ pub enum TableState {
     Streaming,
     /// It has changed without row events, and its copy is not corrected yet.
     OutOfDate,
-    /// An error has stopped it, or a connector is not running.
+    /// An error has stopped it, the source holds it, or a connector is not running.
     Stopped,
     /// The source no longer has it. Its copy stays.
     Dropped,

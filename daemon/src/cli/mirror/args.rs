@@ -60,7 +60,10 @@ pub(in crate::cli) struct MirrorArgs {
 impl MirrorArgs {
     pub(super) fn request(&self) -> Result<MirrorRequest, CliError> {
         if !self.surplus.is_empty() {
-            return Err(CliError::config("there is more than one source; write: levada mirror SOURCE --to TARGET"));
+            let form = if self.print.is_some() { " --print=DIR" } else { "" };
+            return Err(CliError::config(format!(
+                "there is more than one source; write: levada mirror SOURCE --to TARGET{form}"
+            )));
         }
         let (source, target) = (self.source.clone().unwrap_or_default(), self.to.clone().unwrap_or_default());
         Ok(MirrorRequest {
