@@ -19,6 +19,7 @@ import iceberg_servers
 import levada
 import mariadb
 import postgres
+import rights
 from test_openapi import Recorder
 from test_ui import View, browser  # noqa: F401
 
@@ -124,6 +125,7 @@ def test_a_mirror_in_sqlite_is_created_repeated_removed_and_created_again(shop):
     documented = Recorder(shop.node.rest_url)
     assert {table["verdict"] for table in documented.get(f"/v1/mirrors/{shop.name}").body["tables"]} == {"equal"}
     assert documented.get(f"/v1/mirrors/{shop.name}/source").body["slot_bytes"] is not None
+    assert re.search(r"^database.password +\[hidden\]", shop.levada("connectors", "describe", f"{shop.name}-source"), re.MULTILINE)
 
     assert "exists" in shop.mirror("sqlite:./copy.db")
     assert "exists with another connection.url" in shop.mirror("sqlite:other.db", code=2)
@@ -184,6 +186,7 @@ def test_wrong_requests_create_nothing_and_show_no_password(shop, server, keys):
         ([f"postgres://app@127.0.0.1:{server.port}/postgres", "--to", "sqlite:copy.db"], "has no table"),
         ([shop.url, "--to", "sqlite:copy.db", "--tables", "("], "table.include.list"),
         ([shop.url, "--to", f"mysql://u:hush@127.0.0.1:{levada.free_port()}/d"], "target: cannot connect"),
+        ([shop.url, "--to", f"postgres://writer@{place}"], "LEVADA_TARGET_PASSWORD"),
         ([shop.url, "--to", untrusted], "target: connection.url"),
         ([untrusted, "--to", "sqlite:copy.db"], "source: database.sslmode"),
         ([f"postgres://app:hush-wrong@{place}", "--to", "sqlite:copy.db"], "password authentication failed"),
@@ -270,6 +273,17 @@ def test_any_node_of_a_cluster_creates_and_removes_a_mirror(shop, cluster):
     assert shop.objects() == connect.Connect(second).get("/connectors").body == []
 
 
+@pytest.mark.long
+def test_only_an_admin_creates_and_removes_a_mirror(shop, daemons):
+    url = rights.start_node(daemons, "group").rest_url
+    admin, operator = ({"LEVADA_URL": url, "LEVADA_USER": user, "LEVADA_PASSWORD": rights.PASSWORD} for user in ("boss", "operator"))
+    assert "admin" in shop.mirror("sqlite:copy.db", code=1, **operator)
+    assert verified(shop.mirror("sqlite:copy.db", "--wait", **admin))["orders"] == 3
+    assert "admin" in shop.levada("mirror", "--remove", shop.name, code=1, **operator)
+    assert "warning" not in shop.levada("mirror", "--remove", shop.name, **admin)
+    assert shop.objects() == []
+
+
 def test_the_web_ui_picks_tables_and_shows_their_state(shop, browser):  # noqa: F811
     odd = "public.<b>a,(b"
     shop.sql('CREATE TABLE "<b>a,(b" (id int PRIMARY KEY); ANALYZE orders')
@@ -331,4 +345,8 @@ def test_a_table_that_a_view_blocks_stops_alone_and_ends_the_wait(server, node, 
     server.sql("DROP VIEW faxes", "reports")
     levada.wait_for(lambda: shop.rest.get("/v1/mirrors/store").body["health"] == "HEALTHY", 120, "the table resumes")
     assert verified(shop.mirror(target, "--wait"))["public.customers"] == 1200
+
+    server.sql("CREATE TABLE of_another_role (id int PRIMARY KEY)", "store")
+    levada.wait_for(lambda: shop.rest.get("/v1/mirrors/store").body["health"] == "DEGRADED", 120, "the table is reported")
+    assert "public.of_another_role is not mirrored" in shop.mirror(target, "--wait", code=1)
     shop.levada("mirror", "--remove", "store")

@@ -131,7 +131,7 @@ pub(crate) fn builtin(registry: &mut Registry) {
 
 /// The databases that `levada mirror` can use in this build.
 pub(super) fn mirrors() -> Mirrors {
-    let mirrors = Mirrors::default();
+    let mirrors = Mirrors::new(levada_rest::router);
     #[cfg(feature = "postgres")]
     let mirrors = mirrors
         .with_source(levada_connector_postgres::survey_source, levada_connector_postgres::release_source)

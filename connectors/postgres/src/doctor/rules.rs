@@ -388,7 +388,7 @@ fn mirror(facts: &Facts, findings: &mut Findings) {
     let sql: Vec<_> = keyless.iter().map(|id| format!("ALTER TABLE {} REPLICA IDENTITY FULL;", id.quoted())).collect();
     let now = match keyless.len() {
         0 => String::new(),
-        count => format!(" {count} captured tables have no key now, so it will run: {}", sql.join(" ")),
+        _ => format!(" For the tables that have no key now, it will run: {}", sql.join(" ")),
     };
     let text = format!(
         "the connector sets REPLICA IDENTITY FULL on each table without a usable key, which takes a short exclusive lock. When \

@@ -24,7 +24,7 @@ pub(super) struct Api {
 
 impl Api {
     pub(super) fn new(rest: &RestState, headers: &HeaderMap) -> Self {
-        Self { router: crate::router(rest.clone()), authorization: headers.get(header::AUTHORIZATION).cloned() }
+        Self { router: (rest.mirrors.router)(rest.clone()), authorization: headers.get(header::AUTHORIZATION).cloned() }
     }
 
     /// Reads a resource; `None` if that fails.

@@ -17,6 +17,8 @@ type Result<T, E = RestError> = std::result::Result<T, E>;
 
 const SOURCE: &str = "source";
 const TARGET: &str = "target";
+/// How the PostgreSQL client says that it has no password to send.
+const NO_PASSWORD: &str = "password missing";
 /// The tables that a message names.
 const NAMED_TABLES: usize = 20;
 
@@ -91,6 +93,10 @@ async fn doctor(rest: &RestState, side: &str, name: &str, config: &Config) -> Re
         side: side.to_owned(),
         is_error: finding.severity == "error",
         message: match finding.key.filter(|key| !finding.message.contains(key)) {
+            _ if finding.message.ends_with(NO_PASSWORD) => format!(
+                "the server asks for a password; give it in the URL, in LEVADA_{}_PASSWORD, or with --{side}-password-file",
+                side.to_ascii_uppercase()
+            ),
             Some(key) => format!("{key}: {}", finding.message),
             None => finding.message,
         },

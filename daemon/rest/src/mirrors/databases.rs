@@ -1,7 +1,8 @@
-//! The functions of the built-in connectors that a mirror needs beyond the connector API. The binary supplies them.
+//! What the binary supplies to mirrors: the functions of the built-in connectors beyond the connector API, and the router.
 
 use super::endpoint::TargetKind;
-use crate::error::RestError;
+use crate::{RestState, error::RestError};
+use axum::Router;
 use levada_connector_api::{Config, Result};
 use levada_connector_cdc::mirror::survey::{SourceSurvey, SourceTable, TargetSurvey};
 use tokio::sync::Mutex;
@@ -12,8 +13,10 @@ type ReleaseSource = fn(&Config, bool) -> Result<Vec<String>>;
 type SurveyTarget = fn(&Config, &[SourceTable]) -> Result<TargetSurvey>;
 
 /// The databases that mirrors can use in this build. All functions block.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Mirrors {
+    /// Builds the routes through which a mirror's connectors are managed.
+    pub(super) router: fn(RestState) -> Router,
     source: Option<(SurveySource, ReleaseSource)>,
     targets: Vec<(TargetKind, SurveyTarget)>,
     /// Held while a mirror is created or removed.
@@ -21,6 +24,11 @@ pub struct Mirrors {
 }
 
 impl Mirrors {
+    /// Supports no database yet. `router` is the crate's own, which depends on this module.
+    pub fn new(router: fn(RestState) -> Router) -> Self {
+        Self { router, source: None, targets: Vec::new(), changing: Mutex::default() }
+    }
+
     /// Adds PostgreSQL as a source.
     #[must_use]
     pub fn with_source(self, survey: SurveySource, release: ReleaseSource) -> Self {

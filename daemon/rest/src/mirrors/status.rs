@@ -126,8 +126,8 @@ pub(super) fn tables(reports: &Reports) -> Vec<MirrorTable> {
         let of_sink: Vec<_> = reports.sink_causes.iter().filter(is_about).collect();
         // The source names a table that it does not follow if it holds the table, or cannot read it.
         let is_unread = |cause: &&String| copy.phase != Phase::Following && mentions(cause, table);
-        let of_source: Vec<_> = reports.source_causes.iter().filter(is_unread).collect();
-        let is_stopped = !of_source.is_empty() || of_sink.iter().any(|cause| cause.contains(SINK_STOP));
+        let of_source = reports.source_causes.iter().rfind(is_unread);
+        let is_stopped = of_source.is_some() || of_sink.iter().any(|cause| cause.contains(SINK_STOP));
         let rows_read = reading().find(|item| item.name == *table).map(|item| item.rows.done);
         let lag = topic.and_then(|topic| reports.lags.get(topic)).copied();
         let state = match () {
@@ -139,12 +139,12 @@ pub(super) fn tables(reports: &Reports) -> Vec<MirrorTable> {
             () => TableState::Streaming,
         };
         let remarks = change.into_iter().flat_map(|change| change.causes.iter().chain(&change.notices));
-        let remarks = remarks.filter(|remark| !of_source.iter().any(|cause| cause.contains(*remark)));
+        let remarks = remarks.filter(|remark| of_source != Some(*remark));
         MirrorTable {
             table: (*table).to_owned(),
             topic: topic.map(str::to_owned),
             state,
-            details: of_source.iter().copied().chain(of_sink).chain(remarks).cloned().collect(),
+            details: of_source.into_iter().chain(of_sink).chain(remarks).cloned().collect(),
             rows_read,
             lag,
             verdict: names.iter().find_map(|name| reports.verdicts.get(name)).copied(),

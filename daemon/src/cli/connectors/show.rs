@@ -1,12 +1,13 @@
 //! Lists connectors, and shows one.
 
-use super::{Overview, overview, overview::progress_text, overview_of};
+use super::{Overview, overview, overview::progress_text, overview_of, secrets::Secrets};
 use crate::cli::{
     CliError,
     output::{Cell, Format, Output, Table, Tone, clean, painted},
     remote::{Rest, decode},
 };
 use jiff::Timestamp;
+use levada_connect::validate::RawConfig;
 use levada_rest::v1::{ConnectorEvent, ConnectorEvents};
 use serde_json::{Value as Json, json};
 use std::fmt::Write;
@@ -49,7 +50,10 @@ pub(super) async fn get(rest: &Rest, name: &str, format: Format) -> Result<(), C
     let definition = rest.get(&["v1", "connectors", name, "definition"]).await.unwrap_or_default();
     let defaults = definition.get("preset_defaults");
     let defaults_text = defaults.map(|defaults| key_table("PRESET KEY", defaults, painted())).unwrap_or_default();
-    let text = describe(&found, &config, &topics, painted()) + &defaults_text + &newest_events(&events, painted());
+    // A node without REST users returns secrets. They are hidden from the terminal, and programs still get them with `-o json`.
+    let raw: RawConfig = decode(&config)?;
+    let masked = json!(Secrets::of(rest, &[&raw]).await.unwrap_or_default().masked(&raw));
+    let text = describe(&found, &masked, &topics, painted()) + &defaults_text + &newest_events(&events, painted());
     let mut data = json!(found);
     data["config"] = config;
     if let Some(defaults) = defaults {

@@ -20,7 +20,7 @@ const POLL: Duration = Duration::from_millis(300);
 /// A table's numbers are printed at most this often. A new state is printed at once.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a connector or table may be stopped before the wait ends. It may be starting, or about to retry.
-const PATIENCE: Duration = Duration::from_secs(15);
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 /// The verification waits for the sink to write the whole copy, which its default limit may not allow.
 const VERIFICATION_TIMEOUT_MS: u64 = 30 * 86_400_000;
 /// A run is inconclusive if it meets a migration, or a topic that the sink has not found yet.
@@ -42,7 +42,7 @@ struct Watcher<'a> {
 
 impl Watcher<'_> {
     async fn run(mut self) -> Result<(Json, Report), CliError> {
-        while !is_read(&self.poll().await?) {}
+        while !is_read(self.plan, &self.poll().await?) {}
         say("verifying");
         for _ in 1..VERIFICATION_ATTEMPTS {
             let (data, report) = self.verify().await?;
@@ -91,9 +91,10 @@ impl Watcher<'_> {
         let mirror: Mirror = decode(&self.rest.get(&["v1", "mirrors", &self.plan.name]).await?)?;
         mirror.tables.iter().for_each(|table| self.show(table));
         let is_stopped = !matches!(mirror.health.as_str(), "HEALTHY" | "STARTING" | "DEGRADED")
-            || mirror.tables.iter().any(|table| table.state == TableState::Stopped);
+            || mirror.tables.iter().any(|table| table.state == TableState::Stopped)
+            || lacks_table(self.plan, &mirror);
         self.stopped_at = is_stopped.then(|| self.stopped_at.unwrap_or_else(Instant::now));
-        if self.stopped_at.is_none_or(|since| since.elapsed() < PATIENCE) {
+        if self.stopped_at.is_none_or(|since| since.elapsed() < STOP_TIMEOUT) {
             return Ok(mirror);
         }
         let Mirror { name, health, causes, .. } = mirror;
@@ -120,8 +121,18 @@ impl Watcher<'_> {
 }
 
 /// Whether the source has read all tables, and the sink has found their topics.
-fn is_read(mirror: &Mirror) -> bool {
+fn is_read(plan: &MirrorPlan, mirror: &Mirror) -> bool {
     let is_pending =
         |table: &MirrorTable| matches!(table.state, TableState::Waiting | TableState::Copying | TableState::Stopped);
-    mirror.phase == "streaming" && !mirror.tables.is_empty() && !mirror.tables.iter().any(is_pending)
+    mirror.phase == "streaming"
+        && !mirror.tables.is_empty()
+        && !mirror.tables.iter().any(is_pending)
+        && !lacks_table(plan, mirror)
+}
+
+/// Whether a cause concerns a selected table that the source does not report, such as one that it may not publish.
+fn lacks_table(plan: &MirrorPlan, mirror: &Mirror) -> bool {
+    let is_named = |table: &str| mirror.causes.iter().any(|cause| cause.contains(&format!("table {table} ")));
+    let is_reported = |table: &str| mirror.tables.iter().any(|reported| reported.table == table);
+    plan.tables.iter().any(|planned| is_named(&planned.table) && !is_reported(&planned.table))
 }

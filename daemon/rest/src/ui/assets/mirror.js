@@ -10,13 +10,13 @@ const figure = (name, value) => h("div", {}, h("dt", {}, name), h("dd", {}, valu
 
 /** `estimates` returns the rows of a table by the source's statistics. */
 const row = estimates => ({ table: name }) => {
-  const shown = h("td.near"), size = h("td.num"), lag = h("td.num"), verdict = h("td.near"), details = h("td.address.soft");
+  const shown = h("td.near"), size = h("td.num"), lag = h("td.num"), verdict = h("td.near"), details = h("td.address.soft.remarks");
   return { element: h("tr", {}, h("td.name", {}, name), shown, size, lag, verdict, details), update(now) {
     fill(shown, label(now.state));
     say(size, now.rows_read === null ? count(estimates(name)) : `${count(now.rows_read)} read`);
     say(lag, short(now.lag));
     fill(verdict, now.verdict ? label(now.verdict) : "–");
-    say(details, now.details.join("; "));
+    say(details, now.details.map(text => text.replace(/^task \d+: /, "")).join("; "));
   } };
 };
 
@@ -53,7 +53,8 @@ export function show({ main, life, parts: [name] }) {
     fill(figures, figure("Tables", count(mirror.tables.length)), figure("Lag in records", short(mirror.lag)),
       figure("WAL in the slot", bytes(mirror.slot_bytes ?? database?.slot_bytes)),
       figure("Last verification", verification ? [verification.verdict.replace("_", " "), h("small", {}, ` ${ago(verification.finished_ms)} ago`)] : "never"));
-    fill(causes, mirror.causes.map(cause => h("p.finding.error", {}, cause)));
+    const details = mirror.tables.flatMap(one => one.details), isOfTable = cause => details.some(text => cause.endsWith(text));
+    fill(causes, mirror.causes.filter(cause => !isOfTable(cause)).map(cause => h("p.finding.error", {}, cause)));
     rows(body, mirror.tables, one => one.table, row(key => estimates.get(key)));
   }
   life.watch(async signal => { mirror = await get(at, signal); draw(); }, 2000);
