@@ -234,6 +234,7 @@ def in_iceberg(warehouse):
     return sorted((row["id"], row["item"]) for row in warehouse.load("public.orders").scan().to_arrow().to_pylist())
 
 
+@pytest.mark.long
 def test_a_mirror_in_mariadb(shop, tmp_path):
     target = mariadb.Server(tmp_path / "mariadb")
     try:

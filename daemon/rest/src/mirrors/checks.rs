@@ -82,6 +82,13 @@ pub(super) async fn examine(rest: &RestState, definition: &Definition) -> Result
         }
     }
     plan.findings = [of_source, of_sink, topic_errors(rest, name).await?].concat();
+    for MirrorFinding { side, message, .. } in plan.findings.iter_mut().filter(|one| one.message.ends_with(NO_PASSWORD))
+    {
+        *message = format!(
+            "the server asks for a password; give it in the URL, in LEVADA_{}_PASSWORD, or with --{side}-password-file",
+            side.to_ascii_uppercase()
+        );
+    }
     plan.findings.sort_by_key(|finding| !finding.is_error);
     Ok(plan)
 }
@@ -93,10 +100,6 @@ async fn doctor(rest: &RestState, side: &str, name: &str, config: &Config) -> Re
         side: side.to_owned(),
         is_error: finding.severity == "error",
         message: match finding.key.filter(|key| !finding.message.contains(key)) {
-            _ if finding.message.ends_with(NO_PASSWORD) => format!(
-                "the server asks for a password; give it in the URL, in LEVADA_{}_PASSWORD, or with --{side}-password-file",
-                side.to_ascii_uppercase()
-            ),
             Some(key) => format!("{key}: {}", finding.message),
             None => finding.message,
         },
