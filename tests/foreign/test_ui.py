@@ -243,7 +243,7 @@ def test_a_snapshot_is_started_paused_and_stopped(browser, daemons, database):
         "database.dbname": "postgres", "snapshot.mode": "no_data", "incremental.snapshot.chunk.size": 1}).status == 201
     page = view.open("connector/shop")
     page.get_by_role("button", name="Start snapshot").click()
-    page.get_by_label("Tables").fill("public.items")
+    page.get_by_label("Tables, one per line").fill("public.items")
     page.get_by_role("dialog").get_by_role("button", name="Start").click()
     card = page.get_by_role("region", name="Snapshot")
     expect(card).to_contain_text(re.compile(r"Incremental snapshot: \d+ %, about .* left"), timeout=90_000)
