@@ -44,8 +44,8 @@ MIGRATIONS = [
     "TRUNCATE {t}",
     "VACUUM FULL {t}",
     "ALTER TABLE {t} RENAME TO {new}",
-    "CREATE TABLE {new} (LIKE {t} INCLUDING ALL); INSERT INTO {new} SELECT * FROM {t} WHERE {key} % 3 > 0; DROP TABLE {t}; "
-    "ALTER TABLE {new} RENAME TO {t}",
+    ("CREATE TABLE {new} (LIKE {t} INCLUDING ALL); INSERT INTO {new} SELECT * FROM {t} WHERE {key} % 3 > 0; DROP TABLE {t}; "
+     "ALTER TABLE {new} RENAME TO {t}"),
     "CREATE TABLE {new} (id int PRIMARY KEY, a text); INSERT INTO {new} SELECT g, 'n' FROM generate_series(1, 20) g",
     "CREATE TABLE {new} (id int PRIMARY KEY, a text); DROP TABLE {t}",
     "ALTER TABLE parts DETACH PARTITION parts_low",
