@@ -41,7 +41,7 @@ pub(in crate::cli) struct MirrorArgs {
     /// Show each table's progress, and end with a verification
     #[arg(long)]
     pub wait: bool,
-    /// Write the two connector files into this directory, and create nothing [default: the current directory]
+    /// Write the two connector files, and create nothing. `--print` uses the current directory, and `--print=DIR` another
     #[arg(long, value_name = "DIR", num_args = 0..=1, require_equals = true, default_missing_value = ".", conflicts_with = "wait")]
     pub print: Option<PathBuf>,
     /// File whose first line is the source's password; `-` is standard input
