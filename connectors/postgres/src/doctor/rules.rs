@@ -331,7 +331,7 @@ fn foreign(config: &SourceConfig, facts: &Facts, tables: &[&TableId], fix: &str,
     findings.add("publication.autocreate.mode", Error, text);
 }
 
-/// The SQL that gives the role the rights of these tables' owners. No owner loses a right, and the role becomes no superuser.
+/// The SQL that gives the role the privileges of these tables' owners. No owner loses any, and the role becomes no superuser.
 fn owning(facts: &Facts, tables: &[&TableId]) -> String {
     let (role, named) = (identifier(&facts.role), tables.iter().copied().collect::<BTreeSet<_>>());
     let (mut owners, mut taken) = (BTreeSet::new(), BTreeSet::new());
