@@ -148,16 +148,30 @@ pub(super) fn report(source: &str, tables: &[ChangedTable], health: &mut Health)
         if outdated_sinks.is_empty() && !needs_confirmation {
             health.findings.push(text);
         } else {
-            health.causes.push(CauseKind::TableChanged.with(text));
-            if health.state == HealthState::Healthy {
-                health.state = HealthState::Degraded;
-            }
+            degrade(health, text);
         }
     }
     if let Some(more) = tables.len().checked_sub(NAMED_TABLES).filter(|more| *more > 0) {
         health
             .findings
             .push(format!("{more} more tables have changed; `levada resync {source}` takes all reported tables"));
+    }
+}
+
+/// Adds a sink's outdated copies of a source's tables to the sink's health.
+pub(super) fn report_copies(sink: &str, source: &str, tables: &[ChangedTable], health: &mut Health) {
+    let outdated = tables.iter().filter(|changed| changed.outdated_sinks.iter().any(|name| name == sink));
+    for ChangedTable { table, .. } in outdated.take(NAMED_TABLES) {
+        let (source, word) = (shell_word(source), shell_word(table));
+        let remedy = format!("`levada why {source}` has the cause, and `levada resync {source} {word}` corrects it");
+        degrade(health, format!("its copy of {table} is out of date; {remedy}"));
+    }
+}
+
+fn degrade(health: &mut Health, cause: String) {
+    health.causes.push(CauseKind::TableChanged.with(cause));
+    if health.state == HealthState::Healthy {
+        health.state = HealthState::Degraded;
     }
 }
 

@@ -239,8 +239,12 @@ impl View {
         if let Some(last) = self.last_verification(name) {
             verdicts::report(name, &last, &mut health);
         }
-        if let Some(tables) = self.changed_tables.read().get(name) {
-            table_reports::report(name, tables, &mut health);
+        for (source, tables) in self.changed_tables.read().iter() {
+            if source == name {
+                table_reports::report(source, tables, &mut health);
+            } else {
+                table_reports::report_copies(name, source, tables, &mut health);
+            }
         }
         health.findings.extend(self.unfollowed_mirror(name).map(|source| {
             format!(
