@@ -26,6 +26,7 @@ use levada_broker_coordinator::transaction::{TRANSACTIONS_TOPIC, TransactionCoor
 use levada_broker_log::{
     LogConfig, LogError, LogManager, LogManagerOptions, OpenError, PartitionLog, RAFT_DIR, TopicPartition,
 };
+use levada_broker_quorum::node_level;
 use levada_broker_quorum::raft::{RaftError, RaftOptions, RaftQuorum, Start};
 use levada_broker_quorum::{
     METADATA_TOPIC, METADATA_TOPIC_ID, MetadataImage, MetadataQuorum, ProducerIdAllocator, QuorumHandle,
@@ -215,6 +216,13 @@ impl Broker {
     /// The newest cluster metadata.
     pub fn image(&self) -> Arc<MetadataImage> {
         self.inner.services.quorum.image()
+    }
+
+    /// Whether every node of the cluster runs a release that supports transparent compression.
+    pub fn supports_transparent_compression(&self) -> bool {
+        // Until a joining node has caught up, its metadata can look like that of a single node.
+        self.inner.services.cluster.has_caught_up()
+            && node_level::all_reach(&self.image(), node_level::TRANSPARENT_COMPRESSION)
     }
 
     /// The credentials with which this node authenticates to the other nodes of its cluster.

@@ -17,7 +17,7 @@ use super::voters::{awaits_vote, voters_of};
 use levada_broker_log::LogManager;
 use levada_broker_quorum::cluster::{Registration, TopicRules, change_states, register, transfer_leadership, withdraw};
 use levada_broker_quorum::raft::{NodeId, RaftQuorum};
-use levada_broker_quorum::{BrokerState, MetadataImage, QuorumError, change};
+use levada_broker_quorum::{BrokerState, MetadataImage, QuorumError, change, node_level};
 use levada_broker_replica::incomplete_replicas;
 
 /// The backoff after a failed change, and the time between two checks of the disk's health.
@@ -44,6 +44,8 @@ enum Step {
     Register,
     /// This incarnation is registered, but its state does not match the disk's health.
     ChangeState,
+    /// The metadata does not show yet that this node runs this release.
+    RaiseLevel,
     /// The registration is up to date.
     Nothing,
     /// The node was removed from the cluster.
@@ -81,6 +83,7 @@ impl Registrar {
             let done = match step {
                 Step::Register => self.announce(&raft).await,
                 Step::ChangeState => self.change_state(&raft).await,
+                Step::RaiseLevel => self.raise_level(&raft).await,
                 Step::Wait | Step::Nothing => Ok(()),
                 Step::Removed => {
                     tracing::error!(
@@ -115,6 +118,7 @@ impl Registrar {
             None => Step::Removed,
             Some(broker) if broker.incarnation != self.node.incarnation => Step::Register,
             Some(broker) if broker.state != wanted_state(image, broker.id, self.disk.health()) => Step::ChangeState,
+            Some(broker) if node_level::raise(image, broker.id).is_some() => Step::RaiseLevel,
             Some(_) => Step::Nothing,
         }
     }
@@ -127,6 +131,11 @@ impl Registrar {
             let states = is_due.then(|| (me, wanted_state(image, me, self.disk.health())));
             Ok((change_states(image, &states.into_iter().collect()), ()))
         };
+        change(&Committed(raft.clone()), decide).await.map(drop)
+    }
+
+    async fn raise_level(&self, raft: &Arc<RaftQuorum>) -> Result<(), QuorumError> {
+        let decide = |image: &MetadataImage| Ok((Vec::from_iter(node_level::raise(image, self.node.id())), ()));
         change(&Committed(raft.clone()), decide).await.map(drop)
     }
 

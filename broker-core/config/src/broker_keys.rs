@@ -118,6 +118,13 @@ const LOG_KEYS: &[KeyDef] = &[
         "Replication factor of topics that do not set their own.",
     ),
     fixed("delete.topic.enable", KeyType::Boolean, Some("true"), Allowed::Any, "Allow topics to be deleted."),
+    dynamic(
+        "fetch.decompression.enable",
+        KeyType::Boolean,
+        Some("true"),
+        Allowed::Any,
+        "Decompress for Kafka consumers what Levada's sources compressed by default; with false, consumers get the stored zstd batches.",
+    ),
     fixed(
         "fetch.max.bytes",
         KeyType::Int,
@@ -130,7 +137,7 @@ const LOG_KEYS: &[KeyDef] = &[
         KeyType::Long,
         Some("67108864"),
         Allowed::Range(0, MAX),
-        "Memory for fetch responses in flight, across all connections; beyond it, responses are sent from the files.",
+        "Memory for fetch responses in flight, across all connections; beyond it, responses are sent from the files, or hold one decompressed batch.",
     ),
     fixed(
         "group.consumer.heartbeat.interval.ms",

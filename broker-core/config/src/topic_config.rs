@@ -41,6 +41,8 @@ pub struct TopicConfig {
     pub compression_type: String,
     /// `delete.retention.ms`.
     pub delete_retention_ms: i64,
+    /// `fetch.decompression.enable`.
+    pub fetch_decompression: bool,
     /// `file.delete.delay.ms`.
     pub file_delete_delay_ms: i64,
     /// `flush.messages`.
@@ -144,6 +146,7 @@ impl TopicConfig {
             compact: has("compact"),
             compression_type: text("compression.type").trim().to_owned(),
             delete_retention_ms: long("delete.retention.ms"),
+            fetch_decompression: parse_bool(&text("fetch.decompression.enable")).unwrap_or(true),
             file_delete_delay_ms: long("file.delete.delay.ms"),
             flush_messages: long("flush.messages"),
             flush_ms: long("flush.ms"),

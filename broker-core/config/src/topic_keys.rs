@@ -62,6 +62,13 @@ pub const TOPIC_KEYS: &[KeyDef] = &[
         "How long a compacted topic keeps tombstones.",
     ),
     key(
+        "fetch.decompression.enable",
+        KeyType::Boolean,
+        "true",
+        Allowed::Any,
+        "Decompress for Kafka consumers what Levada's sources compressed by default; with false, consumers get the stored zstd batches.",
+    ),
+    key(
         "file.delete.delay.ms",
         KeyType::Long,
         "60000",
@@ -129,7 +136,7 @@ pub const TOPIC_KEYS: &[KeyDef] = &[
         KeyType::Int,
         "1048588",
         Allowed::Range(0, INT_MAX),
-        "Largest record batch accepted, as stored.",
+        "Largest record batch accepted, as its producer sent it; a batch that Levada compressed by default counts decompressed.",
     ),
     key(
         "message.timestamp.after.max.ms",
@@ -235,6 +242,7 @@ pub fn broker_synonyms(topic_key: &str) -> &'static [(&'static str, i64)] {
         "compression.type" => &[("compression.type", 1)],
         "compression.zstd.level" => &[("compression.zstd.level", 1)],
         "delete.retention.ms" => &[("log.cleaner.delete.retention.ms", 1)],
+        "fetch.decompression.enable" => &[("fetch.decompression.enable", 1)],
         "file.delete.delay.ms" => &[("log.segment.delete.delay.ms", 1)],
         "flush.messages" => &[("log.flush.interval.messages", 1)],
         "flush.ms" => &[("log.flush.interval.ms", 1)],

@@ -205,6 +205,7 @@ fn cached(batches: &[Staged], headers: &Bytes) -> Vec<CachedBatch> {
         CachedBatch {
             base_offset: staged.header.base_offset,
             next_offset: staged.header.next_offset(),
+            is_transparent: staged.header.is_transparent(),
             header,
             records,
         }

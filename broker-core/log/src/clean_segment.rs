@@ -283,6 +283,7 @@ fn rebuild(header: &BatchHeader, block: &[u8], stays: &[bool], horizon: Option<i
     builder.set_producer(header.producer_id, header.producer_epoch, header.base_sequence);
     builder.set_transactional(header.is_transactional());
     builder.set_control(header.is_control());
+    builder.set_transparent(header.is_transparent());
     builder.set_delete_horizon_ms(horizon);
     if header.timestamp_type() == TimestampType::LogAppendTime {
         builder.set_log_append_time_ms(Some(header.max_timestamp));

@@ -103,6 +103,7 @@ mod producer_recovery;
 mod producer_snapshot;
 mod producer_state;
 mod read;
+mod read_batches;
 mod recover;
 mod rejected_batches;
 mod restore_stray;

@@ -83,6 +83,8 @@ pub struct LogRead {
     pub log_end_offset: i64,
     /// Whether batches below the end were left out for [`ReadLimits::max_bytes`].
     pub more: bool,
+    /// False if it is certain that no batch has transparent compression.
+    pub may_be_transparent: bool,
 }
 
 /// Serves reads from the tail cache and the segment files. It never takes the writer lock.
@@ -121,19 +123,28 @@ impl Reader {
         if start_offset < log_start_offset || start_offset > log_end_offset {
             return Err(LogError::OffsetOutOfRange { offset: start_offset, log_start_offset, log_end_offset });
         }
-        let slices_read = |slices, first_offset, end_bound, more| {
+        let slices_read = |slices, first_offset, end_bound, more, may_be_transparent| {
             let data = ReadData::Slices(slices);
-            Ok(Some(LogRead { data, first_offset, end_bound, log_start_offset, log_end_offset, more }))
+            Ok(Some(LogRead {
+                data,
+                first_offset,
+                end_bound,
+                log_start_offset,
+                log_end_offset,
+                more,
+                may_be_transparent,
+            }))
         };
         let end = limits.end_offset.min(log_end_offset);
         if start_offset >= end || (limits.max_bytes == 0 && !limits.at_least_one) {
-            return slices_read(Vec::new(), start_offset, start_offset, start_offset < end);
+            return slices_read(Vec::new(), start_offset, start_offset, start_offset < end, false);
         }
         match self.tail.read(start_offset, end, limits.max_bytes, limits.at_least_one) {
             None => Ok(None),
             Some(batches) => {
                 let first_offset = batches.first().map_or(start_offset, |batch| batch.base_offset);
                 let next_offset = batches.last().map_or(start_offset, |batch| batch.next_offset);
+                let has_transparent = batches.iter().any(|batch| batch.is_transparent);
                 let mut slices = Vec::with_capacity(batches.len() * 2);
                 for batch in batches {
                     slices.push(batch.header);
@@ -141,7 +152,7 @@ impl Reader {
                         slices.push(batch.records);
                     }
                 }
-                slices_read(slices, first_offset, next_offset, next_offset < end)
+                slices_read(slices, first_offset, next_offset, next_offset < end, has_transparent)
             }
         }
     }
@@ -175,7 +186,7 @@ impl Reader {
         let nothing = |more| {
             let data = ReadData::Slices(Vec::new());
             let (first_offset, end_bound) = (start_offset, start_offset);
-            LogRead { data, first_offset, end_bound, log_start_offset, log_end_offset, more }
+            LogRead { data, first_offset, end_bound, log_start_offset, log_end_offset, more, may_be_transparent: false }
         };
         // If other responses hold all the file leases, return no records. The next fetch gets them.
         let Some(lease) = self.context.dir.files().lease(limits.at_least_one) else {
@@ -195,7 +206,16 @@ impl Reader {
                 let bound = segment.offset_bound(range.position + range.len as u64);
                 let end_bound = bound.map_err(|error| read_failed(segment, error))?.unwrap_or(to).min(end);
                 let (data, more) = (ReadData::File(range), cut || next_base.is_some_and(|next| next < end));
-                return Ok(LogRead { data, first_offset, end_bound, log_start_offset, log_end_offset, more });
+                let may_be_transparent = segment.has_transparent();
+                return Ok(LogRead {
+                    data,
+                    first_offset,
+                    end_bound,
+                    log_start_offset,
+                    log_end_offset,
+                    more,
+                    may_be_transparent,
+                });
             }
             if next_base.is_none_or(|next| next >= end) {
                 break;

@@ -62,6 +62,9 @@ pub(super) struct Segment {
     verified: Mutex<Vec<(u64, u64)>>,
     /// When those ranges last expired.
     verified_since: Mutex<Instant>,
+    /// Whether a batch with transparent compression was appended or verified. Every batch is one or the other before a
+    /// read returns it.
+    has_transparent: AtomicBool,
     /// The wall time at which the segment was created or loaded.
     pub(super) created_ms: i64,
 }
@@ -111,6 +114,7 @@ impl Segment {
             holes: Mutex::default(),
             verified: Mutex::default(),
             verified_since: Mutex::new(Instant::now()),
+            has_transparent: AtomicBool::new(false),
             created_ms: now_ms,
         }
     }
@@ -203,10 +207,22 @@ impl Segment {
     /// Notes the timestamps and offsets of an appended batch.
     pub(super) fn note_batch(&self, header: &BatchHeader) {
         self.note_end(header.next_offset());
+        self.note_compression(header);
         if self.first_timestamp.load(Ordering::Relaxed) == i64::MIN {
             self.first_timestamp.store(header.max_timestamp, Ordering::Relaxed);
         }
         self.max_timestamp.fetch_max(header.max_timestamp, Ordering::Relaxed);
+    }
+
+    fn note_compression(&self, header: &BatchHeader) {
+        if header.is_transparent() {
+            self.has_transparent.store(true, Ordering::Release);
+        }
+    }
+
+    /// Whether any of the batches that were appended or verified so far has transparent compression.
+    pub(super) fn has_transparent(&self) -> bool {
+        self.has_transparent.load(Ordering::Acquire)
     }
 
     /// Notes the time of the first batch of a segment found on disk.

@@ -39,6 +39,7 @@ struct Order {
 pub(super) struct CachedBatch {
     pub(super) base_offset: i64,
     pub(super) next_offset: i64,
+    pub(super) is_transparent: bool,
     pub(super) header: Bytes,
     pub(super) records: Bytes,
 }
@@ -181,6 +182,7 @@ mod tests {
     fn batch(base_offset: i64, records: i64, size: usize) -> CachedBatch {
         let records_bytes = Bytes::from(vec![0; size - 61]);
         CachedBatch {
+            is_transparent: false,
             base_offset,
             next_offset: base_offset + records,
             header: Bytes::from_static(&[0; 61]),

@@ -69,6 +69,8 @@ pub struct ValidationRules<'a> {
     pub origin: AppendOrigin,
     /// Whether the request's version supports zstd (Produce v7).
     pub zstd_allowed: bool,
+    /// Whether a batch keeps the mark of transparent compression. Only the cluster's own workers may set it.
+    pub transparent_allowed: bool,
     /// `record.validation=full`: walk compressed batches too.
     pub full: bool,
     /// The maximum decompressed size of a batch whose records are checked.
@@ -79,7 +81,15 @@ impl<'a> ValidationRules<'a> {
     /// The default rules for batches from `origin`.
     #[inline]
     pub fn new(config: &'a LogConfig, now_ms: i64, origin: AppendOrigin) -> Self {
-        Self { config, now_ms, origin, zstd_allowed: true, full: false, decompressed_limit: 128 << 20 }
+        Self {
+            config,
+            now_ms,
+            origin,
+            zstd_allowed: true,
+            transparent_allowed: false,
+            full: false,
+            decompressed_limit: 128 << 20,
+        }
     }
 }
 
@@ -152,8 +162,12 @@ pub(crate) fn validate_batches(bytes: Bytes, rules: &ValidationRules<'_>) -> Res
         }
         // An oversized batch is reported before a truncated one, so only the length field decides.
         let header = BatchHeader::parse(&rest).map_err(short_is_corrupt)?;
-        check_size(&header, rules)?;
+        check_size(header.size(), &header, rules)?;
         let batch = Batch::split_from(&mut rest)?;
+        // The limit protects consumers, and they get such a batch decompressed.
+        if let Some(size) = batch.transparent_size().filter(|_| rules.transparent_allowed) {
+            check_size(size, &header, rules)?;
+        }
         headers.push(check_batch(batch, rules, log_append_time_ms)?);
     }
     if headers.is_empty() {
@@ -172,11 +186,11 @@ fn short_is_corrupt(error: RecordError) -> ValidationError {
     }
 }
 
-fn check_size(header: &BatchHeader, rules: &ValidationRules<'_>) -> Result<(), ValidationError> {
+fn check_size(size: usize, header: &BatchHeader, rules: &ValidationRules<'_>) -> Result<(), ValidationError> {
     let limit = rules.config.max_message_bytes;
     // A marker must be accepted whatever the topic's settings, or its transaction could never end.
-    if header.size() > limit && rules.origin != AppendOrigin::Replica && !header.is_control() {
-        return Err(ValidationError::MessageTooLarge { size: header.size(), limit });
+    if size > limit && rules.origin != AppendOrigin::Replica && !header.is_control() {
+        return Err(ValidationError::MessageTooLarge { size, limit });
     }
     Ok(())
 }
@@ -198,7 +212,7 @@ fn check_batch(
     let is_time_bounded = rules.config.timestamp_before_max_ms < i64::MAX;
     let walk =
         codec == Compression::None || rules.full || rules.config.compact || append_time.is_some() || is_time_bounded;
-    let mut fixed = header;
+    let mut fixed = if rules.transparent_allowed { header } else { header.without_transparent_mark() };
     if walk {
         let summary = walk_batch(&batch, rules.decompressed_limit)?;
         if let (true, Some(index)) = (rules.config.compact && !header.is_control(), summary.first_null_key) {

@@ -53,12 +53,19 @@ impl Validator {
         let memory = BatchIter::new(bytes.clone()).flatten().map(|batch| batch.walk_memory(limit)).max().unwrap_or(0);
         let permit = self.decompression.take(memory).await.map_err(|BudgetClosed| LogError::Closed)?;
         let (config, now_ms, origin) = (rules.config.clone(), rules.now_ms, rules.origin);
-        let (zstd_allowed, full) = (rules.zstd_allowed, rules.full);
+        let (zstd_allowed, transparent_allowed, full) = (rules.zstd_allowed, rules.transparent_allowed, rules.full);
         self.context
             .run(IoClass::Compute, move || {
                 let _permit = permit;
-                let rules =
-                    ValidationRules { config: &config, now_ms, origin, zstd_allowed, full, decompressed_limit: limit };
+                let rules = ValidationRules {
+                    config: &config,
+                    now_ms,
+                    origin,
+                    zstd_allowed,
+                    transparent_allowed,
+                    full,
+                    decompressed_limit: limit,
+                };
                 validate_batches(bytes, &rules)
             })
             .await

@@ -15,6 +15,7 @@ mod image;
 mod image_index;
 mod log_snapshot;
 mod metadata_copy;
+pub mod node_level;
 mod producer_ids;
 pub mod raft;
 mod record;

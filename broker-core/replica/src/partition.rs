@@ -247,6 +247,7 @@ impl Partition {
         let config = self.roles.log.config();
         let validation = ValidationRules {
             zstd_allowed: rules.zstd_allowed,
+            transparent_allowed: rules.transparent_allowed,
             full: rules.full_validation,
             ..ValidationRules::new(&config, rules.now_ms, rules.origin)
         };
@@ -498,6 +499,8 @@ pub struct AppendRules {
     pub min_insync_replicas: usize,
     /// Whether the request's version supports zstd.
     pub zstd_allowed: bool,
+    /// Whether a batch keeps the mark of transparent compression.
+    pub transparent_allowed: bool,
     /// `record.validation=full`.
     pub full_validation: bool,
 }

@@ -97,6 +97,7 @@ async fn append(partition: &Arc<Partition>) -> Result<i64, ReplicaError> {
         acks: -1,
         min_insync_replicas: 1,
         zstd_allowed: true,
+        transparent_allowed: false,
         full_validation: false,
     };
     let pending = partition.append(Bytes::from(builder.finish()), rules, &mut FrameReservation::default()).await?;

@@ -176,6 +176,7 @@ impl Leaders {
             acks: -1,
             min_insync_replicas: config.map_or(1, |config| config.min_insync_replicas.max(1) as usize),
             zstd_allowed: true,
+            transparent_allowed: false,
             full_validation: false,
         };
         let pending = partition.append(batch.into(), rules, &mut FrameReservation::default()).await?;

@@ -206,6 +206,7 @@ async fn append(
         acks,
         min_insync_replicas,
         zstd_allowed: ctx.api_version >= 7,
+        transparent_allowed: ctx.is_node(),
         // Callers inside the process build their batches with this workspace's builder.
         full_validation: services.config.full_record_validation && ctx.client_address.is_some(),
     };

@@ -26,5 +26,6 @@ mod simulation;
 mod socket;
 mod support;
 mod transactional_client;
+mod transparent_compression;
 mod two_nodes;
 mod waits;

@@ -40,6 +40,9 @@ const SHARED_REQUEST_BYTES: usize = 1 << 20;
 const NOT_TRANSACTIONAL: ClientError =
     ClientError::Transaction("the producer has no transactions: set transactional.id");
 
+/// Decides, from its topic, whether the next batch is compressed transparently.
+pub(super) type TransparentCompression = Box<dyn Fn(&str) -> bool + Send + Sync>;
+
 /// A partition that a producer has opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Slot(usize);
@@ -104,6 +107,7 @@ pub struct BatchProducer {
     completed: Vec<Completion>,
     next_batch: u64,
     scratch: Vec<u8>,
+    pub(super) transparent_compression: Option<TransparentCompression>,
     revoked: bool,
     /// Whether sent batches wait for [`BatchProducer::release`].
     is_holding: bool,
@@ -142,6 +146,7 @@ impl BatchProducer {
             completed: Vec::new(),
             next_batch: 0,
             scratch: Vec::new(),
+            transparent_compression: None,
             revoked: false,
             is_holding: false,
         })
@@ -183,13 +188,18 @@ impl BatchProducer {
         let sequence = partition.queue.reserve(records);
         builder.set_producer(self.id.id, self.id.epoch, stamp::wire_sequence(sequence));
         builder.set_transactional(self.transaction.is_some());
-        let bytes = builder.finish_with(self.options.compression, None, &mut self.scratch).map_err(|error| {
-            ClientError::CorruptRecords {
-                topic: partition.topic.to_string(),
-                partition: partition.index,
-                offset: -1,
-                cause: error.to_string(),
-            }
+        let is_transparent = self.transparent_compression.as_ref().is_some_and(|applies| applies(&partition.topic));
+        let uncompressed_bytes = builder.size();
+        let bytes = if is_transparent {
+            builder.finish_transparent(&mut self.scratch)
+        } else {
+            builder.finish_with(self.options.compression, None, &mut self.scratch)
+        };
+        let bytes = bytes.map_err(|error| ClientError::CorruptRecords {
+            topic: partition.topic.to_string(),
+            partition: partition.index,
+            offset: -1,
+            cause: error.to_string(),
         });
         if let (Err(error), Some(transaction)) = (&bytes, &mut self.transaction) {
             transaction.fail(error.clone());
@@ -200,13 +210,16 @@ impl BatchProducer {
         } else {
             (Bytes::from(bytes), None)
         };
-        self.in_flight_bytes += bytes.len();
+        // The owner keeps state for each record in flight, so transparent compression must not raise their number.
+        let counted_bytes = if is_transparent { uncompressed_bytes } else { bytes.len() };
+        self.in_flight_bytes += counted_bytes;
         self.next_batch += 1;
         self.owners.extend(owner.map(|owner| (self.next_batch, owner)));
         partition.queue.push(partition::Batch {
             id: self.next_batch,
             tag,
             bytes,
+            counted_bytes,
             sequence,
             records,
             attempts: 0,
@@ -428,7 +441,7 @@ impl BatchProducer {
         }
         if let Some((batch, result)) = response.finished {
             self.owners.remove(&batch.id);
-            let bytes = batch.bytes.len();
+            let bytes = batch.counted_bytes;
             self.in_flight_bytes = self.in_flight_bytes.saturating_sub(bytes);
             self.completed.push(Completion {
                 tag: batch.tag,

@@ -18,6 +18,8 @@ pub(super) struct Batch {
     pub(super) id: u64,
     pub(super) tag: u64,
     pub(super) bytes: Bytes,
+    /// What the batch counts for in the producer's buffer.
+    pub(super) counted_bytes: usize,
     pub(super) sequence: u64,
     pub(super) records: usize,
     pub(super) attempts: u32,
@@ -226,6 +228,7 @@ mod tests {
             id,
             tag: id,
             bytes: Bytes::new(),
+            counted_bytes: 0,
             sequence,
             records: 10,
             attempts: 0,

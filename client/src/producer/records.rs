@@ -113,6 +113,13 @@ impl Producer {
         Self::connect(transport, Arc::new(OpenGate), runtime, clock, options).await
     }
 
+    /// Compresses a batch transparently, instead of with `compression`, whenever `applies` returns true for its topic.
+    /// Only for the worker of a Levada node: for any other client, the broker stores an ordinary zstd batch.
+    #[doc(hidden)]
+    pub fn compress_transparently(&mut self, applies: impl Fn(&str) -> bool + Send + Sync + 'static) {
+        self.batches.transparent_compression = Some(Box::new(applies));
+    }
+
     /// Appends a record, after looking up a new topic and waiting for buffer capacity. Returns the id of its batch,
     /// which is submitted at once if the partition has nothing in flight and `linger` is 0.
     pub async fn send(&mut self, record: ProducerRecord<'_>) -> Result<u64, ClientError> {

@@ -13,6 +13,10 @@ pub struct ProducerOptions {
     pub client_id: String,
     /// `compression.type`: `none`, `gzip`, `snappy`, `lz4` or `zstd`.
     pub compression: String,
+    /// Whether a node's own broker gets the batches with transparent compression, instead of with `compression`.
+    pub transparent_compression: bool,
+    /// The topics that `transparent_compression` does not apply to.
+    pub uncompressed_topics: Vec<String>,
     /// Bytes at which an open batch is submitted.
     pub batch_bytes: usize,
     /// Bytes that may be open or in flight together.
@@ -30,6 +34,8 @@ impl Default for ProducerOptions {
         Self {
             client_id: "connector-producer".to_owned(),
             compression: "none".to_owned(),
+            transparent_compression: false,
+            uncompressed_topics: Vec::new(),
             batch_bytes: 512 * 1024,
             max_in_flight_bytes: 8 * 1024 * 1024,
             linger: Duration::ZERO,

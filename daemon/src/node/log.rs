@@ -38,8 +38,11 @@ impl Log {
         let runtime = tokio::runtime::Handle::current();
         let (transports, dial) = cluster::transports(&broker, &runtime);
         let listeners: Vec<String> = broker.listeners().iter().map(ToString::to_string).collect();
+        let local = broker.clone();
+        let bus = NativeBus::new(transports.clone(), runtime, env.clock.clone())
+            .with_transparent_compression(move || local.supports_transparent_compression());
         Self {
-            bus: Arc::new(NativeBus::new(transports.clone(), runtime, env.clock.clone())),
+            bus: Arc::new(bus),
             transports,
             dial,
             cluster_id: broker.cluster_id().to_string(),

@@ -135,6 +135,7 @@ impl Segment {
                 let found = HeaderScan::parse(rest, at, to)?;
                 let Some((batch, behind)) = rest.split_at_checked(found.header.size()) else { break };
                 found.header.verify_crc(batch).map_err(damaged)?;
+                self.note_compression(&found.header);
                 overlaps |= found.header.base_offset < next;
                 (at, rest, next) = (found.end(), behind, found.header.next_offset());
             }

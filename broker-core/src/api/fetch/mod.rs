@@ -5,7 +5,11 @@
 //! Records in files are not copied: the response has a handle ([`FileRecords`]), which the server sends with sendfile
 //! and in-process callers read into memory. Records in memory are accounted for until they are written
 //! ([`super::ResponseMemory`]). When that budget is exhausted, files are read instead.
+//!
+//! Batches with transparent compression are decompressed for external consumers, unless the topic opts out. Followers and
+//! the cluster's own workers get them as stored.
 
+mod decompress;
 mod response;
 mod scan;
 

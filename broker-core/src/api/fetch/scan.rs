@@ -5,18 +5,16 @@ use std::sync::Arc;
 use levada_wire::messages::fetch::{AbortedTransaction, LeaderIdAndEpoch, PartitionData};
 use levada_wire::{External, RecordSet};
 
+use super::decompress::decompress;
 use super::response::{diverging, empty, gap};
 use super::{Fetch, FileRecords};
 use crate::api::error_map::ToErrorCode;
 use crate::api::fetch_sessions::{PartitionFetch, PartitionKey, TopicKey};
 use crate::api::new_leader;
-use crate::api::response_memory::HeldMemory;
+use crate::api::response_memory::{HeldMemory, SLICE_OVERHEAD};
 use levada_broker_log::{LogError, LogRead, PartitionLog, ReadData};
 use levada_broker_replica::{GrowthMark, Partition, ReadOptions, Reader, ReplicaError, TopicRef};
 use levada_broker_security::Operation;
-
-/// The memory that a slice uses in addition to its bytes.
-const SLICE_OVERHEAD: usize = 64;
 
 /// The result of a scan.
 pub(super) struct ScanResult {
@@ -139,7 +137,7 @@ impl Fetch {
         {
             data.preferred_read_replica = nearer;
         } else {
-            reading = read(&partition, wanted, left, memory, reader).await.inspect_err(|_| partition.read_failed())?;
+            reading = self.read(&partition, wanted, left, memory).await.inspect_err(|_| partition.read_failed())?;
             if let Some(follower) = self.follower {
                 // The leader may have changed during the read (invariant 3).
                 partition.check_epoch(wanted.leader_epoch)?;
@@ -186,6 +184,56 @@ impl Fetch {
         Ok((data, reading.counted, Some(Watched { partition, since, committed_since, capacity: reading.capacity })))
     }
 
+    async fn read(
+        &self,
+        partition: &Partition,
+        wanted: &PartitionFetch,
+        left: &Left,
+        memory: &mut HeldMemory,
+    ) -> Result<Reading, ReplicaError> {
+        let max_bytes = usize::try_from(wanted.max_bytes).unwrap_or(0).min(left.bytes);
+        if max_bytes == 0 && !left.at_least_one {
+            return Ok(Reading { capacity: 1, ..Reading::default() });
+        }
+        let nothing = || Reading { capacity: max_bytes.max(1) as u64, ..Reading::default() };
+        let (reader, offset) = (self.reader(), wanted.fetch_offset);
+        let options = ReadOptions { max_bytes, at_least_one: left.at_least_one, from_files: false };
+        let mut read = partition.read_as(reader, offset, options).await?;
+        if let Some(found) = &read
+            && !self.must_decompress(found, wanted)
+            && !memory.try_add(memory_of(&found.data))
+        {
+            read = partition.read_as(reader, offset, ReadOptions { from_files: true, ..options }).await?;
+        }
+        let Some(mut read) = read else { return Ok(nothing()) };
+        if self.must_decompress(&read, wanted) {
+            let taken = decompress(&self.services.env, read.data, options, memory).await?;
+            if taken.slices.is_empty() && left.at_least_one {
+                // The memory is exhausted. The fetch waits as for new records, so that the consumer does not spin.
+                return Ok(nothing());
+            }
+            read.data = ReadData::Slices(taken.slices);
+            read.end_bound = taken.end_offset.unwrap_or(offset);
+            read.more |= taken.more;
+        }
+        let bytes = read.data.len();
+        Ok(Reading {
+            // Whole batches rarely fill a limit exactly, so it counts as reached if more records are available.
+            counted: if read.more { bytes.max(max_bytes) } else { bytes },
+            // At least 1, because a batch of any size is returned if the response has no other.
+            capacity: max_bytes.saturating_sub(bytes).max(1) as u64,
+            is_at_gap: bytes == 0 && !read.more,
+            first_offset: read.first_offset,
+            end_bound: read.end_bound,
+            records: records(read, partition.log()),
+        })
+    }
+
+    fn must_decompress(&self, read: &LogRead, wanted: &PartitionFetch) -> bool {
+        let config = || self.services.replicas.topic_config(wanted.key.0.as_topic_ref());
+        read.may_be_transparent && !self.ctx.is_node() && config().is_none_or(|config| config.fetch_decompression)
+    }
+
     /// Whether this node is cut off from the controller, so that new records may go to another leader. Only an error
     /// makes a consumer search for that leader.
     fn may_have_successor(&self, partition: &Partition) -> bool {
@@ -218,38 +266,6 @@ impl TopicKey {
             Self::Id(id) => TopicRef::Id(*id),
         }
     }
-}
-
-async fn read(
-    partition: &Partition,
-    wanted: &PartitionFetch,
-    left: &Left,
-    memory: &mut HeldMemory,
-    reader: Reader,
-) -> Result<Reading, ReplicaError> {
-    let max_bytes = usize::try_from(wanted.max_bytes).unwrap_or(0).min(left.bytes);
-    if max_bytes == 0 && !left.at_least_one {
-        return Ok(Reading { capacity: 1, ..Reading::default() });
-    }
-    let options = ReadOptions { max_bytes, at_least_one: left.at_least_one, from_files: false };
-    let mut read = partition.read_as(reader, wanted.fetch_offset, options).await?;
-    if let Some(found) = &read
-        && !memory.try_add(memory_of(&found.data))
-    {
-        read = partition.read_as(reader, wanted.fetch_offset, ReadOptions { from_files: true, ..options }).await?;
-    }
-    let Some(read) = read else { return Ok(Reading { capacity: max_bytes.max(1) as u64, ..Reading::default() }) };
-    let bytes = read.data.len();
-    Ok(Reading {
-        // Whole batches rarely fill a limit exactly, so it counts as reached if more records are available.
-        counted: if read.more { bytes.max(max_bytes) } else { bytes },
-        // At least 1, because a batch of any size is returned if the response has no other.
-        capacity: max_bytes.saturating_sub(bytes).max(1) as u64,
-        is_at_gap: bytes == 0 && !read.more,
-        first_offset: read.first_offset,
-        end_bound: read.end_bound,
-        records: records(read, partition.log()),
-    })
 }
 
 fn wire_aborted(aborted: levada_broker_log::AbortedTransaction) -> AbortedTransaction {

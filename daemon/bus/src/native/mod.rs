@@ -21,6 +21,9 @@ use writer::Writer;
 /// Creates a transport for a `client.id`.
 pub type Transports = Arc<dyn Fn(&str) -> Arc<dyn Transport> + Send + Sync>;
 
+/// Whether every broker of the cluster supports transparent compression at the moment.
+type SupportsTransparent = Arc<dyn Fn() -> bool + Send + Sync>;
+
 /// Deadline of a single administrative call or request.
 pub(super) const CALL_DEADLINE: Duration = Duration::from_secs(30);
 
@@ -33,6 +36,8 @@ pub struct NativeBus {
     clock: Arc<dyn Clock>,
     admin: Admin,
     writer: Writer,
+    /// `None` on an external cluster.
+    supports_transparent: Option<SupportsTransparent>,
 }
 
 impl NativeBus {
@@ -46,7 +51,14 @@ impl NativeBus {
             transports,
             runtime,
             clock,
+            supports_transparent: None,
         }
+    }
+
+    /// Lets producers use transparent compression while `is_supported` returns true. Only for a node's own cluster.
+    #[must_use]
+    pub fn with_transparent_compression(self, is_supported: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        Self { supports_transparent: Some(Arc::new(is_supported)), ..self }
     }
 }
 
@@ -54,8 +66,10 @@ impl Bus for NativeBus {
     fn producer(&self, options: ProducerOptions, owner: OwnerToken) -> BoxFuture<'_, Result<Box<dyn BusProducer>>> {
         Box::pin(async move {
             let transport = (self.transports)(&options.client_id);
+            let (runtime, clock) = (self.runtime.clone(), self.clock.clone());
+            let supports_transparent = self.supports_transparent.clone();
             let producer =
-                producer::NativeProducer::connect(transport, self.runtime.clone(), self.clock.clone(), options, owner);
+                producer::NativeProducer::connect(transport, runtime, clock, options, supports_transparent, owner);
             Ok(Box::new(producer.await?) as Box<dyn BusProducer>)
         })
     }

@@ -1,6 +1,6 @@
 //! A source task's producer, built on that of `levada-client`. It tracks acknowledgements (invariant 7).
 
-use super::{CALL_DEADLINE, error_map::bus_error};
+use super::{CALL_DEADLINE, SupportsTransparent, error_map::bus_error};
 use crate::{
     AckReport, AckTracker, BoxFuture, BusError, BusProducer, MetadataTracker, OwnerToken, ProduceFailure,
     ProducerOptions, ProducerRecord, Result,
@@ -26,10 +26,13 @@ impl NativeProducer {
         runtime: tokio::runtime::Handle,
         clock: Arc<dyn Clock>,
         options: ProducerOptions,
+        supports_transparent: Option<SupportsTransparent>,
         owner: OwnerToken,
     ) -> Result<Self> {
         let compression =
             Compression::ALL.into_iter().find(|codec| codec.name() == options.compression).unwrap_or(Compression::None);
+        let supports_transparent = supports_transparent.filter(|_| options.transparent_compression);
+        let uncompressed_topics = options.uncompressed_topics;
         let options = levada_client::ProducerOptions {
             compression,
             request_timeout: CALL_DEADLINE,
@@ -42,7 +45,12 @@ impl NativeProducer {
             ..Default::default()
         };
         let producer = Producer::connect(transport, Arc::new(owner), runtime, clock, options).await;
-        let producer = producer.map_err(|error| bus_error("start of the producer", error))?;
+        let mut producer = producer.map_err(|error| bus_error("start of the producer", error))?;
+        if let Some(is_supported) = supports_transparent {
+            producer.compress_transparently(move |topic| {
+                !uncompressed_topics.iter().any(|name| name == topic) && is_supported()
+            });
+        }
         Ok(Self { producer, tracker: AckTracker::default(), metadata: None, report: AckReport::default() })
     }
 

@@ -57,7 +57,7 @@ impl SourceTaskOptions {
             times,
             needs_total_order: is_mirror,
             errors: ErrorPolicy::from_config(config)?,
-            producer: ProducerOptions { client_id, ..ProducerOptions::default() },
+            producer: ProducerOptions { client_id, transparent_compression: true, ..ProducerOptions::default() },
             boundary: TransactionBoundary::from_config(config, times.offset_flush_interval)?,
             ..Self::default()
         };
@@ -86,6 +86,7 @@ impl SourceTaskOptions {
                     return Err(wrong("none, gzip, snappy, lz4 or zstd"));
                 }
                 value.clone_into(&mut self.producer.compression);
+                self.producer.transparent_compression = false;
             }
             "batch.size" => {
                 let bytes: usize = value.trim().parse().map_err(|_| wrong("a number of bytes"))?;

@@ -148,6 +148,8 @@ impl ConnectWorker {
             .map_err(config_failure)?;
         let runtime = self.runtime_of(launch, &options.ignored);
         options.reserved_topics = self.options.policy.restrictions.reserved_topics();
+        // Compression would delay the compaction of the offset topic, which each start replays.
+        options.producer.uncompressed_topics.clone_from(&options.reserved_topics);
         options.unresolved = unresolved;
         options.writes_last_poll = launch.plugin.placement == Placement::Java;
         match transactions {

@@ -1,7 +1,7 @@
 //! Builds batches. The embedded worker builds more than a million records a second, so a record costs one size
 //! computation and one copy each of its head, key and value. The caller supplies the buffers and gets them back.
 
-use super::header::{attributes, put};
+use super::header::{TRANSPARENT, attributes, put};
 use super::varint::{Head, len32, len64};
 use super::{
     ATTRIBUTES_OFFSET, BatchHeader, CRC_OFFSET, Compression, HEADER_LEN, LOG_OVERHEAD, NO_PRODUCER_EPOCH,
@@ -10,6 +10,11 @@ use super::{
 
 /// The maximum size of a record besides its key, value and headers.
 const MAX_RECORD_OVERHEAD: usize = 5 + 1 + 10 + 5 + 5 + 5 + 5;
+
+/// The sizes of the batches that are compressed transparently. A smaller one gains too little.
+const TRANSPARENT_SIZES: std::ops::RangeInclusive<usize> = 1 << 10..=16 << 20;
+/// The zstd level of transparent compression. Higher levels cost more CPU, and gain little on repeated schemas.
+const TRANSPARENT_LEVEL: i32 = 1;
 
 /// Collects records into one batch.
 #[derive(Debug)]
@@ -27,6 +32,7 @@ pub struct RecordBatchBuilder {
     base_sequence: i32,
     transactional: bool,
     control: bool,
+    transparent: bool,
     delete_horizon_ms: Option<i64>,
     log_append_time_ms: Option<i64>,
 }
@@ -49,6 +55,7 @@ impl RecordBatchBuilder {
             base_sequence: NO_SEQUENCE,
             transactional: false,
             control: false,
+            transparent: false,
             delete_horizon_ms: None,
             log_append_time_ms: None,
         }
@@ -82,6 +89,11 @@ impl RecordBatchBuilder {
     /// Sets the log append time of all records. Only the cleaner calls it, for batches that already had one.
     pub fn set_log_append_time_ms(&mut self, time_ms: Option<i64>) {
         self.log_append_time_ms = time_ms;
+    }
+
+    /// Keeps the mark of transparent compression, if the batch is finished with zstd. Only the cleaner calls it.
+    pub fn set_transparent(&mut self, transparent: bool) {
+        self.transparent = transparent;
     }
 
     /// Keeps the last offset delta from before records were removed. Only the cleaner calls it.
@@ -221,22 +233,45 @@ impl RecordBatchBuilder {
         scratch: &mut Vec<u8>,
     ) -> Result<Vec<u8>, RecordError> {
         if codec != Compression::None {
-            scratch.clear();
-            scratch.resize(HEADER_LEN, 0);
-            compress(codec, level, self.buffer.get(HEADER_LEN..).unwrap_or_default(), scratch)?;
+            self.compress_into(scratch, codec, level)?;
             std::mem::swap(&mut self.buffer, scratch);
         }
         self.seal(codec);
         Ok(self.buffer)
     }
 
+    /// Like [`Self::finish_with`], with transparent compression. The batch stays uncompressed unless that saves an eighth
+    /// of its size.
+    pub fn finish_transparent(mut self, scratch: &mut Vec<u8>) -> Result<Vec<u8>, RecordError> {
+        let size = self.size();
+        if !TRANSPARENT_SIZES.contains(&size) {
+            return Ok(self.finish());
+        }
+        self.compress_into(scratch, Compression::Zstd, Some(TRANSPARENT_LEVEL))?;
+        if scratch.len() > size - size / 8 {
+            return Ok(self.finish());
+        }
+        std::mem::swap(&mut self.buffer, scratch);
+        self.transparent = true;
+        self.seal(Compression::Zstd);
+        Ok(self.buffer)
+    }
+
+    /// Replaces the content of `out` with space for the header and the compressed records.
+    fn compress_into(&self, out: &mut Vec<u8>, codec: Compression, level: Option<i32>) -> Result<(), RecordError> {
+        out.clear();
+        out.resize(HEADER_LEN, 0);
+        compress(codec, level, self.buffer.get(HEADER_LEN..).unwrap_or_default(), out)
+    }
+
     fn seal(&mut self, codec: Compression) {
+        let mark = if self.transparent && codec == Compression::Zstd { TRANSPARENT } else { 0 };
         let header = BatchHeader {
             base_offset: self.base_offset,
             batch_length: (self.buffer.len() - LOG_OVERHEAD) as i32,
             leader_epoch: self.leader_epoch,
             crc: 0,
-            attributes: attributes(codec, self.transactional, self.control, self.delete_horizon_ms.is_some()),
+            attributes: attributes(codec, self.transactional, self.control, self.delete_horizon_ms.is_some()) | mark,
             last_offset_delta: self.last_offset_delta.max(0),
             base_timestamp: self.base_timestamp,
             max_timestamp: if self.count == 0 { super::NO_TIMESTAMP } else { self.max_timestamp },

@@ -42,11 +42,14 @@ pub const NO_SEQUENCE: i32 = -1;
 /// Timestamp that is not known.
 pub const NO_TIMESTAMP: i64 = -1;
 
-const CODEC_MASK: i16 = 0x07;
+pub(super) const CODEC_MASK: i16 = 0x07;
 const LOG_APPEND_TIME: i16 = 0x08;
 const TRANSACTIONAL: i16 = 0x10;
 const CONTROL: i16 = 0x20;
 const DELETE_HORIZON: i16 = 0x40;
+/// Levada's mark of transparent compression. Kafka assigns its bits from the low end. It is stored in logs, so it must not
+/// change.
+pub(super) const TRANSPARENT: i16 = 0x4000;
 
 /// Who set the records' timestamps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]

@@ -10,6 +10,7 @@
 //! - [`compress`], [`decompress`]: the five codecs, bounded in what they may produce.
 //! - [`RecordBatchBuilder`]: batches from records, into recycled buffers.
 //! - [`BatchHeader::loss_marker`]: an empty batch in place of records that a log has lost.
+//! - [`Batch::without_transparent_compression`]: undoes the compression that Levada applies by default.
 //! - [`control`]: control records (transaction markers).
 //!
 //! Used by the log, the produce and fetch handlers, the client and the coordinators. The input is untrusted: nothing
@@ -28,6 +29,7 @@ mod scan;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod transparent;
 mod varint;
 mod walk;
 
