@@ -28,6 +28,7 @@ import postgres_sink  # noqa: E402
 import record_path  # noqa: E402
 import s3  # noqa: E402
 import scaling  # noqa: E402
+import source_fetch  # noqa: E402
 import streams  # noqa: E402
 import three_nodes  # noqa: E402
 import tls  # noqa: E402
@@ -39,7 +40,7 @@ SECTIONS = {"pipeline": pipeline, "scaling": scaling, "records": record_path,
             "files": files, "cold": cold, "converters": converters, "clients": clients, "postgres": postgres_bench, "sink": postgres_sink,
             "s3": s3, "iceberg": iceberg, "http": http_sink, "csv": csv_source, "expressions": expressions,
             "java": java_source, "tls": tls, "cluster": three_nodes, "streams": streams,
-            "external": external, "transactions": transactions, "many": many, "verify": verify}
+            "external": external, "transactions": transactions, "many": many, "verify": verify, "fetch": source_fetch}
 
 
 def main():
@@ -47,7 +48,7 @@ def main():
     parser.add_argument("sections", nargs="*", default=list(SECTIONS), metavar="|".join(SECTIONS))
     parser.add_argument("--runs", type=int, default=3, help="repetitions of each Levada measurement")
     parser.add_argument("--lines", type=int, default=files.LINES)
-    parser.add_argument("--records", type=int, default=1_000_000, help="1 KiB records of the clients and tls sections")
+    parser.add_argument("--records", type=int, default=1_000_000, help="1 KiB records of the clients, tls and fetch sections")
     parser.add_argument("--copied", type=int, default=300_000, help="1 KiB records of the cluster section, and five times as many of 100 bytes")
     parser.add_argument("--rows", type=int, default=1_000_000, help="rows of the PostgreSQL snapshot")
     parser.add_argument("--events", type=int, default=300_000, help="changes of the PostgreSQL catch-up")

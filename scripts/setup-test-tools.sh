@@ -7,7 +7,7 @@
 #   scripts/setup-test-tools.sh check CRATE  ... and nextest, and the servers that the tests of CRATE start
 #   scripts/setup-test-tools.sh lint     ... and cargo-deny, ruff, mypy, ESLint
 #   scripts/setup-test-tools.sh demo     a C compiler, curl, a package index to move, PostgreSQL, an S3 server, DuckDB
-#   scripts/setup-test-tools.sh test     all of these, and foreign Kafka clients: kcat, Java, Go, Python; Chromium, MariaDB, Prometheus, Helm
+#   scripts/setup-test-tools.sh test     all of these, and foreign Kafka clients: kcat, Java, Go, Python, kafkajs; Chromium, MariaDB, Prometheus, Helm
 #   scripts/setup-test-tools.sh bench    ... and librdkafka's headers for the load driver
 #   scripts/setup-test-tools.sh long     what `test` installs, and Apicurio's schema registry, SeaweedFS, MySQL, MongoDB, Java connectors and cargo-semver-checks for `make test-long`
 # Packages come through their ordinary clients (apt-get, pip, mvn, go, npm, and micromamba or cargo); Python goes to target/test-venv,
@@ -222,6 +222,15 @@ setup_go() {
   stamped go
 }
 
+setup_kafkajs() {
+  local manifest=tests/foreign/node/package.json dir=$TOOLS/kafkajs
+  stamp kafkajs $manifest && [ -d "$dir/node_modules/kafkajs" ] && return
+  say "kafkajs into target/test-tools/kafkajs"
+  install -D -m 644 $manifest "$dir/package.json"
+  npm install --silent --no-audit --no-fund --ignore-scripts --prefix "$dir"
+  stamped kafkajs
+}
+
 setup_load() {
   stamp load bench/load.c && [ -x "$TOOLS/load" ] && return
   say "building the load driver"
@@ -385,7 +394,7 @@ setup_seaweedfs() {
 
 setup_test() {
   want_build; want_demo; want_test; want_lint; apt_install; check_cargo
-  setup_nextest; setup_python; setup_linters; setup_java; setup_go; setup_postgres18; setup_postgis; setup_kafka_streams
+  setup_nextest; setup_python; setup_linters; setup_java; setup_go; setup_kafkajs; setup_postgres18; setup_postgis; setup_kafka_streams
   setup_prometheus; setup_helm; setup_java_probe; setup_java_plugins iceberg
   setup_duckdb_iceberg; setup_iceberg_java catalog
 }
