@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn decompression_restores_the_bytes_of_the_uncompressed_batch() {
-        let values: [&[u8]; 2] = [&[b'a'; 3000], &[b'b'; 700_000]];
+        let values: [&[u8]; 2] = [&[b'a'; 3000], &vec![b'b'; 700_000]];
         let (stored, plain) = (transparent(&values), builder(&values).finish());
         assert!(stored.header.is_transparent() && stored.header.size() < 1000);
         assert_eq!(stored.records(1 << 20).unwrap().count(), 2, "it is an ordinary zstd batch");
