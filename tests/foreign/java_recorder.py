@@ -23,6 +23,9 @@ def build(home: pathlib.Path) -> pathlib.Path:
     subprocess.run(["javac", "-J-XX:TieredStopAtLevel=1", "--release", "17", "-proc:none", "-d", classes, "-cp", f"{java_host.HOST}/lib/*", *sources],
                    check=True, timeout=300)
     shutil.move(classes / "delegate", plugins / "delegate/delegate")
+    with zipfile.ZipFile(next(java_host.HOST.glob("lib/jackson-databind-*.jar"))) as jackson:
+        # The recorder brings its own copy of a service for which the host has providers.
+        jackson.extract("com/fasterxml/jackson/databind/Module.class", classes)
     for version in VERSIONS:
         (plugins / f"recorder-{version}").mkdir()
         with zipfile.ZipFile(plugins / f"recorder-{version}/recorder.jar", "w") as jar:

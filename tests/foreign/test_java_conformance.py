@@ -148,6 +148,14 @@ def test_a_source_skips_a_bad_value_deletes_an_offset_and_writes_its_last_poll(n
     recording.wait_for_offsets({"at": 3})
 
 
+@pytest.mark.long
+def test_a_record_without_a_partition_keeps_the_offset_of_the_empty_one(recording):
+    recording.create("Source", "heartbeat", {})
+    recording.wait_for("commitRecord ", 2)
+    recording.stop()
+    recording.wait_for_offsets({"at": 1})
+
+
 def test_a_late_report_is_the_record_as_it_was_consumed(node, recording):
     first = '{"id": 0, "email": "a@example.com"}'
     produce(node, recording.name, [(None, first)] + [(None, json.dumps({"text": "x" * 100_000}))] * 200)
@@ -156,6 +164,16 @@ def test_a_late_report_is_the_record_as_it_was_consumed(node, recording):
         "transforms.cut.type": "org.apache.kafka.connect.transforms.ReplaceField$Value"})
     recording.wait_for("put ")
     assert levada.wait_for(lambda: values(node, f"{recording.name}-dead"), 120, "the record is reported") == [first]
+
+
+def test_a_task_can_report_a_record_that_it_has_changed_or_rebuilt(node, recording):
+    produce(node, recording.name, [(None, '{"id": 0}'), (None, '{"id": 1}')])
+    produce(node, f"{recording.name}-routed", [(None, "unrelated")] * 2)
+    recording.create("Sink", "changed-report", {
+        **dead_letters(recording), **SCHEMALESS, "transforms": "route", "transforms.route.regex": "(.*)", "transforms.route.replacement": "$1-routed",
+        "transforms.route.type": "org.apache.kafka.connect.transforms.RegexRouter"})
+    recording.wait_for_offsets({"kafka_offset": 2})
+    assert values(node, f"{recording.name}-dead") == ['{"id": 0}', '{"id":1}']
 
 
 @pytest.mark.long
@@ -172,6 +190,22 @@ def test_a_slow_stop_ends_and_spares_the_other_task(node, recording):
     recording.worker.wait_for_states(recording.name, "RUNNING", "RUNNING", "RUNNING")
 
 
+@pytest.mark.long
+def test_a_stop_does_not_make_a_slow_transform_skip_its_record(own):
+    own.create("Source", "hang", {**FILTER, "transforms": "filter"})
+    own.wait_for("take ")
+    own.stop()
+    assert own.calls() == ["take 1", "stop"]
+    own.wait_for_offsets()
+
+
+@pytest.mark.long
+def test_a_plugin_with_its_own_jackson_gets_none_of_the_hosts_modules(node, own):
+    produce(node, own.name, [])
+    own.create("Sink", "services", {})
+    assert own.wait_for("modules ") == ["0"]
+
+
 def test_a_version_or_a_jar_that_is_not_installed_is_rejected(own):
     for more, reason in [({"connector.plugin.version": "2.0"}, "matches no installed version of recorder.Recorder$Sink (1.10, 1.9)"),
                          ({"connector.class": "http-sink", "connector.plugin.version": "99"}, "no jar has this version"),
@@ -186,6 +220,9 @@ def test_a_version_or_a_jar_that_is_not_installed_is_rejected(own):
 @pytest.mark.long
 @pytest.mark.parametrize(("kind", "more", "fix"), [
     ("Source", {}, "value.converter.plugin.placement=java"),
+    ("Source", {**SCHEMALESS, "script": "own-key"}, "key.converter.plugin.placement=java"),
+    ("Source", {**SCHEMALESS, "transforms": "cast", "transforms.cast.type": "org.apache.kafka.connect.transforms.Cast$Value",
+                "transforms.cast.spec": "string"}, "value.converter.plugin.placement=java"),
     ("Sink", {"value.converter": "recorder.Recorder$OwnConverter", "value.converter.delegate": "delegate.Upper", "transforms": "native",
               "transforms.native.type": "io.debezium.transforms.ExtractNewRecordState"}, "only transforms of Kafka or of jars")])
 def test_an_object_that_cannot_leave_the_jvm_fails_the_task_and_is_not_skipped(node, own, kind, more, fix):

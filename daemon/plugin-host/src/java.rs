@@ -38,9 +38,11 @@ pub struct InlineStages {
     pub transforms: Vec<InlineTransform>,
     /// `errors.retry.timeout`; negative for no limit.
     pub retry_timeout_ms: i64,
-    /// Whether the value converter rejects values outside of Connect's data model. Only then may `errors.tolerance`
-    /// skip a source record that has such a value.
+    /// Whether a value outside of Connect's data model would reach the value converter, and be rejected there. Only
+    /// then may `errors.tolerance` skip a source record that has one.
     pub strict_converter: bool,
+    /// The same for keys.
+    pub strict_key_converter: bool,
 }
 
 /// A configured class of [`InlineStages`].

@@ -34,8 +34,8 @@ pub(super) struct Context {
     retry_backoff_ms: AtomicU64,
     reports: Reports,
     pub(super) requests: Mutex<Requests>,
-    /// Ids of the topics that the task reads, by name.
-    topic_ids: Mutex<HashMap<Arc<str>, String>>,
+    /// The topics that the task has been assigned, each with its id if the broker has one.
+    topic_ids: Mutex<HashMap<Arc<str>, Option<String>>>,
     outputs: Mutex<Outputs>,
     /// The last fetch for a late report. The next reports are usually about the records that follow.
     refetched: Mutex<Option<PartitionRecords>>,
@@ -78,6 +78,10 @@ impl Context {
             let at = fetched.records.binary_search_by_key(&offset, |record| record.offset).ok()?;
             fetched.records.get(at).filter(|_| fetched.partition == *partition).cloned()
         };
+        // A record that the task has built itself may have the topic that a transform chose, which holds other records.
+        if !self.topic_ids.lock().contains_key(&partition.topic) {
+            return Ok(None);
+        }
         let mut last = self.refetched.lock();
         if let Some(found) = last.as_ref().and_then(find) {
             return Ok(Some(found));
@@ -106,7 +110,7 @@ impl Context {
         }
         tracing::warn!(
             connector = %self.shared.id.connector, topic = %partition.topic, partition = partition.partition,
-            offset = record.offset, "a reported record is no longer in the log, so its dead letter record is the task's copy"
+            offset = record.offset, "a reported record is not in the log, so its dead letter record is the task's copy"
         );
         let back = |converter: &dyn Converter, schema, value| {
             let mut scratch = Vec::new();
@@ -146,7 +150,7 @@ impl Context {
     }
 
     /// Records the topic ids of newly assigned partitions.
-    pub(super) fn learn_topic_ids(&self, ids: impl Iterator<Item = (Arc<str>, String)>) {
+    pub(super) fn learn_topic_ids(&self, ids: impl Iterator<Item = (Arc<str>, Option<String>)>) {
         self.topic_ids.lock().extend(ids);
     }
 
@@ -235,7 +239,7 @@ impl SinkTaskContext for Context {
     }
 
     fn topic_id(&self, topic: &str) -> Option<String> {
-        self.topic_ids.lock().get(topic).cloned()
+        self.topic_ids.lock().get(topic).cloned().flatten()
     }
 
     fn seek(&self, partition: &TopicPartition, offset: i64) -> Result<()> {

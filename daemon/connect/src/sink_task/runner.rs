@@ -356,7 +356,7 @@ impl Runner {
         self.context.requests.lock().assigned(owned);
         self.note_partitions();
         let topics = added.iter().map(|added| &added.partition.topic);
-        self.context.learn_topic_ids(topics.filter_map(|topic| Some((topic.clone(), self.consumer.topic_id(topic)?))));
+        self.context.learn_topic_ids(topics.map(|topic| (topic.clone(), self.consumer.topic_id(topic))));
         self.task.call("open", |task| task.open(added, owned)).map_err(|error| TaskFailure::call("open", &error))?;
         self.apply_requests()
     }

@@ -20,6 +20,9 @@ const PASS_BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter
 const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
 /// This transform reads and writes `java.util.Date` in values without a schema, which a batch cannot express.
 const TIMESTAMP_CONVERTER: &str = "org.apache.kafka.connect.transforms.TimestampConverter";
+/// Kafka's transforms that neither remove nor convert anything in a key or a value.
+const PRESERVING: [&str; 7] =
+    ["DropHeaders", "Filter", "HoistField", "InsertField", "InsertHeader", "RegexRouter", "TimestampRouter"];
 
 /// A stage that can run in the task.
 struct Candidate<T> {
@@ -45,14 +48,15 @@ pub(crate) fn split(
     let needed = |(class, own): (String, Config)| {
         candidate(registry, connector, StageKind::Converter, &class, own).filter(|it| it.needs_java).map(|it| it.stage)
     };
-    let takes_any_object = kafka_class(StageKind::Converter, &value.0) == Some(STRING_CONVERTER);
+    let is_string = [&key, &value].map(|(class, _)| kafka_class(StageKind::Converter, class) == Some(STRING_CONVERTER));
     let (key, value) = (needed(key), needed(value));
     // The converters of keys and values see serialized headers, so they need the header converter beside them.
     let header = candidate(registry, connector, StageKind::HeaderConverter, &header.0, header.1)
         .filter(|header| transforms.len() == outwards.len() && (header.needs_java || key.is_some() || value.is_some()));
     let mut inline = InlineStages {
         retry_timeout_ms: connector.get("errors.retry.timeout").and_then(|it| it.trim().parse().ok()).unwrap_or(0),
-        strict_converter: !takes_any_object && value.is_none(),
+        strict_key_converter: !is_string[0] && key.is_none(),
+        strict_converter: !is_string[1] && value.is_none(),
         ..InlineStages::default()
     };
     if let Some(header) = header {
@@ -61,6 +65,10 @@ pub(crate) fn split(
         transforms.truncate(transforms.iter().rposition(|it| it.needs_java).map_or(0, |last| last + 1));
     }
     let mut remaining = outwards.split_off(transforms.len());
+    // A transform in the node may remove or convert a bad value before the converter sees it.
+    if !remaining.iter().all(|alias| preserves_values(connector, alias)) {
+        (inline.strict_key_converter, inline.strict_converter) = (false, false);
+    }
     inline.transforms = transforms.into_iter().map(|it| it.stage).collect();
     if kind == ConnectorKind::Sink {
         inline.transforms.reverse();
@@ -74,6 +82,12 @@ pub(crate) fn split(
         rest.insert(key.to_owned(), PASS_BYTES.to_owned());
     }
     (inline, rest)
+}
+
+fn preserves_values(connector: &Config, alias: &str) -> bool {
+    let class = connector.get(&format!("transforms.{alias}.type"));
+    let class = class.and_then(|class| kafka_class(StageKind::Transformation, class.trim()));
+    class.is_some_and(|class| class.split(['.', '$']).any(|part| PRESERVING.contains(&part)))
 }
 
 fn transform(registry: &Registry, connector: &Config, alias: &str) -> Option<Candidate<InlineTransform>> {
@@ -153,6 +167,23 @@ mod tests {
         ] {
             let expected = (inline.to_owned(), remaining.to_owned(), converter.to_owned());
             assert_eq!(split_of(kind, transforms, placement), expected, "{kind:?} {transforms}");
+        }
+    }
+
+    #[test]
+    fn a_bad_value_may_be_skipped_only_if_it_would_reach_a_converter_that_rejects_it() {
+        for (transform, key, value, expected) in [
+            ("RegexRouter", "String", "Json", (false, true)),
+            ("InsertField$Value", "Json", "String", (true, false)),
+            ("TimestampConverter$Value", "Json", "Json", (true, true)),
+            ("ReplaceField$Value", "Json", "Json", (false, false)),
+            ("ExtractNewRecordState", "Json", "Json", (false, false)),
+        ] {
+            let keys = [("transforms", "t"), ("transforms.t.type", transform)];
+            let connector = Config::from_iter(keys.map(|(key, value)| (key.to_owned(), value.to_owned())));
+            let converters = [key, value, "SimpleHeaderConverter"].map(|class| (class.to_owned(), Config::new()));
+            let (inline, _) = split(&Registry::default(), ConnectorKind::Source, &connector, converters);
+            assert_eq!((inline.strict_key_converter, inline.strict_converter), expected, "{transform}");
         }
     }
 }

@@ -7,7 +7,7 @@ import org.apache.kafka.connect.errors.DataException;
 import org.apache.kafka.connect.errors.RetriableException;
 import org.apache.kafka.connect.transforms.Transformation;
 
-/** Has the name of a built-in transform. Drops the key "drop", rejects "reject", and fails twice for "retry". */
+/** Has the name of a built-in transform. Drops the key "drop", rejects "reject", fails twice for "retry", and blocks for "hang". */
 public class Filter<R extends ConnectRecord<R>> implements Transformation<R> {
     private int retries;
 
@@ -24,6 +24,13 @@ public class Filter<R extends ConnectRecord<R>> implements Transformation<R> {
         String key = String.valueOf(record.key()).toLowerCase(java.util.Locale.ROOT);
         if (key.equals("reject")) {
             throw new DataException("rejected by the filter");
+        }
+        if (key.equals("hang")) {
+            try {
+                Thread.sleep(Long.MAX_VALUE);
+            } catch (InterruptedException e) {
+                throw new DataException(e);
+            }
         }
         if (key.equals("retry") && retries++ < 2) {
             throw new RetriableException("not yet");

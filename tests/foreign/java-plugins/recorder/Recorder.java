@@ -13,6 +13,7 @@ import java.util.Date;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.ServiceLoader;
 import java.util.stream.IntStream;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.RecordMetadata;
@@ -152,6 +153,9 @@ public final class Recorder {
                     note(config, "shutdown hook");
                 }));
             }
+            if (script.equals("services")) {
+                note(config, "modules " + ServiceLoader.load(com.fasterxml.jackson.databind.Module.class).stream().count());
+            }
             // Plugins leave out the libraries of Apache's worker.
             org.apache.logging.log4j.LogManager.getLogger().debug("{} {}", jakarta.ws.rs.core.Response.class, org.eclipse.jetty.util.URIUtil.class);
             note(config, "start " + config.get("index") + ", version " + version() + ", driver " + System.getProperty("recorder.driver"));
@@ -175,6 +179,7 @@ public final class Recorder {
             records.forEach(this::write);
         }
 
+        @SuppressWarnings("unchecked")
         private void write(SinkRecord record) {
             switch (script) {
                 case "values" -> {
@@ -189,6 +194,16 @@ public final class Recorder {
                     if (record.kafkaOffset() == 200) {
                         context.errantRecordReporter().report((SinkRecord) kept.get(0), new DataException("rejected by the target"));
                     }
+                }
+                case "changed-report" -> {
+                    SinkRecord reported = record;
+                    if (record.kafkaOffset() == 0) {
+                        ((Map<String, Object>) record.value()).put("own", new Own("x"));
+                    } else {
+                        reported = new SinkRecord(record.topic(), record.kafkaPartition(), null, null, null, record.value(),
+                                record.kafkaOffset(), record.timestamp(), record.timestampType());
+                    }
+                    context.errantRecordReporter().report(reported, new DataException("rejected by the target"));
                 }
                 case "slow" -> Utils.sleep(5000);
                 case "leak" -> {
@@ -250,6 +265,18 @@ public final class Recorder {
             if (config.get("script").equals("values") && poll == 0) {
                 return List.of("first", "drop", "retry", "reject", "last").stream()
                         .map(key -> record(key, 1, null, new Own(key))).toList();
+            }
+            if (config.get("script").equals("own-key") && poll == 0) {
+                return List.of(new SourceRecord(Map.of(), Map.of("at", 1), config.get("topic"), null, new Own("key"), null, "x"));
+            }
+            if (config.get("script").equals("heartbeat") && poll == 0) {
+                context.offsetStorageReader().offset(Map.of());
+                return List.of(new SourceRecord(Map.of(), Map.of("at", 1), config.get("topic"), null, "x"),
+                        new SourceRecord(null, null, config.get("topic"), null, "heartbeat"));
+            }
+            if (config.get("script").equals("hang") && poll == 0) {
+                note(config, "take 1");
+                return List.of(record("hang", 1, null, "x"));
             }
             if (config.get("script").equals("dates") && poll == 0) {
                 Schema date = org.apache.kafka.connect.data.Date.SCHEMA;

@@ -92,22 +92,26 @@ public final class BatchWriter {
         if (consumed != null) {
             records.i64(consumed.originalKafkaOffset()).u8(consumed.timestampType() == TimestampType.LOG_APPEND_TIME ? 1 : 0);
         }
-        writeDatum(record.keySchema(), record.key());
-        writeDatum(record.valueSchema(), record.value());
+        writeDatum(BadValue.Part.KEY, record.keySchema(), record.key());
+        writeDatum(BadValue.Part.VALUE, record.valueSchema(), record.value());
         records.i32(record.headers().size());
         for (Header header : record.headers()) {
             records.text(header.key());
-            writeDatum(header.schema(), header.value());
+            writeDatum(BadValue.Part.HEADER, header.schema(), header.value());
         }
         if (consumed != null && !record.topic().equals(consumed.originalTopic())) {
             records.i32(topic(consumed.originalTopic()));
         }
     }
 
-    private void writeDatum(Schema declared, Object value) {
+    private void writeDatum(BadValue.Part part, Schema declared, Object value) {
         Schema schema = declared != null ? declared : LogicalTypes.infer(value);
         records.i32(schemaWriter.index(schema));
-        values.write(schema, value, 0);
+        try {
+            values.write(schema, value, 0);
+        } catch (BadValue e) {
+            throw e.in(part);
+        }
     }
 
     private int topic(String name) {

@@ -45,8 +45,8 @@ final class LogicalTypes {
                 return (int) millis;
             }
         }
-        throw new BadValue("a " + value.getClass().getName() + " is not a Connect value"
-                + (schema == null ? " without a schema" : " of " + schema), null);
+        throw BadValue.foreign("a " + value.getClass().getName() + " is not a Connect value"
+                + (schema == null ? " without a schema" : " of " + schema));
     }
 
     static Object fromInt32(Schema schema, int value) {

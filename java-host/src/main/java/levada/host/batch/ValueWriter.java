@@ -64,7 +64,7 @@ final class ValueWriter {
             try {
                 write(field.schema(), value, depth + 1);
             } catch (BadValue e) {
-                throw new BadValue("field " + field.name() + ": " + e.getMessage(), e.getCause());
+                throw e.inField(field.name());
             }
         }
     }

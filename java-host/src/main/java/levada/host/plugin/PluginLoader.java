@@ -1,10 +1,12 @@
 package levada.host.plugin;
 
 import java.io.IOException;
+import java.io.InputStream;
 import java.io.UncheckedIOException;
 import java.net.MalformedURLException;
 import java.net.URL;
 import java.net.URLClassLoader;
+import java.nio.charset.StandardCharsets;
 import java.util.Collections;
 import java.util.Enumeration;
 import java.util.List;
@@ -14,6 +16,7 @@ import org.apache.kafka.connect.mirror.MirrorClientConfig;
 /** Looks in the plugin first, except for the types that the plugin must share with the host, and in other plugins last. */
 final class PluginLoader extends URLClassLoader {
     private static final String CONNECT = "org.apache.kafka.connect.";
+    private static final String SERVICES = "META-INF/services/";
 
     /** The host's copy wins. A class that the host lacks still comes from the plugin. */
     private static final List<String> SHARED =
@@ -85,7 +88,26 @@ final class PluginLoader extends URLClassLoader {
     @Override
     public Enumeration<URL> getResources(String name) throws IOException {
         Stream<URL> own = Collections.list(findResources(name)).stream();
-        return Collections.enumeration(Stream.concat(own, getParent().resources(name)).toList());
+        Stream<URL> inherited = getParent().resources(name);
+        if (name.startsWith(SERVICES) && isOwn(name.substring(SERVICES.length()))) {
+            // The host's providers implement the host's copy of this service, so ServiceLoader would fail on them.
+            inherited = inherited.filter(this::listsOnlyOwnClasses);
+        }
+        return Collections.enumeration(Stream.concat(own, inherited).toList());
+    }
+
+    private boolean listsOnlyOwnClasses(URL providers) {
+        try (InputStream in = providers.openStream()) {
+            return new String(in.readAllBytes(), StandardCharsets.UTF_8).lines()
+                    .map(line -> line.replaceFirst("#.*", "").strip())
+                    .allMatch(name -> name.isEmpty() || isOwn(name));
+        } catch (IOException e) {
+            throw new UncheckedIOException(e);
+        }
+    }
+
+    private boolean isOwn(String className) {
+        return !isShared(className) && findResource(className.replace('.', '/') + ".class") != null;
     }
 
     private static boolean isShared(String name) {

@@ -1,6 +1,8 @@
 package levada.host.sink;
 
+import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
@@ -11,6 +13,7 @@ import levada.host.json.Json;
 import levada.host.rpc.Failure;
 import levada.host.rpc.Peer;
 import levada.host.stage.Outcome;
+import org.apache.kafka.connect.errors.DataException;
 import org.apache.kafka.connect.sink.ErrantRecordReporter;
 import org.apache.kafka.connect.sink.SinkRecord;
 
@@ -60,7 +63,13 @@ final class Reporter implements ErrantRecordReporter {
 
     private void send(SinkRecord record, Map<String, Object> params) {
         BatchWriter batch = BatchWriter.sink();
-        batch.add(record);
+        try {
+            batch.add(record);
+        } catch (DataException e) {
+            // A plugin has put its own objects into the record. The node needs only the position, unless the log has lost the record.
+            batch.add(record.newRecord(record.topic(), record.kafkaPartition(), null, Objects.toString(record.key(), null), null,
+                    Objects.toString(record.value(), null), record.timestamp(), List.of()));
+        }
         Output out = new Output(batch.size());
         batch.writeTo(out);
         peer.callWithData("report", params, out.view());

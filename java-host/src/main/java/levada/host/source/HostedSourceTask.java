@@ -42,6 +42,7 @@ public final class HostedSourceTask implements HostedObject {
     private final Gauges gauges;
     private final ExecutorService taskThread;
     private final Poller poller;
+    private final OffsetReader offsets;
     private SourceTask task;
     private Transactions transactions;
     private Acknowledgements acknowledgements;
@@ -59,6 +60,7 @@ public final class HostedSourceTask implements HostedObject {
         this.factory = factory;
         gauges = Gauges.ofTask(peer);
         taskThread = Executors.newSingleThreadExecutor(work -> new Thread(work, "levada-source-task-" + peer.object()));
+        offsets = new OffsetReader(peer);
         poller = new Poller(taskThread, this::pollTask);
     }
 
@@ -114,7 +116,7 @@ public final class HostedSourceTask implements HostedObject {
         if (acknowledgements.areWanted() && !peer.call("request_record_metadata").isTrue()) {
             throw Failure.fatal("this runtime does not report committed records, which " + task.getClass().getName() + " needs", null);
         }
-        task.initialize(new Context(config, new OffsetReader(peer), transactions, gauges));
+        task.initialize(new Context(config, offsets, transactions, gauges));
         needsStop = true;
         task.start(new LinkedHashMap<>(config));
         monitor = DebeziumMonitor.start(task, config, peer);
@@ -136,9 +138,9 @@ public final class HostedSourceTask implements HostedObject {
         return batch.toResponse();
     }
 
-    private List<PolledBatch> pollTask() throws InterruptedException {
+    private List<PolledBatch> pollTask() throws Exception {
         if (run == null) {
-            polled = new ArrayList<>(Objects.requireNonNullElse(task.poll(), List.of()));
+            polled = new ArrayList<>(Objects.requireNonNullElse(poller.interruptibly(task::poll), List.of()));
             acknowledgements.polled(polled.size());
             run = chain.begin(polled);
         }
@@ -146,7 +148,7 @@ public final class HostedSourceTask implements HostedObject {
         List<SourceRecord> records = polled;
         run = null;
         polled = null;
-        return PolledBatch.encode(records, outcomes, chain, transactions, peer.connection().maxDataBytes() / 4);
+        return PolledBatch.encode(records, outcomes, chain, offsets, transactions, peer.connection().maxDataBytes() / 4);
     }
 
     /** A crash loses the records that are not written yet, so a cumulative commit must not cover them. */

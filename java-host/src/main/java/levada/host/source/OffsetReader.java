@@ -13,6 +13,7 @@ import org.apache.kafka.connect.storage.OffsetStorageReader;
 /** Reads committed offsets from the node. An unknown partition's offset is null, and integers are {@code Long}. */
 public final class OffsetReader implements OffsetStorageReader {
     private final Peer peer;
+    private volatile boolean readsEmptyPartition;
 
     public OffsetReader(Peer peer) {
         this.peer = peer;
@@ -23,6 +24,11 @@ public final class OffsetReader implements OffsetStorageReader {
         return partition == null ? Map.of() : partition;
     }
 
+    /** Whether the offset of {@code partition} is stored under a key that the task reads as another partition. */
+    boolean isAmbiguous(Map<String, ?> partition) {
+        return partition == null && readsEmptyPartition;
+    }
+
     @Override
     public <T> Map<String, Object> offset(Map<String, T> partition) {
         return offsets(Collections.singletonList(partition)).get(partition);
@@ -31,6 +37,9 @@ public final class OffsetReader implements OffsetStorageReader {
     @Override
     public <T> Map<Map<String, T>, Map<String, Object>> offsets(Collection<Map<String, T>> partitions) {
         List<Map<String, T>> asked = new ArrayList<>(partitions);
+        if (asked.contains(Map.of())) {
+            readsEmptyPartition = true;
+        }
         List<JsonValue> found = peer.call("offsets", "partitions", asked.stream().map(OffsetReader::stored).toList()).items();
         Map<Map<String, T>, Map<String, Object>> offsets = new HashMap<>();
         for (int i = 0; i < asked.size(); i++) {

@@ -4,6 +4,7 @@ import java.nio.ByteBuffer;
 import java.util.ArrayList;
 import java.util.LinkedHashMap;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import levada.host.batch.BadValue;
 import levada.host.batch.BatchWriter;
@@ -23,7 +24,7 @@ record PolledBatch(List<SourceRecord> records, ByteBuffer data, List<Map<String,
     /** The offset that deletes the stored one. */
     private static final Map<String, ?> DELETED = Map.of("__levada.deleted", true);
     private static final String KEEP_IN_JVM =
-            "to convert such values in the JVM, set value.converter.plugin.placement=java, and use only transforms of Kafka or of jars";
+            "to convert such values in the JVM, set %s.converter.plugin.placement=java, and use only transforms of Kafka or of jars";
 
     /**
      * Encodes what the task's {@code poll} returned, in parts of about {@code maxBytes}. There is no part if there is nothing
@@ -32,14 +33,15 @@ record PolledBatch(List<SourceRecord> records, ByteBuffer data, List<Map<String,
      * @param outcomes what the task's stages have made of each record
      * @param transactions null unless the task defines them
      */
-    static List<PolledBatch> encode(List<SourceRecord> records, List<Outcome> outcomes, Chain chain, Transactions transactions, int maxBytes) {
+    static List<PolledBatch> encode(List<SourceRecord> records, List<Outcome> outcomes, Chain chain, OffsetReader reader,
+            Transactions transactions, int maxBytes) {
         List<PolledBatch> parts = new ArrayList<>(1);
-        Builder part = new Builder(chain);
+        Builder part = new Builder(chain, reader);
         for (int i = 0; i < records.size(); i++) {
             SourceRecord record = records.get(i);
             if (!part.isEmpty() && part.writer.size() >= maxBytes) {
                 parts.add(part.build());
-                part = new Builder(chain);
+                part = new Builder(chain, reader);
             }
             part.add(record, outcomes.get(i));
             if (transactions != null) {
@@ -71,9 +73,11 @@ record PolledBatch(List<SourceRecord> records, ByteBuffer data, List<Map<String,
         /** The last offset of each source partition since the previous checkpoints. */
         private final Map<Map<String, ?>, Map<String, ?>> offsets = new LinkedHashMap<>();
         private final Chain chain;
+        private final OffsetReader reader;
 
-        Builder(Chain chain) {
+        Builder(Chain chain, OffsetReader reader) {
             this.chain = chain;
+            this.reader = reader;
         }
 
         boolean isEmpty() {
@@ -88,14 +92,16 @@ record PolledBatch(List<SourceRecord> records, ByteBuffer data, List<Map<String,
                     writer.add(outcome.record());
                 } catch (DataException e) {
                     // Only a record that would fail in Kafka Connect's converter too may be skipped.
-                    if (!BadValue.caused(e) || !chain.isConverterStrict()) {
-                        throw Failure.fatal(e.getMessage() + "; " + KEEP_IN_JVM, e);
+                    BadValue bad = BadValue.of(e);
+                    BadValue.Part part = bad == null ? BadValue.Part.VALUE : bad.part();
+                    if (bad == null || !chain.isStrictAbout(part)) {
+                        throw Failure.fatal(e.getMessage() + "; " + KEEP_IN_JVM.formatted(part.name().toLowerCase(Locale.ROOT)), e);
                     }
-                    withhold(record, new Outcome.Rejection("VALUE_CONVERTER", BatchWriter.class.getName(), Failure.of(e)));
+                    withhold(record, new Outcome.Rejection(part + "_CONVERTER", BatchWriter.class.getName(), Failure.of(e)));
                 }
             }
             records.add(record);
-            if (record.sourceOffset() != null || chain.allowsMarkers()) {
+            if (record.sourceOffset() != null || chain.allowsMarkers() && !reader.isAmbiguous(record.sourcePartition())) {
                 offsets.put(OffsetReader.stored(record.sourcePartition()), record.sourceOffset() != null ? record.sourceOffset() : DELETED);
             }
         }

@@ -29,7 +29,7 @@ final class Poller {
     private final Queue<PolledBatch> ready = new ArrayDeque<>();
     private Throwable error;
     private boolean running;
-    /** The thread that is in {@code poll}; or null. */
+    /** The thread that is in {@link #interruptibly}; or null. */
     private Thread polling;
     private boolean cancelled;
     private long cancelledAtNs;
@@ -93,7 +93,10 @@ final class Poller {
             if (polling != null) {
                 polling.interrupt();
             }
-            awaitIdle(INTERRUPTED_WAIT_MS);
+            if (!awaitIdle(INTERRUPTED_WAIT_MS) && polling == null) {
+                // The stages are working on what the call has returned.
+                awaitIdle(timeoutMs / 3);
+            }
         }
         return !running;
     }
@@ -107,10 +110,22 @@ final class Poller {
         return !running;
     }
 
-    private void run() {
+    /** Runs the only part of a call that {@link #end} interrupts. An interrupted stage would reject a good record. */
+    <T> T interruptibly(Callable<T> part) throws Exception {
         synchronized (this) {
             polling = Thread.currentThread();
         }
+        try {
+            return part.call();
+        } finally {
+            synchronized (this) {
+                polling = null;
+                Thread.interrupted();
+            }
+        }
+    }
+
+    private void run() {
         try {
             finish(poll.call(), null);
         } catch (Throwable e) {
@@ -122,7 +137,6 @@ final class Poller {
         ready.addAll(batches);
         error = thrown;
         running = false;
-        polling = null;
         idleIntervalNs = batches.isEmpty() ? Math.min(2 * idleIntervalNs + MIN_IDLE_INTERVAL_NS, MAX_IDLE_INTERVAL_NS) : 0;
         notifyAll();
     }

@@ -5,6 +5,7 @@ import java.util.List;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
+import levada.host.batch.BadValue;
 import levada.host.json.JsonValue;
 import levada.host.plugin.Kind;
 import levada.host.plugin.PluginPath;
@@ -46,9 +47,13 @@ public final class Chain {
         return !stages.isNull();
     }
 
-    /** Whether the value converter would reject a value that breaks the rules of Connect's data model. */
-    public boolean isConverterStrict() {
-        return stages.get("strict_converter").isTrue();
+    /** Whether Kafka Connect would reject a record with a bad value in this part. Header converters accept some, such as dates. */
+    public boolean isStrictAbout(BadValue.Part part) {
+        return switch (part) {
+            case KEY -> stages.get("strict_key_converter").isTrue();
+            case VALUE -> stages.get("strict_converter").isTrue();
+            case HEADER -> false;
+        };
     }
 
     public boolean isEmpty() {

@@ -77,8 +77,9 @@ public final class HostedStage implements HostedObject {
             // Even the same object counts as changed: plugins modify headers and values in place.
             changed.add(result);
         } catch (DataException e) {
-            // Kafka Connect would pass this record on, so errors.tolerance must not skip it.
-            if (records.isSink() || !BadValue.caused(e)) {
+            // Kafka Connect may pass this record on, so errors.tolerance must not skip it.
+            BadValue bad = BadValue.of(e);
+            if (records.isSink() || bad == null || bad.isForeign()) {
                 throw Failure.fatal(e.getMessage() + "; such values need a Java connector, with only transforms of Kafka or of jars"
                         + " between it and " + stage.plugin().getClass().getName(), e);
             }
