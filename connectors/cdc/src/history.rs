@@ -137,6 +137,8 @@ pub struct Histories {
     unstored: BTreeSet<String>,
     /// Whether any scan has been observed, so that an unknown table is a new one.
     has_baseline: bool,
+    /// The column names that the stream has first used since [`Self::begin_scan`], by table. That scan may be older than they.
+    recent: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Histories {
@@ -144,7 +146,7 @@ impl Histories {
     pub fn load(stored: impl IntoIterator<Item = (String, Map<String, Value>)>) -> Self {
         let parse = |(name, offset)| (name, serde_json::from_value(Value::Object(offset)).unwrap_or_default());
         let tables: BTreeMap<_, _> = stored.into_iter().map(parse).collect();
-        Self { has_baseline: !tables.is_empty(), tables, unstored: BTreeSet::new() }
+        Self { has_baseline: !tables.is_empty(), tables, ..Self::default() }
     }
 
     /// Forgets the oldest tables that no longer exist, if there are too many. Returns the names whose offsets can be deleted.
@@ -175,7 +177,11 @@ impl Histories {
                 if names.is_empty() {
                     return false;
                 }
-                history.announced.extend(names.into_iter().take(MAX_NAMES.saturating_sub(history.announced.len())));
+                for column in names {
+                    if history.announced.len() < MAX_NAMES && history.announced.insert(column.clone()) {
+                        self.recent.entry(name.to_owned()).or_default().insert(column);
+                    }
+                }
                 true
             }
             StreamEvent::SkippedTruncation => {
@@ -191,6 +197,11 @@ impl Histories {
         };
         self.unstored.insert(name.to_owned());
         is_announcement
+    }
+
+    /// Must be called before the catalog is read for a scan.
+    pub fn begin_scan(&mut self) {
+        self.recent.clear();
     }
 
     /// The ids of the tables and partitions whose changes in `scan` matter only if they have rows.
@@ -223,6 +234,8 @@ impl Histories {
                 }
             }
             history.adopt(topic.clone(), table.clone(), now_ms);
+            let recent = self.recent.get(name).into_iter().flatten();
+            history.announced.extend(recent.filter(|column| !table.has_column_named(column)).cloned());
             updated.push((name.clone(), history));
         }
         for (name, known) in self.tables.iter().filter(|(name, _)| !scan.tables.contains_key(*name)) {
@@ -258,7 +271,8 @@ impl Histories {
             Some(History { identity: Some(before), former, announced, .. }) => {
                 let mut changes = diff(before, table, former);
                 // The catalog cannot show whether that column was dropped, or lives on under another name.
-                if let Some(lost) = announced.iter().find(|name| !table.has_column_named(name)) {
+                let is_recent = |column: &str| self.recent.get(name).is_some_and(|recent| recent.contains(column));
+                if let Some(lost) = announced.iter().find(|name| !table.has_column_named(name) && !is_recent(name)) {
                     changes.push(Change::new(
                         Possible,
                         "interim",

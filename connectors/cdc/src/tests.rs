@@ -138,6 +138,21 @@ fn a_column_that_only_the_stream_has_seen_causes_a_comparison() {
 }
 
 #[test]
+fn a_scan_does_not_judge_a_column_that_was_announced_after_it_began() {
+    for (name, expected) in [("c", &[][..]), ("d", &["possible interim"])] {
+        let mut source = Source::with(table());
+        source.step(|histories| {
+            histories.begin_scan();
+            histories.streamed("t", StreamEvent::Columns(vec!["c".to_owned()]), 100);
+            histories.observe(&scan(&[("t", table())]), &BTreeSet::new(), |_| true, 100);
+        });
+        assert!(source.changes("t").is_empty());
+        source.observe(&scan(&[("t", migrated(|table| table.columns.push(column(4, name))))]));
+        assert_eq!(source.changes("t"), expected);
+    }
+}
+
+#[test]
 fn empty_tables_and_partitions_lose_nothing() {
     let mut source = Source { empty: [1, 5, 9].into(), ..Source::with(table()) };
     let after = migrated(|table| {

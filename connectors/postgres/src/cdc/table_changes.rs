@@ -131,6 +131,7 @@ impl TableChanges {
             scanner.continuity = continuity;
         }
         self.is_outdated.store(false, Ordering::Relaxed);
+        self.histories().begin_scan();
         let outcome = Box::pin(self.observe(&mut scanner, sql, version)).await;
         scanner.paused_until = Some(Instant::now() + (started.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE));
         let problem = match outcome {
