@@ -170,7 +170,9 @@ impl StatementLayout<'_> {
             self.columns.iter().any(|column| table.columns.get(*column).is_some_and(|column| column.identity));
         let over = if identity { " OVERRIDING SYSTEM VALUE" } else { "" };
         let values: Vec<_> = self.columns.iter().map(|column| self.value(*column, staged)).collect();
-        format!("INSERT INTO {} ({}){over} SELECT {} FROM {source}", table.sql, self.names(), values.join(", "))
+        // In an upsert, this name denotes the new row.
+        let alias = if table.name.name == "excluded" { " AS t" } else { "" };
+        format!("INSERT INTO {}{alias} ({}){over} SELECT {} FROM {source}", table.sql, self.names(), values.join(", "))
     }
 
     /// A column's values as one array literal.

@@ -160,7 +160,8 @@ impl Script {
         let is_loose = self.backend == Backend::Sqlite && has_loose_key(plan);
         // The database checks required columns before it checks whether the row exists.
         if verb == Verb::Upsert && (is_loose || isolated && may_collide(plan) || values.is_partial(plan)) {
-            let (mut update, insert) = (Vec::new(), [values.insert_head(plan).as_bytes(), &self.piece].concat());
+            let (mut update, insert) =
+                (Vec::new(), [values.insert_head(self.backend, plan).as_bytes(), &self.piece].concat());
             values.update(self.backend, plan, &mut update);
             self.check_size(update.len().max(insert.len()))?;
             self.flush();
@@ -169,8 +170,8 @@ impl Script {
             return Ok(());
         }
         let (head, tail) = match verb {
-            Verb::Insert => (values.insert_head(plan), String::new()),
-            Verb::Upsert => (values.insert_head(plan), values.upsert_tail(self.backend, plan)),
+            Verb::Insert => (values.insert_head(self.backend, plan), String::new()),
+            Verb::Upsert => (values.insert_head(self.backend, plan), values.upsert_tail(self.backend, plan)),
             Verb::Update | Verb::DeleteEqual => (String::new(), String::new()),
             Verb::Delete => (format!("DELETE FROM {} WHERE ", plan.table.sql), String::new()),
         };

@@ -193,9 +193,12 @@ impl Values {
     }
 
     /// `INSERT` up to its first row.
-    pub(super) fn insert_head(&self, plan: &Plan) -> String {
+    pub(super) fn insert_head(&self, backend: Backend, plan: &Plan) -> String {
         let names: Vec<_> = self.cells(plan).map(|(column, _)| column.encoder.quoted.as_str()).collect();
-        format!("INSERT INTO {} ({}) VALUES ", plan.table.sql, names.join(", "))
+        // An upsert would take the table's row for the new one, and so change nothing.
+        let is_shadowing = backend == Backend::Sqlite && plan.table.name.name.eq_ignore_ascii_case("excluded");
+        let alias = if is_shadowing { " AS t" } else { "" };
+        format!("INSERT INTO {}{alias} ({}) VALUES ", plan.table.sql, names.join(", "))
     }
 
     /// What follows the rows of an upsert. It keeps the columns that the record lacks, which `INSERT OR REPLACE` would reset.

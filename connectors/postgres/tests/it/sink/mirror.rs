@@ -31,6 +31,7 @@ fn tables_follow_their_source() {
     let server = Server::start();
     follows_columns_by_identity(&server);
     changes_one_equal_row_without_a_key(&server);
+    a_table_may_have_the_name_of_an_upserts_new_row(&server);
     reloads_out_of_sight(&server);
     a_replayed_end_publishes_no_later_reload(&server);
     an_adopted_table_loses_no_column(&server);

@@ -26,6 +26,7 @@ impl Target for Database {
 scenarios!(
     follows_columns_by_identity,
     changes_one_equal_row_without_a_key,
+    a_table_may_have_the_name_of_an_upserts_new_row,
     reloads_out_of_sight,
     a_replayed_end_publishes_no_later_reload,
     an_adopted_table_loses_no_column,

@@ -68,6 +68,14 @@ pub(super) fn changes_one_equal_row_without_a_key(target: &impl Target) {
     assert_eq!(target.rows("SELECT * FROM n ORDER BY id, a"), ["1|a", "1|a", "1|c", "2|", "9|absent"]);
 }
 
+pub(super) fn a_table_may_have_the_name_of_an_upserts_new_row(target: &impl Target) {
+    let mut topic = Topic::new("excluded", "1 id integer key, 2 a text");
+    let mut sink = target.mirror(&[&topic], &[]);
+    topic.insert(&["1|old"]).write(&mut sink);
+    topic.event("u", "", "1|new").write(&mut sink);
+    assert_eq!(target.rows("SELECT * FROM excluded"), ["1|new"]);
+}
+
 pub(super) fn reloads_out_of_sight(target: &impl Target) {
     let mut topic = Topic::new("r", "1 id integer key, 2 n integer, 3 a text");
     let mut sink = target.mirror(&[&topic], &[]);
