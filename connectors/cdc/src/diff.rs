@@ -62,7 +62,7 @@ fn altered(old: &Column, new: &Column, is_rewritten: bool, changes: &mut Vec<Cha
     }
     // No row may have that label.
     if old.is_relabeled_in(new) {
-        let text = format!("an enum value of column {name} was renamed");
+        let text = format!("an enum value of column {name} was renamed, or its composite type was altered");
         changes.push(Change::new(Likely, format!("label {name}"), text));
     }
 }

@@ -10,7 +10,7 @@ pub struct Table {
     /// The database's id of the table, such as its OID.
     pub id: u64,
     /// The id of the file of each relation that stores its rows: the table itself, or its partitions. A rewrite creates a
-    /// new file.
+    /// new file, and a partition that is attached again counts as one.
     pub files: BTreeMap<u64, u64>,
     /// The columns that its events contain.
     pub columns: Vec<Column>,
@@ -36,7 +36,7 @@ pub struct Column {
     pub type_id: u64,
     /// The length, precision or scale of its type, in the database's encoding.
     pub type_modifier: i32,
-    /// The labels of its enum type by their ids.
+    /// The labels of the enum types in its values, and the attribute numbers of the composite ones, by their ids.
     #[serde(skip_serializing_if = "is_default")]
     pub labels: BTreeMap<u64, String>,
     /// Whether it has a default or another expression that produces values.

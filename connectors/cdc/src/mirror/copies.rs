@@ -28,6 +28,8 @@ pub struct Observation {
     pub tables: Vec<SeenTable>,
     /// The ids of the selected tables that are not published, by qualified name. They must be listed after `tables`.
     pub unpublished: BTreeMap<String, u64>,
+    /// The tables among [`Copies::successions`] that were not swapped in, but created after their predecessors were dropped.
+    pub recreated: BTreeSet<u64>,
     /// The probed relations that have no rows.
     pub empty: BTreeSet<u64>,
     /// The tables whose layout the stream has changed since the scan, so that the scan's may be older.
@@ -160,7 +162,7 @@ impl Copies {
     /// needs a reload.
     pub fn announced(&mut self, table_id: u64, announced: &Announced, present: Option<&Layout>) {
         self.update(table_id, |copy| match copy.layout.at(announced, present) {
-            Some(layout) => copy.layout = layout,
+            Some(layout) => copy.take_announced(layout),
             None => {
                 copy.doubt();
                 if present.is_some_and(|present| present.key.is_empty()) {
@@ -250,6 +252,16 @@ impl Copies {
         changes.flatten().filter_map(|change| change.needs_rows_in).collect()
     }
 
+    /// For each table that is about to overwrite the copy of another one, that one's id and its own.
+    pub fn successions(&self, tables: &[SeenTable]) -> Vec<(u64, u64)> {
+        let succession = |seen: &SeenTable| {
+            let copy = self.by_name.get(&seen.qualified()).filter(|copy| copy.table_id != seen.identity.id)?;
+            matches!(copy.phase, Phase::Following | Phase::Reloading | Phase::Replaced)
+                .then_some((copy.table_id, seen.identity.id))
+        };
+        tables.iter().filter_map(succession).collect()
+    }
+
     /// Takes a scan that the stream has reached. `is_selected` says whether the configuration selects a table name.
     pub fn observe(&mut self, scan: &Observation, is_selected: impl Fn(&str) -> bool, now_ms: i64) {
         let names: HashSet<_> =
@@ -266,7 +278,9 @@ impl Copies {
             // The copy that the table has fed under a name that no table has now.
             let former = self.fed.get(&id).filter(|former| !names.contains(*former)).zip(self.fed_by(id));
             let known = self.by_name.get(&name).filter(|copy| copy.phase != Phase::Vacated);
-            let copy = match (known, former) {
+            // No scan has seen the name without a table.
+            let dropped = known.filter(|_| scan.recreated.contains(&id)).map(|copy| ended(copy, Phase::Gone));
+            let copy = match (dropped.as_ref().or(known), former) {
                 (Some(known), _) if known.is_fed() && known.table_id == id => follow(known.clone()),
                 (Some(known), _) if needs_confirmation(known, id) => {
                     updated.extend(former.map(|(former, copy)| (former.clone(), follow(copy.clone()))));

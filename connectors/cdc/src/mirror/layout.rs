@@ -43,7 +43,7 @@ pub struct LayoutColumn {
 
 impl LayoutColumn {
     /// Its type with the modifier, which decides too how events and targets represent a value.
-    fn kind(&self) -> (u64, i32) {
+    pub(super) fn kind(&self) -> (u64, i32) {
         (self.type_id, self.type_modifier)
     }
 }

@@ -16,6 +16,8 @@ use std::collections::BTreeSet;
 
 /// The member of a history's offset that has the rest of the copy's state.
 const MEMBER: &str = "mirror";
+/// An id that no type has.
+const UNKNOWN_TYPE: u64 = 0;
 
 /// A captured table as the catalog has it.
 #[derive(Clone, Debug, Default)]
@@ -176,6 +178,18 @@ impl TableCopy {
         if self.phase == Phase::Following {
             (self.phase, self.is_limited) = (Phase::Reloading, self.is_after_gap);
         }
+    }
+
+    /// Takes a layout of the stream. A sink loses values when a column's type changes, so the next scan has to find that
+    /// change even if it was undone meanwhile.
+    pub(super) fn take_announced(&mut self, layout: Layout) {
+        for known in self.history.identity.iter_mut().flat_map(|table| &mut table.columns) {
+            let kinds = self.layout.column(known.number).zip(layout.column(known.number));
+            if kinds.is_some_and(|(old, new)| old.kind() != new.kind()) {
+                known.type_id = UNKNOWN_TYPE;
+            }
+        }
+        self.layout = layout;
     }
 
     /// Takes the identity of the table as it is now.

@@ -21,7 +21,8 @@ pub(crate) struct TableIdentity {
     pub name: String,
     /// Whether someone has added it to the publication by its name.
     pub is_listed: bool,
-    /// The file node of the table, or of each of its leaf partitions, by OID.
+    /// The file node of the table, or of each of its leaf partitions, by OID. A partition can change unseen while it is
+    /// detached, so the ids of the transactions that attached it are added to its file node.
     pub files: BTreeMap<u64, u64>,
     /// The published columns.
     pub columns: Vec<ColumnIdentity>,
@@ -54,7 +55,7 @@ pub(crate) struct ColumnIdentity {
     pub is_filled: bool,
     /// Whether it is a generated column that the publication does not send.
     pub is_unsent: bool,
-    /// The labels of its enum type by OID, also behind a domain or an array.
+    /// The labels of the enum types in its values, and the attribute numbers of the composite ones, by OID.
     pub labels: Option<BTreeMap<u64, String>>,
 }
 
@@ -119,13 +120,18 @@ fn query(version: u32, publication: &str, is_mirror: bool, oids: &str) -> String
     } else {
         "false".to_owned()
     };
-    let leaves = "WITH RECURSIVE below(oid) AS (SELECT c.oid UNION ALL SELECT i.inhrelid FROM below b \
+    let leaves = "WITH RECURSIVE below(oid, attached) AS (SELECT c.oid, 0::int8 UNION ALL \
+         SELECT i.inhrelid, b.attached + i.xmin::text::int8 FROM below b \
          JOIN pg_inherits i ON i.inhparent = b.oid WHERE c.relkind = 'p') \
-         SELECT array_agg(l.oid) AS oids, json_object_agg(l.oid::int8, l.relfilenode::int8) AS files \
+         SELECT array_agg(l.oid) AS oids, json_object_agg(l.oid::int8, l.relfilenode::int8 + b.attached) AS files \
          FROM below b JOIN pg_class l ON l.oid = b.oid WHERE l.relkind = 'r'";
     let labels = "CASE WHEN a.atttypid >= 16384 THEN (WITH RECURSIVE inside(oid) AS (SELECT a.atttypid UNION \
-         SELECT CASE WHEN t.typtype = 'd' THEN t.typbasetype ELSE t.typelem END FROM inside JOIN pg_type t USING (oid)) \
-         SELECT json_object_agg(e.oid::int8, e.enumlabel) FROM inside JOIN pg_enum e ON e.enumtypid = inside.oid) END";
+         SELECT unnest(ARRAY[t.typbasetype, t.typelem] || ARRAY(SELECT f.atttypid FROM pg_attribute f \
+         WHERE f.attrelid = t.typrelid AND f.attnum > 0)) FROM inside JOIN pg_type t USING (oid)) \
+         SELECT json_object_agg(id::int8, label) FROM (SELECT e.oid AS id, e.enumlabel::text AS label FROM inside \
+         JOIN pg_enum e ON e.enumtypid = inside.oid UNION ALL SELECT t.oid, ARRAY(SELECT f.attnum FROM pg_attribute f \
+         WHERE f.attrelid = t.typrelid AND f.attnum > 0 AND NOT f.attisdropped ORDER BY 1)::text FROM inside \
+         JOIN pg_type t USING (oid) WHERE t.typtype = 'c') parts) END";
     let columns = format!(
         "SELECT json_agg(json_build_object('number', a.attnum, 'name', a.attname, 'type_oid', a.atttypid::int8, \
          'modifier', a.atttypmod, 'is_required', a.attnotnull, \
@@ -151,6 +157,27 @@ fn query(version: u32, publication: &str, is_mirror: bool, oids: &str) -> String
          WHERE c.oid = ANY ('{{{oids}}}'::oid[]) ORDER BY n.nspname, c.relname",
         literal(publication)
     )
+}
+
+/// Takes the OIDs of tables and of those that have their names now. Returns each successor that was created with that name,
+/// if its predecessor no longer exists. A table that is swapped in gets its name by a rename.
+///
+/// A rename updates the table's row type, and so does a change of its owner, which also writes `pg_shdepend`. Nothing updates its
+/// system columns. So the commands that wrote these rows show what happened last.
+pub(crate) async fn recreated(sql: &Sql, successions: &[(u64, u64)]) -> Result<BTreeSet<u64>> {
+    if successions.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let pairs: Vec<_> = successions.iter().map(|(old, new)| format!("({old}::oid, {new}::oid)")).collect();
+    let query = format!(
+        "SELECT s.successor FROM (VALUES {}) s (predecessor, successor) JOIN pg_class c ON c.oid = s.successor \
+         JOIN pg_type t ON t.oid = c.reltype WHERE NOT EXISTS (SELECT FROM pg_class WHERE oid = s.predecessor) \
+         AND (EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum = -1 AND a.xmin = t.xmin AND a.cmin = t.cmin) \
+         OR EXISTS (SELECT FROM pg_shdepend d WHERE d.dbid = (SELECT oid FROM pg_database WHERE datname = current_database()) \
+         AND d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.xmin = t.xmin AND d.cmin = t.cmin))",
+        pairs.join(", ")
+    );
+    sql.rows(ACTION, &query).await?.iter().map(|row| number(row, 0)).collect()
 }
 
 /// The relations among `oids` that certainly have no rows. One that cannot be read at once counts as having some.

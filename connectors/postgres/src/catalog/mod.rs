@@ -12,12 +12,14 @@ pub(crate) use crate::quoting::TableId;
 pub(crate) use datatypes::{load_labels, load_types};
 pub(crate) use holder::Holder;
 pub(crate) use identification::{Identification, identifications};
-pub(crate) use identities::{TableIdentity, empty_relations, identities, identities_of};
+pub(crate) use identities::{TableIdentity, empty_relations, identities, identities_of, recreated};
 pub(crate) use publication::{Publication, PublicationState, shown};
 pub(crate) use slot::{Slot, SlotState, server_version};
 #[cfg(test)]
 pub(crate) use tables::PublishedPart;
-pub(crate) use tables::{CatalogColumn, TableInfo, above, keyless, owners, table_info, table_infos, unidentified};
+pub(crate) use tables::{
+    CatalogColumn, TableInfo, above, keyless, owners, table_info, table_infos, unidentified, unlogged,
+};
 
 use crate::error::{Error, Result};
 use tokio_postgres::SimpleQueryRow;

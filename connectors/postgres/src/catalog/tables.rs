@@ -169,10 +169,25 @@ pub(crate) async fn keyless(sql: &Sql) -> Result<Vec<(TableId, TableId)>> {
          AND n.nspname <> 'information_schema' ORDER BY 1, 2, 3, 4",
         without_identity()
     );
+    pairs(&sql.rows("the tables' replica identities can't be read", &query).await?)
+}
+
+/// Finds the unlogged tables and partitions, and the foreign partitions. The log lacks their changes. Returns each after the root
+/// of its partition tree, which a table is itself.
+pub(crate) async fn unlogged(sql: &Sql) -> Result<Vec<(TableId, TableId)>> {
+    let query = "SELECT rn.nspname, r.relname, n.nspname, c.relname FROM pg_class c \
+         JOIN pg_namespace n ON n.oid = c.relnamespace \
+         JOIN pg_class r ON r.oid = CASE WHEN c.relispartition THEN pg_partition_root(c.oid)::oid ELSE c.oid END \
+         JOIN pg_namespace rn ON rn.oid = r.relnamespace \
+         WHERE c.relkind = 'r' AND c.relpersistence = 'u' OR c.relkind = 'f' AND c.relispartition ORDER BY 1, 2, 3, 4";
+    pairs(&sql.rows("the unlogged tables can't be listed", query).await?)
+}
+
+/// Parses rows of two schemas and table names.
+fn pairs(rows: &[tokio_postgres::SimpleQueryRow]) -> Result<Vec<(TableId, TableId)>> {
     let id = |row: &tokio_postgres::SimpleQueryRow, at: usize| -> Result<TableId> {
         Ok(TableId { schema: text(row, at)?.to_owned(), name: text(row, at + 1)?.to_owned() })
     };
-    let rows = sql.rows("the tables' replica identities can't be read", &query).await?;
     rows.iter().map(|row| Ok((id(row, 0)?, id(row, 2)?))).collect()
 }
 

@@ -82,6 +82,8 @@ pub(crate) struct Facts {
     pub keyless: Vec<(TableId, TableId)>,
     /// Columns that `message.key.columns` names for captured tables, which do not have them.
     pub missing_keys: Vec<(TableId, String)>,
+    /// For a mirror, the result of [`unlogged`].
+    pub unlogged: Vec<(String, bool)>,
 }
 
 impl Facts {
@@ -126,9 +128,26 @@ impl Facts {
             endless_log: field(10) == "-1",
             keyless: catalog::keyless(sql).await?,
             missing_keys: missing_keys(sql, filters, &tables).await?,
+            unlogged: if config.preset.is_mirror() { unlogged(sql, filters).await? } else { Vec::new() },
             tables,
         })
     }
+}
+
+/// Describes the selected tables whose changes are missing from the log, each with whether a mirror has a copy of it.
+pub(crate) async fn unlogged(sql: &Sql, filters: &Filters) -> Result<Vec<(String, bool)>> {
+    let describe = |(root, part): (TableId, TableId)| {
+        let fix = format!("`ALTER TABLE {} SET LOGGED;`", part.quoted());
+        if root == part {
+            return (format!("table {root} is not mirrored, because it is unlogged; run {fix}, or exclude it"), false);
+        }
+        let text = format!(
+            "the copy of table {root} lacks the changes of partition {part}, which is unlogged or foreign; run {fix}, or detach it"
+        );
+        (text, true)
+    };
+    let found = catalog::unlogged(sql).await?.into_iter();
+    Ok(found.filter(|(root, _)| filters.table(&root.schema, &root.name)).map(describe).collect())
 }
 
 fn text(row: &SimpleQueryRow, index: usize) -> &str {

@@ -11,7 +11,7 @@ mod masks;
 mod partitions;
 mod rules;
 
-pub(crate) use facts::{Facts, TableFacts};
+pub(crate) use facts::{Facts, TableFacts, unlogged};
 pub(crate) use masks::ineffective_masks;
 pub(crate) use rules::{evaluate, shared_topic, too_many};
 

@@ -396,6 +396,9 @@ fn mirror(facts: &Facts, findings: &mut Findings) {
          REPLICA IDENTITY FULL before you drop a key.{now}"
     );
     findings.add("preset", if keyless.is_empty() { Advice } else { Warning }, text);
+    for (text, _) in &facts.unlogged {
+        findings.add("preset", Warning, text.clone());
+    }
 }
 
 /// Finds keys that would be null, which would make the rows of a compacted topic indistinguishable.
@@ -507,6 +510,7 @@ pub(super) mod tests {
             tables: vec![TableFacts { id, readable: true, owned: true, owner: None, identity: b'd', keyed: true }],
             keyless: Vec::new(),
             missing_keys: Vec::new(),
+            unlogged: Vec::new(),
         }
     }
 

@@ -105,7 +105,9 @@ pub(crate) struct Position {
     pub signals: BTreeMap<i32, i64>,
     /// The server's identity.
     pub system: Option<String>,
-    /// Its timeline.
+    /// The OID of a mirror's database.
+    pub database: Option<u32>,
+    /// The server's timeline.
     pub timeline: Option<i64>,
     /// The publication's OID.
     pub publication: Option<u32>,
@@ -166,6 +168,9 @@ impl Position {
         }
         if let Some(system) = &self.system {
             set("levada_system", json!(system));
+        }
+        if let Some(database) = self.database {
+            set("levada_database", json!(database));
         }
         if let Some(timeline) = self.timeline {
             set("levada_timeline", json!(timeline));
@@ -232,6 +237,7 @@ impl Position {
             published: offset.get("levada_published").and_then(tables).map(Arc::new),
             signals: signals(offset),
             system: text("levada_system"),
+            database: number("levada_database")?.and_then(|oid| u32::try_from(oid).ok()),
             timeline: number("levada_timeline")?,
             publication: number("levada_publication")?.and_then(|oid| u32::try_from(oid).ok()),
             transaction: transaction(offset),
@@ -404,6 +410,7 @@ mod tests {
             published: Some(Arc::new((20_000..21_000).collect())),
             signals: BTreeMap::from([(0, 5)]),
             system: Some("1".to_owned()),
+            database: Some(5),
             timeline: Some(1),
             publication: Some(u32::MAX),
             transaction: Some(TransactionCount { xid: 7, total: 3, collections: vec![("a.b".to_owned(), 3)] }),

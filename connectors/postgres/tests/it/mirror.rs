@@ -324,6 +324,88 @@ fn topics_follow_tables_and_a_dropped_copy_needs_a_confirmation() {
 }
 
 #[test]
+fn a_table_that_is_dropped_and_created_between_two_scans_is_held() {
+    let create = |name: &str| format!("CREATE TABLE {name} (id int PRIMARY KEY); INSERT INTO {name} VALUES (1);");
+    let tables = ["plain", "restored", "swapped", "rotated"];
+    let mut mirror = Mirror::new(Server::start(), &tables.map(create).concat());
+    mirror.stop();
+    mirror.sql("DROP TABLE plain, restored; CREATE TABLE plain (id int); ALTER TABLE plain ADD PRIMARY KEY (id)");
+    mirror.server.sql("CREATE TABLE restored (id int PRIMARY KEY); ALTER TABLE restored OWNER TO app");
+    mirror.sql("CREATE TABLE new (id int PRIMARY KEY); DROP TABLE swapped; ALTER TABLE new RENAME TO swapped");
+    mirror.sql("ALTER TABLE rotated RENAME TO old; CREATE TABLE rotated (id int PRIMARY KEY)");
+    mirror.settle();
+    for table in ["plain", "restored"] {
+        assert!(mirror.has_problem(&format!("public.{table} is held")), "{table}");
+        assert_eq!(mirror.copy(table).lines(), ["1"]);
+    }
+    mirror.resync("1", &["public.plain", "public.restored"], true);
+    for table in tables {
+        mirror.assert_equal(table);
+    }
+}
+
+#[test]
+fn a_database_that_is_restored_on_the_same_server_is_held() {
+    let mut mirror = Mirror::new(Server::start(), "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)");
+    mirror.stop();
+    // A copy of a template has the same OIDs.
+    for statement in [
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'd'",
+        "CREATE DATABASE backup TEMPLATE d OWNER app",
+        "DROP DATABASE d",
+        "ALTER DATABASE backup RENAME TO d",
+    ] {
+        mirror.server.psql("postgres", statement);
+    }
+    mirror.poll_until("the table is held", |mirror| mirror.has_problem("public.t is held"));
+    mirror.server.psql("d", "UPDATE t SET id = 2");
+    mirror.resync("1", &["public.t"], true);
+    assert_eq!(mirror.copy("t").lines(), ["2"]);
+}
+
+#[test]
+fn changes_that_leave_the_same_columns_and_files_are_found() {
+    let mut mirror = Mirror::new(
+        Server::start(),
+        "CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE part PARTITION OF parted DEFAULT;
+         CREATE TABLE zoned (id int PRIMARY KEY, at timestamp DEFAULT now()); CREATE TYPE pair AS (a int);
+         CREATE TABLE nested (id int PRIMARY KEY, pairs pair[] DEFAULT ARRAY[ROW(1)::pair]);
+         INSERT INTO parted VALUES (1); INSERT INTO zoned VALUES (1); INSERT INTO nested VALUES (1)",
+    );
+    mirror.stop();
+    mirror.sql(
+        "ALTER TABLE parted DETACH PARTITION part; DELETE FROM part; ALTER TABLE parted ATTACH PARTITION part DEFAULT;
+         SET TIME ZONE 'UTC'; ALTER TABLE zoned ALTER at TYPE timestamptz; INSERT INTO zoned VALUES (2);
+         ALTER TABLE zoned ALTER at TYPE timestamp; INSERT INTO zoned VALUES (3); ALTER TYPE pair ADD ATTRIBUTE b int",
+    );
+    mirror.settle();
+    assert_eq!(
+        ["parted", "zoned", "nested"].map(|table| mirror.changes(table)),
+        [["rewrite"], ["type at"], ["label pairs"]]
+    );
+}
+
+#[test]
+fn unfit_tables_are_named_and_an_excluded_table_stays_writable() {
+    let mut mirror = Mirror::with(
+        Server::start(),
+        "CREATE TABLE t (id int PRIMARY KEY); CREATE UNLOGGED TABLE cache (v int); CREATE TABLE other_old (v int);
+         CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE UNLOGGED TABLE part PARTITION OF parted DEFAULT;
+         CREATE SCHEMA \"public.a\" CREATE TABLE b (id int PRIMARY KEY); CREATE TABLE \"a.b\" (id int PRIMARY KEY)",
+        &[("table.exclude.list", ".*_old")],
+    );
+    assert!(
+        mirror.has_problem("public.cache is not mirrored") && mirror.has_problem("changes of partition public.part,")
+    );
+    assert!(mirror.has_problem("public.a.b is not mirrored"));
+    mirror.sql("ALTER TABLE t RENAME TO t_old; ALTER TABLE t_old DROP CONSTRAINT t_pkey");
+    let altered = "SELECT relname FROM pg_class WHERE relreplident = 'f'";
+    mirror.poll_until("it has a replica identity", |mirror| !mirror.server.sql(altered).is_empty());
+    mirror.sql("DELETE FROM t_old");
+    assert_eq!(mirror.server.sql(altered), "t_old");
+}
+
+#[test]
 fn values_arrive_at_least_as_text() {
     let mut mirror = Mirror::new(
         Server::start(),
@@ -432,12 +514,15 @@ fn rows_written_while_a_table_is_published_arrive() {
 
 #[test]
 fn an_inheriting_table_has_its_own_copy() {
-    let tables = "CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (PRIMARY KEY (id)) INHERITS (parent);
-                  INSERT INTO parent VALUES (2); INSERT INTO child VALUES (1)";
+    let tables = "CREATE TABLE parent (id int PRIMARY KEY, n int, g int GENERATED ALWAYS AS (n) STORED);
+                  CREATE TABLE child (PRIMARY KEY (id)) INHERITS (parent); INSERT INTO parent VALUES (2); INSERT INTO child VALUES (1, 7)";
     let mut mirror = Mirror::new(Server::start(), tables);
     mirror.resync("1", &["public.parent"], false);
-    assert_eq!((mirror.copy("parent").lines(), mirror.copy("parent").reads), (vec!["2".to_owned()], 2));
+    assert_eq!((mirror.copy("parent").lines(), mirror.copy("parent").reads), (vec!["2||".to_owned()], 2));
     mirror.assert_equal("child");
+    mirror.sql("INSERT INTO parent VALUES (1, 5)");
+    mirror.settle();
+    assert_eq!(mirror.copy("parent").lines(), ["1|5|5", "2||"]);
 }
 
 #[test]

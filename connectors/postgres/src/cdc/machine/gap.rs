@@ -8,6 +8,8 @@ use std::fmt::Write;
 pub(crate) struct ServerFacts {
     /// Its system identifier, which initdb assigns.
     pub system: String,
+    /// The OID of a mirror's database.
+    pub database: Option<u32>,
     /// Its timeline.
     pub timeline: i64,
     /// The end of its WAL.
@@ -56,6 +58,10 @@ pub(crate) fn evaluate(
             server.system
         );
         return GapDecision::Gap { text, recreate_slot: false, foreign: true };
+    }
+    if position.database.zip(server.database).is_some_and(|(then, now)| then != now) {
+        let text = "another database has this name, as after a restore".to_owned();
+        return GapDecision::Gap { text, recreate_slot: true, foreign: true };
     }
     if stored > server.end {
         let text = format!(
@@ -173,7 +179,7 @@ mod tests {
 
     fn server(switched: Option<u64>) -> ServerFacts {
         let (system, switched) = ("1".to_owned(), switched.map(Lsn));
-        ServerFacts { system, timeline: 2, end: Lsn(1000), switched, republished: None, unpublished: Vec::new() }
+        ServerFacts { system, timeline: 2, end: Lsn(1000), switched, ..ServerFacts::default() }
     }
 
     #[test]

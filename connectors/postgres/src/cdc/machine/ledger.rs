@@ -34,6 +34,8 @@ pub(crate) struct Ledger {
     pub scanned: u64,
     /// The OIDs of the tables that a mirror cannot read.
     pub stuck: BTreeSet<u32>,
+    /// The OID of a mirror's database.
+    pub database: Option<u32>,
     /// The latest resynchronization.
     resync: Option<Resync>,
     /// Whether the first snapshot is complete. `None` before it begins, and once the stream runs.
@@ -55,6 +57,7 @@ impl Ledger {
             repaired: None,
             scanned: 0,
             stuck: BTreeSet::new(),
+            database: None,
             resync: stored.resync,
             snapshot: stored.snapshot,
             stored_count: stored.transaction,
@@ -77,6 +80,7 @@ impl Ledger {
             resync: self.resync.clone(),
             system: self.server.as_ref().map(|server| server.system.clone()),
             timeline: self.server.as_ref().map(|server| server.timeline),
+            database: self.database,
             publication: self.publication,
             published,
             transaction,

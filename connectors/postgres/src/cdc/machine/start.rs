@@ -235,7 +235,8 @@ impl Start {
         self.capture.planner.publishes_generated = publication.has_generated;
         self.capture.planner.publishes_roots = publication.is_by_root;
         let stored = self.restart.position.take().unwrap_or_default();
-        let ledger = Ledger::restore(stored, self.origin(), publication.number);
+        let mut ledger = Ledger::restore(stored, self.origin(), publication.number);
+        ledger.database = self.inspection.server.database;
         self.capture.start(ledger, &self.course, &self.inspection.captured);
         let delayed = |command| StartCommand::Sleep(self.capture.config.snapshot.delay, Box::new(command));
         match (self.course.clone(), self.usable_slot()) {

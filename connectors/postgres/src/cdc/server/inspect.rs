@@ -6,7 +6,7 @@ use super::{
     published::Published,
 };
 use crate::{
-    catalog::{SlotState, TableId},
+    catalog::{self, SlotState, TableId},
     cdc::{
         machine::{Inspection, PublicationFacts, ServerFacts, end_of_timeline},
         settings::Settings,
@@ -26,6 +26,11 @@ pub(crate) async fn inspect_server(
 ) -> Result<Inspection> {
     let Database { config, sql, version, slot, publication, .. } = database;
     let mut server = identify(replication, position).await?;
+    if config.preset.is_mirror() {
+        let query = "SELECT oid FROM pg_database WHERE datname = current_database()";
+        let row = sql.row("the database can't be identified", query).await?;
+        server.database = row.map(|row| catalog::number(&row, 0)).transpose()?;
+    }
     let captured = database.captured(filters).await?;
     set_replica_identities(config, sql, &captured.iter().map(|(_, id)| id).collect::<Vec<_>>()).await?;
     if let Some(position) = position
@@ -80,9 +85,7 @@ async fn identify(replication: &mut Replication, position: Option<&Position>) ->
         system: field(0).ok_or_else(wrong)?.to_owned(),
         timeline,
         end: field(2).and_then(|lsn| lsn.parse().ok()).ok_or_else(wrong)?,
-        switched: None,
-        republished: None,
-        unpublished: Vec::new(),
+        ..ServerFacts::default()
     };
     if let Some(old) = position.and_then(|position| position.timeline).filter(|old| *old != timeline) {
         facts.switched = end_of_timeline(&timeline_history(replication, timeline).await?, old);

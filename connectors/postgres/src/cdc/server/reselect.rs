@@ -1,9 +1,12 @@
 //! Reads the values that events lack from their tables. As with Debezium, a value is the current one, which may be
 //! newer than the event.
 
-use super::database::{Database, is_worth_a_new_session};
+use super::{
+    database::{Database, is_worth_a_new_session},
+    snapshot::own_rows,
+};
 use crate::{
-    catalog::{self, TableId},
+    catalog,
     cdc::machine::{LONG_WAIT, ReselectRequest, Reselected},
     error::{Error, Result},
     net::{identifier, literal},
@@ -18,7 +21,8 @@ const RETRY: Duration = Duration::from_millis(5);
 
 /// What a query names.
 struct Names {
-    table: TableId,
+    /// The table in SQL.
+    table: String,
     /// The expression of each requested field.
     fields: Vec<String>,
     /// The name and the type of each column of the key.
@@ -42,7 +46,7 @@ fn announced_names(request: &ReselectRequest) -> Names {
     let part =
         |(place, kind): &(usize, String)| (table.column_names().get(*place).cloned().unwrap_or_default(), kind.clone());
     Names {
-        table: table.id.clone(),
+        table: table.id.quoted(),
         fields: request.fields.iter().map(|field| format!("t.{}", identifier(table.field_column(*field)))).collect(),
         key: table.row_key(request.by_event_key).iter().map(part).collect(),
     }
@@ -70,7 +74,7 @@ async fn present_names(database: &Database<'_>, request: &ReselectRequest, own: 
     let part =
         |(name, _): &(String, String)| present(name).map(|column| (column.name.clone(), column.type_text.clone()));
     let key = announced_names(request).key.iter().map(part).collect::<Option<_>>();
-    Ok(key.map(|key| Names { table: info.id.clone(), fields: request.fields.iter().map(field).collect(), key }))
+    Ok(key.map(|key| Names { table: own_rows(&info), fields: request.fields.iter().map(field).collect(), key }))
 }
 
 async fn read(database: &Database<'_>, request: &ReselectRequest) -> Result<Reselected> {
@@ -116,7 +120,7 @@ fn statement(Names { table, fields, key }: &Names, keys: &[Vec<String>]) -> Stri
     for part in 0..key.len() {
         let _ = write!(sql, ", k{part}");
     }
-    let _ = write!(sql, ") JOIN {} t ON true", table.quoted());
+    let _ = write!(sql, ") JOIN {table} t ON true");
     for (part, (name, _)) in key.iter().enumerate() {
         let _ = write!(sql, " AND t.{} = k.k{part}", identifier(name));
     }

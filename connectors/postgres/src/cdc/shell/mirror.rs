@@ -55,6 +55,7 @@ async fn scan(database: &Database<'_>, capture: &mut Capture) -> Result<MirrorSc
     let tables: Vec<_> = identities.into_iter().map(|table| planner.see(table).0).collect();
     let empty = catalog::empty_relations(sql, &planner.copies.relations_to_probe(&tables)).await?;
     let observation = Observation {
+        recreated: catalog::recreated(sql, &planner.copies.successions(&tables)).await?,
         tables,
         unpublished,
         empty,
