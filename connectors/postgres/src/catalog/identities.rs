@@ -125,13 +125,17 @@ fn query(version: u32, publication: &str, is_mirror: bool, oids: &str) -> String
          JOIN pg_inherits i ON i.inhparent = b.oid WHERE c.relkind = 'p') \
          SELECT array_agg(l.oid) AS oids, json_object_agg(l.oid::int8, l.relfilenode::int8 + b.attached) AS files \
          FROM below b JOIN pg_class l ON l.oid = b.oid WHERE l.relkind = 'r'";
-    let labels = "CASE WHEN a.atttypid >= 16384 THEN (WITH RECURSIVE inside(oid) AS (SELECT a.atttypid UNION \
+    // The id of the transaction that wrote a label shows a rename that was undone.
+    let label = if is_mirror { "e.enumlabel || ' ' || e.xmin::text" } else { "e.enumlabel::text" };
+    let labels = format!(
+        "CASE WHEN a.atttypid >= 16384 THEN (WITH RECURSIVE inside(oid) AS (SELECT a.atttypid UNION \
          SELECT unnest(ARRAY[t.typbasetype, t.typelem] || ARRAY(SELECT f.atttypid FROM pg_attribute f \
          WHERE f.attrelid = t.typrelid AND f.attnum > 0)) FROM inside JOIN pg_type t USING (oid)) \
-         SELECT json_object_agg(id::int8, label) FROM (SELECT e.oid AS id, e.enumlabel::text AS label FROM inside \
+         SELECT json_object_agg(id::int8, label) FROM (SELECT e.oid AS id, {label} AS label FROM inside \
          JOIN pg_enum e ON e.enumtypid = inside.oid UNION ALL SELECT t.oid, ARRAY(SELECT f.attnum FROM pg_attribute f \
          WHERE f.attrelid = t.typrelid AND f.attnum > 0 AND NOT f.attisdropped ORDER BY 1)::text FROM inside \
-         JOIN pg_type t USING (oid) WHERE t.typtype = 'c') parts) END";
+         JOIN pg_type t USING (oid) WHERE t.typtype = 'c') parts) END"
+    );
     let columns = format!(
         "SELECT json_agg(json_build_object('number', a.attnum, 'name', a.attname, 'type_oid', a.atttypid::int8, \
          'modifier', a.atttypmod, 'is_required', a.attnotnull, \

@@ -370,18 +370,20 @@ fn changes_that_leave_the_same_columns_and_files_are_found() {
         "CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE part PARTITION OF parted DEFAULT;
          CREATE TABLE zoned (id int PRIMARY KEY, at timestamp DEFAULT now()); CREATE TYPE pair AS (a int);
          CREATE TABLE nested (id int PRIMARY KEY, pairs pair[] DEFAULT ARRAY[ROW(1)::pair]);
+         CREATE TYPE mood AS ENUM ('a'); CREATE TABLE labeled (id int PRIMARY KEY, m mood DEFAULT 'a');
          INSERT INTO parted VALUES (1); INSERT INTO zoned VALUES (1); INSERT INTO nested VALUES (1)",
     );
     mirror.stop();
     mirror.sql(
         "ALTER TABLE parted DETACH PARTITION part; DELETE FROM part; ALTER TABLE parted ATTACH PARTITION part DEFAULT;
          SET TIME ZONE 'UTC'; ALTER TABLE zoned ALTER at TYPE timestamptz; INSERT INTO zoned VALUES (2);
-         ALTER TABLE zoned ALTER at TYPE timestamp; INSERT INTO zoned VALUES (3); ALTER TYPE pair ADD ATTRIBUTE b int",
+         ALTER TABLE zoned ALTER at TYPE timestamp; INSERT INTO zoned VALUES (3); ALTER TYPE pair ADD ATTRIBUTE b int;
+         ALTER TYPE mood RENAME VALUE 'a' TO 'b'; INSERT INTO labeled VALUES (1); ALTER TYPE mood RENAME VALUE 'b' TO 'a'",
     );
     mirror.settle();
     assert_eq!(
-        ["parted", "zoned", "nested"].map(|table| mirror.changes(table)),
-        [["rewrite"], ["type at"], ["label pairs"]]
+        ["parted", "zoned", "nested", "labeled"].map(|table| mirror.changes(table)),
+        [["rewrite"], ["type at"], ["label pairs"], ["label m"]]
     );
 }
 
