@@ -178,6 +178,19 @@ def test_debeziums_jdbc_sink_applies_inserts_updates_and_deletes(node_with, sour
     wait_until_equal(node, source, target)
 
 
+def test_debeziums_jdbc_sink_loses_nothing_when_its_database_crashes(daemons, tmp_path, source, target):
+    # This sink throws the failure of a put only in the next one. The short interval puts a commit between the two.
+    node = daemons([*java_host.SETTINGS, "offset.flush.interval.ms=100"],
+                   plugin_path=java_host.plugin_path(tmp_path / "plugins", "debezium-mariadb", "debezium-jdbc"))
+    replicate(node, source, target, **{"plugin.placement": "java", "flush.max.retries": "0"})
+    wait_until_equal(node, source, target)
+    target.kill9()
+    source.sql(INSERT.format(ROWS + 1, ROWS + 10))
+    levada.wait_for(lambda: "JDBC sink connector failure" in node.log_path.read_text(), SETTLE, lambda: statuses(node))
+    target.start()
+    wait_until_equal(node, source, target)
+
+
 @contextlib.contextmanager
 def server_from_conda(program, *arguments, log):
     with log.open("w") as output:

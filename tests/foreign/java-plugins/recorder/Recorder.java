@@ -26,6 +26,7 @@ import org.apache.kafka.connect.data.SchemaAndValue;
 import org.apache.kafka.connect.errors.ConnectException;
 import org.apache.kafka.connect.errors.DataException;
 import org.apache.kafka.connect.errors.RetriableException;
+import org.apache.kafka.connect.runtime.InternalSinkRecord;
 import org.apache.kafka.connect.sink.SinkConnector;
 import org.apache.kafka.connect.sink.SinkRecord;
 import org.apache.kafka.connect.sink.SinkTask;
@@ -181,7 +182,17 @@ public final class Recorder {
 
         @SuppressWarnings("unchecked")
         private void write(SinkRecord record) {
+            // Debezium's JDBC sink finds the offsets to commit in this way.
+            var consumed = ((InternalSinkRecord) record).context().original();
+            if (!consumed.topic().equals(config.get("topics")) || consumed.offset() != record.kafkaOffset()) {
+                throw new ConnectException(record + " was not consumed as " + consumed);
+            }
             switch (script) {
+                case "outage" -> {
+                    if (!Files.exists(Path.of(config.get("journal") + ".go"))) {
+                        throw new ConnectException(new java.sql.SQLException("the connection is lost", "08006"));
+                    }
+                }
                 case "values" -> {
                     Date at = (Date) ((Map<?, ?>) record.value()).get("at");
                     note(config, "record " + ((Own) record.key()).text() + " " + at.getTime() + " headers " + record.headers().size());

@@ -2,8 +2,9 @@ package levada.host.rpc;
 
 import java.io.PrintWriter;
 import java.io.StringWriter;
-import java.net.NoRouteToHostException;
+import java.net.SocketException;
 import java.net.SocketTimeoutException;
+import java.sql.SQLException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Locale;
@@ -20,6 +21,8 @@ public final class Failure extends ConnectException {
     private static final int MAX_MESSAGE_CHARS = 4096;
     private static final int MAX_TRACE_CHARS = 16_000;
     private static final int MAX_CAUSES = 32;
+    /** The standard's connection exceptions, and a PostgreSQL server that stops, has crashed or is starting. */
+    private static final List<String> UNREACHABLE_SQL_STATES = List.of("08", "57P01", "57P02", "57P03");
 
     /** The order is that of the status numbers, which start at 1. */
     public enum Kind { CONFIG, RETRIABLE, DATA, FATAL, CANCELLED }
@@ -103,9 +106,12 @@ public final class Failure extends ConnectException {
         return isRetriable(error) || isUnreachable(error) || error instanceof Failure failure && failure.kind == Kind.RETRIABLE;
     }
 
-    /** Plugins such as Debezium throw no {@code RetriableException} if their server is down while the task starts. */
+    /** Plugins such as Debezium throw no {@code RetriableException} if their server is down while the task starts or writes. */
     private static boolean isUnreachable(Throwable error) {
-        return error instanceof java.net.ConnectException || error instanceof NoRouteToHostException || error instanceof SocketTimeoutException;
+        if (error instanceof SQLException sql && sql.getSQLState() != null) {
+            return UNREACHABLE_SQL_STATES.stream().anyMatch(sql.getSQLState()::startsWith);
+        }
+        return error instanceof SocketException || error instanceof SocketTimeoutException;
     }
 
     private static List<Throwable> chain(Throwable error) {

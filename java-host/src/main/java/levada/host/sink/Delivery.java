@@ -18,7 +18,7 @@ final class Delivery {
         this.data = data;
         this.inputs = inputs;
         run = chain.begin(inputs);
-        records = chain.isEmpty() ? inputs : null;
+        records = chain.isEmpty() ? inputs.stream().<SinkRecord>map(input -> new StagedRecord(input, input)).toList() : null;
     }
 
     boolean isOf(byte[] other) {
