@@ -263,6 +263,20 @@ def test_max_poll_interval_extends_the_deadline_and_shutdown_hooks_run(node, dae
     assert hook.calls()[-2:] == ["stop 0", "shutdown hook"]
 
 
+def test_a_sink_that_has_lost_its_database_is_restarted(node, own):
+    produce(node, own.name, [(None, "x")])
+    own.create("Sink", "outage", {"value.converter.plugin.placement": "java"})
+    own.wait_for("put ", 2)
+    own.go()
+    own.wait_for_offsets({"kafka_offset": 1})
+    assert "unknown configuration key" not in own.worker.get(f"/v1/connectors/{own.name}/health").text
+
+
+def test_the_list_of_plugins_has_every_version_of_a_jar(cli):
+    rows = [row.split() for row in cli.text("plugins").splitlines() if row.startswith("recorder.Recorder$Sink ")]
+    assert [row[1:4] for row in rows] == [["sink", "1.10", "java"], ["sink", "1.9", "java"]]
+
+
 def archive(path, files):
     """A zip or a compressed tar archive. A value that is a string is the target of a link."""
     if path.suffix in (".zip", ".jar"):
@@ -286,7 +300,7 @@ def test_install_unpacks_and_loads_an_archive_or_leaves_nothing(node, daemons, t
     plugins.mkdir()
     empty = daemons(java_recorder.SETTINGS, plugin_path=plugins)
     cli = Cli(tmp_path / "home", empty.rest_url, empty.bootstrap)
-    good = archive(tmp_path / "vendor.tar.gz", {f"./vendor/{'long' * 40}/recorder.jar": jar})
+    good = archive(tmp_path / "vendor.tar.gz", {f"./vendor/{'long' * 40}/recorder.jar": jar, "__MACOSX/._recorder.jar": b"attributes"})
     (tmp_path / "cut.tgz").write_bytes(good.read_bytes()[:-9])
     (tmp_path / "page.jar").write_text("<html>Not found</html>")
     for file, reason in [(archive(tmp_path / "up.zip", {"a.jar": jar, "../../../up.jar": jar}), "outside of the archive"),
@@ -294,13 +308,14 @@ def test_install_unpacks_and_loads_an_archive_or_leaves_nothing(node, daemons, t
                          (archive(tmp_path / "link.tgz", {"lib": "..", "lib/up.jar": jar}), "is a link"),
                          (archive(tmp_path / "source.zip", {"pom.xml": b""}), "no jar and no class"),
                          (archive(tmp_path / "library.jar", {"README": b""}), "has no connector"),
+                         (archive(tmp_path / "part.tgz", {"a.jar": jar, "lib/b.jar": jar[:-30]}), "its entry lib/b.jar is not a valid jar"),
                          (tmp_path / "cut.tgz", "damaged or incomplete"), (tmp_path / "page.jar", "not a valid zip or jar")]:
         cli.refused("plugins", "install", file, code=1, words=[reason])
         assert list(plugins.iterdir()) == [] and not (tmp_path / "up.jar").exists()
 
     assert "recorder.Recorder$Sink" in cli.text("plugins", "install", good)
     cli.refused("plugins", "install", good, code=1, words=["--replace"])
-    cli.refused("plugins", "install", "--replace", archive(tmp_path / "vendor.zip", {"lib/a.jar": b"damaged"}), code=1, words=["was not installed"])
+    cli.refused("plugins", "install", "--replace", archive(tmp_path / "vendor.zip", {"lib/a.jar": (tmp_path / "library.jar").read_bytes()}), code=1, words=["was not installed"])
     assert [path.name for path in plugins.rglob("*.jar")] == ["recorder.jar"]
     assert "recorder.Recorder$Sink" in cli.text("plugins")
 

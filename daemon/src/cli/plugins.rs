@@ -12,6 +12,7 @@ use clap::{Args, Subcommand};
 use clap_complete::ArgValueCandidates;
 use levada_rest::v1::{PluginCatalog, PluginReload};
 use reqwest::Method;
+use std::path::Path;
 
 const TYPES: [&str; 6] = ["source", "sink", "transform", "predicate", "converter", "header_converter"];
 
@@ -108,11 +109,24 @@ async fn list(rest: &Rest, types: Option<&[&str]>) -> Result<Output, CliError> {
             alias.unwrap_or_default().into(),
             origin.and_then(|origin| origin.location.as_deref()).unwrap_or_default().into(),
         ]);
+        // A connector can choose these jars with plugin.placement or a version.
+        let mut versions = vec![field("version")];
+        for other in origins.superseded.iter().filter(|other| other.class == field("class")) {
+            let Some(jar) = other.location.as_deref().filter(|location| !is_library(location)) else { continue };
+            if !versions.contains(&other.version.as_str()) {
+                versions.push(&other.version);
+                table.row([field("class"), field("type"), &other.version, "java", "", jar].map(Cell::from));
+            }
+        }
     }
     for library in &origins.rejected {
         say(&format!("{}: {}", library.path, library.reason));
     }
     Ok(Output::list(data, "class", &table))
+}
+
+fn is_library(location: &str) -> bool {
+    Path::new(location).extension().is_some_and(|extension| extension == "so")
 }
 
 /// Fails if a change had no effect, so that a deployment script notices.

@@ -21,9 +21,12 @@ pub fn unknown_keys(plugin: &Plugin, converters: &dyn Converters, config: &Confi
     }
     for name in ["key.converter", "value.converter"] {
         let prefix = format!("{name}.");
-        // These keys are often set for converters that do not need them, where they have no effect.
-        let is_harmless =
-            |key: &str| ["schemas.enable", "plugin.version"].contains(&key) || key.starts_with("schema.registry.");
+        // The worker reads the plugin keys. The others are often set for converters that do not need them, where they
+        // have no effect.
+        let is_harmless = |key: &str| {
+            ["schemas.enable", "plugin.version", "plugin.placement"].contains(&key)
+                || key.starts_with("schema.registry.")
+        };
         let given = config.iter().filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?, value)));
         let given: Config =
             given.filter(|(key, _)| !is_harmless(key)).map(|(key, value)| (key.to_owned(), value.clone())).collect();

@@ -21,6 +21,8 @@ pub(super) enum ArchiveError {
     Damaged(#[from] io::Error),
     #[error("it is not a valid zip or jar file ({0}); download it again")]
     Zip(#[from] ZipError),
+    #[error("its entry {0} is not a valid jar ({1}); download or build the archive again")]
+    DamagedJar(String, #[source] ZipError),
     #[error("its entry {0} lies outside of the archive's directory")]
     Escapes(String),
     #[error("its entry {0} is a link or a special file; unpack the archive yourself if you trust it")]
@@ -95,6 +97,14 @@ impl Files<'_> {
         let path: PathBuf = Path::new(name).components().filter(|part| *part != Component::CurDir).collect();
         if path.file_name().is_none() || !path.components().all(|part| matches!(part, Component::Normal(_))) {
             return Err(ArchiveError::Escapes(name.to_owned()));
+        }
+        // macOS stores the attributes of a file NAME as ._NAME.
+        if path.file_name().is_some_and(|file| file.as_encoded_bytes().starts_with(b"._")) {
+            return Ok(());
+        }
+        // A class loader ignores a damaged jar, so the plugin would load, and fail when it first needs one of its classes.
+        if has_extension(&path, "jar") {
+            ZipArchive::new(Cursor::new(data)).map_err(|cause| ArchiveError::DamagedJar(name.to_owned(), cause))?;
         }
         self.has_code |= has_extension(&path, "jar") || has_extension(&path, "class");
         (self.store)(&path, data).map_err(|cause| ArchiveError::Write { path, cause })
