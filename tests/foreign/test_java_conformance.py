@@ -149,6 +149,15 @@ def test_a_source_skips_a_bad_value_deletes_an_offset_and_writes_its_last_poll(n
 
 
 @pytest.mark.long
+def test_a_poll_that_ends_late_in_the_graceful_timeout_is_written(node, recording):
+    recording.create("Source", "late", {})
+    recording.wait_for("take ")
+    recording.stop()
+    recording.wait_for_offsets({"at": 1})
+    assert values(node, recording.name) == ["x"]
+
+
+@pytest.mark.long
 def test_a_record_without_a_partition_keeps_the_offset_of_the_empty_one(recording):
     recording.create("Source", "heartbeat", {})
     recording.wait_for("commitRecord ", 2)

@@ -140,9 +140,10 @@ impl Reconciler {
         for (_, task) in &tasks {
             task.request_stop();
         }
-        for (_, task) in tasks {
-            task.stop(deadline.saturating_duration_since(Instant::now())).await;
+        for (_, task) in &tasks {
+            task.stop((deadline + task.stop_extension()).saturating_duration_since(Instant::now())).await;
         }
+        let deadline = deadline + tasks.into_iter().map(|(_, task)| task.stop_extension()).max().unwrap_or_default();
         self.view.tasks.write().clear();
         for (name, slot) in std::mem::take(&mut self.slots) {
             let Some(instance) = slot.instance else { continue };

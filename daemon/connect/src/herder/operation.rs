@@ -86,7 +86,7 @@ impl Operation {
                 task.request_stop();
             }
             for task in running {
-                task.stop(deadline.saturating_duration_since(Instant::now())).await;
+                task.stop((deadline + task.stop_extension()).saturating_duration_since(Instant::now())).await;
             }
         };
         let _ = guarded("stop of the tasks", stop).await;

@@ -69,6 +69,7 @@ fn run(
     }
     let Some(mut producer) = producer::first(shared, &mut spec)? else { return Ok(Next::Ended) };
     let offsets = spec.offsets.clone();
+    shared.writes_last_poll.store(spec.options.writes_last_poll, Ordering::Relaxed);
     let exactly_once = spec.options.producer.transactional_id.is_some();
     shared.set_guarantee(if exactly_once { Guarantee::ExactlyOnce } else { Guarantee::AtLeastOnce });
     let context = Arc::new(Context {

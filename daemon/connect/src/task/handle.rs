@@ -3,7 +3,10 @@
 use super::{FailedRecords, FailingCall, SignalError, TaskId, TaskMetrics, supervisor::SharedTaskState};
 use levada_bus::{BoxFuture, LostRecords};
 use levada_connector_api::{Problem, Progress, TaskSignal, TopicPartition};
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 /// Whether a started task runs or is paused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -132,6 +135,12 @@ impl TaskHandle {
         Box::pin(self.shared.stop(graceful))
     }
 
+    /// The last poll of a stopping source may take the whole graceful timeout. This is the time to write and commit it.
+    pub(crate) fn stop_extension(&self) -> Duration {
+        let writes_last_poll = self.shared.writes_last_poll.load(Ordering::Relaxed);
+        if writes_last_poll { Duration::from_secs(3) } else { Duration::ZERO }
+    }
+
     /// Counters under Connect's names.
     pub fn metrics(&self) -> &Arc<TaskMetrics> {
         &self.shared.metrics
@@ -144,7 +153,7 @@ impl TaskHandle {
 
     /// Asks the task to commit at its next opportunity, because a verification waits for that.
     pub(crate) fn demand_commit(&self) {
-        self.shared.is_commit_demanded.store(true, std::sync::atomic::Ordering::Relaxed);
+        self.shared.is_commit_demanded.store(true, Ordering::Relaxed);
         self.shared.wake_bus();
     }
 

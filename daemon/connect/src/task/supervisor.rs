@@ -65,6 +65,8 @@ pub(crate) struct SharedTaskState {
     pub(crate) inbox: TaskSignals,
     /// Whether a verification waits for a commit.
     pub(crate) is_commit_demanded: AtomicBool,
+    /// Whether it is a source that writes its last poll when it stops.
+    pub(crate) writes_last_poll: AtomicBool,
     signals: Mutex<Signals>,
     signalled: Condvar,
     signal: Notify,
@@ -101,6 +103,7 @@ impl SharedTaskState {
             problems: Problems::default(),
             inbox: TaskSignals::default(),
             is_commit_demanded: AtomicBool::new(false),
+            writes_last_poll: AtomicBool::new(false),
             signals: Mutex::new(Signals { target, ..Signals::default() }),
             signalled: Condvar::new(),
             signal: Notify::new(),

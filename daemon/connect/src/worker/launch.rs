@@ -397,6 +397,10 @@ impl RunningTask for TaskHandle {
         })
     }
 
+    fn stop_extension(&self) -> Duration {
+        Self::stop_extension(self)
+    }
+
     fn metrics(&self) -> Option<Arc<TaskMetrics>> {
         Some(Arc::clone(Self::metrics(self)))
     }

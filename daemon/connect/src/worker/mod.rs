@@ -51,6 +51,10 @@ pub trait RunningTask: Send + Sync {
     fn request_stop(&self);
     /// Stops the task. After the `graceful` timeout it is abandoned and can no longer write (invariant 8).
     fn stop(&self, graceful: Duration) -> BoxFuture<'_, ()>;
+    /// The time that its stop may take beyond `task.shutdown.graceful.timeout.ms`.
+    fn stop_extension(&self) -> Duration {
+        Duration::ZERO
+    }
     /// Its counters.
     fn metrics(&self) -> Option<Arc<TaskMetrics>>;
     /// Its derived health.

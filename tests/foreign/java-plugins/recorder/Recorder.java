@@ -289,6 +289,15 @@ public final class Recorder {
                 note(config, "take 1");
                 return List.of(record("hang", 1, null, "x"));
             }
+            if (config.get("script").equals("late") && poll == 0) {
+                note(config, "take 1");
+                try {
+                    Thread.sleep(4200);
+                } catch (InterruptedException e) {
+                    return null;
+                }
+                return List.of(record("late", 1, null, "x"));
+            }
             if (config.get("script").equals("dates") && poll == 0) {
                 Schema date = org.apache.kafka.connect.data.Date.SCHEMA;
                 return List.of(record("kept", 1, date, new Date(86_400_000)), record("kept", 2, date, new Date(1)),

@@ -36,7 +36,7 @@ public final class HostedSourceTask implements HostedObject {
 
     private final Peer peer;
     private final Chain chain;
-    /** How long a stopping task may stay in {@code poll}. The node needs the rest of its timeout to write and commit. */
+    /** How long a stopping task may stay in {@code poll}. The node then allows more time to write and commit. */
     private final long lastPollTimeoutMs;
     private final Function<Map<String, String>, SourceTask> factory;
     private final Gauges gauges;
@@ -56,7 +56,7 @@ public final class HostedSourceTask implements HostedObject {
     public HostedSourceTask(Peer peer, Chain chain, long stopTimeoutMs, Function<Map<String, String>, SourceTask> factory) {
         this.peer = peer;
         this.chain = chain;
-        lastPollTimeoutMs = stopTimeoutMs / 5 * 3;
+        lastPollTimeoutMs = stopTimeoutMs;
         this.factory = factory;
         gauges = Gauges.ofTask(peer);
         taskThread = Executors.newSingleThreadExecutor(work -> new Thread(work, "levada-source-task-" + peer.object()));
