@@ -54,6 +54,8 @@ pub(crate) enum Decode {
     Array(Box<Decode>, u8),
     /// Rejects what the inner one would alter: an infinite value, or an array whose first index is not 1.
     Strict(Box<Decode>),
+    /// Rejects the time 24:00, which the time types of targets such as Iceberg lack.
+    WithinDay(Box<Decode>),
 }
 
 pub(crate) use levada_connector_kit::jdbc::sink::event::Placeholder;
@@ -172,7 +174,8 @@ impl Decode {
             Self::Strict(_) if raw.ends_with(b"infinity") || raw.starts_with(b"[") => {
                 return Err(DecodeError::new("a finite value, or an array whose first index is 1"));
             }
-            Self::Strict(inner) => return inner.decode(raw, owner),
+            Self::WithinDay(_) if raw.starts_with(b"24:") => return Err(DecodeError::new("a time before 24:00")),
+            Self::Strict(inner) | Self::WithinDay(inner) => return inner.decode(raw, owner),
             Self::Int32 => Value::Int32(i32::try_from(integer(raw)?).map_err(|_| DecodeError::new("of 32 bits"))?),
             Self::Int64 => Value::Int64(integer(raw)?),
             Self::Int16 => Value::Int16(i16::try_from(integer(raw)?).map_err(|_| DecodeError::new("of 16 bits"))?),

@@ -53,9 +53,12 @@ impl Codec {
             Some((name, oid, modifier)) => {
                 let codec =
                     Self::of(&TypesConfig { unknown: false, ..config.clone() }, types, placeholder, oid, modifier);
-                let is_temporal = matches!(name, "date" | "timestamp" | "timestamptz" | "interval");
-                codec.map(|codec| {
-                    if is_temporal { Self { decode: Decode::Strict(Box::new(codec.decode)), ..codec } } else { codec }
+                codec.map(|codec| match name {
+                    "date" | "timestamp" | "timestamptz" | "interval" => {
+                        Self { decode: Decode::Strict(Box::new(codec.decode)), ..codec }
+                    }
+                    "time" => Self { decode: Decode::WithinDay(Box::new(codec.decode)), ..codec },
+                    _ => codec,
                 })
             }
         };
