@@ -185,7 +185,10 @@ fn advice(found: &Overview, wrong_keys: &[&str]) -> Vec<String> {
         "STARTING" => steps.push(format!("If it does not start soon, check its log: levada logs {name}")),
         "HEALTHY" => {}
         _ if !found.cause_kinds.is_empty() && found.cause_kinds.iter().all(|kind| *kind == CauseKind::TableChanged) => {
-            steps.push(format!("Resynchronize the reported tables: levada resync {name}"));
+            steps.push(match found.kind.as_str() {
+                "sink" => "Run the `levada resync` commands above.".to_owned(),
+                _ => format!("Resynchronize the reported tables: levada resync {name}"),
+            });
         }
         _ => {
             // A task retries only transient errors, and the check then fails for the same reason.
@@ -301,6 +304,20 @@ mod tests {
             ..Overview::default()
         };
         assert!(advice(&hangs, &[]).iter().any(|step| step.contains("levada connectors restart")));
+    }
+
+    #[test]
+    fn only_a_source_is_resynchronized() {
+        for (kind, is_named) in [("source", true), ("sink", false)] {
+            let found = Overview {
+                name: "shop".into(),
+                kind: kind.into(),
+                health: "DEGRADED".into(),
+                cause_kinds: vec![CauseKind::TableChanged],
+                ..Overview::default()
+            };
+            assert_eq!(advice(&found, &[])[0].ends_with("levada resync shop"), is_named, "{kind}");
+        }
     }
 
     #[test]

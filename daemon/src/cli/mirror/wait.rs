@@ -21,6 +21,8 @@ const POLL: Duration = Duration::from_millis(300);
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a connector or table may be stopped before the wait ends. It may be starting, or about to retry.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
+/// The same for a stalled connector, whose target may only be slow or restarting.
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// The verification waits for the sink to write the whole copy, which its default limit may not allow.
 const VERIFICATION_TIMEOUT_MS: u64 = 30 * 86_400_000;
 /// A run is inconclusive if it meets a migration, or a topic that the sink has not found yet.
@@ -28,7 +30,8 @@ const VERIFICATION_ATTEMPTS: u32 = 3;
 
 /// An interrupt leaves the mirror and the verification running.
 pub(super) fn run(rest: &Rest, plan: &MirrorPlan, format: Format) -> Result<(), CliError> {
-    let (data, report) = block_on(Box::pin(Watcher { rest, plan, printed: BTreeMap::new(), stopped_at: None }.run()))?;
+    let watcher = Watcher { rest, plan, printed: BTreeMap::new(), stopped_at: None, health: String::new() };
+    let (data, report) = block_on(Box::pin(watcher.run()))?;
     verify::conclude(data, report, false, format)
 }
 
@@ -38,6 +41,8 @@ struct Watcher<'a> {
     /// The last line about each table, its state, and when it was printed.
     printed: BTreeMap<String, (String, TableState, Instant)>,
     stopped_at: Option<Instant>,
+    /// The last health. Its causes are printed when it changes.
+    health: String,
 }
 
 impl Watcher<'_> {
@@ -94,7 +99,12 @@ impl Watcher<'_> {
             || mirror.tables.iter().any(|table| table.state == TableState::Stopped)
             || lacks_table(self.plan, &mirror);
         self.stopped_at = is_stopped.then(|| self.stopped_at.unwrap_or_else(Instant::now));
-        if self.stopped_at.is_none_or(|since| since.elapsed() < STOP_TIMEOUT) {
+        let timeout = if mirror.health == "STALLED" { STALL_TIMEOUT } else { STOP_TIMEOUT };
+        if self.stopped_at.is_none_or(|since| since.elapsed() < timeout) {
+            if mirror.health != self.health {
+                mirror.causes.iter().for_each(|cause| say(cause));
+                self.health.clone_from(&mirror.health);
+            }
             return Ok(mirror);
         }
         let Mirror { name, health, causes, .. } = mirror;
