@@ -9,6 +9,7 @@ import sqlite3
 import subprocess
 import tempfile
 
+import pg8000.native
 import pytest
 from playwright.sync_api import expect
 
@@ -198,6 +199,17 @@ def test_wrong_requests_create_nothing_and_show_no_password(shop, server, keys):
         assert reason in shop.levada("mirror", *words, code=2), words
     assert shop.objects() == []
     assert not list(shop.directory.iterdir())
+
+
+def test_a_mirror_names_the_transactions_that_it_waits_for_and_verifies_a_table_with_heirs(shop):
+    shop.sql("CREATE TABLE rush_orders () INHERITS (orders); INSERT INTO rush_orders VALUES (1, 'cake'), (4, 'pie')")
+    with contextlib.closing(pg8000.native.Connection("postgres", host="127.0.0.1", port=shop.server.port)) as other:
+        other.run("BEGIN; SELECT txid_current()")
+        shop.mirror("sqlite:copy.db")
+        levada.wait_for(lambda: "pg_stat_activity" in str(shop.rest.get(f"/v1/mirrors/{shop.name}").body["causes"]), 60, "the wait is reported")
+    rows = verified(shop.mirror("sqlite:copy.db", "--wait"))
+    assert (rows["orders"], rows["rush_orders"]) == (3, 2)
+    levada.wait_for(lambda: shop.rest.get(f"/v1/mirrors/{shop.name}").body["health"] == "HEALTHY", 60, "the report is withdrawn")
 
 
 def test_a_creation_that_fails_half_way_is_rolled_back(shop):

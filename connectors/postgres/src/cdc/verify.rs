@@ -140,7 +140,7 @@ fn describe(capture: &Capture, info: &TableInfo, table: &Table) -> SourceTable {
     described.omitted = info.columns.iter().map(|column| &column.name).filter(is_omitted).cloned().collect();
     described.estimated_rows = info.rows as u64;
     described.version = format!("{} {} {:?} {:?} {:?}", info.oid, info.file, info.key(), info.columns, info.published);
-    described.obstacle = info.has_children.then(|| {
+    described.obstacle = (info.has_children && table.mirrored.is_none()).then(|| {
         "other tables inherit from it, and its snapshot has their rows while its stream lacks their changes".to_owned()
     });
     if planner.copies.named(&described.name).is_some_and(|copy| copy.phase == Phase::Held) {
@@ -193,7 +193,7 @@ impl SourceCheck for Verifier {
     ) -> api::Result<()> {
         let (moment, (info, table)) = (moment(&mut self.capture), find(&self.tables, name)?);
         let (Capture { planner, output, .. }, names) = (&mut self.capture, table.column_names());
-        let (mut from, mut key) = (info.id.quoted(), Vec::new());
+        let (mut from, mut key) = (server::row_source(info, table), Vec::new());
         if let Some(query) = planner.override_of(&info.id) {
             from = format!("({}) levada_override", server::bare(query));
         } else if planner.has_order(info, table) {

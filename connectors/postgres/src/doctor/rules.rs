@@ -141,7 +141,7 @@ fn reading(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     schemas.dedup();
     let role = identifier(&facts.role);
     let text = format!(
-        "role {} may not read {} captured tables; run as their owner: GRANT USAGE ON SCHEMA {} TO {role}; GRANT SELECT \
+        "role {} may not read {} of the captured tables; run as their owner: GRANT USAGE ON SCHEMA {} TO {role}; GRANT SELECT \
          ON {} TO {role};",
         facts.role,
         hidden.len(),
@@ -206,7 +206,7 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
                 uncaptured_tables(config, facts, &all, findings);
             } else {
                 let text = format!(
-                    "publication {shown} belongs to another role and lacks {} captured tables; give this connector \
+                    "publication {shown} belongs to another role and lacks {} of the captured tables; give this connector \
                      a publication.name of its own, or run as its owner: {fix}",
                     missing.len()
                 );
@@ -218,7 +218,7 @@ fn publication(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
             if !missing.is_empty() =>
         {
             let text = format!(
-                "changes of {} captured tables are not in publication {shown} and will not be captured; give this connector a \
+                "changes of {} of the captured tables are not in publication {shown} and will not be captured; give this connector a \
                  publication.name of its own, or run: {}",
                 missing.len(),
                 add(&missing)
@@ -323,7 +323,7 @@ fn foreign(config: &SourceConfig, facts: &Facts, tables: &[&TableId], fix: &str,
         format!("let a superuser run: {fix} and set publication.autocreate.mode to disabled")
     };
     let text = format!(
-        "role {} does not own {} captured tables ({}), and only owners publish; {remedy}",
+        "role {} does not own {} of the captured tables ({}), and only owners publish; {remedy}",
         facts.role,
         foreign.len(),
         names(&foreign)
@@ -368,7 +368,7 @@ fn identities(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     }
     let sql: Vec<_> = lacking.iter().map(|id| format!("ALTER TABLE {} REPLICA IDENTITY FULL;", id.quoted())).collect();
     let text = format!(
-        "{} captured tables have neither a primary key nor another replica identity, so that the server rejects \
+        "neither a primary key nor another replica identity exists in {} of the captured tables, so that the server rejects \
          UPDATE and DELETE on them while they are published; run as their owner: {}",
         lacking.len(),
         sql.join(" ")

@@ -418,12 +418,15 @@ fn values_arrive_at_least_as_text() {
          INSERT INTO t VALUES (1, DEFAULT, (1, 'x'), '(1,1),(0,0)', '(1,2)', '{ok}', NULL, 1.50, 'NaN', 'infinity', '10:00+02', '001',
            '[0:1]={1,2}', repeat('x', 9000), 1, 2);
          CREATE TABLE computed (id int, g int GENERATED ALWAYS AS (id % 2) STORED, n int, PRIMARY KEY (n, g));
-         INSERT INTO computed (id, n) VALUES (1, 0), (2, 0)",
+         INSERT INTO computed (id, n) VALUES (1, 0), (2, 0);
+         CREATE TABLE hours (id int PRIMARY KEY, closes time)",
     );
+    mirror.sql("INSERT INTO hours VALUES (1, '24:00')");
     mirror.sql("UPDATE t SET id = 2; UPDATE t SET n = 2.0; DELETE FROM computed WHERE id = 1");
     mirror.settle();
     mirror.assert_equal("t");
     mirror.assert_equal("computed");
+    assert_eq!(mirror.copy("hours").lines(), ["1|24:00:00"]);
     let types: Vec<_> = mirror.copy("t").description.columns.iter().map(|column| column.sql_type.as_str()).collect();
     assert_eq!(
         types.join(", "),
@@ -512,6 +515,30 @@ fn rows_written_while_a_table_is_published_arrive() {
     load.run("COMMIT").unwrap();
     mirror.settle();
     assert_eq!(mirror.copy("t").lines(), ["1"]);
+}
+
+/// The source's role cannot see what the session of another role is doing.
+#[test]
+fn an_open_transaction_at_a_restart_delays_reads_only_with_a_synchronous_standby() {
+    let mut mirror = Mirror::new(Server::start(), "CREATE TABLE other (id int PRIMARY KEY)");
+    mirror.stop();
+    let mut open = mirror.server.transaction("INSERT INTO other VALUES (1)");
+    mirror.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)");
+    mirror.settle();
+    mirror.assert_equal("t");
+
+    mirror.sql("ALTER ROLE app SET synchronous_commit = local");
+    mirror.stop();
+    mirror.sql("CREATE TABLE u (id int PRIMARY KEY); INSERT INTO u VALUES (1)");
+    mirror.server.hold_commits(true);
+    mirror.poll_until("the wait is reported", |mirror| mirror.has_problem("GRANT pg_read_all_stats"));
+    mirror.server.sql("SET LOCAL synchronous_commit = local; GRANT pg_read_all_stats TO app");
+    mirror.poll_until("the report is withdrawn", |mirror| !mirror.has_problem("pg_read_all_stats"));
+    mirror.server.hold_commits(false);
+    open.run("COMMIT").unwrap();
+    mirror.settle();
+    mirror.assert_equal("u");
+    mirror.assert_equal("other");
 }
 
 #[test]

@@ -12,6 +12,7 @@ use super::{
     command::{Command, MirrorQuery, Query},
     commits::{LONG_WAIT, PendingCommits},
     now::{Now, WallTime},
+    output::Notice,
     repair::Repairs,
     tables::{IncrementalProgress, KeyCursor, Method, Obstacle, TableState, Tables},
 };
@@ -31,6 +32,10 @@ const LOCKED_RETRY: Duration = Duration::from_secs(1);
 const LOCKED_TIMEOUT: Duration = Duration::from_millis(100);
 /// SQLSTATE of a lock that was not granted in time.
 const LOCK_NOT_AVAILABLE: &str = "55P03";
+/// Why the reads of a mirror wait.
+const PENDING_COMMITS: &str = "new and changed tables are not read, because open transactions may be commits that wait for a \
+    synchronous standby. Start that standby if it is offline. Otherwise end the transactions that began before this task, or \
+    let it see their state: GRANT pg_read_all_stats to the connector's role";
 
 /// The read whose database snapshot has yet to be checked.
 #[derive(Debug)]
@@ -61,6 +66,8 @@ pub(super) struct Backfill {
     /// Since when a pending commit has been delaying the read.
     waiting_since: Option<Duration>,
     warned: bool,
+    /// When a mirror's read was last deferred, while its health reports that.
+    reported_at: Option<Duration>,
     /// The request whose condition was checked, and its table's estimated row count.
     checked: Option<(TableRequest, u64)>,
 }
@@ -139,7 +146,7 @@ impl Backfill {
         if !is_current {
             return self.defer(capture, &attempt, now);
         }
-        self.waiting_since = None;
+        self.end_wait(capture);
         let tables = &mut capture.ledger.tables;
         match attempt {
             Attempt::Whole(moment) => {
@@ -175,8 +182,26 @@ impl Backfill {
         }
     }
 
+    /// Withdraws the report of a deferred read that is no longer attempted, because it was cancelled or its table dropped.
+    pub(super) fn expire_report(&mut self, capture: &mut Capture, now: Now) {
+        if self.reported_at.is_some_and(|at| now.elapsed > at + LONG_WAIT) {
+            self.end_wait(capture);
+        }
+    }
+
+    fn end_wait(&mut self, capture: &mut Capture) {
+        self.waiting_since = None;
+        if self.reported_at.take().is_some() {
+            capture.output.notices.push(Notice::Delay(None));
+        }
+    }
+
     fn defer(&mut self, capture: &mut Capture, attempt: &Attempt, now: Now) -> Vec<Command> {
         let since = *self.waiting_since.get_or_insert(now.elapsed);
+        let is_reported = capture.config.preset.is_mirror() && now.elapsed > since + LONG_WAIT;
+        if is_reported && self.reported_at.replace(now.elapsed).is_none() {
+            capture.output.notices.push(Notice::Delay(Some(PENDING_COMMITS)));
+        }
         if !self.warned && now.elapsed > since + LONG_WAIT {
             self.warned = true;
             let what = match attempt {

@@ -93,6 +93,7 @@ impl Mirror {
         if self.due_at > now.elapsed {
             return None;
         }
+        backfill.expire_report(capture, now);
         if let Some(scan) = self.held.take_if(|scan| scan.until <= self.reached) {
             return self.observe(capture, scan, now);
         }

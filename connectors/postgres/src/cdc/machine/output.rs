@@ -47,6 +47,8 @@ pub(crate) enum Notice {
     Info(String),
     /// Sets the reason for a stall in this part of the task's problems. `None` clears it.
     Stall(&'static str, Option<String>),
+    /// Sets the reason why tables are not read while the stream continues. `None` clears it.
+    Delay(Option<&'static str>),
     /// It goes to the table's history.
     Table(TableId, StreamEvent),
     /// Replaces the problems of a mirror.

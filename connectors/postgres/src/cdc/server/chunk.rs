@@ -119,14 +119,14 @@ pub(crate) fn repair_statement(
         list(&column),
         identifier(first),
         list(&|name| identifier(name)),
-        source(info, table),
+        row_source(info, table),
         info.published.rows.as_deref().unwrap_or("true"),
         equal.collect::<Vec<_>>().join(" AND ")
     ))
 }
 
 /// What a query reads. A mirror gives each inheriting table its own copy.
-fn source(info: &TableInfo, table: &Table) -> String {
+pub(crate) fn row_source(info: &TableInfo, table: &Table) -> String {
     if table.mirrored.is_some() { own_rows(info) } else { info.id.quoted() }
 }
 
@@ -167,7 +167,7 @@ fn statement(
     format!(
         "COPY (SELECT {} FROM {} WHERE {} ORDER BY {key} LIMIT {rows}) TO STDOUT",
         list(table.column_names()),
-        source(info, table),
+        row_source(info, table),
         conditions.join(" AND "),
     )
 }

@@ -211,13 +211,18 @@ impl<'a> Database<'a> {
 
     /// Counts the transactions that cannot have committed before `since`. That holds for a transaction that is still
     /// idle, and for one whose current statement started later. It also holds for a prepared transaction, if no
-    /// prepared transaction is being committed.
+    /// prepared transaction is being committed. Those of other databases are never streamed, and count too.
+    ///
+    /// The server hides the state of other roles' sessions. But without a synchronous standby, nothing keeps a commit that is
+    /// in the log invisible, so a transaction that still runs some seconds after `since` counts as well.
     pub(crate) async fn count_uncommitted(&self, xids: &[u32], since: &str) -> Result<usize> {
         let numbers: Vec<_> = xids.iter().map(|xid| format!("'{xid}'")).collect();
         let (numbers, since) = (numbers.join(", "), literal(since));
         let query = format!(
             "SELECT (SELECT count(*) FROM pg_stat_activity WHERE backend_xid::text IN ({numbers}) \
-             AND (state LIKE 'idle in transaction%' OR query_start >= {since})) + \
+             AND (state LIKE 'idle in transaction%' OR query_start >= {since} OR datname <> current_database() \
+             OR (current_setting('synchronous_standby_names') = '' \
+             AND clock_timestamp() > greatest({since}, pg_conf_load_time()) + interval '5 s'))) + \
              (SELECT count(*) FROM pg_prepared_xacts WHERE transaction::text IN ({numbers}) AND NOT EXISTS \
              (SELECT FROM pg_stat_activity WHERE query ILIKE 'commit prepared%' OR query = '<insufficient privilege>'))"
         );

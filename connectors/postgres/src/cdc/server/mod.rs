@@ -10,7 +10,7 @@ mod reselect;
 mod snapshot;
 mod writers;
 
-pub(crate) use chunk::{abandon_chunk, begin_chunk, read_chunk, repair_statement};
+pub(crate) use chunk::{abandon_chunk, begin_chunk, read_chunk, repair_statement, row_source};
 pub(crate) use conditions::{bare, check_plan};
 pub(crate) use database::{Database, set_replica_identities};
 pub(crate) use enrollment::Enrollment;

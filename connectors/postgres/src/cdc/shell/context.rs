@@ -56,6 +56,7 @@ impl<'a> Context<'a> {
                 Notice::Warning(text) => context.warn(&text),
                 Notice::Info(text) => tracing::info!(connector = context.connector(), "{text}"),
                 Notice::Stall(part, text) => problems.set(part, Vec::from_iter(text.map(Problem::stalled))),
+                Notice::Delay(text) => problems.set("delay", Vec::from_iter(text.map(Problem::degraded))),
                 Notice::Table(table, event) => table_changes.streamed(&table, event),
                 Notice::Mirror { unread, held } => {
                     let connector = context.connector();

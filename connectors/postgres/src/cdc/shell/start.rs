@@ -17,6 +17,11 @@ use crate::{
     error::{Error, Result},
     stall_probe,
 };
+use levada_connector_api::Problem;
+use std::time::Duration;
+
+/// How long the creation of the slot may take before it is reported.
+const SLOT_WAIT: Duration = Duration::from_secs(5);
 
 /// Reads until a stop or a failure.
 pub(crate) async fn run(settings: &Settings, shared: &Shared, restart: Restart) -> Result<()> {
@@ -34,6 +39,20 @@ async fn read(settings: &Settings, shared: &Shared, restart: Restart) -> Result<
     let link = Box::pin(open_stream(around, &mut database, &mut start)).await?;
     let machine = start.into_stream(database.pending_commits().await?, link.is_loopback(), around.now());
     Box::pin(stream::run(around, database, link, machine)).await
+}
+
+/// Awaits the creation of the slot, and reports a long wait in the health.
+async fn reporting_wait<T>(settings: &Settings, mut creation: impl Future<Output = T> + Unpin) -> T {
+    if let Ok(created) = tokio::time::timeout(SLOT_WAIT, &mut creation).await {
+        return created;
+    }
+    let text = "no table is read yet: the server creates the replication slot once the write transactions that were open \
+                before it have ended, in any database. Wait for them, or end them; to list them, run: SELECT pid, usename, \
+                datname FROM pg_stat_activity WHERE backend_xid IS NOT NULL";
+    settings.problems.set("creation", vec![Problem::degraded(text)]);
+    let created = creation.await;
+    settings.problems.set("creation", Vec::new());
+    created
 }
 
 /// Executes every command until the stream is open.
@@ -72,7 +91,8 @@ async fn open_stream<'a>(
             }
             StartCommand::ListHeldCommits => start.held_commits_listed(&database.held_commits().await?, wall_time()),
             StartCommand::CreateSlot { replace } => {
-                start.slot_created(database.create_slot(&mut replication, replace).await?, wall_time())
+                let created = reporting_wait(settings, Box::pin(database.create_slot(&mut replication, replace))).await;
+                start.slot_created(created?, wall_time())
             }
             StartCommand::PlanTables(oids) => {
                 let tables = database.plan_all(&oids, &mut start.capture.planner).await?;

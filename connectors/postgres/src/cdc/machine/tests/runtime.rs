@@ -93,7 +93,7 @@ impl Runtime {
                 Notice::Warning(text) => self.warnings.push(text),
                 Notice::Stall(part, Some(text)) => drop(self.stalls.insert(part, text)),
                 Notice::Stall(part, None) => drop(self.stalls.remove(part)),
-                Notice::Info(_) | Notice::Table(..) | Notice::Mirror { .. } => {}
+                Notice::Info(_) | Notice::Delay(_) | Notice::Table(..) | Notice::Mirror { .. } => {}
             }
         }
     }
