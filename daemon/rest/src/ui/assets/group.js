@@ -27,13 +27,16 @@ export function show({ main, life, parts: [name] }) {
     const times = field("Time", moment), numbers = field("Number", number), told = h("div", { role: "status" });
     const target = () => ({ earliest: "earliest", latest: "latest", timestamp: { timestamp: new Date(moment.value).getTime() }, offset: { offset: Number(number.value) }, shift: { shift: Number(number.value) } })[to.value];
     const request = dry => patch(`${at}/offsets`, { to: target(), topic: topic.value || undefined, dry_run: dry });
+    let latest = 0;
     const look = async () => {
+      // Responses can overtake each other, and only the last request describes what "Reset" would do.
+      const own = ++latest, show = content => own === latest && fill(told, content);
       times.hidden = to.value !== "timestamp";
       numbers.hidden = !["offset", "shift"].includes(to.value);
       try {
         const { offsets: moved } = await request(true);
-        fill(told, h("pre.sunk", { tabindex: "0", "aria-label": "Changes" }, moved.map(one => `${one.topic}-${one.partition}: ${one.before === null ? "none" : count(one.before)} → ${count(one.after)}`).join("\n")));
-      } catch (error) { fill(told, h("p.finding.error", {}, error.message)); }
+        show(h("pre.sunk", { tabindex: "0", "aria-label": "Changes" }, moved.map(one => `${one.topic}-${one.partition}: ${one.before === null ? "none" : count(one.before)} → ${count(one.after)}`).join("\n")));
+      } catch (error) { show(h("p.finding.error", {}, error.message)); }
     };
     for (const control of [to, moment, number, topic]) control.addEventListener("change", look);
     look();
