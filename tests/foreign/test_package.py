@@ -61,8 +61,8 @@ def test_a_file_goes_through_a_topic_into_a_file(tree, tmp_path):
 @pytest.mark.parametrize("tree", ["tar.gz"], indirect=True)
 def test_the_binary_finds_the_java_host_and_every_jar_has_a_notice(tree, tmp_path):
     host = tree / "usr/share/levada/java-host"
-    libraries = {re.sub(r"-\d.*", "", jar.name) for jar in host.glob("lib/*.jar")}
-    assert "connect-api" in libraries and libraries <= set(re.findall(r"[\w-]+", (host / "NOTICE").read_text()))
+    libraries = {re.sub(r"-\d[\d.]*(-\d+|-GA)?\.jar$", "", jar.name) for jar in host.glob("lib/*.jar")}
+    assert "connect-api" in libraries and libraries <= set(re.findall(r"[\w.-]+", (host / "NOTICE").read_text()))
     daemon = levada.Daemon(tmp_path / "levada", binary=tree / "usr/bin/levada", plugin_path=levada.TOOLS / "java-plugins/probe")
     try:
         worker = connect.Connect(daemon.start().rest_url)
