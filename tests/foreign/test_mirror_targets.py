@@ -79,6 +79,10 @@ def test_every_type_arrives_with_and_without_a_key(server, daemons, tmp_path, ki
             pipe.wait_until_equal()
 
         pipe.source.sql(*(f"INSERT INTO {table} VALUES (1, {values}), (2, {values})" for table in ("keyed", "keyless")))
+        # The first two names give the same field name. SQLite and MySQL have no negative zero.
+        twin = ', "Unit_Price" int DEFAULT 3' if kind == "postgres" else ""
+        pipe.source.sql(f'CREATE TABLE odd (id int PRIMARY KEY, "unit price" int, unit_price int, d double precision, r real{twin})',
+                        "INSERT INTO odd VALUES (1, 1, 2, '-0', '-0')")
         pipe.start()
         run_and_compare("INSERT INTO {t} (id) VALUES (3); INSERT INTO {t} VALUES (4, {values})")
         run_and_compare("UPDATE {t} SET id = 5 WHERE id = 1; DELETE FROM {t} WHERE id IN (3, 4)")

@@ -5,6 +5,8 @@ use levada_connector_api::RawHeader;
 /// The header of a record without a key and a value, which announces a table's row schema.
 pub(crate) const ANNOUNCEMENT: &str = "__levada.schema";
 const RELOAD: &str = "__levada.reload";
+/// The parameter of a row schema that describes its table in JSON.
+pub const DESCRIPTION: &str = "__levada.table";
 
 /// Whether a record only announces a schema, and so is not a row.
 pub fn is_announcement(headers: &[RawHeader]) -> bool {

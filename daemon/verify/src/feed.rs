@@ -28,6 +28,8 @@ pub(crate) struct Feed {
     pub value_origins: HashMap<String, usize>,
     /// The same for all fields of the key. A key that is a single value has the empty name.
     pub key_origins: HashMap<String, Option<usize>>,
+    /// By the name of a target column: that of its field, if the two differ.
+    pub adjusted: HashMap<String, String>,
     /// The target columns that depend on an event's metadata.
     pub volatile: BTreeSet<String>,
     /// Whether there is no transform, and a sample row has the same effect with and without the converters.
@@ -35,15 +37,27 @@ pub(crate) struct Feed {
 }
 
 impl Feed {
+    /// The name of the field that a target column is written from.
+    pub(crate) fn field_of<'a>(&'a self, column: &'a str) -> &'a str {
+        self.adjusted.get(column).map_or(column, String::as_str)
+    }
+
     /// The source column that arrives unchanged in a column of `layout`.
     pub(crate) fn origin(&self, layout: &Layout, column: usize) -> Option<usize> {
-        let name = layout.columns.get(column)?.name.to_lowercase();
+        let own = self.field_of(&layout.columns.get(column)?.name);
+        let name = own.to_lowercase();
         let of_key =
             self.key_origins.get(&name).or_else(|| self.key_origins.get("").filter(|_| layout.key_columns == 1));
-        match of_key.filter(|_| column < layout.key_columns) {
+        let origin = match of_key.filter(|_| column < layout.key_columns) {
             Some(origin) => *origin,
             None => self.value_origins.get(&name).copied(),
-        }
+        }?;
+        // Of two fields whose names differ only in case, only one is traced.
+        let traced = self.table.fields.get(origin)?.as_ref()?;
+        let is_twin = traced != own
+            && traced.to_lowercase() == name
+            && self.table.fields.iter().flatten().any(|field| field == own);
+        (!is_twin).then_some(origin)
     }
 }
 

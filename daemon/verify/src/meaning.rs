@@ -154,6 +154,11 @@ impl Comparer {
             }
             _ => return None,
         };
+        // Some targets have no negative zero, and SQL takes it for zero.
+        let is_zero = |text| std::str::from_utf8(text).is_ok_and(|text| text.parse() == Ok(0.0_f64));
+        if matches!(kind, Float32 | Float64) && is_zero(source) && is_zero(target) {
+            return Some(false);
+        }
         Some(normal(kind, source, &mut self.0) != normal(kind, target, &mut self.1))
     }
 }
@@ -202,6 +207,8 @@ mod tests {
         assert_eq!(altered(Kind::Number, long, Kind::Float64, long), Some(true));
         assert_eq!(altered(Kind::Number, "1.10", Kind::Float64, "1.1"), Some(false));
         assert_eq!(altered(Kind::Float32, "1.1", Kind::Float64, "1.100000023841858"), Some(false));
+        assert_eq!(altered(Kind::Float64, "-0", Kind::Float64, "0"), Some(false));
+        assert_eq!(altered(Kind::Float64, "-1e-300", Kind::Float64, "0"), Some(true));
         assert_eq!(altered(Kind::Timestamp, "1970-01-02", Kind::Number, "1"), None);
         let local = |text| altered(Kind::Timestamp, "2024-01-01 10:00:00.123456", Kind::LocalTimestamp, text);
         assert_eq!(local("2024-01-01 11:00:00.123"), Some(true));

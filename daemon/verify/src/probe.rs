@@ -12,6 +12,7 @@ use levada_connector_api::{
     verify::{Effect, Layout, Row, SourceTable},
 };
 use levada_env::time::Duration;
+use levada_transforms::mirror;
 use std::{
     collections::{BTreeSet, HashMap},
     sync::Arc,
@@ -80,6 +81,7 @@ pub(crate) fn probe(
         topics,
         value_origins,
         key_origins,
+        adjusted: host.is_mirror().then(|| adjusted_fields(&record)).flatten().unwrap_or_default(),
         volatile: BTreeSet::new(),
         is_direct: false,
     };
@@ -103,6 +105,15 @@ pub(crate) fn probe(
         }
     }
     Ok(Probed { feed, effects, is_unstable })
+}
+
+/// The fields that are not named like their columns, by column. A mirroring sink restores the columns' names.
+fn adjusted_fields(record: &SourceRecord) -> Option<HashMap<String, String>> {
+    let (_, row) = record.value_schema.as_ref()?.field("after")?;
+    let description: serde_json::Value = serde_json::from_str(row.schema.parameters.get(mirror::DESCRIPTION)?).ok()?;
+    let names =
+        |column: &serde_json::Value| Some((column["name"].as_str()?.to_owned(), column["field"].as_str()?.to_owned()));
+    Some(description["columns"].as_array()?.iter().filter_map(names).collect())
 }
 
 fn writes<'a>(effects: impl Iterator<Item = &'a Effect>) -> Vec<(&'a Layout, &'a Row)> {
@@ -210,14 +221,14 @@ fn fields(value: &Value) -> HashMap<String, &Value> {
     }
 }
 
-/// Whether the transforms have deliberately changed `field` of the event `sent` on its way to `column`, as a mask does that
+/// Whether the transforms have deliberately changed `field` of the event `sent` on its way to `arrived`, as a mask does that
 /// applies only to some rows. Replacing a null by the field's default is not deliberate.
-pub(crate) fn is_transformed(sent: &Value, field: &str, mapped: &SinkRecord, column: &str) -> bool {
+pub(crate) fn is_transformed(sent: &Value, field: &str, mapped: &SinkRecord, arrived: &str) -> bool {
     let mut sent = sent.clone();
     let Some((schema, before)) = member(&mut sent, "after").and_then(|(_, after)| member(after, field)) else {
         return false;
     };
-    let after = [&mapped.value, &mapped.key].into_iter().find_map(|part| fields(part).remove(&column.to_lowercase()));
+    let after = [&mapped.value, &mapped.key].into_iter().find_map(|part| fields(part).remove(&arrived.to_lowercase()));
     after.is_some_and(|after| *after != *before && !(before.is_null() && schema.default.as_ref() == Some(after)))
 }
 

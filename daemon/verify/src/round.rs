@@ -276,7 +276,7 @@ impl Round {
                 };
                 if let (Some((sent, Some(event))), Some(field)) = (events.get(index), &source.fields[origin])
                     && let Ok(Some(mapped)) = run.sink.stages.transform(unconverted(event.clone()))
-                    && is_transformed(sent, field, &mapped, &to.name)
+                    && is_transformed(sent, field, &mapped, run.feeds[feed].field_of(&to.name))
                 {
                     table.transformed.insert(binding.places[column]);
                 } else {

@@ -60,6 +60,10 @@ impl Verify for Target {
             out.extend_from_slice(format!("CAST({} AS {cast})", String::from_utf8_lossy(&written)).as_bytes());
             return Ok(Stored::Expression);
         }
+        // The databases read this literal as an integer, which has no negative zero.
+        if written == b"-0" {
+            written.remove(0);
+        }
         write_text(Read::Bytes(&unquoted(&written)), is_binary(column), out);
         Ok(Stored::Text)
     }
