@@ -205,6 +205,9 @@ fn advice(found: &Overview, wrong_keys: &[&str]) -> Vec<String> {
             }
             if failed {
                 steps.push(format!("Then restart the failed tasks: levada connectors restart {name} --failed"));
+            } else if found.causes.iter().any(|cause| cause.contains("`levada resync")) {
+                // A connector's own reports all have one kind, so only the text shows that a table waits for the user.
+                steps.push("Where a cause names `levada resync`, run that command.".to_owned());
             } else if cause_kinds(found) != [CauseKind::TargetDiffers] {
                 steps.push("It then resumes automatically.".to_owned());
             }
@@ -318,6 +321,16 @@ mod tests {
             };
             assert_eq!(advice(&found, &[])[0].ends_with("levada resync shop"), is_named, "{kind}");
         }
+    }
+
+    #[test]
+    fn a_held_table_does_not_resume_automatically() {
+        let last = |cause: &str| {
+            let (causes, cause_kinds) = (vec![cause.into()], vec![CauseKind::Reported]);
+            advice(&Overview { health: "DEGRADED".into(), causes, cause_kinds, ..Overview::default() }, &[]).pop()
+        };
+        assert!(last("table a is held. Run `levada resync shop a`").unwrap().contains("levada resync"));
+        assert_eq!(last("the disk is full").unwrap(), "It then resumes automatically.");
     }
 
     #[test]
