@@ -211,8 +211,9 @@ impl<D: Mirroring> Task<D> {
     fn report_tables(&self) {
         let warnings = self.follower.iter().flat_map(Follower::warnings);
         let owned = warnings.filter(|(topic, _)| self.stops.owned.iter().any(|owned| *owned.topic == ***topic));
-        self.problems
-            .set("tables", self.stops.problems().chain(owned.map(|(_, text)| Problem::degraded(text))).collect());
+        let notes = self.follower.iter().flat_map(|follower| follower.notices.values()).map(Problem::note);
+        let degraded = owned.map(|(_, text)| Problem::degraded(text));
+        self.problems.set("tables", self.stops.problems().chain(degraded).chain(notes).collect());
     }
 
     /// Does the work, with immediate retries where they can help. After a retriable error the runtime calls again.

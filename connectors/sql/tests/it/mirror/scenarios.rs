@@ -2,7 +2,7 @@
 
 use super::feed::{Target, Topic};
 use levada_connector_api::{
-    OffsetMap,
+    OffsetMap, Problem,
     testkit::{GroupOffsets, SinkRun},
     verify::Effect,
 };
@@ -134,6 +134,15 @@ pub(super) fn an_adopted_table_loses_no_column(target: &impl Target) {
     let rows = target.rows("SELECT id, a, a_old1, note, p, twice FROM own ORDER BY id");
     assert_eq!(rows, ["1||x|mine|7|2", "3||y|||6", "4|1|||8|8"]);
     parent.insert(&["7"]).event("t", "", "").write(&mut sink);
+
+    // The source is restored from a dump that lacks a column.
+    topic.description.id = 2;
+    topic.reload("1 id integer key, 2 twice integer, 3 a integer", &["4|8|2"]).end(Reload::End).write(&mut sink);
+    assert_eq!(target.rows("SELECT id, a, p FROM own"), ["4|2|8"]);
+    let warnings = sink.context.warnings();
+    let is_named = |columns: &str| warnings.iter().any(|text| text.contains(&format!("no longer has ({columns})")));
+    assert!(is_named("a_old1") && is_named("p, a_old1"), "{warnings:?}");
+    assert_eq!(sink.context.problems(), [Problem::note(warnings.last().unwrap())]);
 }
 
 pub(super) fn a_key_keeps_dropped_columns(target: &impl Target) {

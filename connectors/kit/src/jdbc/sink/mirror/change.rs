@@ -42,6 +42,8 @@ pub(super) struct Change<'a, D: Mirroring> {
     pub state: State,
     /// Set if the records cannot be written completely.
     pub gap: Option<String>,
+    /// Set if the table keeps columns that the source has lost.
+    pub notice: Option<String>,
 }
 
 impl<D: Mirroring> Change<'_, D> {
@@ -280,6 +282,13 @@ impl<D: Mirroring> Change<'_, D> {
                 "table {current} may lack values of {}, because records from before a change of type were replayed; when the \
                  replay has ended, run `levada resync SOURCE TABLE`, and restart the task to clear this warning",
                 plan.unwritten.join(", ")
+            ));
+        }
+        if !plan.spared.is_empty() {
+            self.notice = Some(format!(
+                "table {current} keeps columns that its source no longer has ({}), because the sink drops none from an \
+                 adopted table; drop them unless you need them, and restart the task to clear this note",
+                plan.spared.join(", ")
             ));
         }
         *self.state.side(side) = Some(plan.result.clone());

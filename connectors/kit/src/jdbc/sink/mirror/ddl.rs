@@ -159,6 +159,8 @@ pub(super) struct Plan {
     pub mapping: Vec<(String, String)>,
     /// The table's columns that replayed records do not write, because they have another type now.
     pub unwritten: Vec<String>,
+    /// The columns that the source has lost, and that stay only because the sink did not create the table.
+    pub spared: Vec<String>,
 }
 
 /// Why records cannot be written by key.
@@ -173,7 +175,7 @@ pub(super) enum OtherKey {
 impl Plan {
     fn new(result: Tracked, wanted: &Wanted) -> Self {
         let mapping = wanted.columns.iter().map(|column| (column.name.clone(), column.name.clone())).collect();
-        Self { steps: Vec::new(), result, mapping, unwritten: Vec::new() }
+        Self { steps: Vec::new(), result, mapping, unwritten: Vec::new(), spared: Vec::new() }
     }
 
     fn push(&mut self, step: Step) {
@@ -342,8 +344,9 @@ impl Planner<'_> {
         let drops = self.rules.drops && self.stored.created;
         // The columns of a replaced table end with its rows.
         let is_replaced = self.rules.refills && old.id != new.id;
-        let (dropped, kept): (Vec<_>, Vec<_>) = (changes.dropped.iter().chain(&changes.omitted).copied())
-            .partition(|column| drops && (is_replaced || changes.dropped.contains(column)));
+        let is_lost = |column: &ColumnDescription| is_replaced || changes.dropped.contains(&column);
+        let (dropped, kept): (Vec<_>, Vec<_>) =
+            (changes.dropped.iter().chain(&changes.omitted).copied()).partition(|column| drops && is_lost(column));
         let dropped: Vec<_> = dropped.iter().copied().filter(exists).map(|column| column.name.clone()).collect();
 
         // A tracked column that the table lacks was renamed by hand, or is added again.
@@ -368,6 +371,9 @@ impl Planner<'_> {
                 };
                 let mut names = (1..=u16::MAX).map(|count| format!("{stem}_old{count}"));
                 name = names.find(|name| !is_taken(name)).unwrap_or(name);
+            }
+            if self.rules.drops && is_lost(column) && old.version != new.version {
+                plan.spared.push(name.clone());
             }
             // A negative number belongs to no column of the source.
             let number = if old.id == new.id { column.number } else { -(columns.len() as i32) - 1 };

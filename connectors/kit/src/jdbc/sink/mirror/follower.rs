@@ -54,13 +54,15 @@ pub(in crate::jdbc::sink) struct Follower {
     warnings: BTreeMap<String, String>,
     /// The warning of each topic whose replay was incomplete.
     gaps: BTreeMap<String, String>,
+    /// The notice of each topic whose table has kept columns since the task started.
+    pub(in crate::jdbc::sink) notices: BTreeMap<String, String>,
 }
 
 impl Follower {
     pub(in crate::jdbc::sink) fn new(settings: &Settings, context: Arc<dyn SinkTaskContext>) -> Result<Self> {
-        let (store, (prepared, next, warnings, gaps)) =
+        let (store, (prepared, next, warnings, gaps, notices)) =
             (Store::new(settings, context.connector())?, Default::default());
-        Ok(Self { store, has_store: false, context, prepared, next, warnings, gaps })
+        Ok(Self { store, has_store: false, context, prepared, next, warnings, gaps, notices })
     }
 
     /// The warnings about tables that run, each with its topic.
@@ -189,7 +191,8 @@ impl Follower {
 
         let lock = self.store.staging(topic).name;
         let (store, offset) = (&self.store, first.offset);
-        let mut change = Change { database, connection, store, topic, offset, state: State::default(), gap: None };
+        let mut change =
+            Change { database, connection, store, topic, offset, state: State::default(), gap: None, notice: None };
         let mut way = Way::Skipped;
         D::begin_change(change.connection, &lock).await?;
         let result = Box::pin(async {
@@ -219,6 +222,10 @@ impl Follower {
         D::finish_change(change.connection, &lock, result).await?;
         D::reset(change.connection);
 
+        if let Some(notice) = change.notice {
+            self.context.warn(&notice);
+            self.notices.insert(topic.to_string(), notice);
+        }
         self.gaps.extend(change.gap.map(|text| (topic.to_string(), text)));
         match change.state.warning {
             Some(warning) => drop(self.warnings.insert(topic.to_string(), warning)),
