@@ -316,7 +316,7 @@ fn foreign(config: &SourceConfig, facts: &Facts, tables: &[&TableId], fix: &str,
     if facts.superuser || foreign.is_empty() {
         return;
     }
-    // A mirror goes on altering its publication and its tables, so publishing them once is not enough.
+    // A mirror continues to alter its publication and its tables, so publishing them once is not enough.
     let remedy = if config.preset.is_mirror() {
         format!("run as superuser: {}", owning(facts, &foreign))
     } else {
