@@ -120,6 +120,14 @@ impl Health {
         }
     }
 
+    /// Adds a cause that makes a healthy connector DEGRADED, and leaves any other state as it is.
+    pub(crate) fn degrade(&mut self, cause: Cause) {
+        self.causes.push(cause);
+        if self.state == HealthState::Healthy {
+            self.state = HealthState::Degraded;
+        }
+    }
+
     /// The message of each cause.
     pub fn cause_messages(&self) -> Vec<String> {
         self.causes.iter().map(|cause| cause.message.clone()).collect()

@@ -1,13 +1,10 @@
 //! What the configurations of a source and a sink say about the sink's copies of the source's tables. Pure.
 
+use crate::preset::is;
 use levada_connector_api::Config;
 
 /// The sink's key that allows automatic comparisons.
 const COMPARE_KEY: &str = "verify.table.changes";
-
-fn is(config: &Config, key: &str, value: &str) -> bool {
-    config.get(key).is_some_and(|given| given.trim().eq_ignore_ascii_case(value))
-}
 
 pub(super) fn is_set(config: &Config, key: &str) -> bool {
     config.get(key).is_some_and(|given| !given.trim().is_empty())

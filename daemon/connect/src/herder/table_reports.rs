@@ -1,7 +1,7 @@
 //! Decides what the changes of a source's table mean for its sinks and for its health (ADR 17). Pure.
 
 use crate::{
-    health::{CauseKind, Health, HealthState, shell_word},
+    health::{CauseKind, Health, shell_word},
     store::{Certainty, Review, TableChange, TableRecord},
 };
 use serde::{Deserialize, Serialize};
@@ -148,7 +148,7 @@ pub(super) fn report(source: &str, tables: &[ChangedTable], health: &mut Health)
         if outdated_sinks.is_empty() && !needs_confirmation {
             health.findings.push(text);
         } else {
-            degrade(health, text);
+            health.degrade(CauseKind::TableChanged.with(text));
         }
     }
     if let Some(more) = tables.len().checked_sub(NAMED_TABLES).filter(|more| *more > 0) {
@@ -164,21 +164,14 @@ pub(super) fn report_copies(sink: &str, source: &str, tables: &[ChangedTable], h
     for ChangedTable { table, .. } in outdated.take(NAMED_TABLES) {
         let (source, word) = (shell_word(source), shell_word(table));
         let remedy = format!("`levada why {source}` has the cause, and `levada resync {source} {word}` corrects it");
-        degrade(health, format!("its copy of {table} is out of date; {remedy}"));
-    }
-}
-
-fn degrade(health: &mut Health, cause: String) {
-    health.causes.push(CauseKind::TableChanged.with(cause));
-    if health.state == HealthState::Healthy {
-        health.state = HealthState::Degraded;
+        health.degrade(CauseKind::TableChanged.with(format!("its copy of {table} is out of date; {remedy}")));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::Undecided;
+    use crate::{health::HealthState, store::Undecided};
     use Certainty::{Certain, Likely, Notice, Possible};
 
     fn record(certainty: Certainty) -> TableRecord {

@@ -1,7 +1,7 @@
 //! The last verification of a sink: how a run updates it, and what it means for the sink's health. Pure.
 
 use crate::{
-    health::{CauseKind, Health, HealthState},
+    health::{CauseKind, Health},
     store::LastVerification,
 };
 use levada_verify::{Report, State, TableReport, Verdict};
@@ -48,13 +48,10 @@ pub(super) fn report(sink: &str, last: &LastVerification, health: &mut Health) {
         (!all.is_empty()).then(|| all[..all.len().min(NAMED_TABLES)].join(", ") + &more)
     };
     if let Some(tables) = names(Verdict::Different) {
-        health.causes.push(CauseKind::TargetDiffers.with(format!(
+        health.degrade(CauseKind::TargetDiffers.with(format!(
             "the last verification found that the target differs from its source in {tables}; `levada verify {sink}` lists the \
              rows, and --repair corrects them"
         )));
-        if health.state == HealthState::Healthy {
-            health.state = HealthState::Degraded;
-        }
     }
     for verdict in [Verdict::Inconclusive, Verdict::NotVerifiable] {
         let line =

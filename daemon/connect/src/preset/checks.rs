@@ -1,15 +1,11 @@
 //! The placements and explicit keys under which the guarantees of the preset cannot hold.
 
-use super::defaults::{AVRO, HEADERS, JSON, JSON_SCHEMA, KEY, converter, is_built_in, is_mirror};
+use super::defaults::{AVRO, HEADERS, JSON, JSON_SCHEMA, KEY, converter, is, is_built_in, is_mirror};
 use crate::plugin::Plugin;
 use levada_connector_api::{Config, ConnectorKind, config::KeyError};
 use levada_converters::RecordPart;
 
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
-
-fn is(config: &Config, key: &str, value: &str) -> bool {
-    config.get(key).is_some_and(|given| given.trim().eq_ignore_ascii_case(value))
-}
 
 /// The reasons to reject a configuration. `config` is resolved and has the preset's defaults, and `stored` has neither.
 pub(crate) fn errors(plugin: &Plugin, stored: &Config, config: &Config) -> Vec<KeyError> {

@@ -32,7 +32,12 @@ const SINK: Entries = &[
 
 /// Whether a configuration selects `preset=mirror`. The value never comes from a config provider.
 pub(crate) fn is_mirror(config: &Config) -> bool {
-    config.get(KEY).is_some_and(|value| value.trim().eq_ignore_ascii_case("mirror"))
+    is(config, KEY, "mirror")
+}
+
+/// Whether `key` has this value, ignoring case and surrounding spaces.
+pub(crate) fn is(config: &Config, key: &str, value: &str) -> bool {
+    config.get(key).is_some_and(|given| given.trim().eq_ignore_ascii_case(value))
 }
 
 /// Whether the connector with this configuration can supply its defaults. No plugin interface has a call for them.

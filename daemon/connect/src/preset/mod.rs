@@ -9,4 +9,4 @@ mod tests;
 
 pub(crate) use checks::{errors, warnings};
 pub use defaults::Presets;
-pub(crate) use defaults::{COMMIT_INTERVAL, KEY, is_mirror};
+pub(crate) use defaults::{COMMIT_INTERVAL, KEY, is, is_mirror};
