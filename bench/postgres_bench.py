@@ -40,9 +40,9 @@ def source(server, **more):
 class End:
     """The end offset of the events' topic. It includes up to ten transaction markers per second."""
 
-    def __init__(self, bootstrap):
+    def __init__(self, bootstrap, topic="bench.public.items"):
         self.consumer = confluent_kafka.Consumer({"bootstrap.servers": bootstrap, "group.id": "end"})
-        self.partition = confluent_kafka.TopicPartition("bench.public.items", 0)
+        self.partition = confluent_kafka.TopicPartition(topic, 0)
 
     def get(self):
         try:
