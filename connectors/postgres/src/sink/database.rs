@@ -3,6 +3,7 @@
 use super::{
     config::{Dialect, Settings},
     failure::Failure,
+    first_load::Loads,
     session::{self, Session},
     stages::Stages,
 };
@@ -42,11 +43,12 @@ pub(super) struct Postgres {
     pub placeholder: Placeholder,
 }
 
-/// A session and its staging tables.
+/// A session, its staging tables and its first loads.
 pub(super) struct Connection {
     /// Shared, so that requests can be pipelined.
     pub session: Arc<Session>,
     pub stages: Stages,
+    pub loads: Loads,
 }
 
 /// Opens a task's sessions, and can diagnose or cancel the current one from a second session.
@@ -90,7 +92,7 @@ impl Database for Postgres {
         }
         supervisor.probe.pid.store(session.pid(), Ordering::Relaxed);
         supervisor.cancel_token.replace(Some(session.cancel_token()));
-        Ok(Connection { session: Arc::new(session), stages: Stages::default() })
+        Ok(Connection { session: Arc::new(session), stages: Stages::default(), loads: Loads::default() })
     }
 
     fn retries_connect(_supervisor: &Supervisor, _error: &Failure, context: &dyn SinkTaskContext) -> bool {

@@ -14,6 +14,7 @@ mod deferred;
 mod encode;
 mod failure;
 mod fields;
+mod first_load;
 mod mirror;
 mod offsets;
 mod preview;

@@ -1,6 +1,8 @@
 //! Groups a batch's records into steps, and keeps their order within each table.
 
-use super::{catalog::Plan, config::InsertMode, database::Postgres, rows::Rows, schema::Table, write::Writer};
+use super::{
+    catalog::Plan, config::InsertMode, database::Postgres, first_load::Load, rows::Rows, schema::Table, write::Writer,
+};
 use crate::error::Error;
 use levada_connector_api::SinkRecord;
 use levada_connector_kit::jdbc::sink::{
@@ -117,6 +119,7 @@ pub(super) async fn run(mut writer: Writer<'_>, steps: &[Step]) -> Result<(), Er
                 let verb = if matches!(step, Step::Clear(_)) { "DELETE FROM" } else { "TRUNCATE" };
                 let action = format!("table {} can't be emptied", table.name);
                 writer.session.run(&action, &format!("{verb} {}", table.sql)).await?;
+                writer.loads.set(table, Load::Running);
             }
         }
     }

@@ -99,7 +99,8 @@ impl Transaction<'_, '_, '_> {
         let begin = session.run("a transaction can't begin", &begin);
         let body = async {
             self.batch.advance(self.connection, self.offsets).await?;
-            let writer = Writer { session, stages: &mut self.connection.stages, copy: true };
+            let Connection { stages, loads, .. } = &mut *self.connection;
+            let writer = Writer { session, stages, loads, copy: true };
             run(writer, steps).await.map_err(Failure::Server)
         };
         // Both are pipelined, and the server responds in order.
@@ -186,11 +187,11 @@ impl Transaction<'_, '_, '_> {
 
     /// Writes some records under a savepoint.
     async fn attempt(&mut self, part: &[usize]) -> Result<Attempt, Failure> {
-        let (Connection { session, stages }, settings) = (&mut *self.connection, &self.database.settings);
+        let (Connection { session, stages, loads }, settings) = (&mut *self.connection, &self.database.settings);
         // Records with invalid values are already reported, and are left out again.
         let (parts, _) = steps(part.iter().map(|at| &self.planned[*at]), usize::MAX, self.database, &mut Vec::new());
         session.run("a savepoint can't be created", "SAVEPOINT levada").await?;
-        let writer = Writer { session, stages, copy: false };
+        let writer = Writer { session, stages, loads, copy: false };
         let attempt = match run(writer, &parts).await {
             Err(error) => Attempt::Rejected(error),
             Ok(()) if settings.defer => {

@@ -1,12 +1,14 @@
 //! Writes rows with `unnest` if there are few, and with COPY if there are many.
 //!
 //! `unnest` takes each column's values as one array literal, so one prepared statement serves any number of rows. Plain
-//! inserts are copied directly into the table. Other changes are copied into a temporary staging table, from which one
-//! statement inserts, updates or deletes.
+//! inserts, and the upserts of a [`first_load`], are copied directly into the table. Other changes are copied into a temporary
+//! staging table, from which one statement inserts, updates or deletes.
 
 use super::{
     config::InsertMode,
     encode::quote,
+    failure::{classify, ends_session},
+    first_load::{self, Load, Loads},
     rows::{CellText, RowAction, Rows},
     session::Session,
     stages::Stages,
@@ -44,7 +46,7 @@ enum Verb {
 pub(super) struct Writer<'a> {
     pub session: &'a Session,
     pub stages: &'a mut Stages,
-
+    pub loads: &'a mut Loads,
     /// Whether COPY may be used. It is not while invalid rows are being isolated, because a staging table would be
     /// rolled back.
     pub copy: bool,
@@ -106,6 +108,12 @@ impl StatementLayout<'_> {
         let arrays: Vec<_> = self.columns.iter().enumerate().map(array).collect();
         let names: Vec<_> = (0..self.columns.len()).map(|at| format!("c{at}")).collect();
         format!("unnest({}) AS s({})", arrays.join(", "), names.join(", "))
+    }
+
+    /// A source with the types of a staging table, for a statement that is only planned.
+    fn nulls(&self) -> String {
+        let null = |(at, column): (usize, &usize)| format!("NULL::{} AS c{at}", self.kind(*column));
+        format!("(SELECT {}) AS s", self.columns.iter().enumerate().map(null).collect::<Vec<_>>().join(", "))
     }
 
     fn matches(&self, staged: bool) -> String {
@@ -239,15 +247,22 @@ impl Writer<'_> {
     async fn group(&mut self, rows: &Rows, columns: &[usize], group: &[usize], verb: Verb) -> Result<()> {
         let layout = StatementLayout { rows, columns };
         let bytes: usize = group.iter().map(|row| layout.weight(*row)).sum();
-        let direct = verb == Verb::Insert && rows.table.copies && !columns.iter().any(|column| layout.instant(*column));
-        let least = if direct { COPY_ROWS } else { STAGE_ROWS };
         // A transaction-mode pooler keeps neither COPY's prepared statement nor staging tables.
-        if !self.copy || !self.session.keeps_state() || (group.len() < least && bytes < COPY_BYTES) {
-            return self.unnest(&layout, group, verb, bytes).await;
+        let may_copy = self.copy && self.session.keeps_state();
+        let is_worth_copying = |least: usize| may_copy && (group.len() >= least || bytes >= COPY_BYTES);
+        if is_worth_copying(COPY_ROWS) && rows.table.copies && !columns.iter().any(|column| layout.instant(*column)) {
+            if verb == Verb::Insert {
+                return self.copy_into_table(&layout, group).await;
+            }
+            if verb == Verb::Upsert && Box::pin(self.load(&layout, group)).await? {
+                return Ok(());
+            }
         }
-        if direct {
-            let sql = format!("COPY {} ({}) FROM STDIN", rows.table.sql, layout.names());
-            return self.copy(&layout, group, &sql).await;
+        if matches!(verb, Verb::Upsert | Verb::UpdateThenInsert) {
+            self.loads.upserted(&rows.table, group.len());
+        }
+        if !is_worth_copying(STAGE_ROWS) {
+            return self.unnest(&layout, group, verb, bytes).await;
         }
         let stage = self.stage(&layout).await?;
         if !self.stages.used.insert(stage.clone()) {
@@ -258,6 +273,47 @@ impl Writer<'_> {
             self.session.execute(&action(rows), &sql, &[]).await?;
         }
         Ok(())
+    }
+
+    /// Copies upserts into a table during its first load. Returns false if they still have to be written.
+    async fn load(&mut self, layout: &StatementLayout<'_>, group: &[usize]) -> Result<bool> {
+        let (session, table, action) = (self.session, &*layout.rows.table, action(layout.rows));
+        let load = self.loads.get(table);
+        if load == Load::Ended || !first_load::has_same_values(table, layout.columns) {
+            return Ok(false);
+        }
+        // Only a success continues the load, so that no failure recurs.
+        self.loads.set(table, Load::Ended);
+
+        // Planning the upsert checks its privileges and its unique index. It also takes the lock that keeps the table's
+        // definition as the next statement reads it. Both are pipelined, and the server responds in order.
+        let upsert = layout.statements(Verb::Upsert, &layout.nulls(), true).concat();
+        let begin = format!("EXPLAIN {upsert}; SAVEPOINT levada_load");
+        let has_same_effect = first_load::has_same_effect(session, &action, table, layout.columns);
+        let (begun, has_same_effect) = futures_util::future::join(session.run(&action, &begin), has_same_effect).await;
+        begun?;
+        let may_copy = match (has_same_effect?, load) {
+            (true, Load::Unchecked(written)) => first_load::was_empty(session, &action, table, written).await?,
+            (has_same_effect, _) => has_same_effect,
+        };
+        if may_copy {
+            match self.copy_into_table(layout, group).await {
+                Ok(()) => {
+                    session.run("a savepoint can't be released", "RELEASE levada_load").await?;
+                    self.loads.set(table, Load::Running);
+                    return Ok(true);
+                }
+                Err(error) if ends_session(&error) || classify(&error).is_transient() => return Err(error),
+                Err(error) => tracing::debug!(table = %table.name, code = error.code(), "the first load ends"),
+            }
+        }
+        session.run("a savepoint can't be used", "ROLLBACK TO levada_load; RELEASE levada_load").await?;
+        Ok(false)
+    }
+
+    async fn copy_into_table(&mut self, layout: &StatementLayout<'_>, group: &[usize]) -> Result<()> {
+        let sql = format!("COPY {} ({}) FROM STDIN", layout.rows.table.sql, layout.names());
+        self.copy(layout, group, &sql).await
     }
 
     async fn unnest(&mut self, layout: &StatementLayout<'_>, group: &[usize], verb: Verb, bytes: usize) -> Result<()> {

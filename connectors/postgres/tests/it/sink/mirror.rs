@@ -5,7 +5,10 @@ mod feed;
 #[path = "../../../../sql/tests/it/mirror/scenarios.rs"]
 mod scenarios;
 
-use super::world::{Class, connector};
+use super::{
+    first_load::{copies, logging_server},
+    world::{Class, connector},
+};
 use crate::server::Server;
 use feed::{Target, Topic};
 use levada_connector_api::{Config, SinkConnector};
@@ -98,4 +101,23 @@ fn an_enforced_foreign_key_loses_no_rows_in_a_reload() {
     sink.stop();
     cascading.write(&mut server.mirror(&[&cascading], &keys));
     assert_eq!(server.sql("SELECT (SELECT count(*) FROM p, q), * FROM c"), "4|1|1");
+}
+
+#[test]
+fn snapshots_reloads_and_rows_after_a_truncation_are_copied() {
+    let (server, columns) = (logging_server(), "1 id integer key, 2 a text");
+    let texts = |value: &str| (0..300).map(|id| format!("{id}|{value}")).collect::<Vec<_>>();
+    let (old, new) = (texts("old"), texts("new"));
+    let [old, new] = [&old, &new].map(|rows| rows.iter().map(String::as_str).collect::<Vec<_>>());
+    let state = || (copies(&server, "t"), server.sql("SELECT a, count(*) FROM t GROUP BY a"));
+    let mut topic = Topic::new("t", columns);
+    let mut sink = server.mirror(&[&topic], &[]);
+    topic.insert(&old).write(&mut sink);
+    assert_eq!(state(), ((1, 0), "old|300".to_owned()));
+    topic.insert(&new).write(&mut sink);
+    assert_eq!(state(), ((2, 1), "new|300".to_owned()));
+    topic.reload(columns, &old).end(Reload::End).write(&mut sink);
+    assert_eq!((state(), copies(&server, "levada_reload")), (((2, 1), "old|300".to_owned()), (1, 0)));
+    topic.event("t", "", "").insert(&new).write(&mut sink);
+    assert_eq!(state(), ((3, 1), "new|300".to_owned()));
 }

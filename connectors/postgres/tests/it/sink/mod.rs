@@ -5,6 +5,7 @@ mod bad_rows;
 mod checks;
 mod connection;
 mod exactly_once;
+mod first_load;
 mod health;
 mod large_values;
 mod mirror;
