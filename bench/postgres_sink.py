@@ -1,11 +1,12 @@
 """The JDBC sink: upserts of change events into PostgreSQL and MariaDB beside Debezium's JDBC sink on Apache Connect, and COPY as the ideal.
 
 The events are those of a snapshot of a table with 8 columns, JSON with schemas; both sinks read the same bytes. Each table is
-filled twice: once empty, once over the rows that are there. CPU is that of the worker and the broker together."""
+written twice: the first load fills it, and the updates replace every row. CPU is that of the worker and the broker together."""
 import os
 import time
 
 import confluent_kafka
+import pg8000.native
 from measure import Peer, connect, cpu_seconds, daemon, figure, fresh, levada, memory_mb
 
 import admin
@@ -44,32 +45,31 @@ def copy(source, target, count):
     producer.flush()
 
 
-def written(server, table, since):
-    """Rows that transactions from `since` on have written."""
-    if server.sql(f"SELECT to_regclass('{table}') IS NULL") == "t":
-        return 0
-    return int(server.sql(f"SELECT count(*) FROM {table} WHERE xmin::text::bigint >= {since}"))
+def on_postgres(server, table, rows):
+    """Returns a function that counts the rows written from now on. It scans the table only once the last row is there."""
+    session = pg8000.native.Connection("postgres", host="127.0.0.1", port=server.port)
+    is_new = f"xmin::text::bigint >= {session.run('SELECT txid_current()')[0][0]}"
+
+    def count():
+        if not session.run(f"SELECT to_regclass('{table}')")[0][0] or not session.run(f"SELECT 1 FROM {table} WHERE id = {rows} AND {is_new}"):
+            return 0
+        return session.run(f"SELECT count(*) FROM {table} WHERE {is_new}")[0][0]
+    return count
 
 
-def on_postgres(server, table):
-    """Returns a function that counts the rows written from now on."""
-    since = server.sql("SELECT txid_current()")
-    return lambda: written(server, table, since)
-
-
-def on_mariadb(server, table):
+def on_mariadb(server, table, _rows):
     """The same. MariaDB has no xmin, so existing rows get a mark that the upsert overwrites."""
     server.sql(f"UPDATE copy.{table} SET qty = -1", check=False)
     return lambda: int(server.sql(f"SELECT count(*) FROM copy.{table} WHERE qty >= 0", check=False) or 0)
 
 
-def fill(who, variant, worker, pids, server, table, options, **more):
+def fill(who, variant, worker, pids, server, table, options, copied_per_s, **more):
     is_mariadb = isinstance(server, mariadb.Server)
     if is_mariadb:
         variant, more = f"MariaDB, {variant}", {"connection.url": server.url, "connection.username": "bench", **more}
     for again in (False, True):
         name = f"{table}-{server.port}-{int(again)}"
-        count = (on_mariadb if is_mariadb else on_postgres)(server, table)
+        count = (on_mariadb if is_mariadb else on_postgres)(server, table, options.upserts)
         before, start = cpu_seconds(*pids), time.monotonic()
         config = sink(server, table, **{"consumer.override.auto.offset.reset": "earliest", **more})
         postgres_bench.expect(worker.create(name, config), 201)
@@ -77,9 +77,11 @@ def fill(who, variant, worker, pids, server, table, options, **more):
             status = worker.get(f"/connectors/{name}/status")
             if time.monotonic() - start > LIMIT or '"FAILED"' in status.text:
                 raise SystemExit(f"not all rows after {time.monotonic() - start:.0f} s: {status}")
-            time.sleep(0.2)
+            time.sleep(0.2 if is_mariadb else 0.03)
         taken = time.monotonic() - start
-        figure("sink", who=who, variant=variant, rows_there=again, rows=options.upserts, rows_per_s_from_post=int(options.upserts / taken),
+        share = {} if is_mariadb else {"of_copy": options.upserts / taken / copied_per_s}
+        figure("sink", who=who, variant=variant, work="updates" if again else "first load", rows=options.upserts,
+               rows_per_s_from_post=int(options.upserts / taken), **share,
                cpu_s_per_million=(cpu_seconds(*pids) - before) / options.upserts * 1e6, peak_rss_mb=memory_mb("VmHWM", *pids))
         postgres_bench.expect(worker.delete(name), 204)
         time.sleep(1)
@@ -106,7 +108,9 @@ def ideal(server, options):
     server.sql("CREATE TABLE ideal (LIKE items INCLUDING ALL)")
     start = time.monotonic()
     server.sql(f"COPY ideal FROM '{file}'")
-    figure("sink", who="COPY FROM a file", rows=options.upserts, rows_per_s=int(options.upserts / (time.monotonic() - start)))
+    rows_per_s = options.upserts / (time.monotonic() - start)
+    figure("sink", who="COPY FROM a file", rows=options.upserts, rows_per_s=int(rows_per_s))
+    return rows_per_s
 
 
 def main(options):
@@ -119,10 +123,9 @@ def main(options):
         maria.sql("CREATE USER bench@localhost IDENTIFIED BY 'x'; GRANT ALL ON copy.* TO bench@localhost")
         node = daemon("postgres-sink-levada")
         produce(server, node, options)
-        worker = connect.Connect(node.rest_url)
-        fill("Levada", "defaults", worker, [node.pid], server, "levada", options)
-        fill("Levada", "defaults", worker, [node.pid], maria, "levada", options)
-        ideal(server, options)
+        worker, copied = connect.Connect(node.rest_url), ideal(server, options)
+        fill("Levada", "defaults", worker, [node.pid], server, "levada", options, copied)
+        fill("Levada", "defaults", worker, [node.pid], maria, "levada", options, copied)
         if options.peer:
             os.environ["PEER_PLUGINS"] = str(levada.TOOLS / "debezium")
             peer = Peer("broker", "connect")
@@ -130,13 +133,13 @@ def main(options):
             copy(node.bootstrap, peer.bootstrap, options.upserts)
             node.stop()
             worker = connect.Connect(peer.rest_url)
-            fill("Debezium", "defaults", worker, peer.pids(), server, "debezium", options)
+            fill("Debezium", "defaults", worker, peer.pids(), server, "debezium", options, copied)
             tuned = {"batch.size": "5000", "consumer.override.max.poll.records": "5000", "consumer.override.max.partition.fetch.bytes": "16777216",
                      "connection.url": f"jdbc:postgresql://127.0.0.1:{server.port}/postgres?reWriteBatchedInserts=true"}
-            fill("Debezium", "tuned", worker, peer.pids(), server, "tuned", options, **tuned)
-            fill("Debezium", "defaults", worker, peer.pids(), maria, "debezium", options)
+            fill("Debezium", "tuned", worker, peer.pids(), server, "tuned", options, copied, **tuned)
+            fill("Debezium", "defaults", worker, peer.pids(), maria, "debezium", options, copied)
             tuned["connection.url"] = f"{maria.url}?useBulkStmts=true"
-            fill("Debezium", "tuned", worker, peer.pids(), maria, "tuned", options, **tuned)
+            fill("Debezium", "tuned", worker, peer.pids(), maria, "tuned", options, copied, **tuned)
     finally:
         for started in (node, peer, server, maria):
             if started is not None:
