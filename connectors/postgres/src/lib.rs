@@ -14,20 +14,15 @@ mod doctor;
 mod driver;
 mod error;
 mod event;
-mod filter;
 mod fuzz;
 mod jdbc;
 mod lsn;
-mod mask;
-mod naming;
 mod net;
 mod offset;
 mod paged_read;
-mod pattern;
 mod pgoutput;
 mod query;
 mod quoting;
-mod signal;
 mod sink;
 mod stall_probe;
 mod survey;
@@ -36,6 +31,7 @@ mod table_schema;
 mod task;
 
 use levada_connector_api::SourceConnector;
+use levada_connector_capture::{filter, mask, naming, pattern, signal};
 use levada_connector_kit::{jdbc::NewSink, problems};
 
 pub use connector::{PostgresSource, deletion_notice};

@@ -4,7 +4,6 @@ use crate::{
     catalog::{self, Publication, Slot, number, text},
     config::SourceConfig,
     error::{Error, Result},
-    filter::Filters,
     jdbc,
     net::{Credentials, Dialer, LEVADA, Sql, connect_to_validate, identifier, literal},
 };
@@ -52,7 +51,7 @@ pub fn survey_source(config: &Config) -> api::Result<SourceSurvey> {
     let config = SourceConfig::parse(config)?;
     run(async {
         let sql = connect(&config).await?;
-        let (version, filters) = (catalog::server_version(&sql).await?, Filters::new(&config.capture));
+        let (version, filters) = (catalog::server_version(&sql).await?, config.filters());
         let mut listed = Publication::new(&config.streaming).candidates(&sql, version).await?;
         listed.retain(|(_, id)| filters.table(&id.schema, &id.name));
         listed.sort_by(|(_, a), (_, b)| a.cmp(b));

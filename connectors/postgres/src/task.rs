@@ -1,16 +1,18 @@
 //! The source task: hands the reader's deliveries to the runtime, and starts another reader when one ends.
 
 use crate::{
-    cdc::{Handover, Popped, Reader, Settings, TableChanges, check_signal},
+    cdc::{Handover, Reader, Settings, TableChanges},
     config::{SourceConfig, unsupported},
     error::Error,
     offset::{self, Position},
     problems::Problems,
+    signal::accept_signals,
 };
 use levada_connector_api::{
-    Config, ConnectorConfig, ConnectorError, Result, SignalTopic, SourceBatch, SourceOffset, SourcePartition,
-    SourceTask, SourceTaskContext,
+    Config, ConnectorConfig, ConnectorError, Result, SourceBatch, SourceOffset, SourcePartition, SourceTask,
+    SourceTaskContext,
 };
+use levada_connector_capture::queue::Popped;
 use std::{sync::Arc, time::Duration};
 
 /// The longest sleep between two checks for a stop.
@@ -42,7 +44,8 @@ impl SourceTask for PostgresSourceTask {
                 context.connector()
             ))
         })?;
-        accept_signals(&*context, &typed, position.as_ref())?;
+        let signals = position.as_ref().map(|position| &position.signals);
+        accept_signals(&*context, &typed.snapshot, &typed.capture.topic_prefix, signals)?;
         let run_id = uuid::Uuid::new_v4().to_string();
         let of_task = Arc::clone(&context);
         let problems = Arc::new(Problems::new(move |all| of_task.set_problems(all)));
@@ -91,26 +94,6 @@ impl SourceTask for PostgresSourceTask {
 
     fn version(&self) -> String {
         crate::VERSION.to_owned()
-    }
-}
-
-/// Registers the signals that the task accepts. A runtime without signals is fine unless a channel needs them.
-fn accept_signals(context: &dyn SourceTaskContext, config: &SourceConfig, position: Option<&Position>) -> Result<()> {
-    let topic = config.snapshot.channel("kafka").then(|| {
-        let prefix = &config.capture.topic_prefix;
-        let named = config.snapshot.signal_topic.clone().filter(|topic| !topic.trim().is_empty());
-        let from =
-            position.map(|position| position.signals.iter().map(|(partition, next)| (*partition, *next)).collect());
-        SignalTopic {
-            topic: named.unwrap_or_else(|| format!("{prefix}-signal")),
-            key: prefix.clone(),
-            from: from.unwrap_or_default(),
-        }
-    });
-    context.check_signals(Arc::new(|signal| check_signal(&signal.text).map_err(ConnectorError::data)));
-    match context.accept_signals(topic.as_ref()) {
-        Err(error) if topic.is_some() => Err(error),
-        _ => Ok(()),
     }
 }
 

@@ -11,8 +11,6 @@ mod files;
 mod machine;
 mod monitor;
 pub(crate) mod preview;
-mod progress;
-mod queue;
 mod reader;
 mod server;
 mod settings;
@@ -21,8 +19,7 @@ mod shell;
 mod table_changes;
 mod verify;
 
-pub(crate) use machine::{Handover, check_signal};
-pub(crate) use queue::Popped;
+pub(crate) use machine::Handover;
 pub(crate) use reader::Reader;
 pub(crate) use settings::Settings;
 pub(crate) use table_changes::TableChanges;

@@ -1,7 +1,14 @@
 //! The reading thread, as the task sees it.
 
-use super::{machine::Restart, monitor, queue::Popped, settings::Settings, shared::Shared, shell};
+use super::{
+    machine::{Delivery, Restart},
+    monitor,
+    settings::Settings,
+    shared::Shared,
+    shell,
+};
 use crate::error::Error;
+use levada_connector_capture::queue::Popped;
 use std::{
     sync::Arc,
     thread::{self, JoinHandle},
@@ -29,7 +36,7 @@ impl Reader {
     }
 
     /// The next records.
-    pub(crate) fn pop(&self, wait: Duration) -> Popped {
+    pub(crate) fn pop(&self, wait: Duration) -> Popped<Delivery, Error> {
         self.shared.queue.pop(wait)
     }
 

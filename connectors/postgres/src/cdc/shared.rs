@@ -1,9 +1,13 @@
 //! The state that the task's thread, the shell and the monitor share.
 
-use super::{machine::Delivery, progress::ProgressTracker, queue::Queue, server::Published};
+use super::{machine::Delivery, server::Published};
 use crate::{
     config::StreamingConfig,
     error::{Error, Result},
+};
+use levada_connector_capture::{
+    progress::ProgressTracker,
+    queue::{Queue, Weighed},
 };
 use std::{
     collections::BTreeSet,
@@ -19,10 +23,20 @@ use tokio::sync::{Notify, watch};
 /// caches before they are taken.
 const DEFAULT_QUEUE_BYTES: usize = 2 << 20;
 
+impl Weighed for Delivery {
+    fn records(&self) -> usize {
+        self.records.len()
+    }
+
+    fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
 /// The state that one reader shares.
 pub(super) struct Shared {
     /// Records on their way to the task.
-    pub queue: Queue,
+    pub queue: Queue<Delivery, Error>,
     /// The task's progress.
     pub progress: ProgressTracker,
     stop: watch::Sender<bool>,
@@ -37,7 +51,7 @@ impl Shared {
         let bytes = usize::try_from(config.max_queue_bytes).ok().filter(|bytes| *bytes > 0);
         Self {
             queue: Queue::new(usize::try_from(config.max_queue).unwrap_or(8192), bytes.unwrap_or(DEFAULT_QUEUE_BYTES)),
-            progress: ProgressTracker::default(),
+            progress: ProgressTracker::new("postgres"),
             stop: watch::Sender::new(false),
             stored: AtomicU64::new(0),
             stored_changed: Notify::new(),

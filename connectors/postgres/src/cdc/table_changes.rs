@@ -71,7 +71,7 @@ impl TableChanges {
             }
         }
         let scanner = Scanner {
-            filters: Filters::new(&config.capture),
+            filters: config.filters(),
             naming: Naming::new(&config.capture, &config.events),
             supported: HashMap::new(),
             continuity: Continuity::Streamed,
@@ -123,7 +123,7 @@ impl TableChanges {
         continuity: Continuity,
         problems: &Problems,
     ) -> Result<()> {
-        if !self.config.snapshot.streams() || self.config.preset.is_mirror() {
+        if !self.config.streams() || self.config.preset.is_mirror() {
             return Ok(());
         }
         let (mut scanner, started) = (self.scanner.lock().await, Instant::now());

@@ -1,7 +1,7 @@
 //! The source's side of a verification: barriers, and the captured rows as events. It uses neither the slot nor the task.
 
 use super::{
-    machine::{Capture, REPAIRED, emit_repair, take_absence},
+    machine::{Capture, emit_repair, take_absence},
     server::{self, Database},
     shell::wall_time,
 };
@@ -20,8 +20,9 @@ use levada_connector_api::{
     self as api, Bytes, Config, ConnectorConfig, ConnectorError, SourceOffset, SourceRecord,
     verify::{Column, Kind, Row, SourceCheck, SourceTable, StoredOffsets, Symptom},
 };
+use levada_connector_capture::repair;
 use levada_connector_cdc::mirror::{Copies, Phase};
-use serde_json::{Value as Json, json};
+use serde_json::Value as Json;
 use std::{
     cell::RefCell,
     collections::{BTreeMap, HashMap},
@@ -232,11 +233,11 @@ impl SourceCheck for Verifier {
     }
 
     fn repair_signal(&self, id: &str, table: &str, keys: &[Vec<String>]) -> String {
-        json!({ "id": id, "type": "repair", "data": { "data-collection": table, "keys": keys } }).to_string()
+        repair::repair_signal(id, table, keys)
     }
 
     fn has_repaired(&self, id: &str, offsets: &StoredOffsets) -> bool {
-        self.offset(offsets).and_then(|offset| offset.get(REPAIRED)).is_some_and(|repaired| repaired == id)
+        self.offset(offsets).is_some_and(|offset| repair::has_repaired(offset, id))
     }
 
     fn causes(&self, symptom: &Symptom) -> Vec<String> {

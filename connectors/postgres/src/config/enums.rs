@@ -2,6 +2,8 @@
 
 use levada_connector_api::ConfigEnum;
 
+pub(crate) use levada_connector_capture::config::{BinaryMode, DecimalMode, FailureMode, GuardrailAction, TimeMode};
+
 /// `snapshot.mode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(crate) enum SnapshotMode {
@@ -34,17 +36,6 @@ pub(crate) enum PublicationMode {
     Filtered,
     #[config(name = "no_tables")]
     NoTables,
-}
-
-/// `guardrail.collections.limit.action`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
-pub(crate) enum GuardrailAction {
-    /// Log a warning.
-    #[config(name = "warn")]
-    Warn,
-    /// Fail the task.
-    #[config(name = "fail")]
-    Fail,
 }
 
 /// `slot.retained.policy`.
@@ -110,42 +101,6 @@ pub(crate) enum MismatchStrategy {
     TrustGreaterLsn,
 }
 
-/// `decimal.handling.mode`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
-pub(crate) enum DecimalMode {
-    Precise,
-    Double,
-    String,
-}
-
-/// `time.precision.mode`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
-pub(crate) enum TimeMode {
-    #[config(name = "adaptive")]
-    Adaptive,
-    #[config(name = "adaptive_time_microseconds")]
-    AdaptiveTimeMicroseconds,
-    #[config(name = "connect")]
-    Connect,
-    #[config(name = "isostring")]
-    IsoString,
-    #[config(name = "microseconds")]
-    Microseconds,
-    #[config(name = "nanoseconds")]
-    Nanoseconds,
-    #[config(name = "structured")]
-    Structured,
-}
-
-/// `binary.handling.mode`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
-pub(crate) enum BinaryMode {
-    Bytes,
-    Base64,
-    Base64UrlSafe,
-    Hex,
-}
-
 /// `hstore.handling.mode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
 pub(crate) enum HstoreMode {
@@ -158,26 +113,6 @@ pub(crate) enum HstoreMode {
 pub(crate) enum IntervalMode {
     Numeric,
     String,
-}
-
-/// `schema.name.adjustment.mode` and `field.name.adjustment.mode`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
-pub(crate) enum NameAdjustment {
-    #[config(name = "none")]
-    None,
-    #[config(name = "avro")]
-    Avro,
-    #[config(name = "avro_unicode")]
-    AvroUnicode,
-}
-
-/// `event.processing.failure.handling.mode`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ConfigEnum)]
-pub(crate) enum FailureMode {
-    Fail,
-    Warn,
-    Skip,
-    Ignore,
 }
 
 /// `snapshot.locking.mode`.

@@ -4,32 +4,32 @@
 //! it is set ([`unsupported`]): as an error if ignoring it would change data, or else as a warning when the task
 //! starts.
 
-mod capture;
 mod connection;
 mod enums;
-mod events;
 mod preset;
 mod reselect;
 mod rules;
 mod schema_changes;
+mod selection;
 mod snapshot;
 mod stream_params;
 mod streaming;
 mod values;
 
-pub(crate) use capture::CaptureConfig;
 pub(crate) use connection::{ConnectionConfig, SslMode};
 pub(crate) use enums::*;
-pub(crate) use events::EventsConfig;
-pub(crate) use preset::{PresetConfig, preset_defaults};
+pub(crate) use levada_connector_capture::config::{CaptureConfig, EventsConfig, PresetConfig, SnapshotConfig};
+pub(crate) use preset::preset_defaults;
 pub(crate) use reselect::Reselect;
 pub(crate) use rules::{rejected_when_changed, unsupported};
 pub(crate) use schema_changes::SchemaChangesConfig;
-pub(crate) use snapshot::SnapshotConfig;
+pub(crate) use selection::SelectionConfig;
+pub(crate) use snapshot::InitialConfig;
 pub(crate) use stream_params::{server_options, whole_transactions};
 pub(crate) use streaming::{StreamingConfig, identity};
 pub(crate) use values::TypesConfig;
 
+use crate::filter::Filters;
 use levada_connector_api::ConnectorConfig;
 
 /// Every key of the PostgreSQL source.
@@ -48,6 +48,9 @@ pub(crate) struct SourceConfig {
     /// Slot, publication, acknowledgement.
     #[config(flatten)]
     pub streaming: StreamingConfig,
+    /// When and how the initial snapshot is taken.
+    #[config(flatten)]
+    pub initial: InitialConfig,
     /// Snapshots and signals.
     #[config(flatten)]
     pub snapshot: SnapshotConfig,
@@ -60,6 +63,21 @@ pub(crate) struct SourceConfig {
     /// Tombstones, transaction metadata, heartbeats and other records besides the changes.
     #[config(flatten)]
     pub events: EventsConfig,
+    /// Which schemas and messages.
+    #[config(flatten)]
+    pub selection: SelectionConfig,
+}
+
+impl SourceConfig {
+    /// What is captured.
+    pub(crate) fn filters(&self) -> Filters {
+        self.selection.filters(&self.capture)
+    }
+
+    /// Whether changes are streamed at all.
+    pub(crate) fn streams(&self) -> bool {
+        self.initial.streams(&self.snapshot)
+    }
 }
 
 #[cfg(test)]
@@ -83,7 +101,7 @@ mod tests {
         let typed = SourceConfig::parse(&config(&[])).unwrap();
         assert_eq!(typed.streaming.slot_name, "debezium");
         assert_eq!(typed.streaming.publication_name, "dbz_publication");
-        assert_eq!(typed.snapshot.mode, SnapshotMode::Initial);
+        assert_eq!(typed.initial.mode, SnapshotMode::Initial);
         assert!(typed.events.tombstones_on_delete);
     }
 
@@ -168,7 +186,7 @@ mod tests {
             ("skipped.operations", "U,d"),
         ]));
         let typed = typed.unwrap();
-        assert_eq!(typed.snapshot.mode, SnapshotMode::InitialOnly);
+        assert_eq!(typed.initial.mode, SnapshotMode::InitialOnly);
         assert_eq!(
             (typed.types.decimal, typed.streaming.publication_mode),
             (DecimalMode::String, PublicationMode::Filtered)

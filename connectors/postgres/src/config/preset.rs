@@ -1,95 +1,19 @@
-//! The key `preset`: the defaults that it selects, and the keys that contradict it.
+//! The defaults that `preset=mirror` selects for PostgreSQL.
 
-use levada_connector_api::{Config, ConnectorConfig, config::KeyError};
+use levada_connector_api::Config;
 
-/// The defaults of `preset=mirror`.
-const MIRROR: [(&str, &str); 12] = [
+/// The defaults of `preset=mirror`, besides those of every source.
+const MIRROR: [(&str, &str); 6] = [
     ("plugin.name", "pgoutput"),
     ("publication.autocreate.mode", "filtered"),
     ("publish.via.partition.root", "true"),
-    ("skipped.operations", "none"),
-    ("tombstones.on.delete", "false"),
-    ("time.precision.mode", "microseconds"),
     ("interval.handling.mode", "string"),
-    ("schema.name.adjustment.mode", "avro"),
-    ("field.name.adjustment.mode", "avro"),
-    ("extended.headers.enabled", "false"),
     ("status.update.interval.ms", "1000"),
     // An event with such a value in its old and its new row still fits the topics that the preset creates.
     ("max.value.bytes", "33554432"),
 ];
 
-/// The keys that `preset=mirror` restricts, with their supported values and the reason.
-const RESTRICTED: [(&str, &[&str], &str); 4] = [
-    (
-        "snapshot.mode",
-        &["initial", "when_needed"],
-        "preset=mirror reads each table once and then streams; remove the key",
-    ),
-    ("snapshot.include.collection.list", &[""], "preset=mirror reads every captured table; use table.include.list"),
-    (
-        "snapshot.select.statement.overrides",
-        &[""],
-        "preset=mirror reads complete tables; remove the key, and give the publication a row filter",
-    ),
-    ("message.key.columns", &[""], "preset=mirror needs a key that the database keeps unique; remove the key"),
-];
-
-/// The preset.
-#[derive(Clone, Debug, ConnectorConfig)]
-pub(crate) struct PresetConfig {
-    /// `mirror` selects the defaults for an exact copy of the tables, and sends what sinks with the same preset need to follow
-    /// migrations. Explicit keys override its defaults. Specific to Levada.
-    #[config(key = "preset", one_of("mirror"), importance = "high", group = "Preset")]
-    pub name: Option<String>,
-    /// With `preset=mirror`, whether the first read of the tables replaces the rows that their targets already have. Specific to
-    /// Levada.
-    #[config(key = "snapshot.reload", default = "false", importance = "low", group = "Preset")]
-    pub replaces_targets: bool,
-}
-
-impl PresetConfig {
-    /// Whether it is `mirror`.
-    pub(crate) fn is_mirror(&self) -> bool {
-        self.name.as_deref().is_some_and(is_mirror)
-    }
-}
-
-fn is_mirror(name: &str) -> bool {
-    name.trim().eq_ignore_ascii_case("mirror")
-}
-
-fn selects_mirror(config: &Config) -> bool {
-    config.get("preset").is_some_and(|name| is_mirror(name))
-}
-
 /// The defaults that a configuration's preset selects.
 pub(crate) fn preset_defaults(config: &Config) -> Config {
-    let defaults = MIRROR.iter().filter(|_| selects_mirror(config));
-    defaults.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
-}
-
-/// The errors of keys that contradict the preset.
-pub(super) fn check(config: &Config) -> Vec<KeyError> {
-    let rejected = |(key, fine, reason): &(&str, &[&str], &str)| {
-        let value = config.get(*key)?.trim();
-        (!fine.iter().any(|fine| fine.eq_ignore_ascii_case(value))).then(|| KeyError::invalid(key, value, reason))
-    };
-    RESTRICTED.iter().filter(|_| selects_mirror(config)).filter_map(rejected).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_preset_rejects_keys_that_contradict_it() {
-        let errors = |pairs: &[(&str, &str)]| {
-            check(&pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()).len()
-        };
-        for (key, fine, _) in RESTRICTED {
-            assert_eq!(errors(&[("preset", "Mirror"), (key, "never")]), 1, "{key}");
-            assert_eq!(errors(&[("preset", "mirror"), (key, fine[0])]) + errors(&[(key, "never")]), 0, "{key}");
-        }
-    }
+    levada_connector_capture::config::preset_defaults(config, &MIRROR)
 }

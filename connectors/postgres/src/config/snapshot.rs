@@ -1,124 +1,16 @@
-//! Keys of snapshots and signals.
+//! The keys of snapshots that are specific to PostgreSQL.
 
 use super::enums::{IsolationMode, LockingMode, SnapshotMode};
-use crate::{
-    pattern::{Patterns, check_patterns},
-    quoting::TableId,
-};
-use levada_connector_api::{ConnectorConfig, config::KeyFamily};
-use levada_java::regex::PatternList;
-use std::time::Duration;
+use levada_connector_api::ConnectorConfig;
+use levada_connector_capture::config::SnapshotConfig;
 
-fn check_table(name: &str) -> Result<(), String> {
-    match name.trim().split_once('.') {
-        _ if name.trim().is_empty() => Ok(()),
-        Some((schema, table)) if !schema.is_empty() && !table.is_empty() => Ok(()),
-        _ => Err("it must be schema.table".to_owned()),
-    }
-}
-
-fn check_channels(value: &str) -> Result<(), String> {
-    let known = ["source", "kafka", "file", "in-process"];
-    match value.split(',').map(str::trim).find(|channel| !channel.is_empty() && !known.contains(channel)) {
-        None => Ok(()),
-        Some(other) => Err(format!("there is no channel {other}; there are {}", known.join(", "))),
-    }
-}
-
-impl SnapshotConfig {
-    /// Whether changes are streamed at all.
-    pub(crate) fn streams(&self) -> bool {
-        match self.mode {
-            SnapshotMode::InitialOnly => false,
-            SnapshotMode::ConfigurationBased => self.based_stream,
-            _ => true,
-        }
-    }
-
-    /// Whether a signal channel is enabled.
-    pub(crate) fn channel(&self, name: &str) -> bool {
-        self.signal_channels.iter().any(|channel| channel.trim() == name)
-    }
-
-    /// Returns a predicate for the table names in `snapshot.include.collection.list`. Without that key, all tables
-    /// match.
-    pub(crate) fn includes(&self) -> impl Fn(&str) -> bool + use<> {
-        let include = self.include.as_ref().filter(|list| !list.is_empty()).map(|list| Patterns::new(list));
-        move |name| include.as_ref().is_none_or(|include| include.matches(name))
-    }
-
-    /// Sorts tables by their row count, if that is configured.
-    pub(crate) fn put_in_order<T>(&self, tables: &mut [T], rows: impl Fn(&T) -> f64) {
-        match self.order_by_rows.as_str() {
-            "ascending" => tables.sort_by(|a, b| rows(a).total_cmp(&rows(b))),
-            "descending" => tables.sort_by(|a, b| rows(b).total_cmp(&rows(a))),
-            _ => {}
-        }
-    }
-
-    /// The name of the signal table, if its channel is enabled.
-    pub(crate) fn source_channel(&self) -> Option<&str> {
-        self.signal_table.as_deref().filter(|_| self.channel("source"))
-    }
-
-    /// The signal table, if its channel is enabled. It is published whether or not it is captured.
-    pub(crate) fn source_table(&self) -> Option<TableId> {
-        let (schema, name) = self.source_channel()?.trim().split_once('.')?;
-        Some(TableId { schema: schema.to_owned(), name: name.to_owned() })
-    }
-}
-
-/// Snapshots and signals.
+/// When and how the initial snapshot is taken.
 #[derive(Clone, Debug, ConnectorConfig)]
 #[expect(dead_code, reason = "some keys are known and have no effect")]
-pub(crate) struct SnapshotConfig {
+pub(crate) struct InitialConfig {
     /// When a snapshot is taken: `initial`, `initial_only`, `no_data`, `always`, `when_needed`, `configuration_based`.
     #[config(key = "snapshot.mode", default = "initial", importance = "high", group = "Snapshot")]
     pub mode: SnapshotMode,
-    /// With `snapshot.mode=configuration_based`, whether to take a snapshot of the table data.
-    #[config(
-        key = "snapshot.mode.configuration.based.snapshot.data",
-        default = "false",
-        importance = "low",
-        group = "Snapshot"
-    )]
-    pub based_data: bool,
-    /// Has no effect, even with `snapshot.mode=configuration_based`: the connector keeps no schema history.
-    #[config(
-        key = "snapshot.mode.configuration.based.snapshot.schema",
-        default = "false",
-        importance = "low",
-        group = "Snapshot"
-    )]
-    pub based_schema: bool,
-    /// With `snapshot.mode=configuration_based`, whether to stream changes after the snapshot phase.
-    #[config(
-        key = "snapshot.mode.configuration.based.start.stream",
-        default = "false",
-        importance = "low",
-        group = "Snapshot"
-    )]
-    pub based_stream: bool,
-    /// Has no effect, even with `snapshot.mode=configuration_based`: the connector keeps no schema history.
-    #[config(
-        key = "snapshot.mode.configuration.based.snapshot.on.schema.error",
-        default = "false",
-        importance = "low",
-        group = "Snapshot"
-    )]
-    pub based_schema_error: bool,
-    /// With `snapshot.mode=configuration_based`, whether to take a snapshot when the stored offset is no longer
-    /// available in the replication slot.
-    #[config(
-        key = "snapshot.mode.configuration.based.snapshot.on.data.error",
-        default = "false",
-        importance = "low",
-        group = "Snapshot"
-    )]
-    pub based_data_error: bool,
-    /// Name of a custom snapshotter. Has no effect: custom snapshotters are Java classes and are not loaded.
-    #[config(key = "snapshot.mode.custom.name", importance = "low", group = "Snapshot")]
-    pub custom_name: Option<String>,
     /// How tables are locked during a snapshot: `none`, or `shared` to block changes to their definitions.
     #[config(key = "snapshot.locking.mode", default = "none", importance = "low", group = "Snapshot")]
     pub locking: LockingMode,
@@ -129,88 +21,19 @@ pub(crate) struct SnapshotConfig {
     /// Has no effect: tables are read by COPY.
     #[config(key = "snapshot.fetch.size", default = "10240", min = 0, importance = "low", group = "Snapshot")]
     pub fetch_size: i32,
-    /// Maximum number of tables that a snapshot reads in parallel.
-    #[config(key = "snapshot.max.threads", default = "1", min = 1, group = "Snapshot")]
-    pub max_threads: i32,
-    /// Has no effect: a table is read by one session.
-    #[config(key = "snapshot.max.threads.multiplier", default = "1", min = 1, importance = "low", group = "Snapshot")]
-    pub threads_multiplier: i32,
-    /// Delay before the snapshot begins.
-    #[config(key = "snapshot.delay.ms", default = "0", importance = "low", group = "Snapshot")]
-    pub delay: Duration,
-    /// Maximum time that a snapshot waits for a table lock.
-    #[config(key = "snapshot.lock.timeout.ms", default = "10000", importance = "low", group = "Snapshot")]
-    pub lock_timeout: Duration,
-    /// Captured tables to include in the snapshot. By default, all of them.
-    #[config(key = "snapshot.include.collection.list", check = check_patterns, group = "Snapshot")]
-    pub include: Option<PatternList>,
-    /// Tables whose snapshot uses a custom SELECT statement. Set each statement in
-    /// `snapshot.select.statement.overrides.SCHEMA.TABLE`.
-    #[config(key = "snapshot.select.statement.overrides", group = "Snapshot")]
-    pub overrides: Option<Vec<String>>,
-    /// Custom SELECT statement for the snapshot of the table in the property name. The table must be listed in
-    /// `snapshot.select.statement.overrides`.
-    #[config(key = "snapshot.select.statement.overrides.(.+)", group = "Snapshot")]
-    pub statements: KeyFamily,
-    /// Order in which a snapshot reads the tables: `ascending` or `descending` by estimated row count, or `disabled` to
-    /// not sort by row count.
-    #[config(
-        key = "snapshot.tables.order.by.row.count",
-        default = "disabled",
-        one_of("disabled", "ascending", "descending"),
-        importance = "low",
-        group = "Snapshot"
-    )]
-    pub order_by_rows: String,
-    /// How to handle tables that are newly captured after a restart: `incremental` reads their existing rows with an
-    /// incremental snapshot, and `off` only streams their changes. The set of captured tables is tracked only while
-    /// this is `incremental`. Specific to Levada.
-    #[config(key = "snapshot.new.tables", default = "off", one_of("off", "incremental"), group = "Snapshot")]
-    pub new_tables: String,
     /// Whether to start streaming immediately and read the tables in chunks between streamed transactions, as an
     /// incremental snapshot does. Tables without a key are read before streaming starts. Specific to Levada.
     #[config(key = "snapshot.while.streaming", default = "false", group = "Snapshot")]
     pub while_streaming: bool,
-    /// Signal table, through which signals are sent to the connector, as `schema.table`.
-    #[config(key = "signal.data.collection", check = check_table, group = "Signals")]
-    pub signal_table: Option<String>,
-    /// Where signals come from: `source` (the signal table), `kafka` (a topic), `file`; `in-process` has no effect. The
-    /// worker's REST interface is always enabled.
-    #[config(key = "signal.enabled.channels", default = "source", check = check_channels, group = "Signals")]
-    pub signal_channels: Vec<String>,
-    /// Topic that the `kafka` signal channel reads. Signal records must have the value of `topic.prefix` as their key.
-    /// By default, `TOPIC.PREFIX-signal`.
-    #[config(key = "signal.kafka.topic", group = "Signals")]
-    pub signal_topic: Option<String>,
-    /// Has no effect: the `kafka` signal channel reads from the worker's own broker.
-    #[config(key = "signal.kafka.bootstrap.servers", importance = "low", group = "Signals")]
-    pub signal_servers: Option<String>,
-    /// Has no effect: the position of the `kafka` signal channel is stored in the connector's offset.
-    #[config(key = "signal.kafka.groupId", default = "kafka-signal", importance = "low", group = "Signals")]
-    pub signal_group: String,
-    /// Poll timeout of the `kafka` signal channel. Has no effect.
-    #[config(key = "signal.kafka.poll.timeout.ms", default = "100", importance = "low", group = "Signals")]
-    pub signal_poll_timeout: Duration,
-    /// File that the `file` signal channel reads. Each line is one signal, a JSON object with `id`, `type` and `data`.
-    /// The file is renamed, and then deleted once its lines are processed.
-    #[config(key = "signal.file", default = "file-signals.txt", group = "Signals")]
-    pub signal_file: String,
-    /// Interval between checks for signals.
-    #[config(key = "signal.poll.interval.ms", default = "5000", importance = "low", group = "Signals")]
-    pub signal_poll: Duration,
-    /// Number of rows in each chunk of an incremental snapshot.
-    #[config(key = "incremental.snapshot.chunk.size", default = "1024", min = 1, group = "Signals")]
-    pub chunk_size: i32,
-    /// Has no effect: incremental snapshots write no watermarks.
-    #[config(
-        key = "incremental.snapshot.watermarking.strategy",
-        default = "INSERT_INSERT",
-        one_of("INSERT_INSERT", "INSERT_DELETE", "insert_insert", "insert_delete"),
-        importance = "low",
-        group = "Signals"
-    )]
-    pub watermarking: String,
-    /// Has no effect: incremental snapshots never write to the database.
-    #[config(key = "read.only", default = "false", group = "Signals")]
-    pub read_only: bool,
+}
+
+impl InitialConfig {
+    /// Whether changes are streamed at all.
+    pub(crate) fn streams(&self, snapshot: &SnapshotConfig) -> bool {
+        match self.mode {
+            SnapshotMode::InitialOnly => false,
+            SnapshotMode::ConfigurationBased => snapshot.based_stream,
+            _ => true,
+        }
+    }
 }

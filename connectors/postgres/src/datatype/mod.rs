@@ -15,8 +15,9 @@ mod interval;
 mod mapping;
 mod numeric;
 mod registry;
-mod schemas;
 mod time;
+
+use levada_connector_capture::logical as schemas;
 
 pub(crate) use codec::Codec;
 pub(crate) use decode::{Decode, Placeholder, binary};

@@ -70,7 +70,7 @@ fn evaluate(pattern: &str, is_mask: bool, columns: &[Column]) -> Option<String> 
 async fn columns(sql: &Sql, config: &SourceConfig, facts: &Facts) -> Result<Vec<Column>> {
     let mut types = TypeRegistry::default();
     catalog::load_types(sql, &mut types).await?;
-    let (placeholder, filters) = (Placeholder::new(""), crate::filter::Filters::new(&config.capture));
+    let (placeholder, filters) = (Placeholder::new(""), config.filters());
     let captured: BTreeSet<_> = facts.tables.iter().map(|table| &table.id).collect();
     let query = "SELECT n.nspname, c.relname, a.attname, a.atttypid, a.atttypmod FROM pg_attribute a \
          JOIN pg_class c ON c.oid = a.attrelid JOIN pg_namespace n ON n.oid = c.relnamespace \

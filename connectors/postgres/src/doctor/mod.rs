@@ -19,7 +19,6 @@ use crate::{
     catalog::Holder,
     config::SourceConfig,
     error::{Error, Result},
-    filter::Filters,
     net::{Credentials, Dialer, LEVADA, Replication, Sql, connect_to_validate},
 };
 use levada_connector_api::{Config, ConnectorConfig, config::KeyError};
@@ -110,14 +109,14 @@ async fn examine(config: &SourceConfig, raw: &Config) -> Vec<Finding> {
         let credentials = Credentials::of(&config.connection);
         let dialer = Dialer::new(&config.connection)?;
         let sql = connect_to_validate(config, &dialer, &credentials).await?;
-        let filters = Filters::new(&config.capture);
+        let filters = config.filters();
         let facts = Facts::load(&sql, config, &filters).await?;
         let mut findings = evaluate(config, &facts);
         findings.extend(ineffective_masks(&sql, config, raw, &facts).await?);
         if !config.preset.is_mirror() {
             findings.extend(defaults::find(&sql, &filters, raw).await?);
         }
-        if let Some(own) = raw.get("name").filter(|_| config.snapshot.streams())
+        if let Some(own) = raw.get("name").filter(|_| config.streams())
             && let Some(holder) = holder(&sql, &config.streaming.slot_name, own).await?
         {
             findings.push(Finding { key: "slot.name", severity: Severity::Transient, text: in_use(config, &holder) });

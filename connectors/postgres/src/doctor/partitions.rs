@@ -51,7 +51,7 @@ impl Partitions {
         let chosen = |id: &TableId| filters.table(&id.schema, &id.name);
         let mut found = Self { by_root, ..Self::default() };
         // Without an include list every name is captured, and an explicit exclusion is intentional.
-        let names = [&config.capture.table_include, &config.capture.schema_include];
+        let names = [&config.capture.table_include, &config.selection.schema_include];
         let named = names.into_iter().flatten().any(|list| !list.is_empty());
         for (root, partitions) in &roots {
             let of_root = chosen(root);

@@ -125,7 +125,7 @@ fn slot(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
 /// Checks that the role may read the tables of a snapshot.
 fn reading(config: &SourceConfig, facts: &Facts, findings: &mut Findings) {
     use SnapshotMode::{ConfigurationBased, Custom, Never, NoData};
-    let reads = match config.snapshot.mode {
+    let reads = match config.initial.mode {
         NoData | Never | Custom => false,
         ConfigurationBased => config.snapshot.based_data,
         _ => true,

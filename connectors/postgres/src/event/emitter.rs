@@ -4,6 +4,7 @@
 use super::{SharedSchemas, TransactionCount};
 use crate::{config::BinaryMode, datatype::binary, naming::Naming, pattern::Choice, table::Table};
 use levada_connector_api::{Bytes, Header, Headers, SourceRecord, Str, Struct, Value};
+use levada_connector_capture::envelope::{SnapshotMark, context_headers, side_record};
 use std::{fmt::Write, sync::Arc};
 
 /// The approximate memory of a record besides its values.
@@ -54,39 +55,6 @@ impl Batch {
     pub(super) fn push(&mut self, record: SourceRecord) {
         self.bytes += RECORD_OVERHEAD;
         self.records.push(record);
-    }
-}
-
-/// A row's position in a snapshot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SnapshotMark {
-    /// It comes from the stream.
-    Streaming,
-    /// It comes from an incremental snapshot.
-    Incremental,
-    /// In the middle.
-    Snapshot,
-    /// The first of all.
-    First,
-    /// The first of its table.
-    FirstInTable,
-    /// The last of its table.
-    LastInTable,
-    /// The last of all.
-    Last,
-}
-
-impl SnapshotMark {
-    fn text(self) -> Str {
-        Str::from_static(match self {
-            Self::Streaming => "false",
-            Self::Incremental => "incremental",
-            Self::Snapshot => "true",
-            Self::First => "first",
-            Self::FirstInTable => "first_in_data_collection",
-            Self::LastInTable => "last_in_data_collection",
-            Self::Last => "last",
-        })
     }
 }
 
@@ -142,18 +110,8 @@ pub(crate) struct Emitter {
 impl Emitter {
     /// Creates an emitter. `schemas` is shared with the tables.
     pub(crate) fn new(options: EmitterOptions, schemas: SharedSchemas, naming: &Naming) -> Self {
-        let header = |key: &'static str, value: Str| Header {
-            key: Str::from_static(key),
-            schema: Some(Arc::clone(&schemas.text)),
-            value: Value::String(value),
-        };
         let headers = if options.headers {
-            Headers::from(vec![
-                header("__debezium.context.connectorLogicalName", options.prefix.clone().into()),
-                header("__debezium.context.taskId", options.task.to_string().into()),
-                header("__debezium.context.connectorName", Str::from_static("postgresql")),
-                header("__debezium.context.runId", options.run_id.clone().into()),
-            ])
+            context_headers("postgresql", &options.prefix, options.task, &options.run_id)
         } else {
             Headers::new()
         };
@@ -264,8 +222,7 @@ impl Emitter {
         let Some(count) = &mut self.transaction else { return Value::Null };
         let (total, place) = count.count(collection);
         let id = format!("{}:{}", count.xid, moment.lsn);
-        let values = vec![Value::string(id), Value::Int64(total), Value::Int64(place)];
-        Value::structure(Arc::clone(&self.schemas.transaction), values)
+        self.schemas.common.block(id, total, place)
     }
 
     /// A record of a table.
@@ -293,43 +250,14 @@ impl Emitter {
         }
         self.transaction = Some(TransactionCount::new(xid));
         let id = format!("{xid}:{}", moment.lsn);
-        self.boundary("BEGIN", id, Value::Null, Value::Null, moment.micros, batch);
+        batch.push(self.schemas.common.begin(&self.transaction_topic, id, moment.micros.div_euclid(1000)));
     }
 
     /// The transaction ends.
     pub(crate) fn end(&mut self, moment: &Moment, batch: &mut Batch) {
         let Some(count) = self.transaction.take() else { return };
-        let collection = |(name, events): (String, i64)| {
-            Value::structure(Arc::clone(&self.schemas.collection), vec![Value::string(name), Value::Int64(events)])
-        };
-        let collections = Value::Array(count.collections.into_iter().map(collection).collect());
         let id = format!("{}:{}", count.xid, moment.lsn);
-        self.boundary("END", id, Value::Int64(count.total), collections, moment.micros, batch);
-    }
-
-    fn boundary(
-        &self,
-        status: &'static str,
-        id: String,
-        events: Value,
-        collections: Value,
-        micros: i64,
-        batch: &mut Batch,
-    ) {
-        let id = Str::from(id);
-        let key = Value::structure(Arc::clone(&self.schemas.transaction_key), vec![Value::String(id.clone())]);
-        let values = vec![
-            Value::String(Str::from_static(status)),
-            Value::String(id),
-            events,
-            collections,
-            Value::Int64(micros.div_euclid(1000)),
-        ];
-        batch.push(side_record(
-            &self.transaction_topic,
-            key,
-            Value::structure(Arc::clone(&self.schemas.transaction_value), values),
-        ));
+        batch.push(self.schemas.common.end(&self.transaction_topic, id, count, moment.micros.div_euclid(1000)));
     }
 
     /// A message of `pg_logical_emit_message`.
@@ -361,28 +289,6 @@ impl Emitter {
 
     /// A heartbeat.
     pub(crate) fn heartbeat(&self, batch: &mut Batch) {
-        let key =
-            Value::structure(Arc::clone(&self.schemas.heartbeat_key), vec![Value::string(self.options.prefix.clone())]);
-        let value =
-            Value::structure(Arc::clone(&self.schemas.heartbeat_value), vec![Value::Int64(self.now / 1_000_000)]);
-        batch.push(side_record(&self.heartbeat_topic, key, value));
-    }
-}
-
-/// A record that belongs to no table.
-fn side_record(topic: &Arc<str>, key: Value, value: Value) -> SourceRecord {
-    let schema = |value: &Value| match value {
-        Value::Struct(value) => Some(Arc::clone(&value.schema)),
-        _ => None,
-    };
-    SourceRecord {
-        topic: Arc::clone(topic),
-        partition: None,
-        key_schema: schema(&key),
-        key,
-        value_schema: schema(&value),
-        value,
-        timestamp: None,
-        headers: Headers::new(),
+        batch.push(self.schemas.common.heartbeat(&self.heartbeat_topic, &self.options.prefix, self.now / 1_000_000));
     }
 }

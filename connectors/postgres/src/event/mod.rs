@@ -4,10 +4,12 @@ mod change;
 mod emitter;
 mod schema_change;
 mod schemas;
-mod transaction;
 
 pub(crate) use change::UNSENT;
-pub(crate) use emitter::{Batch, Emitter, EmitterOptions, Moment, SnapshotMark};
+pub(crate) use emitter::{Batch, Emitter, EmitterOptions, Moment};
+pub(crate) use levada_connector_capture::envelope::SnapshotMark;
 pub(crate) use schema_change::SchemaChanges;
 pub(crate) use schemas::SharedSchemas;
-pub(crate) use transaction::TransactionCount;
+
+/// The event count of a transaction, by its id.
+pub(crate) type TransactionCount = levada_connector_capture::transaction::TransactionCount<u32>;

@@ -8,11 +8,10 @@
 //!
 //! This is the stored form. The reader's `Ledger` builds it, and resumes from it.
 
-mod histories;
 mod log;
 mod position;
 
-pub(crate) use histories::{histories, history_partition};
+pub(crate) use levada_connector_capture::offset::{Incremental, Resync, histories, history_partition, partition};
 pub(crate) use log::Resume;
 pub(crate) use log::{LogPosition, Sent};
-pub(crate) use position::{Covered, Current, Incremental, MirrorProgress, Position, Progress, Resync, partition};
+pub(crate) use position::{Covered, Current, MirrorProgress, Position, Progress};

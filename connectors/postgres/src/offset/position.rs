@@ -2,7 +2,8 @@
 
 use super::log::{LogPosition, Resume};
 use crate::{event::TransactionCount, signal::TableRequest};
-use levada_connector_api::{OffsetMap, SourceOffset, SourcePartition};
+use levada_connector_api::{OffsetMap, SourceOffset};
+use levada_connector_capture::offset::{Incremental, Resync, signals};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,23 +34,6 @@ pub(crate) struct Current {
     pub xmin: u64,
 }
 
-/// The progress of an incremental snapshot. It is stored in the offset, so that the snapshot resumes after a restart.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Incremental {
-    /// The remaining tables. The first one is being read.
-    pub tables: Vec<TableRequest>,
-    /// The key of the last row that was read from the first table.
-    pub last: Option<Vec<String>>,
-    /// The greatest key of that table when its read began.
-    pub max: Option<Vec<String>>,
-    /// Whether it waits for `resume-snapshot`.
-    pub paused: bool,
-    /// The approximate number of rows that were read from the first table.
-    pub read: u64,
-    /// The finished tables.
-    pub done: u64,
-}
-
 /// Changes that the slot will deliver although the snapshot already contains them, because the slot is older than the
 /// snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,15 +44,6 @@ pub(crate) struct Covered {
     pub until: u64,
     /// The OIDs of the tables that were read in full.
     pub tables: Arc<BTreeSet<u32>>,
-}
-
-/// The snapshot of the latest `levada resync`. The worker follows it in the offsets.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Resync {
-    /// The id of its signal.
-    pub id: String,
-    /// The tables that could not be read.
-    pub unread: Vec<String>,
 }
 
 /// How far a mirror is with what the stream does not carry.
@@ -113,11 +88,6 @@ pub(crate) struct Position {
     pub publication: Option<u32>,
     /// The open transaction.
     pub transaction: Option<TransactionCount>,
-}
-
-/// The partition of a topic prefix.
-pub(crate) fn partition(prefix: &str) -> SourcePartition {
-    OffsetMap::from_iter([("server".to_owned(), Value::String(prefix.to_owned()))])
 }
 
 const TRANSACTION_ORDER: &str = "transaction_data_collection_order_";
@@ -187,9 +157,9 @@ impl Position {
         if let Some(incremental) = &self.incremental {
             set("levada_incremental", incremental.to_json());
         }
-        if let Some(Resync { id, unread }) = &self.resync {
+        if let Some(resync) = &self.resync {
             let is_done = self.incremental.is_none() && self.mirror.is_none_or(|mirror| !mirror.is_loading);
-            set("levada_resync", json!({ "id": id, "done": is_done, "unread": unread }));
+            set("levada_resync", resync.to_json(is_done));
         }
         if let Some(MirrorProgress { scanned, is_loading }) = self.mirror {
             set("levada_mirror", json!({ "scanned": number(scanned), "loading": is_loading }));
@@ -260,11 +230,6 @@ fn tables(distances: &Value) -> Option<BTreeSet<u32>> {
     distances.as_array()?.iter().map(&mut next).collect()
 }
 
-fn signals(offset: &SourceOffset) -> BTreeMap<i32, i64> {
-    let places = offset.get("levada_signals").and_then(Value::as_array).into_iter().flatten();
-    places.filter_map(|place| Some((i32::try_from(place.get(0)?.as_i64()?).ok()?, place.get(1)?.as_i64()?))).collect()
-}
-
 fn transaction(offset: &SourceOffset) -> Option<TransactionCount> {
     let id = offset.get("transaction_id")?;
     let id = id.as_str().map_or_else(|| id.to_string(), str::to_owned);
@@ -286,13 +251,6 @@ impl MirrorProgress {
     }
 }
 
-impl Resync {
-    fn from_json(value: &Value) -> Option<Self> {
-        let unread = serde_json::from_value(value.get("unread")?.clone()).ok()?;
-        Some(Self { id: value.get("id")?.as_str()?.to_owned(), unread })
-    }
-}
-
 impl Covered {
     fn to_json(&self) -> Value {
         json!({ "snapshot": self.snapshot, "until": self.until.cast_signed(), "tables": distances(&self.tables) })
@@ -303,31 +261,6 @@ impl Covered {
             snapshot: value.get("snapshot")?.as_str()?.to_owned(),
             until: value.get("until")?.as_i64()?.cast_unsigned(),
             tables: Arc::new(tables(value.get("tables")?)?),
-        })
-    }
-}
-
-impl Incremental {
-    fn to_json(&self) -> Value {
-        let tables: Vec<_> = self.tables.iter().map(TableRequest::to_json).collect();
-        json!({
-            "tables": tables, "last": self.last, "most": self.max, "paused": self.paused, "read": self.read,
-            "done": self.done,
-        })
-    }
-
-    fn from_json(value: &Value) -> Option<Self> {
-        let key = |name: &str| {
-            let texts = value.get(name)?.as_array()?;
-            texts.iter().map(|text| text.as_str().map(str::to_owned)).collect::<Option<Vec<_>>>()
-        };
-        Some(Self {
-            tables: value.get("tables")?.as_array()?.iter().filter_map(TableRequest::from_json).collect(),
-            last: key("last"),
-            max: key("most"),
-            paused: value.get("paused").and_then(Value::as_bool).unwrap_or(false),
-            read: value.get("read").and_then(Value::as_u64).unwrap_or(0),
-            done: value.get("done").and_then(Value::as_u64).unwrap_or(0),
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Builds a table's plan from the server's announcement, and from the catalog for what that lacks: keys, defaults and
 //! NOT NULL.
 
-use super::{ColumnPlan, KeyPart, KeyPlan, Labels, Table, parameters, placeholder::missing};
+use super::{ColumnPlan, KeyPart, KeyPlan, Labels, Table, parameters};
 use crate::{
     catalog::{CatalogColumn, TableInfo},
     config::TypesConfig,
@@ -12,6 +12,7 @@ use crate::{
     pgoutput::{Relation, RelationColumn},
 };
 use levada_connector_api::{Field, Schema, SchemaType, Str, Value};
+use levada_connector_capture::{envelope::envelope_schema, logical::missing};
 use std::sync::Arc;
 
 /// Builds the plans of tables.
@@ -264,20 +265,7 @@ impl Builder {
     }
 
     fn envelope(&self, topic: &str, row: &Arc<Schema>) -> Schema {
-        let number = || Arc::new(Schema::new(SchemaType::Int64).optional());
-        let mut schema = Schema::structure([
-            ("before", Arc::clone(row)),
-            ("after", Arc::clone(row)),
-            ("source", Arc::clone(&self.source_schema)),
-            ("transaction", Arc::clone(&self.transaction_schema)),
-            ("op", Arc::new(Schema::new(SchemaType::String))),
-            ("ts_ms", number()),
-            ("ts_us", number()),
-            ("ts_ns", number()),
-        ])
-        .named(self.naming.schema(&format!("{topic}.Envelope")));
-        schema.version = Some(2);
-        schema
+        envelope_schema(&self.naming, topic, row, &self.source_schema, &self.transaction_schema)
     }
 }
 

@@ -4,7 +4,6 @@ mod build;
 mod labels;
 mod mirror;
 mod parameters;
-mod placeholder;
 mod row;
 
 pub(crate) use crate::datatype::length_and_scale;

@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     catalog::{CatalogColumn, TableId, TableInfo},
-    config::CaptureConfig,
+    config::{CaptureConfig, SelectionConfig},
     datatype::TypeRegistry,
     filter::Filters,
     pgoutput::{Relation, RelationColumn},
@@ -14,7 +14,8 @@ const INT: u32 = 23;
 const TEXT: u32 = 25;
 
 fn filters() -> Filters {
-    Filters::new(&CaptureConfig::parse(&Config::from_iter([("topic.prefix".to_owned(), "p".to_owned())])).unwrap())
+    let config = Config::from_iter([("topic.prefix".to_owned(), "p".to_owned())]);
+    SelectionConfig::parse(&config).unwrap().filters(&CaptureConfig::parse(&config).unwrap())
 }
 
 fn relation(columns: &[(&str, u32)]) -> Relation {

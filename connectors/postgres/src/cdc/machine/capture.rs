@@ -13,11 +13,9 @@ use crate::{
     catalog::{TableId, TableInfo},
     config::{Reselect, SourceConfig},
     event::{Emitter, EmitterOptions, SharedSchemas},
-    filter::Filters,
     mask::Masks,
     naming::Naming,
     offset::{MirrorProgress, Position},
-    pattern::Choice,
     signal::TableRequest,
     table::{Builder, Table},
 };
@@ -51,11 +49,11 @@ impl Capture {
         let schemas = SharedSchemas::new(&naming, config.types.binary);
         let builder = Builder::new(
             config.types.clone(),
-            Filters::new(&config.capture),
+            config.filters(),
             Masks::new(raw),
             naming.clone(),
             schemas.source.clone(),
-            schemas.transaction.clone(),
+            schemas.common.transaction.clone(),
         );
         let options = EmitterOptions {
             prefix: config.capture.topic_prefix.clone(),
@@ -68,7 +66,7 @@ impl Capture {
             skip_unchanged: config.events.skip_unchanged,
             transactions: config.events.transaction_metadata,
             binary: config.types.binary,
-            messages: Choice::new(config.events.message_include.as_deref(), config.events.message_exclude.as_deref()),
+            messages: config.selection.messages(),
         };
         Self {
             config: config.clone(),

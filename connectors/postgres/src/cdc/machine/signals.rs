@@ -12,44 +12,11 @@ use crate::{
     error::Result,
     pattern::Patterns,
     pgoutput::{Cell, Relation, Tuple},
-    signal::{Gathering, Request, Signal, TableRequest},
+    signal::{Gathering, JsonSignal, Request, Signal, TableRequest, resolve},
 };
 use levada_connector_api::TaskSignal;
 use levada_connector_cdc::mirror::Resync;
-use serde_json::Value;
 use std::collections::VecDeque;
-
-/// A signal in the form that the worker and the file supply.
-struct JsonSignal {
-    id: Option<String>,
-    kind: String,
-    data: Option<String>,
-}
-
-impl JsonSignal {
-    fn parse(text: &str) -> Option<Self> {
-        let value: Value = serde_json::from_str(text).ok()?;
-        let data = match value.get("data") {
-            None | Some(Value::Null) => None,
-            // In Debezium's documentation, this is an object in the file and a string in the table.
-            Some(Value::String(text)) => Some(text.clone()),
-            Some(data) => Some(data.to_string()),
-        };
-        let id = value.get("id").and_then(Value::as_str).map(str::to_owned);
-        Some(Self { id, kind: value.get("type")?.as_str()?.to_owned(), data })
-    }
-}
-
-/// Validates a signal, as far as that is possible without the database.
-pub(crate) fn check_signal(text: &str) -> Result<(), String> {
-    let Some(JsonSignal { kind, data, .. }) = JsonSignal::parse(text) else {
-        return Err("it is not a signal, which has the form {\"type\": ..., \"data\": {...}}".to_owned());
-    };
-    match Signal::parse(&kind, data.as_deref())? {
-        Some(_) => Ok(()),
-        None => Err(format!("signals of type {kind} do not exist")),
-    }
-}
 
 /// The received signals that are not executed yet.
 #[derive(Debug, Default)]
@@ -151,7 +118,7 @@ impl Signals {
         let names: Vec<_> = captured.iter().map(|(_, id)| id.to_string()).filter(|name| Some(&**name) != own).collect();
         let (tables, is_confirmed) = (&mut capture.ledger.tables, request.is_confirmed);
         let gathering = Gathering::after(tables.waiting(method));
-        match (resolve(&id, request, &names, gathering, &mut capture.output), method) {
+        match (resolve(&id, request, &names, gathering, |text| capture.output.warn(text)), method) {
             (Ok(asked), _) if capture.config.preset.is_mirror() => {
                 request_of_mirror(capture, asked, method, is_confirmed);
             }
@@ -181,56 +148,4 @@ fn request_of_mirror(capture: &mut Capture, asked: Vec<TableRequest>, method: Me
         }
     }
     capture.ledger.tables.request_in_chunks(in_chunks);
-}
-
-/// Resolves a request's patterns to the `captured` tables that they match. The request is rejected if these tables do
-/// not all fit into an offset. It is also rejected if a condition matches no table, because the intended table would
-/// then be read without its condition.
-fn resolve(
-    id: &str,
-    request: Request,
-    captured: &[String],
-    mut gathering: Gathering,
-    output: &mut Output,
-) -> Result<Vec<TableRequest>, String> {
-    let mut conditions: Vec<_> =
-        request.conditions.iter().map(|condition| (Patterns::new(&[&condition.table]), condition, false)).collect();
-    let mut unknown = Vec::new();
-    for name in &request.tables {
-        let pattern = Patterns::new(&[name]);
-        let mut tables = captured.iter().filter(|table| pattern.matches(table)).peekable();
-        if tables.peek().is_none() {
-            output.warn(format!("signal {id}: no captured table is called {name}"));
-            unknown.push(name);
-        }
-        for table in tables {
-            let condition = conditions.iter_mut().find(|(pattern, ..)| pattern.matches(table));
-            let filter = condition.map(|(_, condition, used)| {
-                *used = true;
-                condition.filter.as_str()
-            });
-            gathering.push(table, filter)?;
-        }
-    }
-    let mut unused = conditions.iter().filter(|(.., used)| !used).map(|(_, condition, _)| &condition.table);
-    match unused.find(|table| !unknown.contains(table)) {
-        Some(table) => Err(format!("its condition for {table} matches none of the data-collections")),
-        None => Ok(gathering.tables()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::check_signal;
-
-    #[test]
-    fn validation_rejects_invalid_signals() {
-        let of = |kind: &str, data: &str| check_signal(&format!(r#"{{"type": "{kind}", "data": {data}}}"#));
-        assert_eq!(of("execute-snapshot", r#"{"data-collections": ["public.t"]}"#), Ok(()));
-        assert_eq!(of("pause-snapshot", "null"), Ok(()));
-        let keyed = of("execute-snapshot", r#"{"data-collections": ["public.t"], "surrogate-key": "id"}"#);
-        assert!(keyed.unwrap_err().contains("message.key.columns"));
-        assert!(of("dance", "{}").unwrap_err().contains("dance"));
-        assert!(check_signal("{").unwrap_err().contains("not a signal"));
-    }
 }

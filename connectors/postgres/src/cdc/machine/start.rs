@@ -196,8 +196,8 @@ impl Start {
         }
         self.has_gap = decision.as_ref().is_some_and(|decision| *decision != GapDecision::Continue)
             && self.stored().is_some_and(|at| !at.in_snapshot());
-        self.course = course(&config.snapshot, self.stored(), slot.is_some(), decision, self.restart.again)?;
-        Ok(if config.snapshot.streams() { StartCommand::FindHolder } else { self.publish() })
+        self.course = course(config, self.stored(), slot.is_some(), decision, self.restart.again)?;
+        Ok(if config.streams() { StartCommand::FindHolder } else { self.publish() })
     }
 
     /// Waits while another client reads the slot, so that no snapshot is taken unless streaming can follow it. For a
@@ -282,7 +282,7 @@ impl Start {
     /// Whether the initial snapshot reads its tables in chunks. The slot then retains no WAL for the duration of the
     /// snapshot, and changes are not delayed.
     fn reads_while_streaming(&self) -> bool {
-        self.capture.config.snapshot.while_streaming
+        self.capture.config.initial.while_streaming
             && matches!(self.course, StartPlan::Snapshot { keep_progress: false, .. })
     }
 

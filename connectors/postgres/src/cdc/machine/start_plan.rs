@@ -2,7 +2,7 @@
 
 use super::gap::GapDecision;
 use crate::{
-    config::{SnapshotConfig, SnapshotMode},
+    config::{SnapshotMode, SourceConfig},
     error::{Error, Result},
     lsn::Lsn,
     offset::Position,
@@ -37,22 +37,22 @@ pub(crate) enum StartPlan {
 
 /// Decides. `again` says that this run of the task has streamed before.
 pub(crate) fn course(
-    config: &SnapshotConfig,
+    config: &SourceConfig,
     position: Option<&Position>,
     has_slot: bool,
     decision: Option<GapDecision>,
     again: bool,
 ) -> Result<StartPlan> {
     use SnapshotMode::{Always, ConfigurationBased, Custom, Initial, InitialOnly, Never, NoData, WhenNeeded};
-    let reads = match config.mode {
+    let reads = match config.initial.mode {
         Initial | InitialOnly | Always | WhenNeeded => true,
         NoData | Never | Custom => false,
-        ConfigurationBased => config.based_data,
+        ConfigurationBased => config.snapshot.based_data,
     };
     let streams = config.streams();
-    let can_recover = match config.mode {
+    let can_recover = match config.initial.mode {
         WhenNeeded | Always => true,
-        ConfigurationBased => config.based_data_error,
+        ConfigurationBased => config.snapshot.based_data_error,
         _ => false,
     };
     let (Some(position), Some(decision)) = (position, decision) else {
@@ -73,11 +73,11 @@ pub(crate) fn course(
             _ => StartPlan::Snapshot { recreate_slot: has_slot, keep_progress: false, stream: streams },
         });
     }
-    if !(streams || config.mode == ConfigurationBased && can_recover) {
+    if !(streams || config.initial.mode == ConfigurationBased && can_recover) {
         return Ok(StartPlan::Nothing);
     }
     match decision {
-        GapDecision::Continue if config.mode == Always && !again => {
+        GapDecision::Continue if config.initial.mode == Always && !again => {
             Ok(StartPlan::Snapshot { recreate_slot: false, keep_progress: false, stream: true })
         }
         GapDecision::Continue => Ok(StartPlan::Resume),
@@ -117,8 +117,10 @@ mod tests {
     use super::*;
     use levada_connector_api::{Config, ConnectorConfig};
 
-    fn mode(mode: &str) -> SnapshotConfig {
-        SnapshotConfig::parse(&Config::from_iter([("snapshot.mode".to_owned(), mode.to_owned())])).unwrap()
+    fn mode(mode: &str) -> SourceConfig {
+        let required = ["topic.prefix", "database.hostname", "database.user", "database.dbname"].map(|key| (key, "x"));
+        let pairs = required.into_iter().chain([("snapshot.mode", mode)]);
+        SourceConfig::parse(&pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect::<Config>()).unwrap()
     }
 
     fn gap() -> GapDecision {

@@ -20,6 +20,8 @@ use crate::{
 use levada_connector_api::Done;
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+pub(crate) use levada_connector_capture::incremental::{IncrementalProgress, KeyCursor};
+
 /// The progress of reading a table's rows. The table's changes are streamed in every state.
 ///
 /// ```text
@@ -72,30 +74,6 @@ pub(crate) struct PageCursor {
     pub page: u64,
     /// The xmin of the first attempt: the oldest transaction that was still running for it.
     pub xmin: u64,
-}
-
-/// How far a table is read in chunks.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct KeyCursor {
-    /// Key of the last row that was read.
-    pub last: Option<Vec<String>>,
-    /// The greatest key at the start of the read. The stream delivers the rows after it.
-    pub greatest: Option<Vec<String>>,
-    /// Rows that were read.
-    pub rows: u64,
-}
-
-/// How far an incremental snapshot is, for the task's progress.
-#[derive(Debug)]
-pub(crate) struct IncrementalProgress {
-    /// The table that is read.
-    pub table: String,
-    /// Its rows.
-    pub rows: Done,
-    /// All requested tables.
-    pub tables: Done,
-    /// Whether a signal has paused it.
-    pub paused: bool,
 }
 
 #[derive(Clone, Debug)]

@@ -5,6 +5,7 @@ mod keyless;
 mod liveness;
 mod locks;
 mod new_tables;
+mod slot_gauges;
 mod watch;
 
 pub(crate) use watch::{conclude, drop_slot, examine, watch};

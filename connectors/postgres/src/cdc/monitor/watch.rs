@@ -80,7 +80,7 @@ pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Error {
     let mut tables = Tables {
         additions: NewTables::new(settings),
         enrollment: Enrollment::new(settings),
-        filters: Filters::new(&settings.config.capture),
+        filters: settings.config.filters(),
         locks: Locks::default(),
     };
     // The reader fails for the same reason, and reports the error.
@@ -94,7 +94,7 @@ pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Error {
                 Ok(state) => {
                     let step = state.as_ref().map_or(RetentionAction::Nothing, |state| limit.check(state));
                     let kept = state.as_ref().map_or(0, |state| state.retained);
-                    shared.progress.set_slot(state);
+                    shared.progress.set_log(state.map(|state| super::slot_gauges::log_state(slot.name(), &state, max)));
                     let text = format!(
                         "replication slot {} keeps {kept} bytes of log on the server, more than \
                          slot.retained.max.bytes={}",
@@ -110,7 +110,7 @@ pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Error {
                 Err(error) => {
                     // The reader reports an unavailable server. The monitor only retries.
                     tracing::debug!(%error, "the slot can't be inspected");
-                    shared.progress.set_slot(None);
+                    shared.progress.set_log(None);
                     session = None;
                 }
             }
@@ -142,7 +142,7 @@ pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Error {
             tracing::debug!(%error, "the session that watches the slot is opened again");
             (session, looked) = (None, None);
         }
-        settings.context.set_progress(shared.progress.progress(slot.name(), max));
+        settings.context.set_progress(shared.progress.progress());
     }
 }
 

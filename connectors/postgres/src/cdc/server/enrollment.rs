@@ -45,11 +45,7 @@ pub(crate) struct Enrollment {
 
 impl Enrollment {
     pub(crate) fn new(settings: &Settings) -> Self {
-        Self {
-            filters: Filters::new(&settings.config.capture),
-            masks: Masks::new(&settings.raw),
-            failed: HashMap::new(),
-        }
+        Self { filters: settings.config.filters(), masks: Masks::new(&settings.raw), failed: HashMap::new() }
     }
 
     /// Sets the missing replica identities, and adds the captured tables to a `filtered` publication. `now` is what it has.

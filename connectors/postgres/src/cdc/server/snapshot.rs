@@ -7,7 +7,7 @@ use super::{
 use crate::{
     catalog::{TableId, TableInfo},
     cdc::machine::{Range, SnapshotOpening, SnapshotSlot, TablePlan},
-    config::{LockingMode, SnapshotConfig},
+    config::{LockingMode, SourceConfig},
     error::Result,
     lsn::Lsn,
     net::{Replication, Sql, identifier, literal},
@@ -138,14 +138,14 @@ impl SnapshotSession {
     }
 
     /// Locks the tables against changes of their definition, if `snapshot.locking.mode` says so.
-    pub(crate) async fn lock(&self, config: &SnapshotConfig, tables: &[TableId]) -> Result<()> {
-        if config.locking != LockingMode::Shared || tables.is_empty() {
+    pub(crate) async fn lock(&self, config: &SourceConfig, tables: &[TableId]) -> Result<()> {
+        if config.initial.locking != LockingMode::Shared || tables.is_empty() {
             return Ok(());
         }
         let names: Vec<_> = tables.iter().map(TableId::quoted).collect();
         let query = format!(
             "SET lock_timeout = {}; LOCK TABLE {} IN ACCESS SHARE MODE",
-            config.lock_timeout.as_millis(),
+            config.snapshot.lock_timeout.as_millis(),
             names.join(", ")
         );
         self.sql.execute("the tables can't be locked", &query).await

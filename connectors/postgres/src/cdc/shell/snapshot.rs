@@ -32,7 +32,7 @@ pub(super) async fn read(
             SnapshotCommand::ListSeenCommits => machine.commits_listed(capture, session.seen_commits(database).await?),
             SnapshotCommand::Lock(tables) => {
                 let xmin = session.xmin().await?;
-                session.lock(&database.config.snapshot, &tables).await?;
+                session.lock(database.config, &tables).await?;
                 machine.locked(capture, xmin, around.now())
             }
             SnapshotCommand::Plan(info) => {

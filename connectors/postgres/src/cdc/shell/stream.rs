@@ -131,7 +131,9 @@ impl Driver<'_> {
                 return Ok(signals.map(|signals| Response::Signals(channel, signals)));
             }
             Command::ForgetSignals(Channel::Worker) => inbox.clear(),
-            Command::ForgetSignals(Channel::File) => self.signal_file.forget()?,
+            Command::ForgetSignals(Channel::File) => {
+                self.signal_file.forget().map_err(|error| crate::error::Error::Setup(error.to_string()))?;
+            }
             Command::Spill(command) => return Ok(self.spill_files.execute(command)?.map(Response::Block)),
             Command::Query(query) => {
                 let response = Box::pin(run_query(self.around, &mut self.database, &mut self.machine.capture, query));

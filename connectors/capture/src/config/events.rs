@@ -1,15 +1,12 @@
 //! Keys for tombstones, transaction metadata, heartbeats and other records besides the changes.
 
 use super::enums::FailureMode;
-use crate::pattern::check_patterns;
 use levada_connector_api::ConnectorConfig;
-use levada_java::regex::PatternList;
 use std::time::Duration;
 
 /// Tombstones, transaction metadata, heartbeats and other records besides the changes.
 #[derive(Clone, Debug, ConnectorConfig)]
-#[expect(dead_code, reason = "some keys are known and have no effect")]
-pub(crate) struct EventsConfig {
+pub struct EventsConfig {
     /// Whether a delete event is followed by a tombstone (a record with the same key and a null value), so that
     /// compaction can remove the key.
     #[config(key = "tombstones.on.delete", default = "true", group = "Events")]
@@ -17,14 +14,14 @@ pub(crate) struct EventsConfig {
     /// Operations for which no events are emitted: `c` (insert), `u` (update), `d` (delete), `t` (truncate), or `none`.
     #[config(key = "skipped.operations", default = "t", one_of("c", "u", "d", "t", "none"), group = "Events")]
     pub skipped: Vec<String>,
-    /// Skip updates that change none of the captured columns; needs replica identity FULL.
+    /// Skip updates that change none of the captured columns. In PostgreSQL, this needs replica identity FULL.
     #[config(key = "skip.messages.without.change", default = "false", group = "Events")]
     pub skip_unchanged: bool,
     /// Whether to emit transaction begin and end events to a separate topic, and add to each change event its position
     /// in the transaction.
     #[config(key = "provide.transaction.metadata", default = "false", group = "Events")]
     pub transaction_metadata: bool,
-    /// Interval between heartbeat records; 0 disables them. The replication slot advances even without heartbeats.
+    /// Interval between heartbeat records; 0 disables them. The stored position advances even without heartbeats.
     #[config(key = "heartbeat.interval.ms", default = "0", group = "Events")]
     pub heartbeat_interval: Duration,
     /// The older name of `topic.heartbeat.prefix`.
@@ -33,12 +30,6 @@ pub(crate) struct EventsConfig {
     /// SQL to run with each heartbeat.
     #[config(key = "heartbeat.action.query", group = "Events")]
     pub heartbeat_query: Option<String>,
-    /// Prefixes of logical decoding messages to capture: regular expressions.
-    #[config(key = "message.prefix.include.list", check = check_patterns, group = "Events")]
-    pub message_include: Option<PatternList>,
-    /// Prefixes of logical decoding messages to exclude.
-    #[config(key = "message.prefix.exclude.list", check = check_patterns, group = "Events")]
-    pub message_exclude: Option<PatternList>,
     /// Whether to add headers that identify the connector, task and run to all records of captured tables.
     #[config(key = "extended.headers.enabled", default = "true", importance = "low", group = "Events")]
     pub extended_headers: bool,
@@ -50,11 +41,6 @@ pub(crate) struct EventsConfig {
     /// error.
     #[config(importance = "low", group = "Events")]
     pub converters: Option<Vec<String>>,
-    /// Name of a post-processor, which is also the prefix of its properties. Only Debezium's
-    /// `ReselectColumnsPostProcessor` is supported; it re-reads unchanged large (TOAST) values and null values from the
-    /// table.
-    #[config(key = "post.processors", importance = "low", group = "Events")]
-    pub post_processors: Option<Vec<String>>,
     /// Channels to which notifications are sent. Has no effect: notifications are not supported yet.
     #[config(key = "notification.enabled.channels", importance = "low", group = "Events")]
     pub notification_channels: Option<Vec<String>>,

@@ -2,18 +2,18 @@
 
 use levada_java::regex::{JavaRegex, Options, RegexError, split_list};
 
-pub(crate) use levada_connector_kit::jdbc::query::is_match;
+pub use levada_connector_kit::jdbc::query::is_match;
 
 /// Debezium's patterns ignore case. Names are short, so few steps suffice.
 const OPTIONS: Options = Options { ignore_case: true, max_steps: 10_000, ..Options::CONNECTOR };
 
 /// Checks a comma-separated list of patterns.
-pub(crate) fn check_patterns(text: &str) -> Result<(), String> {
+pub fn check_patterns(text: &str) -> Result<(), String> {
     split_list(text).iter().try_for_each(|pattern| check_pattern(pattern))
 }
 
 /// Checks one pattern.
-pub(crate) fn check_pattern(text: &str) -> Result<(), String> {
+pub fn check_pattern(text: &str) -> Result<(), String> {
     pattern(text.trim()).map(drop).map_err(|error| error.to_string())
 }
 
@@ -23,53 +23,53 @@ fn pattern(text: &str) -> Result<JavaRegex, RegexError> {
 
 /// A list of patterns.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Patterns(Vec<JavaRegex>);
+pub struct Patterns(Vec<JavaRegex>);
 
 impl Patterns {
     /// Compiles patterns that [`check_patterns`] has accepted. Invalid ones are skipped.
-    pub(crate) fn new<T: AsRef<str>>(texts: &[T]) -> Self {
+    pub fn new<T: AsRef<str>>(texts: &[T]) -> Self {
         Self(texts.iter().filter_map(|text| pattern(text.as_ref().trim()).ok()).collect())
     }
 
     /// Whether one of them matches.
-    pub(crate) fn matches(&self, name: &str) -> bool {
+    pub fn matches(&self, name: &str) -> bool {
         self.0.iter().any(|pattern| is_match(pattern, name))
     }
 }
 
 /// An include list or an exclude list.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Choice {
+pub struct Choice {
     include: Option<Patterns>,
     exclude: Option<Patterns>,
 }
 
 impl Choice {
     /// An empty list counts as unset.
-    pub(crate) fn new(include: Option<&[String]>, exclude: Option<&[String]>) -> Self {
+    pub fn new(include: Option<&[String]>, exclude: Option<&[String]>) -> Self {
         let patterns = |list: Option<&[String]>| list.filter(|list| !list.is_empty()).map(Patterns::new);
         Self { include: patterns(include), exclude: patterns(exclude) }
     }
 
     /// Whether `name` is chosen.
-    pub(crate) fn chooses(&self, name: &str) -> bool {
+    pub fn chooses(&self, name: &str) -> bool {
         self.include.as_ref().is_none_or(|patterns| patterns.matches(name))
             && self.exclude.as_ref().is_none_or(|patterns| !patterns.matches(name))
     }
 
     /// Whether everything is chosen.
-    pub(crate) fn is_all(&self) -> bool {
+    pub fn is_all(&self) -> bool {
         self.include.is_none() && self.exclude.is_none()
     }
 }
 
 /// `message.key.columns`.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct KeyColumns(Vec<(JavaRegex, Vec<String>)>);
+pub struct KeyColumns(Vec<(JavaRegex, Vec<String>)>);
 
 impl KeyColumns {
     /// Reads `table:column,column;table:column`.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         let entries = text.split(';').map(str::trim).filter(|entry| !entry.is_empty()).map(|entry| {
             let (table, columns) = entry
                 .rsplit_once(':')
@@ -84,7 +84,7 @@ impl KeyColumns {
     }
 
     /// The columns of the first entry that matches a table.
-    pub(crate) fn of(&self, table: &str) -> Option<&[String]> {
+    pub fn of(&self, table: &str) -> Option<&[String]> {
         self.0.iter().find(|(pattern, _)| is_match(pattern, table)).map(|(_, columns)| columns.as_slice())
     }
 }

@@ -7,7 +7,7 @@ use ring::digest;
 
 /// What is done to the text of a column.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Mask {
+pub enum Mask {
     /// Asterisks, also for null.
     Fixed(String),
     /// At most this many UTF-16 code units.
@@ -27,7 +27,8 @@ pub(crate) enum Mask {
 
 /// A digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Algorithm {
+#[expect(missing_docs, reason = "the variants are the names of the digests")]
+pub enum Algorithm {
     Sha1,
     Sha256,
     Sha384,
@@ -57,11 +58,11 @@ impl Algorithm {
 
 /// The masks of a configuration, in order of its keys.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Masks(Vec<(Patterns, Mask)>);
+pub struct Masks(Vec<(Patterns, Mask)>);
 
 impl Masks {
     /// Parses the mask keys of a configuration.
-    pub(crate) fn new(config: &Config) -> Self {
+    pub fn new(config: &Config) -> Self {
         let found = config.iter().filter_map(|(key, value)| {
             let mask = mask(key)?.ok()?;
             Some((Patterns::new(&split_list(value)), mask))
@@ -70,7 +71,7 @@ impl Masks {
     }
 
     /// The mask of a column, adjusted to its declared length.
-    pub(crate) fn of(&self, schema: &str, table: &str, column: &str, length: Option<usize>) -> Option<Mask> {
+    pub fn of(&self, schema: &str, table: &str, column: &str, length: Option<usize>) -> Option<Mask> {
         if self.0.is_empty() {
             return None;
         }
@@ -86,7 +87,7 @@ impl Masks {
 
 /// Lists the masks of a configuration as pairs of key family and pattern list. The key itself is not returned, because
 /// it may contain a salt.
-pub(crate) fn families(config: &Config) -> impl Iterator<Item = (&'static str, &str)> {
+pub fn families(config: &Config) -> impl Iterator<Item = (&'static str, &str)> {
     config.iter().filter_map(|(key, patterns)| {
         let family = match mask(key)?.ok()? {
             Mask::Fixed(_) => "column.mask.with.(d+).chars",
@@ -99,7 +100,7 @@ pub(crate) fn families(config: &Config) -> impl Iterator<Item = (&'static str, &
 }
 
 /// Validates the mask keys.
-pub(crate) fn check(config: &Config) -> Vec<KeyError> {
+pub fn check(config: &Config) -> Vec<KeyError> {
     let wrong = |(key, value): (&String, &String)| {
         let reason = match mask(key)? {
             Err(reason) => reason,
@@ -132,12 +133,12 @@ fn mask(key: &str) -> Option<Result<Mask, String>> {
 
 impl Mask {
     /// Whether it also applies to null.
-    pub(crate) fn hides_null(&self) -> bool {
+    pub fn hides_null(&self) -> bool {
         matches!(self, Self::Fixed(_))
     }
 
     /// The parameter that the column's schema gets.
-    pub(crate) fn parameter(&self) -> (&'static str, String) {
+    pub fn parameter(&self) -> (&'static str, String) {
         match self {
             Self::Truncate(max) => ("truncateLength", max.to_string()),
             _ => ("masked", "true".to_owned()),
@@ -145,7 +146,7 @@ impl Mask {
     }
 
     /// The masked value.
-    pub(crate) fn apply(&self, value: Value) -> Value {
+    pub fn apply(&self, value: Value) -> Value {
         match (self, value) {
             (Self::Fixed(text), _) => Value::string(text.clone()),
             (Self::Truncate(max), Value::String(text)) => Value::String(truncated(text, *max)),

@@ -1,7 +1,6 @@
 //! The signal file. One poll renames it and the next poll reads it, so that lines from a writer that still had it open
 //! are not lost. It is removed once its signals are executed; after a crash it is read again.
 
-use crate::error::{Error, Result};
 use levada_connector_api::TaskSignal;
 use std::{
     fs::{self, File},
@@ -14,11 +13,20 @@ const FILE_BYTES: usize = 1 << 20;
 
 /// The path that signals are written to, and the path that it is renamed to.
 #[derive(Debug)]
-pub(crate) struct SignalFile {
+pub struct SignalFile {
     path: PathBuf,
     aside: PathBuf,
     /// The lines that were fetched and are not removed yet.
     fetched: Option<SignalLines>,
+}
+
+/// Executed signals could not be removed.
+#[derive(Debug, thiserror::Error)]
+#[error("signal.file={}: what was read and renamed can't be removed: {cause}", path.display())]
+pub struct SignalFileError {
+    path: PathBuf,
+    #[source]
+    cause: io::Error,
 }
 
 /// Lines with signals to execute.
@@ -32,12 +40,12 @@ struct SignalLines {
 
 impl SignalFile {
     /// `prefix` distinguishes connectors that share a file. The one that renames it first executes its signals.
-    pub(crate) fn new(path: &str, prefix: &str) -> Self {
+    pub fn new(path: &str, prefix: &str) -> Self {
         Self { path: path.into(), aside: format!("{path}.{prefix}.taken").into(), fetched: None }
     }
 
     /// The pending signals; `None` if there is nothing to remove. Calls `warn` if the file cannot be read.
-    pub(crate) fn fetch(&mut self, warn: impl FnOnce(&str)) -> Option<Vec<TaskSignal>> {
+    pub fn fetch(&mut self, warn: impl FnOnce(&str)) -> Option<Vec<TaskSignal>> {
         self.fetched = self.poll().unwrap_or_else(|error| {
             warn(&format!("signal.file={} can't be moved aside and read: {error}", self.path.display()));
             None
@@ -51,12 +59,9 @@ impl SignalFile {
     }
 
     /// Removes the fetched signals.
-    pub(crate) fn forget(&mut self) -> Result<()> {
+    pub fn forget(&mut self) -> Result<(), SignalFileError> {
         let Some(lines) = self.fetched.take() else { return Ok(()) };
-        self.done(&lines).map_err(|error| {
-            let path = self.path.display();
-            Error::Setup(format!("signal.file={path}: what was read and renamed can't be removed: {error}"))
-        })
+        self.done(&lines).map_err(|cause| SignalFileError { path: self.path.clone(), cause })
     }
 
     /// Returns the lines of the file that the previous poll renamed. If there is none, renames the next file.

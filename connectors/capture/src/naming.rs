@@ -5,7 +5,7 @@ use std::{fmt::Write, sync::Arc};
 
 /// Builds the names of topics and schemas.
 #[derive(Clone, Debug)]
-pub(crate) struct Naming {
+pub struct Naming {
     prefix: String,
     delimiter: String,
     transaction: String,
@@ -16,7 +16,8 @@ pub(crate) struct Naming {
 }
 
 impl Naming {
-    pub(crate) fn new(capture: &CaptureConfig, events: &EventsConfig) -> Self {
+    /// The naming that the keys select.
+    pub fn new(capture: &CaptureConfig, events: &EventsConfig) -> Self {
         let older = events.heartbeat_topics_prefix.clone().filter(|prefix| !prefix.is_empty());
         Self {
             prefix: capture.topic_prefix.clone(),
@@ -35,34 +36,34 @@ impl Naming {
     }
 
     /// Topic of a table.
-    pub(crate) fn table(&self, schema: &str, table: &str) -> Arc<str> {
+    pub fn table(&self, schema: &str, table: &str) -> Arc<str> {
         self.topic(&[&self.prefix, schema, table])
     }
 
     /// Topic of transactions' begins and ends.
-    pub(crate) fn transactions(&self) -> Arc<str> {
+    pub fn transactions(&self) -> Arc<str> {
         self.topic(&[&self.prefix, &self.transaction])
     }
 
     /// Topic of heartbeats.
-    pub(crate) fn heartbeats(&self) -> Arc<str> {
+    pub fn heartbeats(&self) -> Arc<str> {
         self.heartbeat_name
             .as_deref()
             .map_or_else(|| self.topic(&[&self.heartbeat, &self.prefix]), |name| self.topic(&[name]))
     }
 
     /// Topic of logical decoding messages.
-    pub(crate) fn messages(&self) -> Arc<str> {
+    pub fn messages(&self) -> Arc<str> {
         Arc::from(format!("{}.message", self.prefix))
     }
 
     /// The adjusted name of a schema. The parts of `name` are separated by dots.
-    pub(crate) fn schema(&self, name: &str) -> String {
+    pub fn schema(&self, name: &str) -> String {
         adjusted(name, self.schemas, true)
     }
 
     /// Name of a field.
-    pub(crate) fn field(&self, name: &str) -> String {
+    pub fn field(&self, name: &str) -> String {
         adjusted(name, self.fields, false)
     }
 }

@@ -9,7 +9,7 @@ const MAX_WAITING_BYTES: usize = 512 << 10;
 
 /// A table that a snapshot was requested for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct TableRequest {
+pub struct TableRequest {
     /// Table, `schema.table`.
     pub table: String,
     /// Condition that its rows must meet; for a blocking snapshot it may be a whole query too.
@@ -22,12 +22,12 @@ impl TableRequest {
     }
 
     /// The form that is stored in an offset.
-    pub(crate) fn to_json(&self) -> Value {
+    pub fn to_json(&self) -> Value {
         json!({ "table": self.table, "filter": self.filter })
     }
 
     /// Parses the stored form.
-    pub(crate) fn from_json(value: &Value) -> Option<Self> {
+    pub fn from_json(value: &Value) -> Option<Self> {
         let filter = value.get("filter").and_then(Value::as_str).map(str::to_owned);
         Some(Self { table: value.get("table")?.as_str()?.to_owned(), filter })
     }
@@ -35,7 +35,7 @@ impl TableRequest {
 
 /// Tables that a signal names, and which of their rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Request {
+pub struct Request {
     /// Patterns of `schema.table`.
     pub tables: Vec<String>,
     /// Conditions on rows. The first that matches a table applies to it.
@@ -46,7 +46,7 @@ pub(crate) struct Request {
 
 /// A condition on the rows of tables.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Condition {
+pub struct Condition {
     /// Pattern of `schema.table`.
     pub table: String,
     /// Condition that the rows must meet; for a blocking snapshot it may be a whole query too.
@@ -94,7 +94,7 @@ fn names(data: &Value) -> Vec<String> {
 
 /// Collects the tables that a signal requests, within the limits.
 #[derive(Debug)]
-pub(crate) struct Gathering {
+pub struct Gathering {
     tables: Vec<TableRequest>,
     count: usize,
     bytes: usize,
@@ -102,14 +102,14 @@ pub(crate) struct Gathering {
 
 impl Gathering {
     /// Starts with the capacity that the already waiting tables leave.
-    pub(crate) fn after<'a>(waiting: impl IntoIterator<Item = &'a TableRequest>) -> Self {
+    pub fn after<'a>(waiting: impl IntoIterator<Item = &'a TableRequest>) -> Self {
         let (count, bytes) =
             waiting.into_iter().fold((0, 0), |(count, bytes), requested| (count + 1, bytes + requested.bytes()));
         Self { tables: Vec::new(), count, bytes }
     }
 
     /// Adds a table. Fails if it exceeds a limit.
-    pub(crate) fn push(&mut self, table: &str, filter: Option<&str>) -> Result<(), String> {
+    pub fn push(&mut self, table: &str, filter: Option<&str>) -> Result<(), String> {
         let requested = TableRequest { table: table.to_owned(), filter: filter.map(str::to_owned) };
         self.count += 1;
         self.bytes += requested.bytes();
@@ -124,14 +124,14 @@ impl Gathering {
     }
 
     /// The added tables.
-    pub(crate) fn tables(self) -> Vec<TableRequest> {
+    pub fn tables(self) -> Vec<TableRequest> {
         self.tables
     }
 }
 
 /// Keys of a table that a verification has found to differ.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Repair {
+pub struct Repair {
     /// Table, `schema.table`.
     pub table: String,
     /// The text of each key's columns.
@@ -148,7 +148,7 @@ impl Repair {
 
 /// The action of a signal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Signal {
+pub enum Signal {
     /// Read tables while the stream continues.
     Execute(Request),
     /// Read tables while the stream is paused.
@@ -167,7 +167,7 @@ pub(crate) enum Signal {
 
 impl Signal {
     /// Parses a signal. Returns `None` for an unknown type, and an error for invalid data.
-    pub(crate) fn parse(kind: &str, data: Option<&str>) -> Result<Option<Self>, String> {
+    pub fn parse(kind: &str, data: Option<&str>) -> Result<Option<Self>, String> {
         let data: Value = match data.map(str::trim).filter(|data| !data.is_empty()) {
             None => Value::Null,
             Some(data) => serde_json::from_str(data).map_err(|_| "its data is not valid JSON".to_owned())?,

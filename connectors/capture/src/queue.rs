@@ -1,7 +1,5 @@
 //! The queue from the reader's thread to the task's, bounded by bytes and records.
 
-use super::machine::Delivery;
-use crate::error::Error;
 use std::{
     collections::VecDeque,
     sync::{Condvar, Mutex, MutexGuard, PoisonError},
@@ -9,19 +7,27 @@ use std::{
 };
 use tokio::sync::Notify;
 
-#[derive(Debug, Default)]
-struct State {
-    deliveries: VecDeque<Delivery>,
+/// What a reader hands to its task at once.
+pub trait Weighed {
+    /// The number of records.
+    fn records(&self) -> usize;
+    /// Their approximate memory.
+    fn bytes(&self) -> usize;
+}
+
+#[derive(Debug)]
+struct State<D, E> {
+    deliveries: VecDeque<D>,
     records: usize,
     bytes: usize,
     /// How the reader ended.
-    end: Option<Result<(), Error>>,
+    end: Option<Result<(), E>>,
 }
 
-/// The queue.
+/// The queue of deliveries `D`, from a reader that may fail with `E`.
 #[derive(Debug)]
-pub(super) struct Queue {
-    state: Mutex<State>,
+pub struct Queue<D, E> {
+    state: Mutex<State<D, E>>,
     filled: Condvar,
     emptied: Notify,
     max_records: usize,
@@ -30,35 +36,36 @@ pub(super) struct Queue {
 
 /// The result of [`Queue::pop`].
 #[derive(Debug)]
-pub(crate) enum Popped {
+pub enum Popped<D, E> {
     /// Records.
-    Delivery(Delivery),
+    Delivery(D),
     /// The wait timed out.
     Nothing,
     /// The reader has ended.
-    End(Result<(), Error>),
+    End(Result<(), E>),
 }
 
-impl Queue {
+impl<D: Weighed, E> Queue<D, E> {
     /// Creates a queue with these bounds. One delivery always fits.
-    pub(super) fn new(max_records: usize, max_bytes: usize) -> Self {
-        Self { state: Mutex::default(), filled: Condvar::new(), emptied: Notify::new(), max_records, max_bytes }
+    pub fn new(max_records: usize, max_bytes: usize) -> Self {
+        let state = Mutex::new(State { deliveries: VecDeque::new(), records: 0, bytes: 0, end: None });
+        Self { state, filled: Condvar::new(), emptied: Notify::new(), max_records, max_bytes }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, State<D, E>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Adds a delivery, or returns it if the queue is full.
-    pub(super) fn push(&self, delivery: Delivery) -> Result<(), Delivery> {
+    pub fn push(&self, delivery: D) -> Result<(), D> {
         let mut state = self.state();
         let full =
-            state.bytes + delivery.bytes > self.max_bytes || state.records + delivery.records.len() > self.max_records;
+            state.bytes + delivery.bytes() > self.max_bytes || state.records + delivery.records() > self.max_records;
         if full && !state.deliveries.is_empty() {
             return Err(delivery);
         }
-        state.bytes += delivery.bytes;
-        state.records += delivery.records.len();
+        state.bytes += delivery.bytes();
+        state.records += delivery.records();
         state.deliveries.push_back(delivery);
         drop(state);
         self.filled.notify_one();
@@ -66,26 +73,26 @@ impl Queue {
     }
 
     /// Waits until something was taken out.
-    pub(crate) async fn emptied(&self) {
+    pub async fn emptied(&self) {
         self.emptied.notified().await;
     }
 
     /// Closes the queue with the reader's result.
-    pub(super) fn end(&self, end: Result<(), Error>) {
+    pub fn end(&self, end: Result<(), E>) {
         self.state().end = Some(end);
         self.filled.notify_one();
     }
 
     /// The next delivery, waiting up to `wait` for it.
-    pub(super) fn pop(&self, wait: Duration) -> Popped {
-        let idle = |state: &mut State| state.deliveries.is_empty() && state.end.is_none();
+    pub fn pop(&self, wait: Duration) -> Popped<D, E> {
+        let idle = |state: &mut State<D, E>| state.deliveries.is_empty() && state.end.is_none();
         let waited = self.filled.wait_timeout_while(self.state(), wait, idle);
         let (mut state, _) = waited.unwrap_or_else(PoisonError::into_inner);
         let Some(delivery) = state.deliveries.pop_front() else {
             return state.end.take().map_or(Popped::Nothing, Popped::End);
         };
-        state.bytes -= delivery.bytes;
-        state.records -= delivery.records.len();
+        state.bytes -= delivery.bytes();
+        state.records -= delivery.records();
         drop(state);
         self.emptied.notify_one();
         Popped::Delivery(delivery)
@@ -96,15 +103,24 @@ impl Queue {
 mod tests {
     use super::*;
 
-    fn delivery(bytes: usize) -> Delivery {
-        Delivery { records: Vec::new(), table_schemas: Vec::new(), copies: Vec::new(), offset: None, bytes }
+    #[derive(Debug)]
+    struct Delivery(usize);
+
+    impl Weighed for Delivery {
+        fn records(&self) -> usize {
+            0
+        }
+
+        fn bytes(&self) -> usize {
+            self.0
+        }
     }
 
     #[test]
     fn one_delivery_always_fits_and_the_end_comes_last() {
-        let queue = Queue::new(10, 100);
-        queue.push(delivery(1000)).unwrap();
-        assert!(queue.push(delivery(1)).is_err());
+        let queue = Queue::<_, ()>::new(10, 100);
+        queue.push(Delivery(1000)).unwrap();
+        assert!(queue.push(Delivery(1)).is_err());
         queue.end(Ok(()));
         assert!(matches!(queue.pop(Duration::ZERO), Popped::Delivery(_)));
         assert!(matches!(queue.pop(Duration::ZERO), Popped::End(Ok(()))));

@@ -2,23 +2,23 @@
 
 /// The event count of a transaction. It is part of the offset while the transaction is open.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct TransactionCount {
+pub struct TransactionCount<Id> {
     /// The transaction id.
-    pub xid: u32,
+    pub xid: Id,
     /// Events so far.
     pub total: i64,
     /// Events so far by table, in order of the first.
     pub collections: Vec<(String, i64)>,
 }
 
-impl TransactionCount {
+impl<Id> TransactionCount<Id> {
     /// A transaction without events.
-    pub(crate) fn new(xid: u32) -> Self {
-        Self { xid, ..Self::default() }
+    pub fn new(xid: Id) -> Self {
+        Self { xid, total: 0, collections: Vec::new() }
     }
 
     /// Counts an event. Returns its index in the transaction, and among the events of its table.
-    pub(crate) fn count(&mut self, collection: &str) -> (i64, i64) {
+    pub fn count(&mut self, collection: &str) -> (i64, i64) {
         self.total += 1;
         match self.collections.iter_mut().find(|(name, _)| name == collection) {
             Some((_, count)) => {

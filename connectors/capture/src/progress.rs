@@ -1,7 +1,6 @@
-//! The progress that a task reports: the state of its snapshot, the stream's lag, and the WAL that the slot retains.
+//! The progress that a task reports: the state of its snapshot, the stream's lag, and the server's log.
 
-use super::machine::IncrementalProgress;
-use crate::catalog::SlotState;
+use crate::incremental::IncrementalProgress;
 use levada_connector_api::{Done, Gauge, ItemProgress, Progress};
 use std::{
     sync::{
@@ -13,11 +12,22 @@ use std::{
 use tokio::time::Instant;
 
 /// The reader writes it, and the monitor reports it.
-#[derive(Debug, Default)]
-pub(super) struct ProgressTracker {
+#[derive(Debug)]
+pub struct ProgressTracker {
+    /// The first word in the names of the gauges.
+    connector: &'static str,
     /// Milliseconds between the commit of the last change and its delivery.
     lag_ms: AtomicU64,
     state: Mutex<State>,
+}
+
+/// What a source knows about the server's log.
+#[derive(Clone, Debug, Default)]
+pub struct LogState {
+    /// The bytes of log that the stream has not reached.
+    pub lag_bytes: Option<u64>,
+    /// Further gauges.
+    pub gauges: Vec<Gauge>,
 }
 
 #[derive(Debug, Default)]
@@ -32,7 +42,7 @@ struct State {
     last_change_at: Option<Instant>,
     /// An incremental snapshot, when its table was first reported, and how many rows were read then.
     incremental: Option<(IncrementalProgress, Instant, u64)>,
-    slot: Option<SlotState>,
+    log: Option<LogState>,
     is_reported: bool,
 }
 
@@ -58,12 +68,17 @@ struct Current {
 }
 
 impl ProgressTracker {
+    /// A tracker whose gauges begin with `connector`.
+    pub fn new(connector: &'static str) -> Self {
+        Self { connector, lag_ms: AtomicU64::default(), state: Mutex::default() }
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Starts a snapshot, or resumes one after `done` tables. `estimates` has the row counts of the remaining tables.
-    pub(crate) fn begin_snapshot(&self, done: usize, estimates: &[u64]) {
+    pub fn begin_snapshot(&self, done: usize, estimates: &[u64]) {
         let tables = Done { done: done as u64, total: Some((done + estimates.len()) as u64) };
         self.state().snapshot = Some(Snapshot {
             since: Instant::now(),
@@ -75,7 +90,7 @@ impl ProgressTracker {
     }
 
     /// Starts a table, and returns the counter for its rows.
-    pub(crate) fn begin_table(&self, name: &str, estimate: u64) -> Arc<AtomicU64> {
+    pub fn begin_table(&self, name: &str, estimate: u64) -> Arc<AtomicU64> {
         let rows = Arc::<AtomicU64>::default();
         if let Some(snapshot) = &mut self.state().snapshot {
             snapshot.current.push(Current { name: name.to_owned(), estimate, rows: Arc::clone(&rows) });
@@ -84,7 +99,7 @@ impl ProgressTracker {
     }
 
     /// Finishes a table.
-    pub(crate) fn end_table(&self, name: &str) {
+    pub fn end_table(&self, name: &str) {
         if let Some(snapshot) = &mut self.state().snapshot
             && let Some(place) = snapshot.current.iter().position(|current| current.name == name)
         {
@@ -98,7 +113,7 @@ impl ProgressTracker {
     }
 
     /// The snapshot is over.
-    pub(crate) fn end_snapshot(&self) {
+    pub fn end_snapshot(&self) {
         let mut state = self.state();
         if let Some(ended) = state.snapshot.take() {
             state.last_snapshot = Some(ended);
@@ -106,12 +121,12 @@ impl ProgressTracker {
     }
 
     /// Records that all requested tables are read, and that no stream follows.
-    pub(crate) fn set_done(&self) {
+    pub fn set_done(&self) {
         self.state().done = true;
     }
 
     /// Sets the progress of the incremental snapshot, or `None` if there is none.
-    pub(crate) fn set_incremental(&self, incremental: Option<IncrementalProgress>) {
+    pub fn set_incremental(&self, incremental: Option<IncrementalProgress>) {
         let mut state = self.state();
         let before = state.incremental.take();
         state.incremental = incremental.map(|incremental| match before {
@@ -124,12 +139,12 @@ impl ProgressTracker {
     }
 
     /// Sets the age of the last delivered change. Zero means that no change is waiting.
-    pub(crate) fn set_lag(&self, age: Duration) {
+    pub fn set_lag(&self, age: Duration) {
         self.lag_ms.store(u64::try_from(age.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     /// Counts the changes of one delivery.
-    pub(crate) fn add_changes(&self, count: u64) {
+    pub fn add_changes(&self, count: u64) {
         if count > 0 {
             let mut state = self.state();
             state.changes += count;
@@ -137,21 +152,21 @@ impl ProgressTracker {
         }
     }
 
-    /// The slot as it was last seen.
-    pub(crate) fn set_slot(&self, slot: Option<SlotState>) {
-        self.state().slot = slot;
+    /// The log as it was last seen.
+    pub fn set_log(&self, log: Option<LogState>) {
+        self.state().log = log;
     }
 
-    /// The last report of a reader that has ended, without the slot's state and the lag, which nothing updates any more.
+    /// The last report of a reader that has ended, without the log's state and the lag, which nothing updates any more.
     /// `None` if there was no earlier report to replace.
-    pub(super) fn last_progress(&self) -> Option<Progress> {
-        self.set_slot(None);
+    pub fn last_progress(&self) -> Option<Progress> {
+        self.set_log(None);
         let is_reported = self.state().is_reported;
-        is_reported.then(|| Progress { lag_ms: None, eta_ms: None, ..self.progress("", None) })
+        is_reported.then(|| Progress { lag_ms: None, eta_ms: None, ..self.progress() })
     }
 
-    /// The complete report. `slot` is the slot's name, and `limit` the WAL that it may retain.
-    pub(super) fn progress(&self, slot: &str, limit: Option<u64>) -> Progress {
+    /// The complete report.
+    pub fn progress(&self) -> Progress {
         let mut state = self.state();
         state.is_reported = true;
         let phase = match &state.snapshot {
@@ -168,16 +183,16 @@ impl ProgressTracker {
         if let Some((incremental, since, before)) = &state.incremental {
             report_incremental(incremental, *since, *before, &mut progress);
         }
-        progress.lag_bytes = state.slot.as_ref().map(|slot| u64::try_from(slot.behind).unwrap_or(0));
-        progress.gauges = state.slot.as_ref().map(|state| gauges(slot, state, limit)).unwrap_or_default();
-        progress.gauges.extend(state.gauges());
+        let log = state.log.clone().unwrap_or_default();
+        (progress.lag_bytes, progress.gauges) = (log.lag_bytes, log.gauges);
+        progress.gauges.extend(state.gauges(self.connector));
         progress
     }
 }
 
 impl State {
     /// The gauges of the stream and of the current or last snapshot.
-    fn gauges(&self) -> impl Iterator<Item = Gauge> {
+    fn gauges(&self, connector: &'static str) -> impl Iterator<Item = Gauge> {
         let snapshot = self.snapshot.as_ref().or(self.last_snapshot.as_ref());
         let tables = snapshot.and_then(|snapshot| snapshot.tables.total);
         let values = [
@@ -187,8 +202,8 @@ impl State {
             ("snapshot_remaining_tables", snapshot.zip(tables).map(|(of, all)| all.saturating_sub(of.tables.done))),
             ("snapshot_rows", snapshot.map(Snapshot::rows_read)),
         ];
-        values.into_iter().filter_map(|(name, value)| {
-            Some(Gauge { name: format!("postgres_{name}"), labels: Vec::new(), value: i64::try_from(value?).ok()? })
+        values.into_iter().filter_map(move |(name, value)| {
+            Some(Gauge { name: format!("{connector}_{name}"), labels: Vec::new(), value: i64::try_from(value?).ok()? })
         })
     }
 }
@@ -228,57 +243,39 @@ impl Snapshot {
     }
 }
 
-fn gauges(name: &str, slot: &SlotState, limit: Option<u64>) -> Vec<Gauge> {
-    let label = ("slot".to_owned(), name.to_owned());
-    let gauge =
-        |name: &str, value: i64| Gauge { name: format!("postgres_slot_{name}"), labels: vec![label.clone()], value };
-    let mut gauges = vec![
-        gauge("retained_bytes", slot.retained),
-        gauge("behind_bytes", slot.behind),
-        gauge("active", i64::from(slot.active_pid.is_some())),
-    ];
-    gauges.extend(slot.safe.map(|safe| gauge("safe_wal_bytes", safe)));
-    gauges.extend(limit.map(|limit| gauge("retained_limit_bytes", i64::try_from(limit).unwrap_or(i64::MAX))));
-    let mut status = gauge("wal_status", 1);
-    let word = if slot.invalid.is_some() { "invalid" } else { &slot.wal_status };
-    status.labels.push(("wal_status".to_owned(), word.to_owned()));
-    gauges.push(status);
-    gauges
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn counted_rows_replace_estimates() {
-        let tracker = ProgressTracker::default();
+        let tracker = ProgressTracker::new("c");
         tracker.begin_snapshot(1, &[100, 50]);
         tracker.begin_table("s.a", 100).store(20, Ordering::Relaxed);
-        let reported = tracker.progress("s", None);
+        let reported = tracker.progress();
         assert_eq!((reported.phase.as_str(), reported.tables), ("snapshot", Some(Done { done: 1, total: Some(3) })));
         assert_eq!(reported.rows, Some(Done { done: 20, total: Some(150) }));
         assert_eq!(reported.items[0].rows, Done { done: 20, total: Some(100) });
         assert!(reported.eta_ms.is_some());
         tracker.begin_table("s.b", 50).store(1, Ordering::Relaxed);
         tracker.end_table("s.a");
-        assert_eq!(tracker.progress("s", None).rows, Some(Done { done: 21, total: Some(70) }));
+        assert_eq!(tracker.progress().rows, Some(Done { done: 21, total: Some(70) }));
         tracker.end_snapshot();
         let rows = |done| Done { done, total: Some(100) };
         let incremental =
             |done, paused| IncrementalProgress { table: "s.a".to_owned(), rows: rows(done), tables: rows(1), paused };
         tracker.set_incremental(Some(incremental(10, false)));
-        assert_eq!(tracker.progress("s", None).eta_ms, None, "nobody knows yet how fast it is");
+        assert_eq!(tracker.progress().eta_ms, None, "nobody knows yet how fast it is");
         tracker.set_incremental(Some(incremental(20, false)));
-        let reported = tracker.progress("s", None);
+        let reported = tracker.progress();
         assert_eq!((reported.phase.as_str(), reported.rows), ("incremental snapshot", Some(rows(20))));
         assert!(reported.eta_ms.is_some() && reported.lag_ms.is_some());
         tracker.set_incremental(Some(incremental(20, true)));
-        let reported = tracker.progress("s", None);
+        let reported = tracker.progress();
         assert_eq!((reported.phase.as_str(), reported.eta_ms), ("incremental snapshot, paused", None));
         tracker.set_incremental(None);
         tracker.set_lag(Duration::from_millis(7));
-        let reported = tracker.progress("s", None);
+        let reported = tracker.progress();
         assert_eq!((reported.phase.as_str(), reported.lag_ms, reported.rows), ("streaming", Some(7), None));
     }
 }

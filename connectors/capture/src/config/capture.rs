@@ -7,8 +7,7 @@ use levada_java::regex::PatternList;
 
 /// Which tables and columns, and in what topics.
 #[derive(Clone, Debug, ConnectorConfig)]
-#[expect(dead_code, reason = "some keys are known and have no effect")]
-pub(crate) struct CaptureConfig {
+pub struct CaptureConfig {
     /// Logical name of the database, used in topic names, schema names and offsets. Changing it discards the stored
     /// offset.
     #[config(key = "topic.prefix", importance = "high", required, check = check_prefix, group = "Topics")]
@@ -38,12 +37,6 @@ pub(crate) struct CaptureConfig {
     /// Whether system tables are ignored. Only `true` is supported: they are never captured.
     #[config(key = "table.ignore.builtin", importance = "low", group = "Tables")]
     pub ignore_builtin: Option<String>,
-    /// Schemas to capture, as regular expressions that must match the whole name, ignoring case.
-    #[config(key = "schema.include.list", check = check_patterns, group = "Tables")]
-    pub schema_include: Option<PatternList>,
-    /// Schemas to exclude from capture, as regular expressions that must match the whole name.
-    #[config(key = "schema.exclude.list", check = check_patterns, group = "Tables")]
-    pub schema_exclude: Option<PatternList>,
     /// Tables to capture: regular expressions that match all of `schema.table`.
     #[config(key = "table.include.list", check = check_patterns, importance = "high", group = "Tables")]
     pub table_include: Option<PatternList>,

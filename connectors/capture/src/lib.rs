@@ -1,0 +1,19 @@
+//! What the Debezium-compatible CDC sources share. Nothing here knows a database.
+//!
+//! A table is named `namespace.table`, where the namespace is a schema in PostgreSQL and a database in MySQL. What sinks and
+//! the worker also need, such as table histories and the mirror format, is in `levada-connector-cdc`.
+
+pub mod config;
+pub mod envelope;
+pub mod filter;
+pub mod incremental;
+pub mod logical;
+pub mod mask;
+pub mod naming;
+pub mod offset;
+pub mod pattern;
+pub mod progress;
+pub mod queue;
+pub mod repair;
+pub mod signal;
+pub mod transaction;

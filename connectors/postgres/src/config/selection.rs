@@ -1,0 +1,65 @@
+//! Keys that select schemas and logical decoding messages, and the post-processor that reads values again.
+
+use crate::{
+    filter::Filters,
+    pattern::{Choice, check_patterns},
+};
+use levada_connector_api::ConnectorConfig;
+use levada_connector_capture::config::CaptureConfig;
+use levada_java::regex::PatternList;
+
+/// Which schemas and messages are captured, and which values are read again.
+#[derive(Clone, Debug, ConnectorConfig)]
+#[expect(dead_code, reason = "post.processors is read together with its own properties")]
+pub(crate) struct SelectionConfig {
+    /// Schemas to capture, as regular expressions that must match the whole name, ignoring case.
+    #[config(key = "schema.include.list", check = check_patterns, group = "Tables")]
+    pub schema_include: Option<PatternList>,
+    /// Schemas to exclude from capture, as regular expressions that must match the whole name.
+    #[config(key = "schema.exclude.list", check = check_patterns, group = "Tables")]
+    pub schema_exclude: Option<PatternList>,
+    /// Prefixes of logical decoding messages to capture: regular expressions.
+    #[config(key = "message.prefix.include.list", check = check_patterns, group = "Events")]
+    pub message_include: Option<PatternList>,
+    /// Prefixes of logical decoding messages to exclude.
+    #[config(key = "message.prefix.exclude.list", check = check_patterns, group = "Events")]
+    pub message_exclude: Option<PatternList>,
+    /// Name of a post-processor, which is also the prefix of its properties. Only Debezium's
+    /// `ReselectColumnsPostProcessor` is supported; it re-reads unchanged large (TOAST) values and null values from the
+    /// table.
+    #[config(key = "post.processors", importance = "low", group = "Events")]
+    pub post_processors: Option<Vec<String>>,
+}
+
+impl SelectionConfig {
+    /// The filters of these keys and of `capture`.
+    pub(crate) fn filters(&self, capture: &CaptureConfig) -> Filters {
+        Filters::new(capture, Choice::new(self.schema_include.as_deref(), self.schema_exclude.as_deref()), is_system)
+    }
+
+    /// The prefixes of the captured messages.
+    pub(crate) fn messages(&self) -> Choice {
+        Choice::new(self.message_include.as_deref(), self.message_exclude.as_deref())
+    }
+}
+
+/// Whether a table belongs to the server, or is PostGIS' table of reference systems in any schema.
+fn is_system(schema: &str, table: &str) -> bool {
+    schema == "information_schema" || schema.starts_with("pg_") || table == "spatial_ref_sys"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_connector_api::Config;
+
+    #[test]
+    fn tables_of_the_server_and_of_postgis_are_never_captured() {
+        let config = Config::from_iter([("topic.prefix".to_owned(), "p".to_owned())]);
+        let filters = SelectionConfig::parse(&config).unwrap().filters(&CaptureConfig::parse(&config).unwrap());
+        assert!(filters.table("public", "t"));
+        for (schema, table) in [("pg_catalog", "pg_class"), ("information_schema", "t"), ("gis", "spatial_ref_sys")] {
+            assert!(!filters.table(schema, table), "{schema}.{table}");
+        }
+    }
+}
