@@ -82,15 +82,21 @@ pub(super) async fn load(session: &Session, name: &TableName, is_exact: bool) ->
         Some(schema) => format!("n.nspname = {}", literal(schema)),
         None => "n.nspname = ANY(current_schemas(false))".to_owned(),
     };
-    let query = format!(
-        "SELECT c.oid, n.nspname, c.relname, c.relkind, {version} FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
-         WHERE c.relkind IN ('r', 'p', 'v', 'f') AND {place} \
-         AND (c.relname = {literal} OR lower(c.relname::text COLLATE \"default\") = lower({literal} COLLATE \"default\")) \
-         ORDER BY c.relname <> {literal}, array_position(current_schemas(false), n.nspname)",
-        literal = literal(&name.name),
-        version = version_sql("c.oid")
-    );
-    let rows = session.rows(&action, &query).await?;
+    let query = |condition: &str| {
+        format!(
+            "SELECT c.oid, n.nspname, c.relname, c.relkind, {} FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+             WHERE c.relkind IN ('r', 'p', 'v', 'f') AND {place} AND {condition} \
+             ORDER BY array_position(current_schemas(false), n.nspname)",
+            version_sql("c.oid")
+        )
+    };
+    // Only the first query can use an index.
+    let wanted = literal(&name.name);
+    let mut rows = session.rows(&action, &query(&format!("c.relname = {wanted}"))).await?;
+    if rows.is_empty() && !is_exact {
+        let condition = format!("lower(c.relname::text COLLATE \"default\") = lower({wanted} COLLATE \"default\")");
+        rows = session.rows(&action, &query(&condition)).await?;
+    }
     let Some(first) = rows.first().filter(|first| !is_exact || first.get(2) == Some(&name.name)) else {
         return Ok(None);
     };
@@ -107,12 +113,13 @@ pub(super) async fn load(session: &Session, name: &TableName, is_exact: bool) ->
 }
 
 async fn columns(session: &Session, action: &str, oid: u32) -> Result<Vec<Column>> {
-    // Resolves a type's domains to the base type, and to the modifier that one of them declares.
+    // Resolves a type's domains to the base type, and to the modifier that one of them declares. Without the limit, the planner
+    // expects so many rows that it compiles the query.
     let base = |of: &str| {
         format!(
             "LATERAL (WITH RECURSIVE d AS (SELECT {of} AS id, -1 AS modifier UNION ALL \
              SELECT x.typbasetype, greatest(d.modifier, x.typtypmod) FROM d JOIN pg_type x ON x.oid = d.id AND x.typtype = 'd') \
-             SELECT d.* FROM d JOIN pg_type x ON x.oid = d.id AND x.typtype <> 'd')"
+             SELECT d.* FROM d JOIN pg_type x ON x.oid = d.id AND x.typtype <> 'd' LIMIT 1)"
         )
     };
     let (own, element) = (base("a.atttypid"), base("b.typelem"));
@@ -121,8 +128,8 @@ async fn columns(session: &Session, action: &str, oid: u32) -> Result<Vec<Column
         "SELECT a.attname, b.typname, format_type(b.oid, -1), greatest(a.atttypmod, r.modifier, q.modifier), e.typname, format_type(e.oid, -1), \
          a.attnotnull OR t.typnotnull, a.atthasdef OR t.typdefault IS NOT NULL, \
          coalesce(to_jsonb(a)->>'attgenerated', ''), coalesce(to_jsonb(a)->>'attidentity', ''), b.typtype, \
-         b.typname IN ('citext', 'bpchar') OR EXISTS (SELECT FROM pg_collation l WHERE l.oid = a.attcollation AND \
-           to_jsonb(l)->>'collisdeterministic' = 'false'), format_type(a.atttypid, a.atttypmod), \
+         b.typname IN ('citext', 'bpchar') OR coalesce((SELECT to_jsonb(l)->>'collisdeterministic' = 'false' \
+           FROM pg_collation l WHERE l.oid = a.attcollation), false), format_type(a.atttypid, a.atttypmod), \
          b.oid <> t.oid OR coalesce(e.oid <> b.typelem, false) \
          FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid \
          CROSS JOIN {own} r JOIN pg_type b ON b.oid = r.id \

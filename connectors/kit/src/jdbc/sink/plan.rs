@@ -212,6 +212,12 @@ impl<D: Catalog> Planner<D> {
         *self = Self { route: self.route.take(), ..Self::new() };
     }
 
+    /// Prepares for a change of one topic's tables. The plans of other topics stay, so that their tables are not read again.
+    pub(super) fn forget(&mut self, original_topic: &Arc<str>) {
+        self.tables.clear();
+        self.plans.forget(original_topic);
+    }
+
     pub(super) fn cached(
         &mut self,
         settings: &Settings,

@@ -31,11 +31,13 @@ pub(super) struct PlanCache<P> {
     /// The latest hit, which saves hashing for a run of similar records.
     last: Option<(Destination, Entry<P>)>,
     entries: HashMap<Destination, Vec<Entry<P>>>,
+    /// Whether some destination is more than the topic that its records were read from.
+    has_other_destinations: bool,
 }
 
 impl<P: Clone> PlanCache<P> {
     pub(super) fn new() -> Self {
-        Self { last: None, entries: HashMap::new() }
+        Self { last: None, entries: HashMap::new(), has_other_destinations: false }
     }
 
     pub(super) fn destinations(&self) -> usize {
@@ -62,11 +64,21 @@ impl<P: Clone> PlanCache<P> {
     }
 
     pub(super) fn insert(&mut self, record: &SinkRecord, table: Option<String>, plan: P) {
+        self.has_other_destinations |= table.is_some() || record.topic != *record.original_topic();
         let entries = self.entries.entry((Arc::clone(&record.topic), table)).or_default();
         if entries.len() >= MAX_SCHEMAS {
             entries.remove(0);
         }
         entries.push(Entry { key: record.key_schema.clone(), value: record.value_schema.clone(), plan });
+    }
+
+    /// Drops at least the plans that were created for records from this topic.
+    pub(super) fn forget(&mut self, original_topic: &Arc<str>) {
+        if self.has_other_destinations {
+            *self = Self::new();
+        }
+        self.last = None;
+        self.entries.remove(&(Arc::clone(original_topic), None));
     }
 
     pub(super) fn retain(&mut self, keep: impl Fn(&P) -> bool) {

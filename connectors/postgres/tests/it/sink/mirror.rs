@@ -121,3 +121,16 @@ fn snapshots_reloads_and_rows_after_a_truncation_are_copied() {
     topic.event("t", "", "").insert(&new).write(&mut sink);
     assert_eq!(state(), ((3, 1), "new|300".to_owned()));
 }
+
+#[test]
+fn a_new_table_does_not_make_the_sink_describe_the_others_again() {
+    let (server, columns) = (Server::with(&["log_statement=all"]), "1 id integer key");
+    let (mut first, mut second) = (Topic::new("a", columns), Topic::new("b", columns));
+    let mut sink = server.mirror(&[&first, &second], &[]);
+    first.insert(&["1"]).write(&mut sink);
+    second.insert(&["1"]).write(&mut sink);
+    let start = server.log().len();
+    first.insert(&["2"]).write(&mut sink);
+    assert!(!server.log()[start..].contains("pg_namespace"), "{}", &server.log()[start..]);
+    assert_eq!(server.rows("SELECT * FROM a ORDER BY 1"), ["1", "2"]);
+}

@@ -174,7 +174,7 @@ impl Follower {
         }
 
         self.prepared.remove(topic);
-        writer.plans.clear();
+        writer.plans.forget(topic);
         let translation = match &schema {
             Some(schema) => Translation::of(database.settings(), &first.topic, schema).map_err(Mismatch)?,
             None => None,
