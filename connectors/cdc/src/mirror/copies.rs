@@ -59,6 +59,7 @@ pub struct Copies {
     pending: BTreeSet<String>,
     /// The copies that have changed since [`Self::take_unstored`].
     unstored: BTreeSet<String>,
+    changes: u64,
 }
 
 impl Copies {
@@ -88,6 +89,11 @@ impl Copies {
         self.unstored.contains(&copy.qualified())
     }
 
+    /// A number that grows whenever a copy changes.
+    pub fn change_count(&self) -> u64 {
+        self.changes
+    }
+
     fn put(&mut self, name: String, copy: TableCopy) {
         let old = self.by_name.get(&name);
         if old == Some(&copy) {
@@ -104,6 +110,7 @@ impl Copies {
         } else {
             self.pending.remove(&name);
         }
+        self.changes += 1;
         self.unstored.insert(name.clone());
         self.by_name.insert(name, copy);
     }

@@ -5,6 +5,7 @@ mod holder;
 mod identification;
 mod identities;
 mod publication;
+mod revision;
 mod slot;
 mod tables;
 
@@ -14,6 +15,7 @@ pub(crate) use holder::Holder;
 pub(crate) use identification::{Identification, identifications};
 pub(crate) use identities::{TableIdentity, empty_relations, identities, identities_of, recreated};
 pub(crate) use publication::{Publication, PublicationState, shown};
+pub(crate) use revision::{REVISION_LIFETIME, Revision};
 pub(crate) use slot::{Slot, SlotState, server_version};
 #[cfg(test)]
 pub(crate) use tables::PublishedPart;

@@ -650,3 +650,35 @@ fn a_reload_under_concurrent_writes_loses_and_repeats_nothing() {
     mirror.assert_equal("log");
     assert_eq!(mirror.copy("log").reloads.len(), 4);
 }
+
+#[test]
+fn reads_share_a_session_and_an_unchanged_catalog_is_not_scanned() {
+    let tables = (0..5).map(|table| {
+        format!("CREATE TABLE t{table} (id int PRIMARY KEY, m mood); INSERT INTO t{table} VALUES (1, 'sad')")
+    });
+    let tables = format!("CREATE TYPE mood AS ENUM ('sad'); {}", tables.collect::<Vec<_>>().join("; "));
+    let mut mirror = Mirror::new(Server::with(&["log_statement=all", "log_line_prefix=%p "]), &tables);
+    let log = mirror.server.log();
+    let readers: Vec<_> =
+        log.lines().filter(|line| line.contains("COPY (")).map(|line| line.split(' ').next()).collect();
+    assert_eq!(readers, [readers[0]; 5]);
+
+    // The stream and the monitor each read the revision, and both describe tables with `has_virtual`.
+    let rest = |mirror: &mut Mirror| {
+        let start = mirror.server.log().len();
+        mirror.poll_until("only revisions are read", |mirror| {
+            let log = mirror.server.log().split_off(start);
+            let since_scan = log.rsplit("has_virtual").next().unwrap();
+            since_scan.matches("pg_blocking_pids").count() >= 2 && since_scan.matches("hashtext").count() >= 4
+        });
+    };
+    rest(&mut mirror);
+    mirror.sql("ALTER TYPE mood RENAME VALUE 'sad' TO 'blue'");
+    mirror.settle();
+    assert!(!mirror.changes("t0").is_empty());
+    rest(&mut mirror);
+    mirror.sql("ALTER TABLE t1 DROP CONSTRAINT t1_pkey");
+    mirror.server.wait_for("SELECT FROM pg_class WHERE relname = 't1' AND relreplident = 'f'");
+    mirror.settle();
+    assert!(mirror.copy("t1").description.key.is_empty());
+}

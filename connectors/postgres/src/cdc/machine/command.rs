@@ -12,7 +12,7 @@ use super::{
     uncommitted::SpillCommand,
 };
 use crate::{
-    catalog::{TableId, TableIdentity, TableInfo},
+    catalog::{Revision, TableId, TableIdentity, TableInfo},
     error::Result,
     event::Moment,
     pgoutput::Relation,
@@ -134,8 +134,8 @@ pub(crate) enum Response {
 pub(crate) enum MirrorQuery {
     /// Look an announced table up in the catalog, and load its types: [`MirrorResponse::Identified`].
     Identify(Relation),
-    /// Scan the catalog: [`MirrorResponse::Scanned`].
-    Scan,
+    /// Scan the catalog, unless it still has this revision: [`MirrorResponse::Scanned`].
+    Scan(Option<Revision>),
     /// Read a table with a `MirrorRead`, at this WAL position: [`MirrorResponse::Read`].
     Read(u32, Moment),
 }
@@ -154,8 +154,10 @@ pub(crate) enum MirrorResponse {
 /// A scan of the catalog.
 #[derive(Debug)]
 pub(crate) struct MirrorScan {
-    /// What it has seen.
-    pub observation: Observation,
+    /// What it has seen. `None` if the catalog still has the revision of the query.
+    pub observation: Option<Observation>,
+    /// The catalog's revision before it.
+    pub revision: Revision,
     /// The end of the WAL before it.
     pub from: u64,
     /// The end of the WAL after it.

@@ -12,13 +12,13 @@ use super::{
     output::Notice,
 };
 use crate::{
-    catalog::TableIdentity,
+    catalog::{REVISION_LIFETIME, Revision, TableIdentity},
     error::{Error, Result},
     event::Moment,
     table::RowSource,
 };
 use levada_connector_api::ErrorKind;
-use levada_connector_cdc::mirror::Phase;
+use levada_connector_cdc::mirror::{Observation, Phase};
 use std::{collections::BTreeMap, time::Duration};
 
 /// The interval between requests for the server's position, and between attempts while a commit is pending.
@@ -46,6 +46,14 @@ struct Deferred {
     problem: Option<String>,
 }
 
+/// A scan that has changed no copy. Another one has no effect either, until the catalog or a copy changes.
+#[derive(Debug)]
+struct Settled {
+    revision: Revision,
+    change_count: u64,
+    expires_at: Duration,
+}
+
 /// The state of a mirror that lasts as long as one stream.
 #[derive(Debug, Default)]
 pub(super) struct Mirror {
@@ -54,6 +62,9 @@ pub(super) struct Mirror {
     /// The position up to which everything was streamed.
     pub reached: u64,
     held: Option<MirrorScan>,
+    settled: Option<Settled>,
+    /// The copies' change count when the last scan began.
+    scan_change_count: u64,
     /// When the last scan began, and when the next one is due.
     scan_began: Duration,
     scan_at: Duration,
@@ -107,8 +118,11 @@ impl Mirror {
             return Some(Command::RequestPosition);
         }
         if self.scan_at <= now.elapsed {
-            self.scan_began = now.elapsed;
-            return Some(Command::Query(Query::Mirror(MirrorQuery::Scan)));
+            (self.scan_began, self.scan_change_count) = (now.elapsed, capture.planner.copies.change_count());
+            let is_valid =
+                |settled: &&Settled| settled.change_count == self.scan_change_count && now.elapsed < settled.expires_at;
+            let revision = self.settled.as_ref().filter(is_valid).map(|settled| settled.revision.clone());
+            return Some(Command::Query(Query::Mirror(MirrorQuery::Scan(revision))));
         }
         self.due_at =
             self.deferred.values().map(|deferred| deferred.retry_at).fold(self.scan_at, Duration::min).max(self.due_at);
@@ -125,10 +139,28 @@ impl Mirror {
     }
 
     fn observe(&mut self, capture: &mut Capture, scan: MirrorScan, now: Now) -> Option<Command> {
-        let (Capture { planner, output, ledger, .. }, now_ms) = (&mut *capture, now.wall.millis());
+        if let Some(observation) = &scan.observation {
+            self.follow(capture, observation, now.wall.millis());
+            let change_count = capture.planner.copies.change_count();
+            self.settled = (change_count == self.scan_change_count && observation.outdated.is_empty()).then(|| {
+                Settled { revision: scan.revision, change_count, expires_at: now.elapsed + REVISION_LIFETIME }
+            });
+        }
+        let Capture { planner, ledger, .. } = &mut *capture;
+        self.deferred
+            .retain(|oid, _| planner.copies.fed_by((*oid).into()).is_some_and(|copy| copy.phase != Phase::Following));
+        let has_news = planner.copies.has_unstored() || ledger.scanned != scan.from;
+        ledger.scanned = scan.from;
+        self.report(capture);
+        has_news.then_some(Command::Checkpoint)
+    }
+
+    /// Updates the copies, and announces those that have changed.
+    fn follow(&mut self, capture: &mut Capture, observation: &Observation, now_ms: i64) {
+        let Capture { planner, output, .. } = capture;
         let filters = planner.filters().clone();
         let is_selected = |name: &str| name.split_once('.').is_some_and(|(schema, name)| filters.table(schema, name));
-        planner.copies.observe(&scan.observation, is_selected, now_ms);
+        planner.copies.observe(observation, is_selected, now_ms);
         let is_checked = std::mem::replace(&mut self.has_checked_all, true);
         let copies = &planner.copies;
         let changed =
@@ -138,20 +170,14 @@ impl Mirror {
                 output.emitter.announce(&table, None, &mut output.batch);
             }
         }
-        self.deferred
-            .retain(|oid, _| planner.copies.fed_by((*oid).into()).is_some_and(|copy| copy.phase != Phase::Following));
-        let has_news = planner.copies.has_unstored() || ledger.scanned != scan.from;
-        ledger.scanned = scan.from;
-        self.report(capture);
-        has_news.then_some(Command::Checkpoint)
     }
 
     /// Takes the present catalog entry of an announced table.
     pub(super) fn identified(&mut self, capture: &mut Capture, oid: u32, present: Option<TableIdentity>, now: Now) {
         let present = present.map(|table| capture.planner.see(table).0);
         if self.routes.number(capture, oid, present.as_ref(), now.wall.millis()) {
-            if let Some(scan) = &mut self.held {
-                scan.observation.outdated.insert(oid.into());
+            if let Some(observation) = self.held.as_mut().and_then(|scan| scan.observation.as_mut()) {
+                observation.outdated.insert(oid.into());
             }
             self.wake();
         }

@@ -3,7 +3,7 @@
 
 use super::{keyless, liveness::Liveness, locks::Locks, new_tables::NewTables};
 use crate::{
-    catalog::{self, Publication, Slot, SlotState},
+    catalog::{self, Publication, REVISION_LIFETIME, Revision, Slot, SlotState},
     cdc::{
         server::{Change, Enrollment, Published},
         settings::Settings,
@@ -82,6 +82,7 @@ pub(crate) async fn watch(settings: &Settings, shared: &Shared) -> Error {
         enrollment: Enrollment::new(settings),
         filters: settings.config.filters(),
         locks: Locks::default(),
+        enrolled: None,
     };
     // The reader fails for the same reason, and reports the error.
     let Ok(mut silence) = Liveness::new(settings) else { return std::future::pending().await };
@@ -182,6 +183,8 @@ struct Tables {
     enrollment: Enrollment,
     filters: Filters,
     locks: Locks,
+    /// The catalog's revision at the last check that left a mirror nothing to retry, and the time of that check.
+    enrolled: Option<(Revision, Instant)>,
 }
 
 impl Tables {
@@ -196,6 +199,13 @@ impl Tables {
             let facts = Facts::load(sql, config, &self.filters).await?;
             report_set_up(settings, &doctor::evaluate(config, &facts));
         }
+        let revision = if config.preset.is_mirror() { Some(Revision::load(sql, version).await?) } else { None };
+        let is_current =
+            |(known, at): &(Revision, Instant)| Some(known) == revision.as_ref() && at.elapsed() < REVISION_LIFETIME;
+        if self.enrolled.as_ref().is_some_and(is_current) {
+            return Ok(None);
+        }
+        self.enrolled = None;
         let Some(before) = shared.published() else { return Ok(None) };
         let name = &config.streaming.publication_name;
         let now = Published::load(sql, name, &self.filters).await?;
@@ -210,8 +220,10 @@ impl Tables {
             }
         }
         shared.set_published(now.clone());
-        if config.preset.is_mirror() {
-            return self.enrollment.enroll(settings, sql, version, &now).await.map(|()| None);
+        if let Some(revision) = revision {
+            self.enrollment.enroll(settings, sql, version, &now).await?;
+            self.enrolled = self.enrollment.is_complete().then(|| (revision, Instant::now()));
+            return Ok(None);
         }
         if self.additions.follows(&now) {
             let mut captured = Publication::new(&config.streaming).candidates(sql, version).await?;

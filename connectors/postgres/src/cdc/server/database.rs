@@ -15,7 +15,7 @@ use crate::{
     table::Table,
 };
 use levada_connector_api::ErrorKind;
-use std::time::Duration;
+use std::{cell::Cell, time::Duration};
 
 /// The first server version that streams uncommitted transactions in parts.
 const PARTS_VERSION: u32 = 140_000;
@@ -38,6 +38,8 @@ pub(crate) struct Database<'a> {
     pub publication: Publication,
     /// The transactions that the first reads of a mirror wait for.
     pub writers: Writers,
+    /// The session of a mirror's last read. A new one for each table would cost the server more than a small table does.
+    pub spare: Cell<Option<Sql>>,
     dialer: Dialer,
     credentials: Credentials,
 }
@@ -49,7 +51,8 @@ impl<'a> Database<'a> {
         let sql = net::connect(config, &dialer, &credentials).await?;
         let version = catalog::server_version(&sql).await?;
         let (slot, publication) = (Slot::new(&config.streaming), Publication::new(&config.streaming));
-        Ok(Self { config, sql, version, slot, publication, writers: Writers::default(), dialer, credentials })
+        let (writers, spare) = Default::default();
+        Ok(Self { config, sql, version, slot, publication, writers, spare, dialer, credentials })
     }
 
     /// Opens a further SQL session.

@@ -48,6 +48,11 @@ impl Enrollment {
         Self { filters: settings.config.filters(), masks: Masks::new(&settings.raw), failed: HashMap::new() }
     }
 
+    /// Whether no table waits for another attempt.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.failed.is_empty()
+    }
+
     /// Sets the missing replica identities, and adds the captured tables to a `filtered` publication. `now` is what it has.
     pub(crate) async fn enroll(&mut self, settings: &Settings, sql: &Sql, version: u32, now: &Published) -> Result<()> {
         let (config, signals) = (&settings.config, settings.config.snapshot.source_table());

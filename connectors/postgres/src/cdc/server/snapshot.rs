@@ -60,7 +60,10 @@ impl SnapshotSession {
     /// Begins the transaction that reads a mirrored table. The lock precedes the snapshot, because a table that is rewritten after
     /// a snapshot looks empty to it. A row that a policy hides would be deleted from the targets, so such a read fails.
     pub(crate) async fn begin_locked(database: &Database<'_>, table: &TableInfo) -> Result<(Self, ReadPoint)> {
-        let session = Self::open(database).await?;
+        let session = match database.spare.take() {
+            Some(sql) if !sql.is_closed() => Self { sql },
+            _ => Self::open(database).await?,
+        };
         let begin = format!(
             "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL row_security = off; \
              SET LOCAL lock_timeout = {MIRROR_LOCK_TIMEOUT_MS}; LOCK TABLE {} IN ACCESS SHARE MODE",
@@ -175,6 +178,13 @@ impl SnapshotSession {
         each: impl AsyncFnMut(Bytes) -> Result<()>,
     ) -> Result<()> {
         self.sql.copy_out(&format!("table {} can't be read", plan.table.id), &statement(plan, range), each).await
+    }
+
+    /// Like [`Self::commit`], but leaves the session to the next [`Self::begin_locked`].
+    pub(crate) async fn commit_and_keep(self, database: &Database<'_>) {
+        if self.sql.execute("the snapshot can't be ended", "COMMIT").await.is_ok() {
+            database.spare.set(Some(self.sql));
+        }
     }
 
     /// Ends the transaction. A failure does no harm, because everything is read.

@@ -2,7 +2,7 @@
 
 use super::context::{Context, wall_time};
 use crate::{
-    catalog::{self, TableId},
+    catalog::{self, Revision, TableId},
     cdc::{
         machine::{Capture, Due, MirrorQuery, MirrorRead, MirrorResponse, MirrorScan, ReadOutcome},
         server::{self, Database, SnapshotSession},
@@ -30,7 +30,7 @@ pub(super) async fn run(
                 database.identify(&database.sql, relation.oid, &mut capture.planner).await?.map(Box::new),
             )
         }
-        MirrorQuery::Scan => MirrorResponse::Scanned(scan(database, capture).await?),
+        MirrorQuery::Scan(known) => MirrorResponse::Scanned(scan(database, capture, known).await?),
         MirrorQuery::Read(oid, moment) => {
             let outcome = Box::pin(read(around, database, capture, oid, moment)).await;
             around.shared.progress.end_snapshot();
@@ -39,9 +39,17 @@ pub(super) async fn run(
     })
 }
 
-async fn scan(database: &Database<'_>, capture: &mut Capture) -> Result<MirrorScan> {
+async fn scan(database: &Database<'_>, capture: &mut Capture, known: Option<Revision>) -> Result<MirrorScan> {
+    // A scan runs only when no read is due.
+    drop(database.spare.take());
+    let (from, revision) = (database.end_of_log().await?.0, Revision::load(&database.sql, database.version).await?);
+    let observation = if known.as_ref() == Some(&revision) { None } else { Some(observe(database, capture).await?) };
+    Ok(MirrorScan { observation, revision, from, until: database.end_of_log().await?.0 })
+}
+
+async fn observe(database: &Database<'_>, capture: &mut Capture) -> Result<Observation> {
     let (Database { config, sql, version, publication, .. }, planner) = (database, &mut capture.planner);
-    let (from, signals) = (database.end_of_log().await?.0, config.snapshot.source_table());
+    let signals = config.snapshot.source_table();
     let is_captured = |id: &TableId| planner.filters().table(&id.schema, &id.name) && signals.as_ref() != Some(id);
     let identities = catalog::identities(sql, *version, publication.name(), true, is_captured).await?;
     let published: HashSet<_> = identities.iter().map(|table| table.oid).collect();
@@ -54,15 +62,14 @@ async fn scan(database: &Database<'_>, capture: &mut Capture) -> Result<MirrorSc
     database.load_new_types(types, planner).await?;
     let tables: Vec<_> = identities.into_iter().map(|table| planner.see(table).0).collect();
     let empty = catalog::empty_relations(sql, &planner.copies.relations_to_probe(&tables)).await?;
-    let observation = Observation {
+    Ok(Observation {
         recreated: catalog::recreated(sql, &planner.copies.successions(&tables)).await?,
         tables,
         unpublished,
         empty,
         replaces_targets: config.preset.replaces_targets,
         ..Observation::default()
-    };
-    Ok(MirrorScan { observation, from, until: database.end_of_log().await?.0 })
+    })
 }
 
 async fn read(
@@ -116,7 +123,7 @@ async fn read(
         read.abandon(capture);
         return if is_retyped { Ok(ReadOutcome::Retyped) } else { Err(error) };
     }
-    session.commit().await;
+    session.commit_and_keep(database).await;
     database.writers.forget(oid);
     progress.end_table(&name);
     read.end(capture, point, wall_time());

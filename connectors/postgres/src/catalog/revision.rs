@@ -1,0 +1,38 @@
+//! Detects cheaply that no table, type or publication has changed, so that an idle mirror does not describe all its tables
+//! every second.
+
+use crate::{error::Result, net::Sql};
+use std::time::Duration;
+
+/// How long an unchanged revision stands in for a scan. A table that was created and dropped during a scan leaves no trace in
+/// the revision, although the scan may have seen it.
+pub(crate) const REVISION_LIFETIME: Duration = Duration::from_secs(60);
+
+/// The catalogs that scans read, without the rows that never matter to them.
+const CATALOGS: [&str; 9] = [
+    "pg_attribute WHERE attrelid >= 16384 AND attnum > 0",
+    "pg_class",
+    "pg_constraint",
+    "pg_enum",
+    "pg_index",
+    "pg_inherits",
+    "pg_namespace",
+    "pg_publication",
+    "pg_publication_rel",
+];
+
+/// A digest of the transactions that have written the rows of the catalogs. DDL inserts, replaces or deletes such rows, whereas
+/// `VACUUM` and `ANALYZE` update them in place.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Revision(String);
+
+impl Revision {
+    /// Reads it. Do so before the queries that it stands for, so that a change in between is not missed.
+    pub(crate) async fn load(sql: &Sql, version: u32) -> Result<Self> {
+        let catalogs = CATALOGS.into_iter().chain((version >= 150_000).then_some("pg_publication_namespace"));
+        let digest = |rows: &str| format!("(SELECT sum(hashtext(xmin::text)) FROM pg_catalog.{rows})");
+        let query = format!("SELECT ROW({})", catalogs.map(digest).collect::<Vec<_>>().join(", "));
+        let row = sql.row("the catalog can't be read", &query).await?;
+        Ok(Self(row.as_ref().and_then(|row| row.get(0)).unwrap_or_default().to_owned()))
+    }
+}
