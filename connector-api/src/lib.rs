@@ -21,6 +21,7 @@ pub mod java_text;
 mod node;
 mod offset;
 mod output;
+pub mod packed;
 mod preview;
 mod problem;
 mod progress;

@@ -2,7 +2,7 @@
 
 use crate::{
     Config, ConnectorContext, ConnectorError, ConnectorInfo, ExactlyOnceSupport, OffsetChange, PreviewLimits, Problem,
-    Progress, Result, SourceBatch, SourceOffset, SourcePartition, SourceRecord,
+    Progress, Result, SourceBatch, SourceOffset, SourcePartition, SourceRecord, packed::PackedBatch,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -247,6 +247,12 @@ pub trait SourceTask: Send {
     /// Returns the next records. Waits for records, but no longer than about `max_wait`; an empty batch means that
     /// there are none yet. `max_wait` is a hint that keeps pause, stop and offset commits prompt.
     fn poll(&mut self, max_wait: Duration) -> Result<SourceBatch>;
+
+    /// [`SourceTask::poll`] with [packed records](crate::packed), which the worker calls instead for a built-in connector.
+    /// A task that overrides this implements `poll` as `self.poll_packed(max_wait).map(PackedBatch::unpack)`.
+    fn poll_packed(&mut self, max_wait: Duration) -> Result<PackedBatch> {
+        self.poll(max_wait).map(PackedBatch::from)
+    }
 
     /// [`SourceTask::poll`] in the [batch layout](crate::abi::batch), for a host that only forwards it. An empty result
     /// is an empty batch.

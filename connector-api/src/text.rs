@@ -16,9 +16,7 @@ impl Str {
     /// Wraps `bytes` if they are valid UTF-8, and otherwise returns them.
     #[inline]
     pub fn from_utf8(bytes: Bytes) -> Result<Self, Bytes> {
-        // Below 64 bytes, `simdutf8` calls the standard library's slower check.
-        let is_valid = (bytes.len() < 64 && bytes.is_ascii()) || simdutf8::basic::from_utf8(&bytes).is_ok();
-        if is_valid { Ok(Self(bytes)) } else { Err(bytes) }
+        if is_utf8(&bytes) { Ok(Self(bytes)) } else { Err(bytes) }
     }
 
     /// The slice `start..end` of this text. `None` unless both lie on character boundaries.
@@ -46,6 +44,12 @@ impl Str {
     pub fn into_bytes(self) -> Bytes {
         self.0
     }
+}
+
+#[inline]
+pub(crate) fn is_utf8(bytes: &[u8]) -> bool {
+    // Below 64 bytes, `simdutf8` calls the standard library's slower check.
+    (bytes.len() < 64 && bytes.is_ascii()) || simdutf8::basic::from_utf8(bytes).is_ok()
 }
 
 impl Deref for Str {

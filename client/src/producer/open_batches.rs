@@ -54,6 +54,7 @@ impl TopicState {
                 let index = usize::try_from(partition).ok().filter(|index| *index < count);
                 index.ok_or_else(|| ClientError::UnknownPartition { topic: self.name.to_string(), partition })
             }
+            (None, Some(_)) if count == 1 => Ok(0),
             (None, Some(key)) => Ok(partitioner::partition_of(key, count as i32) as usize),
             (None, None) => Ok(self.sticky),
         }

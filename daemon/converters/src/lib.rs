@@ -24,6 +24,7 @@ pub use dry_run::{Unregistered, create_dry_run};
 pub use error::ConvertError;
 pub(crate) use json::DecimalFormat;
 pub use json::JsonConverter;
+pub use levada_formats::row_program::RowEncoder;
 pub use levada_java::values::SchemaAndValue;
 pub use plugin::{PluginConverter, RecordPart, raw_headers, serialized_bytes, serialized_header, serialized_value};
 pub(crate) use primitive::{PrimitiveConverter, PrimitiveKind};
@@ -32,7 +33,7 @@ pub(crate) use simple_header::SimpleHeaderConverter;
 pub(crate) use string::StringConverter;
 
 use bytes::Bytes;
-use levada_connector_api::{Header, RawHeader, Schema, Value};
+use levada_connector_api::{Header, RawHeader, Schema, Value, packed::Part};
 use std::sync::Arc;
 
 /// Converts keys or values. Shared by all tasks of a connector.
@@ -50,6 +51,14 @@ pub trait Converter: Send + Sync {
         value: &'a Value,
         scratch: &'a mut Vec<u8>,
     ) -> Result<Option<&'a [u8]>, ConvertError>;
+
+    /// An encoder for the packed records of one template, whose key or value is the struct `part`. It writes the same
+    /// bytes as [`Converter::from_connect`], and needs no [`Converter::header`]. `None` if the converter has none, or
+    /// has not converted a value of this topic and schema yet. The call never blocks.
+    fn row_encoder(&self, topic: &str, schema: &Arc<Schema>, part: &Part) -> Option<Box<dyn RowEncoder>> {
+        let _ = (topic, schema, part);
+        None
+    }
 
     /// Deserializes a value, sharing the input bytes where possible.
     fn to_connect(&self, topic: &str, bytes: Option<Bytes>) -> Result<SchemaAndValue, ConvertError>;

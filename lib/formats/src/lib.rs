@@ -24,6 +24,7 @@ mod native_type;
 mod parquet;
 mod read;
 mod read_limits;
+pub mod row_program;
 pub mod slot;
 pub mod text;
 pub mod typing;

@@ -1,6 +1,7 @@
 //! Transforms, converts and appends one source record, and applies `errors.*` to failures.
 
 mod headers;
+mod packed;
 mod staged;
 
 use super::{SourceTaskSpec, topics};
@@ -8,8 +9,9 @@ use crate::task::{ErrorPolicy, FailedRecord, SharedTaskState, Stage, TaskFailure
 use crate::validate::reserved_topic_text;
 use headers::Converted;
 use levada_bus::{BusError, BusProducer, ProducerRecord};
-use levada_connector_api::{ConnectorError, RawHeader, Schema, SourceRecord, Value};
+use levada_connector_api::{ConnectorError, RawHeader, Schema, SourceRecord, Value, packed::PolledRecord};
 use levada_converters::{ConvertError, Converter, raw_headers, serialized_bytes};
+use packed::{Converters, Templates};
 use staged::Prepared;
 use std::{collections::VecDeque, sync::Arc};
 
@@ -33,8 +35,8 @@ pub(super) struct RecordSender {
     key: Vec<u8>,
     value: Vec<u8>,
     headers: Converted,
-    active_topic: Option<Arc<str>>,
-    active_count: u64,
+    templates: Templates,
+    topics: TopicCount,
     /// The states of the prepared records that are not sent yet.
     prepared: VecDeque<Prepared>,
 }
@@ -46,7 +48,7 @@ impl RecordSender {
         &mut self,
         shared: &SharedTaskState,
         spec: &mut SourceTaskSpec,
-        records: &mut Vec<SourceRecord>,
+        records: &mut Vec<PolledRecord>,
     ) -> Result<(), TaskFailure> {
         self.prepared = staged::prepare(shared, spec, records)?;
         Ok(())
@@ -58,9 +60,24 @@ impl RecordSender {
         shared: &SharedTaskState,
         spec: &mut SourceTaskSpec,
         producer: &mut dyn BusProducer,
-        record: SourceRecord,
+        record: PolledRecord,
         now: i64,
     ) -> Result<Sent, TaskFailure> {
+        let converters =
+            Converters { key: &*spec.key_converter, value: &*spec.value_converter, header: &*spec.header_converter };
+        // `prepare` has unpacked the records if a plugin has a stage.
+        if let PolledRecord::Packed(template, row) = &record
+            && spec.transforms.is_empty()
+            && !self.is_reserved(spec, &template.topic)
+            && let Some((key, value, headers)) = self.templates.serialize(converters, template, row)
+        {
+            let topic = &template.topic;
+            let outgoing = ProducerRecord { topic, partition: None, key, value, timestamp: Some(now), headers };
+            let sent = append(shared, spec, producer, outgoing)?;
+            self.topics.count(shared, topic, sent);
+            return Ok(sent);
+        }
+        let record = record.unpack();
         let (record, is_serialized) = match self.prepared.pop_front() {
             None if spec.transforms.is_empty() => (record, false),
             None => match transform(shared, spec, record)? {
@@ -78,8 +95,7 @@ impl RecordSender {
         };
         let (topic, key_schema, value_schema) =
             (&record.topic, record.key_schema.as_ref(), record.value_schema.as_ref());
-        let is_active = self.active_topic.as_ref().is_some_and(|active| Arc::ptr_eq(active, topic));
-        if !is_active && spec.options.reserved_topics.iter().any(|reserved| **reserved == **topic) {
+        if self.is_reserved(spec, topic) {
             let error = ConnectorError::data(reserved_topic_text(topic));
             return give_up(shared, spec, Stage::KafkaProduce, "producer", (topic, record.partition), &error);
         }
@@ -117,68 +133,108 @@ impl RecordSender {
         };
         let outgoing = ProducerRecord {
             topic,
-            // Partitions that are added while the task runs stay empty.
-            partition: if spec.options.needs_total_order { Some(0) } else { record.partition },
+            partition: record.partition,
             key,
             value,
             timestamp: Some(record.timestamp.unwrap_or(now)),
             headers,
         };
-        let mut is_refreshed = false;
-        let batch = loop {
-            match producer.append(outgoing) {
-                Ok(batch) => break batch,
-                Err(BusError::UnknownTopic { .. }) => {
-                    if !topics::ensure(shared, &spec.options, producer, topic)? {
-                        return Ok(Sent::Stopping);
-                    }
-                }
-                Err(error @ BusError::RecordTooLarge { .. }) => {
-                    let text = format!(
-                        "the record{} can't be produced: it exceeds the topic's maximum message size; raise the topic's \
-                         max.message.bytes, or topic.creation.default.max.message.bytes for new topics",
-                        key.map_or_else(|| " without a key".to_owned(), |key| format!(" with the key {}", shown(key)))
-                    );
-                    let error = ConnectorError::data(text).caused_by(error);
-                    return give_up(shared, spec, Stage::KafkaProduce, "producer", (topic, record.partition), &error);
-                }
-                Err(BusError::UnknownPartition { .. }) if !is_refreshed => {
-                    is_refreshed = true;
-                    if shared.wait_or_stop(producer.refresh_topic(topic)).is_none() {
-                        return Ok(Sent::Stopping);
-                    }
-                }
-                Err(error @ BusError::UnknownPartition { .. }) => {
-                    let error = ConnectorError::data("the record can't be produced").caused_by(error);
-                    return give_up(shared, spec, Stage::KafkaProduce, "producer", (topic, record.partition), &error);
-                }
-                Err(error) => return Err(TaskFailure::bus("could not produce", &error)),
-            }
-        };
-        if is_active {
-            self.active_count += 1;
-        } else {
-            self.count_topics(shared);
-            (self.active_topic, self.active_count) = (Some(record.topic), 1);
-        }
-        Ok(Sent::Appended(batch))
+        let sent = append(shared, spec, producer, outgoing)?;
+        self.topics.count(shared, topic, sent);
+        Ok(sent)
+    }
+
+    fn is_reserved(&self, spec: &SourceTaskSpec, topic: &Arc<str>) -> bool {
+        !self.topics.is_active(topic) && spec.options.reserved_topics.iter().any(|reserved| **reserved == **topic)
     }
 
     /// Frees the buffers once the task is idle.
     pub(super) fn release_idle_memory(&mut self) {
         (self.key, self.value) = (Vec::new(), Vec::new());
         self.headers = Converted::default();
+        self.templates = Templates::default();
         self.prepared = VecDeque::new();
     }
 
     /// Brings the counters per topic up to date; called after each batch.
     pub(super) fn count_topics(&mut self, shared: &SharedTaskState) {
-        if self.active_count == 0 {
+        self.topics.report(shared);
+    }
+}
+
+/// Counts consecutive records of one topic, so that the shared counters are not updated for each record.
+#[derive(Default)]
+struct TopicCount {
+    topic: Option<Arc<str>>,
+    count: u64,
+}
+
+impl TopicCount {
+    fn is_active(&self, topic: &Arc<str>) -> bool {
+        self.topic.as_ref().is_some_and(|active| Arc::ptr_eq(active, topic))
+    }
+
+    #[inline]
+    fn count(&mut self, shared: &SharedTaskState, topic: &Arc<str>, sent: Sent) {
+        if !matches!(sent, Sent::Appended(_)) {
             return;
         }
-        let Some(topic) = &self.active_topic else { return };
-        if shared.metrics.count_topic(topic, std::mem::take(&mut self.active_count)) {
+        if !self.is_active(topic) {
+            self.report(shared);
+            self.topic = Some(Arc::clone(topic));
+        }
+        self.count += 1;
+    }
+
+    fn report(&mut self, shared: &SharedTaskState) {
+        let Some(topic) = self.topic.as_ref().filter(|_| self.count > 0) else { return };
+        if shared.metrics.count_topic(topic, std::mem::take(&mut self.count)) {
             shared.topic_active(topic);
+        }
+    }
+}
+
+/// Passes a serialized record to the producer, and creates its topic if necessary.
+#[inline]
+fn append(
+    shared: &SharedTaskState,
+    spec: &SourceTaskSpec,
+    producer: &mut dyn BusProducer,
+    record: ProducerRecord<'_>,
+) -> Result<Sent, TaskFailure> {
+    let ProducerRecord { topic, partition, key, .. } = record;
+    // Partitions that are added while the task runs stay empty.
+    let outgoing =
+        ProducerRecord { partition: if spec.options.needs_total_order { Some(0) } else { partition }, ..record };
+    let mut is_refreshed = false;
+    loop {
+        match producer.append(outgoing) {
+            Ok(batch) => return Ok(Sent::Appended(batch)),
+            Err(BusError::UnknownTopic { .. }) => {
+                if !topics::ensure(shared, &spec.options, producer, topic)? {
+                    return Ok(Sent::Stopping);
+                }
+            }
+            Err(error @ BusError::RecordTooLarge { .. }) => {
+                let text = format!(
+                    "the record{} can't be produced: it exceeds the topic's maximum message size; raise the topic's \
+                         max.message.bytes, or topic.creation.default.max.message.bytes for new topics",
+                    key.map_or_else(|| " without a key".to_owned(), |key| format!(" with the key {}", shown(key)))
+                );
+                let error = ConnectorError::data(text).caused_by(error);
+                return give_up(shared, spec, Stage::KafkaProduce, "producer", (topic, partition), &error);
+            }
+            Err(BusError::UnknownPartition { .. }) if !is_refreshed => {
+                is_refreshed = true;
+                if shared.wait_or_stop(producer.refresh_topic(topic)).is_none() {
+                    return Ok(Sent::Stopping);
+                }
+            }
+            Err(error @ BusError::UnknownPartition { .. }) => {
+                let error = ConnectorError::data("the record can't be produced").caused_by(error);
+                return give_up(shared, spec, Stage::KafkaProduce, "producer", (topic, partition), &error);
+            }
+            Err(error) => return Err(TaskFailure::bus("could not produce", &error)),
         }
     }
 }

@@ -20,7 +20,7 @@ use crate::{
     },
 };
 use levada_bus::{AckReport, BusProducer, ProduceFailure};
-use levada_connector_api::{Checkpoint, ConnectorError, ErrorKind, SourceBatch, SourceTask, TransactionEnd};
+use levada_connector_api::{Checkpoint, ConnectorError, ErrorKind, SourceTask, TransactionEnd, packed::PackedBatch};
 use levada_env::{Instant, memory, time};
 use std::{
     sync::{
@@ -44,7 +44,7 @@ const POLLS_BEFORE_SUSPENSION: u32 = 2;
 const MIN_RECORDS_TO_POLL_AHEAD: usize = 100;
 
 /// A batch, and the ends of transactions that the task has defined in it.
-type Batch = (SourceBatch, Vec<TransactionEnd>);
+type Batch = (PackedBatch, Vec<TransactionEnd>);
 /// The result of a poll, and its duration.
 type Polled = (Result<Batch, ConnectorError>, Duration);
 
@@ -366,7 +366,7 @@ impl Runner {
 
     /// Passes a batch's records to the producer and its checkpoints to [`SubmittedRecords`], in their original order.
     /// Skipped records count as acknowledged.
-    fn send(&mut self, mut batch: SourceBatch, ends: Vec<TransactionEnd>) -> Result<(), TaskFailure> {
+    fn send(&mut self, mut batch: PackedBatch, ends: Vec<TransactionEnd>) -> Result<(), TaskFailure> {
         self.sender.prepare(&self.shared, &mut self.spec, &mut batch.records)?;
         let mut ends = ends.into_iter().peekable();
         let now = self.shared.runtime.clock.wall_ms();
@@ -541,6 +541,7 @@ impl Runner {
 
 fn timed_poll(task: &mut dyn SourceTask, wait: Duration, has_ends: bool) -> Polled {
     let started = Instant::now();
-    let polled = task.poll(wait).map(|batch| (batch, if has_ends { task.take_transaction_ends() } else { Vec::new() }));
+    let polled =
+        task.poll_packed(wait).map(|batch| (batch, if has_ends { task.take_transaction_ends() } else { Vec::new() }));
     (polled, started.elapsed())
 }

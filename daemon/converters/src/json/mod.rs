@@ -8,17 +8,18 @@ pub(super) mod direct;
 mod envelope;
 mod plan;
 pub(super) mod read;
+mod rows;
 mod schema;
 pub(super) mod tree;
 pub(super) mod write;
 
 use super::{
-    ConvertError, Converter, HeaderConverter, SchemaAndValue,
+    ConvertError, Converter, HeaderConverter, RowEncoder, SchemaAndValue,
     detect::{looks_like, looks_like_json},
 };
 use bytes::Bytes;
 use cache::SchemaCache;
-use levada_connector_api::{Config, Header, Schema, SchemaType, Value};
+use levada_connector_api::{Config, Header, Schema, SchemaType, Value, packed::Part};
 use levada_formats::limits::ValueCount;
 use plan::Plan;
 use std::sync::Arc;
@@ -244,6 +245,10 @@ impl Converter for JsonConverter {
         scratch: &'a mut Vec<u8>,
     ) -> Result<Option<&'a [u8]>, ConvertError> {
         Ok(if self.write(schema, value, scratch)? { Some(scratch) } else { None })
+    }
+
+    fn row_encoder(&self, _topic: &str, schema: &Arc<Schema>, part: &Part) -> Option<Box<dyn RowEncoder>> {
+        Some(Box::new(rows::program(schema, part, self.style(), self.options.schemas_enable)?))
     }
 
     fn to_connect(&self, _topic: &str, bytes: Option<Bytes>) -> Result<SchemaAndValue, ConvertError> {

@@ -3,7 +3,8 @@
 
 use super::write::{Style, fits, text};
 use crate::{ConvertError, DecimalFormat};
-use levada_connector_api::{Schema, SchemaType, Struct, Value, schema::logical};
+use levada_connector_api::{Schema, SchemaType, Struct, Value, packed::Cell, schema::logical};
+use levada_formats::{json_value::write_base64, row_program::WriteCell};
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -40,7 +41,14 @@ pub(super) struct Plan {
 struct Field {
     /// The preceding comma, the quoted name and the colon.
     name: Box<[u8]>,
+    value: ValuePlan,
+}
+
+/// The plan for the values of one field.
+#[derive(Debug)]
+pub(super) struct ValuePlan {
     schema: Arc<Schema>,
+    style: Style,
     /// Whether a null is written as null.
     nullable: bool,
     form: Form,
@@ -66,13 +74,7 @@ impl Plan {
             let mut name = if index > 0 { vec![b','] } else { Vec::new() };
             text(&field.name, &mut name);
             name.push(b':');
-            let replaced = style.replace_null_with_default && field.schema.default.is_some();
-            Field {
-                name: name.into(),
-                nullable: field.schema.optional && !replaced,
-                form: Form::of(&field.schema, style, depth + 1, room),
-                schema: Arc::clone(&field.schema),
-            }
+            Field { name: name.into(), value: ValuePlan::new(&field.schema, style, depth + 1, room) }
         };
         let fields = schema.fields.iter().enumerate().map(field).collect();
         Arc::new(Self {
@@ -106,19 +108,7 @@ impl Plan {
         out.push(b'{');
         for (index, (field, value)) in self.fields.iter().zip(&value.values).enumerate() {
             out.extend_from_slice(&field.name);
-            let written = match (&field.form, value) {
-                (_, Value::Null) if field.nullable => {
-                    out.extend_from_slice(b"null");
-                    Ok(())
-                }
-                (Form::Plain(SchemaType::String), Value::String(value)) => {
-                    text(value, out);
-                    Ok(())
-                }
-                (Form::Plain(kind), value) if fits(*kind, value) => self.style.schemaless(value, out),
-                (Form::Struct(plan), Value::Struct(value)) => plan.nested(value, out),
-                (_, value) => self.style.value(value, Some(&field.schema), out),
-            };
+            let written = field.value.write_value(value, out);
             written.map_err(|error| error.within(self.schema.fields.get(index).map_or("", |field| &field.name)))?;
         }
         out.push(b'}');
@@ -147,6 +137,44 @@ impl Plan {
             None => Shared::Seen(Arc::downgrade(value)),
         };
         Ok(())
+    }
+}
+
+impl ValuePlan {
+    /// Builds the plan for a cell of packed records.
+    pub(super) fn of(schema: &Arc<Schema>, style: Style) -> Self {
+        Self::new(schema, style, 0, &mut { MAX_FIELDS })
+    }
+
+    fn new(schema: &Arc<Schema>, style: Style, depth: usize, room: &mut usize) -> Self {
+        let replaced = style.replace_null_with_default && schema.default.is_some();
+        let form = Form::of(schema, style, depth, room);
+        Self { schema: Arc::clone(schema), style, nullable: schema.optional && !replaced, form }
+    }
+
+    #[inline]
+    fn write_value(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), ConvertError> {
+        match (&self.form, value) {
+            (_, Value::Null) if self.nullable => out.extend_from_slice(b"null"),
+            (Form::Plain(SchemaType::String), Value::String(value)) => text(value, out),
+            (Form::Plain(kind), value) if fits(*kind, value) => return self.style.schemaless(value, out),
+            (Form::Struct(plan), Value::Struct(value)) => return plan.nested(value, out),
+            (_, value) => return self.style.value(value, Some(&self.schema), out),
+        }
+        Ok(())
+    }
+}
+
+impl WriteCell for ValuePlan {
+    #[inline]
+    fn write(&self, cell: Cell<'_>, out: &mut Vec<u8>) -> bool {
+        match (&self.form, cell) {
+            (Form::Plain(SchemaType::String), Cell::Text(value)) => text(value, out),
+            (Form::Plain(SchemaType::Bytes), Cell::Bytes(bytes)) => write_base64(bytes, out),
+            (_, Cell::Value(value)) => return self.write_value(value, out).is_ok(),
+            _ => return self.style.value(&cell.to_value(), Some(&self.schema), out).is_ok(),
+        }
+        true
     }
 }
 
@@ -233,7 +261,7 @@ mod tests {
     fn a_different_shared_struct_is_not_served_from_the_cache() {
         let schema = schema();
         let plan = Plan::of(&schema, STYLE);
-        let Form::Struct(nested) = &plan.fields[4].form else { panic!() };
+        let Form::Struct(nested) = &plan.fields[4].value.form else { panic!() };
         let block = |text: &str| {
             Arc::new(Struct { schema: Arc::clone(&schema.fields[4].schema), values: vec![Value::string(text)] })
         };
@@ -253,7 +281,7 @@ mod tests {
     fn large_or_unrepeated_structs_are_not_cached() {
         let schema = schema();
         let plan = Plan::of(&schema, STYLE);
-        let Form::Struct(nested) = &plan.fields[4].form else { panic!() };
+        let Form::Struct(nested) = &plan.fields[4].value.form else { panic!() };
         let text = "x".repeat(MAX_SHARED_BYTES);
         let large = Struct { schema: Arc::clone(&schema.fields[4].schema), values: vec![Value::string(text)] };
         let large = Arc::new(large);
@@ -272,7 +300,7 @@ mod tests {
             schema = Arc::new(Schema::structure(two).optional());
         }
         fn fields(plan: &Plan) -> usize {
-            let nested = |field: &Field| match &field.form {
+            let nested = |field: &Field| match &field.value.form {
                 Form::Struct(plan) => 1 + fields(plan),
                 _ => 1,
             };

@@ -1,9 +1,9 @@
 //! `io.confluent.connect.avro.AvroConverter`.
 
 use super::{Format, ReadValue, WriteValue, options::flag, registry::Known};
-use crate::{ConvertError, SchemaAndValue};
+use crate::{ConvertError, RowEncoder, SchemaAndValue};
 use bytes::Bytes;
-use levada_connector_api::{Config, Schema, Value};
+use levada_connector_api::{Config, Schema, Value, packed::Part};
 use levada_formats::avro::{AvroMapping, AvroPlan, AvroSchema, avro_schema};
 use levada_registry::{Content, SchemaType};
 
@@ -61,6 +61,10 @@ impl Format for AvroFormat {
 impl WriteValue for AvroPlan {
     fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), ConvertError> {
         Ok(Self::write(self, value, out)?)
+    }
+
+    fn row_encoder(&self, prefix: &[u8], part: &Part) -> Option<Box<dyn RowEncoder>> {
+        Self::row_encoder(self, prefix, part)
     }
 }
 

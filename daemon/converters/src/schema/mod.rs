@@ -25,11 +25,11 @@ pub(crate) use protobuf::ProtobufFormat;
 pub(crate) use registry::of_config as registry_of;
 pub use registry::{BuiltinRegistry, Known, Registry};
 
-use super::{ConvertError, Converter, SchemaAndValue};
+use super::{ConvertError, Converter, RowEncoder, SchemaAndValue};
 use bytes::Bytes;
 use cache::Cache;
 use framing::{Id, Placement};
-use levada_connector_api::{Config, RawHeader, Schema, Value};
+use levada_connector_api::{Config, RawHeader, Schema, Value, packed::Part};
 use levada_registry::{Content, SchemaType};
 use options::{Choice, Options};
 use rules::Direction;
@@ -64,6 +64,11 @@ pub(crate) trait WriteValue: Send + Sync {
 
     /// Appends a value after the schema id.
     fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), ConvertError>;
+
+    /// An encoder for packed records that begin with `prefix`, if the format has one.
+    fn row_encoder(&self, _prefix: &[u8], _part: &Part) -> Option<Box<dyn RowEncoder>> {
+        None
+    }
 }
 
 /// Reads values of one schema.
@@ -236,6 +241,15 @@ impl<F: Format> Converter for SchemaConverter<F> {
         scratch.extend_from_slice(&writer.prefix);
         writer.value.write(value, scratch)?;
         Ok(Some(scratch))
+    }
+
+    fn row_encoder(&self, topic: &str, schema: &Arc<Schema>, part: &Part) -> Option<Box<dyn RowEncoder>> {
+        // An encoder would outlive a writer that expires.
+        if self.options.latest_life().is_some() || self.options.placement != Placement::Prefix {
+            return None;
+        }
+        let writer = self.writers.get(&(Arc::as_ptr(schema) as usize), topic)?;
+        writer.value.row_encoder(&writer.prefix, part)
     }
 
     fn to_connect(&self, topic: &str, bytes: Option<Bytes>) -> Result<SchemaAndValue, ConvertError> {

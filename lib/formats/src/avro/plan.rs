@@ -3,6 +3,8 @@
 //! The Avro schema need not be derived from the Connect schema: fields are matched by name, extra Avro fields get their
 //! defaults, and numbers may be widened.
 
+mod rows;
+
 use super::{
     AvroMapping, UNION,
     encode::{block, bytes, long},
@@ -20,14 +22,14 @@ use std::{collections::HashMap, sync::Arc};
 pub struct AvroPlan(Step);
 
 /// What is written for a value.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Step {
     what: What,
     /// The value that replaces a null.
     default: Option<Value>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum What {
     Boolean,
     /// An `int` or `long`, from any integer type.
@@ -59,7 +61,7 @@ enum What {
 }
 
 /// A field of an Avro record.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Slot {
     /// The struct's field with this index and name.
     Field(usize, Str, Step),

@@ -11,4 +11,4 @@ mod write;
 pub use string::{unescaped_len, write_jackson_string};
 pub use style::{Decimals, JsonStyle, Maps, Notation};
 pub use validate::{fits, type_name};
-pub use write::JsonError;
+pub use write::{JsonError, write_base64};

@@ -79,14 +79,14 @@ impl JsonStyle {
 
     fn bytes(&self, bytes: &[u8], schema: Option<&Schema>, out: &mut Vec<u8>) -> Written {
         match (self.decimals, schema.filter(|schema| schema.name.as_deref() == Some(logical::DECIMAL))) {
-            (Decimals::Base64, _) | (_, None) => base64(bytes, out),
+            (Decimals::Base64, _) | (_, None) => write_base64(bytes, out),
             (Decimals::Number { default_scale }, Some(schema)) => {
                 match schema.scale().or(default_scale).and_then(|scale| java_text::decimal(bytes, scale)) {
                     Some(number) => out.extend_from_slice(number.as_bytes()),
                     None if self.validate => {
                         return Err(JsonError::new("a Decimal has more digits than can be written"));
                     }
-                    None => base64(bytes, out),
+                    None => write_base64(bytes, out),
                 }
             }
             (Decimals::String(write), Some(schema)) => {
@@ -236,7 +236,8 @@ fn serialize<T: serde::Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
     let _ = serde_json::to_writer(out, value);
 }
 
-fn base64(bytes: &[u8], out: &mut Vec<u8>) {
+/// Appends bytes as a Base64 string in quotes.
+pub fn write_base64(bytes: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
     let start = out.len();
     out.resize(start + bytes.len().div_ceil(3) * 4, 0);

@@ -7,7 +7,7 @@ use crate::{
     task::{SharedTaskState, Stage, TaskFailure},
 };
 use bytes::Bytes;
-use levada_connector_api::{Header, SourceRecord, Value};
+use levada_connector_api::{Header, SourceRecord, Value, packed::PolledRecord};
 use levada_converters::{serialized_header, serialized_value};
 use levada_plugin_host::{StageFailure, Withheld};
 use std::{collections::VecDeque, sync::Arc};
@@ -28,20 +28,22 @@ pub(super) enum Prepared {
 pub(super) fn prepare(
     shared: &SharedTaskState,
     spec: &mut SourceTaskSpec,
-    records: &mut Vec<SourceRecord>,
+    records: &mut Vec<PolledRecord>,
 ) -> Result<VecDeque<Prepared>, TaskFailure> {
     let serializes =
         [spec.key_converter.as_plugin(), spec.value_converter.as_plugin(), spec.header_converter.as_plugin()]
             .iter()
             .any(Option::is_some);
-    let has_markers = records.iter().any(Withheld::is_marker);
+    let has_markers =
+        records.iter().any(|record| matches!(record, PolledRecord::Plain(record) if Withheld::is_marker(record)));
     let is_staged =
         serializes || has_markers || spec.transforms.iter_mut().any(|transform| transform.as_batch_link().is_some());
-    let Some(first) = records.first().filter(|_| is_staged) else { return Ok(VecDeque::new()) };
+    let Some(first) = records.first_mut().filter(|_| is_staged) else { return Ok(VecDeque::new()) };
     // Checkpoints refer to records by index, so a record that is not sent leaves this placeholder.
-    let placeholder = SourceRecord::new(Arc::clone(&first.topic), Value::Null);
+    let placeholder = SourceRecord::new(Arc::clone(&first.to_mut().topic), Value::Null).into();
     let count = records.len();
-    let mut batch = StagedBatch::new(shared, spec.options.errors, std::mem::take(records));
+    let unpacked = std::mem::take(records).into_iter().map(PolledRecord::unpack).collect();
+    let mut batch = StagedBatch::new(shared, spec.options.errors, unpacked);
     records.resize(count, placeholder);
     if has_markers {
         batch.settle_early(withheld);
@@ -57,7 +59,7 @@ pub(super) fn prepare(
     }
     let prepared = batch.finish().into_iter().zip(records).map(|(fate, slot)| match fate {
         Fate::Passed(record) => {
-            *slot = record;
+            *slot = record.into();
             if serializes { Prepared::Serialized } else { Prepared::Transformed }
         }
         Fate::Dropped => Prepared::Dropped,
