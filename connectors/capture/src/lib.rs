@@ -15,5 +15,6 @@ pub mod pattern;
 pub mod progress;
 pub mod queue;
 pub mod repair;
+pub mod row_event;
 pub mod signal;
 pub mod transaction;

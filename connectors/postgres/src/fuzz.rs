@@ -5,7 +5,7 @@ use crate::{
     datatype::{Codec, Decode, Kind, Placeholder, TypeInfo, TypeRegistry},
     pgoutput::{Cell, Message, Piece, Tuple},
 };
-use levada_connector_api::{Bytes, Config, ConnectorConfig};
+use levada_connector_api::{Bytes, Config, ConnectorConfig, packed::Row};
 use std::sync::LazyLock;
 
 const TYPES: &str = "bool int2 int4 int8 float4 float8 text bytea varbit numeric money date time timetz timestamp timestamptz \
@@ -70,7 +70,7 @@ fn decode(mut row: Tuple<'_>) {
         if let Cell::Text(text) = cell {
             let text = Bytes::copy_from_slice(text);
             for decoder in &*DECODERS {
-                let _ = decoder.decode(&text, &text);
+                let _ = decoder.push(&text, &text, &mut Row::default());
             }
         }
     }

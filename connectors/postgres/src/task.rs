@@ -10,7 +10,7 @@ use crate::{
 };
 use levada_connector_api::{
     Config, ConnectorConfig, ConnectorError, Result, SourceBatch, SourceOffset, SourcePartition, SourceTask,
-    SourceTaskContext,
+    SourceTaskContext, packed::PackedBatch,
 };
 use levada_connector_capture::queue::Popped;
 use std::{sync::Arc, time::Duration};
@@ -60,6 +60,10 @@ impl SourceTask for PostgresSourceTask {
     }
 
     fn poll(&mut self, max_wait: Duration) -> Result<SourceBatch> {
+        self.poll_packed(max_wait).map(PackedBatch::unpack)
+    }
+
+    fn poll_packed(&mut self, max_wait: Duration) -> Result<PackedBatch> {
         let running = self.running.as_mut().ok_or_else(|| ConnectorError::fatal("poll before start"))?;
         let mut left = max_wait;
         loop {
@@ -74,7 +78,7 @@ impl SourceTask for PostgresSourceTask {
             }
             left = left.saturating_sub(nap);
             if left.is_zero() || running.settings.context.cancelled() {
-                return Ok(running.with_histories(SourceBatch::default()));
+                return Ok(running.with_histories(PackedBatch::default()));
             }
         }
     }
@@ -99,7 +103,7 @@ impl SourceTask for PostgresSourceTask {
 
 impl Running {
     /// Adds the changed histories of tables to a batch. They precede its position, which may already be past their changes.
-    fn with_histories(&self, mut batch: SourceBatch) -> SourceBatch {
+    fn with_histories(&self, mut batch: PackedBatch) -> PackedBatch {
         if self.handover.is_covered() {
             batch.checkpoints.splice(..0, self.settings.table_changes.take_checkpoints(batch.records.len()));
         }
@@ -116,11 +120,11 @@ impl Running {
     }
 
     /// The reader has ended. The next poll starts another one, if the runtime tries again.
-    fn ended(&mut self, end: Result<(), Error>) -> Result<SourceBatch> {
+    fn ended(&mut self, end: Result<(), Error>) -> Result<PackedBatch> {
         self.reader = None;
         match end {
             Err(Error::Stopped) if self.settings.context.cancelled() => Err(ConnectorError::cancelled()),
-            Ok(()) | Err(Error::Stopped) => Ok(SourceBatch::default()),
+            Ok(()) | Err(Error::Stopped) => Ok(PackedBatch::default()),
             Err(error) => Err(self.handover.failed(error)),
         }
     }

@@ -10,7 +10,7 @@ use crate::{
     config::SourceConfig,
     error::{Error, Result},
 };
-use levada_connector_api::{Config, PreviewLimits, SourceRecord};
+use levada_connector_api::{Config, PreviewLimits, SourceRecord, packed::PolledRecord};
 use levada_connector_kit::preview::Collector;
 use std::time::Duration;
 
@@ -107,6 +107,6 @@ async fn copy(
 
 fn collect(capture: &mut Capture, collector: &mut Collector) -> Result<()> {
     capture.output.notices.clear();
-    collector.extend(std::mem::take(&mut capture.output.batch).records);
+    collector.extend(std::mem::take(&mut capture.output.batch).records.into_iter().map(PolledRecord::unpack));
     if collector.is_done() { Err(Error::Stopped) } else { Ok(()) }
 }

@@ -18,6 +18,7 @@ use crate::{
 };
 use levada_connector_api::{
     self as api, Bytes, Config, ConnectorConfig, ConnectorError, SourceOffset, SourceRecord,
+    packed::PolledRecord,
     verify::{Column, Kind, Row, SourceCheck, SourceTable, StoredOffsets, Symptom},
 };
 use levada_connector_capture::repair;
@@ -207,13 +208,13 @@ impl SourceCheck for Verifier {
             let decoded = table.decode_line(line).map_err(|error| Error::Data(error.to_string()))?;
             let mut row = Row::with_capacity(names.len(), line.len());
             split_line(line, &mut row);
-            each(output.emitter.read(table, decoded, &moment), row)
+            each(output.emitter.read(table, decoded, &moment).unpack(), row)
         })
     }
 
     fn example(&mut self, name: &str) -> api::Result<SourceRecord> {
         let (moment, (_, table)) = (moment(&mut self.capture), find(&self.tables, name)?);
-        Ok(self.capture.output.emitter.read(table, table.blank_row(), &moment))
+        Ok(self.capture.output.emitter.read(table, table.blank_row(), &moment).unpack())
     }
 
     fn reread(&mut self, name: &str, keys: &[Vec<String>]) -> api::Result<Vec<Vec<SourceRecord>>> {
@@ -224,7 +225,7 @@ impl SourceCheck for Verifier {
             let is_absent = take_absence(&mut line);
             let row = table.decode_line(&line).map_err(|error| Error::Data(error.to_string()))?;
             emit_repair(table, row, is_absent, &moment, output);
-            events.push(std::mem::take(&mut output.batch).records);
+            events.push(std::mem::take(&mut output.batch).records.into_iter().map(PolledRecord::unpack).collect());
             Ok(())
         };
         let read = async { open(config).await?.sql.copy_out("rows can't be read again", &statement, take).await };

@@ -3,8 +3,11 @@
 use super::{DecodeError, array, geometry, hstore, interval::Interval, numeric, time, time::Moment, time::Unit};
 use crate::config::BinaryMode;
 use base64::{Engine, engine::general_purpose as base64s};
-use levada_connector_api::{Bytes, Schema, Str, Value};
+use levada_connector_api::{Bytes, Schema, Str, Value, packed::Row};
 use std::sync::Arc;
+
+/// The longest text that is copied into a row. A longer one shares the memory of the input.
+const MAX_COPIED_BYTES: usize = 1024;
 
 /// How a type's text becomes a value.
 #[derive(Clone, Debug)]
@@ -156,6 +159,11 @@ fn special(text: &[u8]) -> Option<&'static str> {
     }
 }
 
+/// Whether [`Decode::Strict`] rejects a text.
+fn is_inexact(text: &[u8]) -> bool {
+    text.ends_with(b"infinity") || text.starts_with(b"[")
+}
+
 /// Rejects the special values that a precise decimal cannot represent.
 fn exact<T>(text: &[u8], decode: impl FnOnce() -> Result<T, DecodeError>) -> Result<T, DecodeError> {
     if special(text).is_some() {
@@ -167,11 +175,35 @@ fn exact<T>(text: &[u8], decode: impl FnOnce() -> Result<T, DecodeError>) -> Res
 }
 
 impl Decode {
+    /// Adds the result of [`Self::decode`] to `row`. The common types need no allocation.
+    #[inline]
+    pub(crate) fn push(&self, raw: &[u8], owner: &Bytes, row: &mut Row) -> Result<(), DecodeError> {
+        let decode = match self {
+            Self::Strict(inner) if !is_inexact(raw) => inner,
+            _ => self,
+        };
+        let is_added = match decode {
+            Self::Text => raw.len() <= MAX_COPIED_BYTES && row.push_utf8(raw),
+            Self::Decimal(scale) => {
+                numeric::small(raw, *scale).map(|(bytes, start)| row.push_bytes(&bytes[start..])).is_some()
+            }
+            Self::ZonedTimestamp(width) => {
+                time::common_timestamp(raw, *width).is_some_and(|(text, end)| row.push_utf8(&text[..end]))
+            }
+            Self::Int64 => integer(raw).map(|number| row.push(Value::Int64(number))).is_ok(),
+            _ => false,
+        };
+        if !is_added {
+            row.push(decode.decode(raw, owner)?);
+        }
+        Ok(())
+    }
+
     /// The value of `raw`, which lies within `owner`.
     pub(crate) fn decode(&self, raw: &[u8], owner: &Bytes) -> Result<Value, DecodeError> {
         Ok(match self {
             Self::Text => return text(raw, owner),
-            Self::Strict(_) if raw.ends_with(b"infinity") || raw.starts_with(b"[") => {
+            Self::Strict(_) if is_inexact(raw) => {
                 return Err(DecodeError::new("a finite value, or an array whose first index is 1"));
             }
             Self::WithinDay(_) if raw.starts_with(b"24:") => return Err(DecodeError::new("a time before 24:00")),
@@ -304,5 +336,38 @@ impl Decode {
             }
             _ => return Err(DecodeError::new("of a type that is known")),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(2000))]
+
+        #[test]
+        fn a_pushed_value_equals_the_decoded_one(
+            text in prop_oneof![
+                r"[-+]?[0-9]{0,20}(\.[0-9]{0,3})?",
+                r"-?(0|127|128|129|32767|32768|32769|9{15,19})|-?(0\.00|1\.2[789]|327\.6[789])",
+                r"[0-9]{4}-0[1-9]-1[0-9] 1[0-9]:00:00(\.[0-9]{1,6})?\+00( BC)?|-?infinity|NaN",
+                r"\[?[aé]{0,600}",
+            ],
+            damage in prop::option::weighted(0.1, any::<u8>()),
+        ) {
+            let raw: Bytes = text.bytes().chain(damage).collect();
+            let decimals = [-1, 0, 2].map(Decode::Decimal);
+            for plain in [Decode::Text, Decode::Int64].into_iter().chain(decimals).chain([0, 3, 6].map(Decode::ZonedTimestamp)) {
+                for decode in [Decode::Strict(Box::new(plain.clone())), plain] {
+                    let mut row = Row::default();
+                    let pushed = decode.push(&raw, &raw, &mut row).map(|()| row.value(0));
+                    let decoded = decode.decode(&raw, &raw);
+                    prop_assert_eq!(row.len(), usize::from(decoded.is_ok()));
+                    prop_assert_eq!(pushed.map_err(|error| error.to_string()), decoded.map_err(|error| error.to_string()));
+                }
+            }
+        }
     }
 }

@@ -48,6 +48,28 @@ pub(crate) fn fixed(text: &[u8], scale: i32) -> Result<Bytes, DecodeError> {
     Ok(unscaled_from_digits(digits.negative, digits.whole, fraction, scale - fraction.len()).into())
 }
 
+/// The fast path of [`fixed`], for a number of at most 18 digits that has exactly `scale` fractional ones. Returns a buffer, and the
+/// index at which the result begins.
+#[inline]
+pub(super) fn small(text: &[u8], scale: i32) -> Option<([u8; 8], usize)> {
+    let unsigned = text.strip_prefix(b"-").unwrap_or(text);
+    let (whole, fraction) = match usize::try_from(scale).ok()? {
+        0 => (unsigned, &[][..]),
+        scale => {
+            let (whole, rest) = unsigned.split_at(unsigned.len().checked_sub(scale + 1)?);
+            (whole, rest.strip_prefix(b".")?)
+        }
+    };
+    if !(1..=18).contains(&(whole.len() + fraction.len())) {
+        return None;
+    }
+    let add = |number: i64, digit: &u8| digit.is_ascii_digit().then(|| number * 10 + i64::from(digit - b'0'));
+    let magnitude = whole.iter().chain(fraction).try_fold(0, add)?;
+    let number = if unsigned.len() < text.len() { -magnitude } else { magnitude };
+    let sign_bits = (number ^ (number >> 63)).leading_zeros() as usize;
+    Some((number.to_be_bytes(), (sign_bits - 1) / 8))
+}
+
 /// A number without trailing zeros.
 pub(super) fn variable(text: &[u8]) -> Result<Decimal, DecodeError> {
     let digits = digits(text)?;

@@ -218,15 +218,13 @@ pub(crate) fn iso_time(time: Time) -> Str {
 
 /// `timestamptz` as text. The common form differs from the server's in three characters only.
 pub(crate) fn zoned_timestamp(text: &[u8], width: usize) -> Result<Str, DecodeError> {
-    if let Some(common) = common_timestamp(text, width) {
-        return Ok(common);
-    }
-    any_timestamp(text, width)
+    let common = common_timestamp(text, width).and_then(|(text, end)| Some(str::from_utf8(&text[..end]).ok()?.into()));
+    common.map_or_else(|| any_timestamp(text, width), Ok)
 }
 
 /// The fast path for the common form `2024-02-29 10:34:56.123+00`. Parsing and reformatting it would cost more than the
-/// rest of a row.
-fn common_timestamp(text: &[u8], width: usize) -> Option<Str> {
+/// rest of a row. Returns a buffer, and the length of the result.
+pub(super) fn common_timestamp(text: &[u8], width: usize) -> Option<([u8; 27], usize)> {
     const SHAPE: &[u8; 19] = b"0000-00-00 00:00:00";
     let text = text.strip_suffix(b"+00")?;
     let (clock, fraction) = text.split_at_checked(SHAPE.len())?;
@@ -241,18 +239,13 @@ fn common_timestamp(text: &[u8], width: usize) -> Option<Str> {
     };
     let own = digits.iter().rposition(|digit| *digit != b'0').map_or(0, |last| last + 1);
     let wanted = if width == 0 { own } else { width.min(6) };
-    // Allocate the exact size, to avoid a reallocation.
-    let mut out = Vec::with_capacity(SHAPE.len() + 1 + if wanted > 0 { wanted + 1 } else { 0 });
-    out.extend_from_slice(clock);
-    if let Some(space) = out.get_mut(10) {
-        *space = b'T';
-    }
-    if wanted > 0 {
-        out.push(b'.');
-        out.extend(digits.iter().copied().chain(std::iter::repeat(b'0')).take(wanted));
-    }
-    out.push(b'Z');
-    String::from_utf8(out).ok().map(Str::from)
+    let mut out = *b"0000-00-00 00:00:00.000000Z";
+    out[..SHAPE.len()].copy_from_slice(clock);
+    out[10] = b'T';
+    out[SHAPE.len() + 1..][..digits.len()].copy_from_slice(digits);
+    let zone = SHAPE.len() + if wanted > 0 { wanted + 1 } else { 0 };
+    out[zone] = b'Z';
+    Some((out, zone + 1))
 }
 
 fn any_timestamp(text: &[u8], width: usize) -> Result<Str, DecodeError> {
@@ -321,9 +314,8 @@ mod tests {
     fn the_common_form_is_written_as_any_other() {
         for text in ["2024-02-29 10:34:56+00", "2024-02-29 10:34:56.1+00", "0001-12-31 23:59:59.000001+00"] {
             for width in 0..=6 {
-                let common = common_timestamp(text.as_bytes(), width);
-                assert_eq!(common, any_timestamp(text.as_bytes(), width).ok(), "{text} {width}");
-                assert!(common.is_some());
+                let (common, end) = common_timestamp(text.as_bytes(), width).unwrap();
+                assert_eq!(any_timestamp(text.as_bytes(), width).unwrap().as_bytes(), &common[..end], "{text} {width}");
             }
         }
         for other in ["12024-02-29 10:34:56+00", "0044-03-15 12:00:00+00 BC", "infinity", "2024-02-29 10:34:56+05:30"] {

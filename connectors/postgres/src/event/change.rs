@@ -2,9 +2,16 @@
 
 use super::{Batch, Emitter, Moment};
 use crate::table::{DecodedRow, Table};
-use levada_connector_api::{Header, Schema, SchemaType, SourceRecord, Str, Value};
+use levada_connector_api::{
+    Header, Headers, Schema, SchemaType, SourceRecord, Str, Value,
+    packed::{Part, PolledRecord, RecordTemplate, Row},
+};
+use levada_connector_capture::row_event::{Operation, push_envelope};
 use levada_connector_cdc::mirror::{Reload, announcement};
 use std::sync::Arc;
+
+/// The number of snapshot reads whose templates are kept.
+const MAX_READS: usize = 64;
 
 /// The header that lists the fields of `after` whose values were not sent and have no recognizable placeholder. It is
 /// specific to Levada: other consumers see null or an empty list there, as with Debezium.
@@ -22,20 +29,32 @@ fn unsent(names: &[&str]) -> Option<Header> {
 
 impl Emitter {
     /// The record of a snapshot row. It is not added to a batch, because its mark is not known yet.
-    pub(crate) fn read(&mut self, table: &Table, row: DecodedRow, moment: &Moment) -> SourceRecord {
-        let key = table.key_of(&row);
-        let value = self.envelope(table, "r", Value::Null, table.value_of(row), moment);
-        self.record(table, key, value, None)
+    pub(crate) fn read(&mut self, table: &Table, row: DecodedRow, moment: &Moment) -> PolledRecord {
+        let mut cells = row.into_cells();
+        self.push_envelope(table, moment, &mut cells);
+        PolledRecord::Packed(self.read_template(table, moment), cells)
+    }
+
+    /// The template of the rows that were read at `moment`. Its block `source` is constant.
+    fn read_template(&mut self, table: &Table, moment: &Moment) -> Arc<RecordTemplate> {
+        let is_of_table = |schema: &Arc<Schema>| Arc::ptr_eq(schema, &table.envelope_schema);
+        let mut known =
+            self.reads.iter().filter(|(_, template)| template.value_schema.as_ref().is_some_and(is_of_table));
+        if let Some((_, template)) = known.find(|(known, _)| known == moment) {
+            return Arc::clone(template);
+        }
+        let source = Part::Constant(self.source.value(moment, &table.schema_name, &table.name));
+        let template = table.layout(self.headers(table)).template(Operation::Read, |_| source);
+        self.reads.truncate(MAX_READS - 1);
+        self.reads.push_front((moment.clone(), Arc::clone(&template)));
+        template
     }
 
     /// A new row.
     pub(crate) fn insert(&mut self, table: &Table, row: DecodedRow, moment: &Moment, batch: &mut Batch) {
-        if self.skips("c") {
-            return;
+        if !self.skips("c") {
+            batch.push(self.event(table, Operation::Create, row.into_cells(), moment));
         }
-        let key = table.key_of(&row);
-        let value = self.envelope(table, "c", Value::Null, table.value_of(row), moment);
-        batch.push(self.record(table, key, value, None));
     }
 
     /// An updated row. A key change becomes a delete, a tombstone and a create, and `skipped.operations` applies to
@@ -51,103 +70,107 @@ impl Emitter {
         if self.options.skip_unchanged && before.as_ref().is_some_and(|before| before.values == after.values) {
             return;
         }
-        let new_key = table.key_of(&after);
         let unsent = unsent(&table.unmarked(&after));
-        let old_key = before.as_ref().map_or(Value::Null, |before| table.key_of(before));
-        let old = before.map_or(Value::Null, |before| table.value_of(before));
-        if old_key.is_null() || old_key == new_key {
-            if self.skips("u") {
-                return;
+        match before {
+            Some(before) if !table.has_same_key(&before, &after) => {
+                self.change_key(table, (before, after), unsent, moment, batch);
             }
-            let value = self.envelope(table, "u", old, table.value_of(after), moment);
-            batch.push(self.record(table, new_key, value, unsent));
-            return;
+            _ if self.skips("u") => {}
+            before => {
+                let operation = if before.is_some() { Operation::UpdateWithOld } else { Operation::Update };
+                let mut cells = after.into_cells();
+                cells.append(before.map(|before| before.values).unwrap_or_default());
+                batch.push(with_header(self.event(table, operation, cells, moment), unsent));
+            }
         }
-        let header = |name: &'static str, key: &Value| Header {
-            key: Str::from_static(name),
-            schema: table.key_schema().cloned(),
-            value: key.clone(),
+    }
+
+    fn change_key(
+        &mut self,
+        table: &Table,
+        (before, after): (DecodedRow, DecodedRow),
+        unsent: Option<Header>,
+        moment: &Moment,
+        batch: &mut Batch,
+    ) {
+        let header = |name: &'static str, row: &DecodedRow| {
+            Some(Header { key: Str::from_static(name), schema: table.key_schema().cloned(), value: table.key_of(row) })
         };
-        if !self.skips("d") {
-            let to_new = header("__debezium.newkey", &new_key);
-            let value = self.envelope(table, "d", old, Value::Null, moment);
-            let deleted = self.record(table, old_key.clone(), value, Some(to_new));
-            self.push_deleted(deleted, batch);
-        }
+        let (to_new, to_old) = (header("__debezium.newkey", &after), header("__debezium.oldkey", &before));
+        self.delete_with(table, before, to_new, moment, batch);
         if !self.skips("c") {
-            let to_old = header("__debezium.oldkey", &old_key);
-            let value = self.envelope(table, "c", Value::Null, table.value_of(after), moment);
-            let mut record = self.record(table, new_key, value, Some(to_old));
-            record.headers.extend(unsent);
+            let mut record = with_header(self.event(table, Operation::Create, after.into_cells(), moment), to_old);
+            record.to_mut().headers.extend(unsent);
             batch.push(record);
         }
     }
 
     /// A deleted row.
     pub(crate) fn delete(&mut self, table: &Table, row: DecodedRow, moment: &Moment, batch: &mut Batch) {
+        self.delete_with(table, row, None, moment, batch);
+    }
+
+    fn delete_with(&mut self, table: &Table, row: DecodedRow, own: Option<Header>, moment: &Moment, batch: &mut Batch) {
         if self.skips("d") {
             return;
         }
-        let key = table.key_of(&row);
-        let value = self.envelope(table, "d", table.value_of(row), Value::Null, moment);
-        let deleted = self.record(table, key, value, None);
-        self.push_deleted(deleted, batch);
-    }
-
-    fn push_deleted(&self, deleted: SourceRecord, batch: &mut Batch) {
-        let tombstone = (self.options.tombstones && !deleted.key.is_null()).then(|| SourceRecord {
-            value_schema: None,
-            value: Value::Null,
-            ..deleted.clone()
-        });
-        batch.push(deleted);
-        if let Some(tombstone) = tombstone {
-            batch.push(tombstone);
+        let key = if self.options.tombstones { table.key_of(&row) } else { Value::Null };
+        batch.push(with_header(self.event(table, Operation::Delete, row.into_cells(), moment), own.clone()));
+        if !key.is_null() {
+            let (key_schema, headers) = (table.key_schema().cloned(), self.headers(table));
+            let tombstone =
+                SourceRecord { key_schema, key, headers, ..SourceRecord::new(Arc::clone(&table.topic), Value::Null) };
+            batch.push(with_header(tombstone.into(), own));
         }
     }
 
     /// A truncated table.
     pub(crate) fn truncate(&mut self, table: &Table, moment: &Moment, batch: &mut Batch) {
-        if self.skips("t") {
-            return;
+        if !self.skips("t") {
+            batch.push(self.event(table, Operation::Truncate, Row::default(), moment));
         }
-        let value = self.envelope(table, "t", Value::Null, Value::Null, moment);
-        let mut record = self.record(table, Value::Null, value, None);
-        record.key_schema = None;
-        batch.push(record);
     }
 
     /// The announcement of a mirrored table's row schema.
+    #[expect(clippy::unused_self, reason = "all records are built through the emitter")]
     pub(crate) fn announce(&self, table: &Table, mark: Option<Reload>, batch: &mut Batch) {
         let headers = [announcement(&table.value_schema)].into_iter().chain(mark.map(Reload::header)).collect();
-        let record = self.record(table, Value::Null, Value::Null, None);
-        batch.push(SourceRecord { key_schema: None, value_schema: None, headers, ..record });
+        batch.push(SourceRecord { headers, ..SourceRecord::new(Arc::clone(&table.topic), Value::Null) });
     }
 
-    fn envelope(
-        &mut self,
-        table: &Table,
-        operation: &'static str,
-        before: Value,
-        after: Value,
-        moment: &Moment,
-    ) -> Value {
+    /// The headers of all records of a table.
+    fn headers(&self, table: &Table) -> Headers {
+        match table.mirrored.as_ref().and_then(|mirrored| mirrored.mark.clone()) {
+            None => self.headers.clone(),
+            Some(mark) => [mark].into_iter().chain(self.headers.iter().cloned()).collect(),
+        }
+    }
+
+    /// The record of a change. `cells` has its rows.
+    fn event(&mut self, table: &Table, operation: Operation, mut cells: Row, moment: &Moment) -> PolledRecord {
+        self.push_envelope(table, moment, &mut cells);
+        self.source.push(moment, &mut cells);
+        let template = table.templates[operation as usize].get_or_init(|| {
+            let source = |first| self.source.part(&table.schema_name, &table.name, first);
+            table.layout(self.headers(table)).template(operation, source)
+        });
+        PolledRecord::packed(template, cells)
+    }
+
+    fn push_envelope(&mut self, table: &Table, moment: &Moment, cells: &mut Row) {
         let transaction = if self.transaction.is_some() {
             self.transaction_block(&table.id.to_string(), moment)
         } else {
             Value::Null
         };
-        let now = self.now;
-        let values = vec![
-            before,
-            after,
-            self.source(moment, &table.schema_name, &table.name),
-            transaction,
-            Value::String(Str::from_static(operation)),
-            Value::Int64(now / 1_000_000),
-            Value::Int64(now / 1000),
-            Value::Int64(now),
-        ];
-        Value::structure(Arc::clone(&table.envelope_schema), values)
+        push_envelope(cells, transaction, self.now);
     }
+}
+
+/// Puts a header before the others.
+fn with_header(mut record: PolledRecord, header: Option<Header>) -> PolledRecord {
+    if let Some(header) = header {
+        record.to_mut().headers.to_mut().insert(0, header);
+    }
+    record
 }

@@ -1,11 +1,14 @@
 //! Builds records. It holds everything that they share, so that a record costs little more than its own values.
 //! Transaction, message and heartbeat records are built here, and row records in `change`.
 
-use super::{SharedSchemas, TransactionCount};
-use crate::{config::BinaryMode, datatype::binary, naming::Naming, pattern::Choice, table::Table};
-use levada_connector_api::{Bytes, Header, Headers, SourceRecord, Str, Struct, Value};
+use super::{Moment, SharedSchemas, TransactionCount, source::SourceBlocks};
+use crate::{config::BinaryMode, datatype::binary, naming::Naming, pattern::Choice};
+use levada_connector_api::{
+    Bytes, Headers, Str, Value,
+    packed::{PolledRecord, RecordTemplate},
+};
 use levada_connector_capture::envelope::{SnapshotMark, context_headers, side_record};
-use std::{fmt::Write, sync::Arc};
+use std::{collections::VecDeque, sync::Arc};
 
 /// The approximate memory of a record besides its values.
 const RECORD_OVERHEAD: usize = 1024;
@@ -41,7 +44,7 @@ pub(crate) struct EmitterOptions {
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     /// Records in order.
-    pub records: Vec<SourceRecord>,
+    pub records: Vec<PolledRecord>,
     /// Their approximate memory in bytes.
     pub bytes: usize,
 }
@@ -52,37 +55,10 @@ impl Batch {
         self.bytes += bytes;
     }
 
-    pub(super) fn push(&mut self, record: SourceRecord) {
+    pub(super) fn push(&mut self, record: impl Into<PolledRecord>) {
         self.bytes += RECORD_OVERHEAD;
-        self.records.push(record);
+        self.records.push(record.into());
     }
-}
-
-/// The time and WAL position of an event.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Moment {
-    /// Microseconds since 1970 of the commit, or of the snapshot read.
-    pub micros: i64,
-    /// The transaction id.
-    pub tx_id: Option<i64>,
-    /// Position.
-    pub lsn: u64,
-    /// The position after the previous commit.
-    pub last_commit: Option<u64>,
-    /// The slot's xmin.
-    pub xmin: Option<i64>,
-    /// The transaction's replication origin.
-    pub origin: Option<(Str, i64)>,
-    /// The position in a snapshot.
-    pub mark: SnapshotMark,
-}
-
-/// A cached `source` block, and the values that it was built from.
-struct SharedBlock {
-    moment: Moment,
-    schema: Str,
-    table: Str,
-    block: Arc<Struct>,
 }
 
 /// Builds records.
@@ -97,14 +73,9 @@ pub(crate) struct Emitter {
     pub(super) headers: Headers,
     /// The processing time of events, in nanoseconds since 1970.
     pub(super) now: i64,
-    version: Str,
-    connector: Str,
-    prefix: Str,
-    database: Str,
-    /// A reusable buffer for formatting.
-    text: String,
-    /// The `source` block of the last snapshot row. Most rows of a snapshot share it.
-    shared: Option<SharedBlock>,
+    pub(super) source: SourceBlocks,
+    /// The templates of the latest snapshot reads. Several reads may be in progress.
+    pub(super) reads: VecDeque<(Moment, Arc<RecordTemplate>)>,
 }
 
 impl Emitter {
@@ -122,12 +93,8 @@ impl Emitter {
             transaction: None,
             headers,
             now: 0,
-            version: Str::from_static(crate::VERSION),
-            connector: Str::from_static("postgresql"),
-            prefix: options.prefix.clone().into(),
-            database: options.database.clone().into(),
-            text: String::new(),
-            shared: None,
+            source: SourceBlocks::new(&schemas.source, &options.prefix, &options.database),
+            reads: VecDeque::new(),
             options,
             schemas,
         }
@@ -153,63 +120,10 @@ impl Emitter {
         self.options.skipped.iter().any(|skipped| skipped == operation)
     }
 
-    /// Block `source`.
-    pub(super) fn source(&mut self, moment: &Moment, schema: &Str, table: &Str) -> Value {
-        if moment.mark == SnapshotMark::Streaming {
-            return Value::Struct(Arc::new(self.source_block(moment, schema, table)));
-        }
-        if let Some(shared) = &self.shared
-            && (&shared.moment, &shared.schema, &shared.table) == (moment, schema, table)
-        {
-            return Value::Struct(Arc::clone(&shared.block));
-        }
-        let block = Arc::new(self.source_block(moment, schema, table));
-        self.shared = Some(SharedBlock {
-            moment: moment.clone(),
-            schema: schema.clone(),
-            table: table.clone(),
-            block: Arc::clone(&block),
-        });
-        Value::Struct(block)
-    }
-
-    fn source_block(&mut self, moment: &Moment, schema: &Str, table: &Str) -> Struct {
-        let number = |number: Option<i64>| number.map_or(Value::Null, Value::Int64);
-        self.text.clear();
-        // Writing to a String cannot fail.
-        let _ = match moment.last_commit {
-            Some(commit) => write!(self.text, "[\"{commit}\",\"{}\"]", moment.lsn),
-            None => write!(self.text, "[null,\"{}\"]", moment.lsn),
-        };
-        let (origin, origin_lsn) = match &moment.origin {
-            Some((name, lsn)) => (Value::String(name.clone()), Value::Int64(*lsn)),
-            None => (Value::Null, Value::Null),
-        };
-        let values = vec![
-            Value::String(self.version.clone()),
-            Value::String(self.connector.clone()),
-            Value::String(self.prefix.clone()),
-            Value::Int64(moment.micros.div_euclid(1000)),
-            Value::String(moment.mark.text()),
-            Value::String(self.database.clone()),
-            Value::string(self.text.as_str()),
-            Value::Int64(moment.micros),
-            Value::Int64(moment.micros.saturating_mul(1000)),
-            Value::String(schema.clone()),
-            Value::String(table.clone()),
-            number(moment.tx_id),
-            Value::Int64(moment.lsn as i64),
-            number(moment.xmin),
-            origin,
-            origin_lsn,
-        ];
-        Struct { schema: Arc::clone(&self.schemas.source), values }
-    }
-
     /// Changes a record's snapshot mark, which is known only once the next row or the end arrives.
-    pub(crate) fn mark(record: &mut SourceRecord, mark: SnapshotMark) {
+    pub(crate) fn mark(record: &mut PolledRecord, mark: SnapshotMark) {
         // `source` is the third field of an envelope, `snapshot` the fifth of a source.
-        if let Value::Struct(envelope) = &mut record.value
+        if let Value::Struct(envelope) = &mut record.to_mut().value
             && let Some(Value::Struct(source)) = Arc::make_mut(envelope).values.get_mut(2)
             && let Some(snapshot) = Arc::make_mut(source).values.get_mut(4)
         {
@@ -223,24 +137,6 @@ impl Emitter {
         let (total, place) = count.count(collection);
         let id = format!("{}:{}", count.xid, moment.lsn);
         self.schemas.common.block(id, total, place)
-    }
-
-    /// A record of a table.
-    pub(super) fn record(&self, table: &Table, key: Value, value: Value, own: Option<Header>) -> SourceRecord {
-        let headers = match (own, table.mirrored.as_ref().and_then(|mirrored| mirrored.mark.clone())) {
-            (None, None) => self.headers.clone(),
-            (own, mark) => own.into_iter().chain(mark).chain(self.headers.iter().cloned()).collect(),
-        };
-        SourceRecord {
-            topic: Arc::clone(&table.topic),
-            partition: None,
-            key_schema: table.key_schema().cloned(),
-            key,
-            value_schema: Some(Arc::clone(&table.envelope_schema)),
-            value,
-            timestamp: None,
-            headers,
-        }
     }
 
     /// Begins a transaction. If a stored offset is in the middle of it, its count continues.
@@ -275,7 +171,7 @@ impl Emitter {
         let values = vec![
             Value::String(Str::from_static("m")),
             Value::Int64(self.now / 1_000_000),
-            self.source(moment, &nowhere, &nowhere),
+            self.source.value(moment, &nowhere, &nowhere),
             transaction,
             Value::structure(Arc::clone(&self.schemas.message_block), block),
         ];

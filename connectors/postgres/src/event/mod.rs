@@ -4,12 +4,14 @@ mod change;
 mod emitter;
 mod schema_change;
 mod schemas;
+mod source;
 
 pub(crate) use change::UNSENT;
-pub(crate) use emitter::{Batch, Emitter, EmitterOptions, Moment};
+pub(crate) use emitter::{Batch, Emitter, EmitterOptions};
 pub(crate) use levada_connector_capture::envelope::SnapshotMark;
 pub(crate) use schema_change::SchemaChanges;
 pub(crate) use schemas::SharedSchemas;
+pub(crate) use source::Moment;
 
 /// The event count of a transaction, by its id.
 pub(crate) type TransactionCount = levada_connector_capture::transaction::TransactionCount<u32>;

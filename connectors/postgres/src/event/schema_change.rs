@@ -178,7 +178,7 @@ impl SchemaChanges {
         ];
         let (schema, table) = (Str::from(after.schema.as_str()), Str::from(after.name.as_str()));
         let values = vec![
-            emitter.source(moment, &schema, &table),
+            emitter.source.value(moment, &schema, &table),
             Value::Int64(emitter.now / 1_000_000),
             Value::string(database.clone()),
             Value::String(schema),

@@ -152,6 +152,7 @@ impl Builder {
             labels: Labels::default(),
             unsent: 0,
             mirrored: None,
+            templates: Default::default(),
             topic,
         }
     }

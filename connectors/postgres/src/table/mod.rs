@@ -10,11 +10,15 @@ pub(crate) use crate::datatype::length_and_scale;
 pub(crate) use build::Builder;
 pub(crate) use labels::Labels;
 pub(crate) use mirror::{Mirrored, RowSource};
-pub(crate) use row::{DecodedRow, RowError, line_field, unescaped};
+pub(crate) use row::{DecodedRow, RowError, SOURCE_CELLS, line_field, unescaped};
 
 use crate::{catalog::TableId, datatype::Decode, mask::Mask};
-use levada_connector_api::{Schema, Str, Value};
-use std::sync::Arc;
+use levada_connector_api::{
+    Headers, Schema, Str, Value,
+    packed::{Part, RecordTemplate},
+};
+use levada_connector_capture::row_event::{EventLayout, Operation};
+use std::sync::{Arc, OnceLock};
 
 /// The plan of a table. It is built once, and again when the server announces the table again.
 #[derive(Debug)]
@@ -51,6 +55,8 @@ pub(crate) struct Table {
     unsent: usize,
     /// What only the plan of a mirrored table has.
     pub mirrored: Option<Mirrored>,
+    /// The template of each operation's events, once there was one.
+    pub templates: [OnceLock<Arc<RecordTemplate>>; Operation::COUNT],
 }
 
 /// A column.
@@ -90,6 +96,23 @@ impl Table {
     /// Schema of the key.
     pub(crate) fn key_schema(&self) -> Option<&Arc<Schema>> {
         self.key.as_ref().map(|key| &key.schema)
+    }
+
+    /// What the table's events share.
+    pub(crate) fn layout(&self, headers: Headers) -> EventLayout<'_> {
+        let cell = |part: &KeyPart| match part {
+            KeyPart::Value(index) => Part::Cell(*index),
+            KeyPart::Extra(index) => Part::Cell(self.fields.len() + index),
+        };
+        let key = |key: &KeyPlan| Part::Struct(Arc::clone(&key.schema), key.parts.iter().map(cell).collect());
+        EventLayout {
+            topic: &self.topic,
+            envelope: &self.envelope_schema,
+            row: &self.value_schema,
+            key: self.key.as_ref().map_or(Part::NULL, key),
+            key_only_cells: self.columns.iter().flatten().filter(|plan| plan.extra).count(),
+            headers,
+        }
     }
 
     /// The column of a field of the row's value.

@@ -5,11 +5,17 @@ use crate::{
     datatype::DecodeError,
     pgoutput::{Cell, Tuple},
 };
-use levada_connector_api::{Bytes, Value};
+use levada_connector_api::{Bytes, Value, packed::Row};
+use levada_connector_capture::row_event::ENVELOPE_CELLS;
 use std::sync::Arc;
 
 /// The maximum number of characters of a key column in an error.
 const MAX_KEY_CHARACTERS: usize = 100;
+
+/// The most bytes that are reserved for the values of a row. Large values are not copied.
+const MAX_RESERVED_BYTES: usize = 2048;
+/// The cells that the block `source` adds to a row of the stream.
+pub(crate) const SOURCE_CELLS: usize = 10;
 
 /// A row that can't be represented.
 #[derive(Debug, thiserror::Error)]
@@ -53,7 +59,7 @@ pub(crate) enum RowError {
 #[derive(Debug)]
 pub(crate) struct DecodedRow {
     /// Values in the order of the schema.
-    pub values: Vec<Value>,
+    pub values: Row,
     extra: Vec<Value>,
     /// The indexes of the values that the server did not send.
     unavailable: Vec<usize>,
@@ -66,10 +72,8 @@ impl DecodedRow {
         if newer.unavailable.is_empty() {
             return false;
         }
-        for (index, (value, new)) in self.values.iter_mut().zip(&newer.values).enumerate() {
-            if !newer.unavailable.contains(&index) {
-                value.clone_from(new);
-            }
+        for index in (0..newer.values.len()).filter(|index| !newer.unavailable.contains(index)) {
+            self.values.set(index, newer.values.value(index));
         }
         true
     }
@@ -89,36 +93,35 @@ impl Table {
             return Err(self.misfit());
         }
         let whole = row;
-        let mut decoded = self.room();
+        let mut decoded = self.room(owner.len(), ENVELOPE_CELLS + SOURCE_CELLS);
         for (index, column) in self.columns.iter().enumerate() {
             let cell =
                 if index < sent { row.next().ok().flatten().ok_or_else(|| self.misfit())? } else { Cell::Unchanged };
             let Some(plan) = column else { continue };
-            let value = match cell {
+            match cell {
                 Cell::Text(text) if text.len() > self.max => {
                     let key = |place| Some(String::from_utf8_lossy(whole.text(place)?).into_owned());
                     return Err(self.too_large(index, text.len(), key));
                 }
-                Cell::Text(text) => self.value(index, plan, text, owner)?,
-                Cell::Null => plan.missing.clone(),
+                Cell::Text(text) => self.push(index, plan, text, owner, &mut decoded)?,
+                Cell::Null => decoded.push(plan, plan.missing.clone()),
                 Cell::Unchanged => match old.and_then(|old| old.text(index)) {
-                    Some(text) => self.value(index, plan, text, owner)?,
+                    Some(text) => self.push(index, plan, text, owner, &mut decoded)?,
                     None => {
                         if plan.in_value {
                             decoded.unavailable.push(decoded.values.len());
                         }
-                        plan.placeholder.clone()
+                        decoded.push(plan, plan.placeholder.clone());
                     }
                 },
-            };
-            decoded.push(plan, value);
+            }
         }
         Ok(decoded)
     }
 
     /// Decodes a line of COPY's text format.
     pub(crate) fn decode_line(&self, line: &Bytes) -> Result<DecodedRow, RowError> {
-        let mut decoded = self.room();
+        let mut decoded = self.room(line.len(), ENVELOPE_CELLS);
         let (mut start, has_escapes) = (0, memchr::memchr(b'\\', line).is_some());
         for (index, column) in self.columns.iter().enumerate() {
             let rest = line.get(start..).ok_or_else(|| self.misfit())?;
@@ -130,15 +133,14 @@ impl Table {
             if field.len() > self.max && unescaped_length(field) > self.max {
                 return Err(self.too_large(index, unescaped_length(field), |place| line_field(line, place)));
             }
-            let value = if field == b"\\N" {
-                plan.missing.clone()
+            if has_escapes && field == b"\\N" {
+                decoded.push(plan, plan.missing.clone());
             } else if has_escapes && memchr::memchr(b'\\', field).is_some() {
                 let plain = unescaped(field);
-                self.value(index, plan, &plain, &plain)?
+                self.push(index, plan, &plain, &plain, &mut decoded)?;
             } else {
-                self.value(index, plan, field, line)?
-            };
-            decoded.push(plan, value);
+                self.push(index, plan, field, line, &mut decoded)?;
+            }
         }
         if start != line.len() + 1 && !self.columns.is_empty() {
             return Err(self.misfit());
@@ -171,17 +173,15 @@ impl Table {
 
     /// A row of nulls, and of zeros where a column allows no null.
     pub(crate) fn blank_row(&self) -> DecodedRow {
-        let mut row = self.room();
+        let mut row = self.room(0, ENVELOPE_CELLS);
         self.columns.iter().flatten().for_each(|plan| row.push(plan, plan.missing.clone()));
         row
     }
 
-    fn room(&self) -> DecodedRow {
-        DecodedRow {
-            values: Vec::with_capacity(self.value_schema.fields.len()),
-            extra: Vec::new(),
-            unavailable: Vec::new(),
-        }
+    /// An empty row with capacity for the values in `text_bytes` of the server's text, and for `more_cells` of its event.
+    fn room(&self, text_bytes: usize, more_cells: usize) -> DecodedRow {
+        let values = Row::with_capacity(self.fields.len() + more_cells, text_bytes.min(MAX_RESERVED_BYTES));
+        DecodedRow { values, extra: Vec::new(), unavailable: Vec::new() }
     }
 
     fn too_large(&self, index: usize, size: usize, text: impl Fn(usize) -> Option<String>) -> RowError {
@@ -207,27 +207,49 @@ impl Table {
     }
 
     fn value(&self, index: usize, plan: &ColumnPlan, text: &[u8], owner: &Bytes) -> Result<Value, RowError> {
-        plan.decode.decode(text, owner).map_err(|cause| RowError::Column {
-            table: self.id.to_string(),
-            column: self.names.get(index).cloned().unwrap_or_default(),
-            cause,
-        })
+        plan.decode.decode(text, owner).map_err(|cause| self.bad_value(index, cause))
+    }
+
+    /// Decodes the text of the column at `index`, and adds it to `row`.
+    #[inline]
+    fn push(
+        &self,
+        index: usize,
+        plan: &ColumnPlan,
+        text: &[u8],
+        owner: &Bytes,
+        row: &mut DecodedRow,
+    ) -> Result<(), RowError> {
+        if plan.in_value && !plan.extra && plan.mask.is_none() {
+            return plan.decode.push(text, owner, &mut row.values).map_err(|cause| self.bad_value(index, cause));
+        }
+        row.push(plan, self.value(index, plan, text, owner)?);
+        Ok(())
+    }
+
+    #[cold]
+    fn bad_value(&self, index: usize, cause: DecodeError) -> RowError {
+        let column = self.names.get(index).cloned().unwrap_or_default();
+        RowError::Column { table: self.id.to_string(), column, cause }
     }
 
     /// The key of a row.
     pub(crate) fn key_of(&self, row: &DecodedRow) -> Value {
         let Some(key) = &self.key else { return Value::Null };
         let part = |part: &KeyPart| match part {
-            KeyPart::Value(index) => row.values.get(*index).cloned().unwrap_or_default(),
+            KeyPart::Value(index) => row.values.value(*index),
             KeyPart::Extra(index) => row.extra.get(*index).cloned().unwrap_or_default(),
         };
         let values = key.parts.iter().map(part).collect();
         Value::structure(Arc::clone(&key.schema), values)
     }
 
-    /// The row as a struct.
-    pub(crate) fn value_of(&self, row: DecodedRow) -> Value {
-        Value::structure(Arc::clone(&self.value_schema), row.values)
+    /// Whether two rows have equal keys, or the table has no key.
+    pub(crate) fn has_same_key(&self, one: &DecodedRow, other: &DecodedRow) -> bool {
+        self.key.iter().flat_map(|key| &key.parts).all(|part| match *part {
+            KeyPart::Value(index) => one.values.get(index) == other.values.get(index),
+            KeyPart::Extra(index) => one.extra.get(index) == other.extra.get(index),
+        })
     }
 }
 
@@ -235,6 +257,13 @@ impl DecodedRow {
     /// The indexes of the values that the server did not send.
     pub(crate) fn unavailable(&self) -> &[usize] {
         &self.unavailable
+    }
+
+    /// The values, followed by those that only the key has.
+    #[inline]
+    pub(crate) fn into_cells(mut self) -> Row {
+        self.values.extend(self.extra);
+        self.values
     }
 
     fn push(&mut self, plan: &ColumnPlan, value: Value) {

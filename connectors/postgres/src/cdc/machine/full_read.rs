@@ -22,7 +22,7 @@ use crate::{
     event::{Emitter, Moment, SnapshotMark},
     table::Table,
 };
-use levada_connector_api::{Bytes, SourceRecord};
+use levada_connector_api::{Bytes, packed::PolledRecord};
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 /// Pages of a range: 64 MiB.
@@ -89,7 +89,7 @@ pub(crate) enum Range {
 /// A row that is held back: its mark depends on whether another row follows.
 #[derive(Debug)]
 struct HeldRow {
-    record: SourceRecord,
+    record: PolledRecord,
     first_in_table: bool,
 }
 

@@ -8,7 +8,7 @@ use crate::{
     table_schema,
 };
 use levada_connector_api::{
-    Checkpoint, ConnectorError, ErrorKind, Reach, Result, SourceBatch, SourceOffset, SourcePartition,
+    Checkpoint, ConnectorError, ErrorKind, Reach, Result, SourceOffset, SourcePartition, packed::PackedBatch,
 };
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -72,7 +72,7 @@ impl Handover {
     }
 
     /// Converts a delivery to the runtime's batch.
-    pub(crate) fn accept(&mut self, delivery: Delivery) -> Result<SourceBatch> {
+    pub(crate) fn accept(&mut self, delivery: Delivery) -> Result<PackedBatch> {
         let mut checkpoints = Vec::new();
         let after = delivery.records.len();
         if after > 0 {
@@ -98,7 +98,7 @@ impl Handover {
             checkpoints.extend(self.table_schemas.drain(..).map(|table_schema| Checkpoint { after, ..table_schema }));
             checkpoints.push(Checkpoint { after, partition: Arc::clone(&self.partition), offset, reach: Reach::All });
         }
-        Ok(SourceBatch { records: delivery.records, checkpoints })
+        Ok(PackedBatch { records: delivery.records, checkpoints })
     }
 
     /// The position up to which the server may discard WAL once this offset is committed. A snapshot's offset has none.

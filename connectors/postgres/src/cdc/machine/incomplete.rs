@@ -82,7 +82,7 @@ impl IncompleteRows {
     ) -> Option<IncompleteRow> {
         let config = self.config.as_ref()?;
         let wanted = |field: &usize| {
-            let null = config.nulls && row.values.get(*field).is_some_and(Value::is_null);
+            let null = config.nulls && row.values.get(*field).is_null();
             let lacking = null || (config.unavailable && row.unavailable().contains(field));
             lacking && config.column(&table.id.schema, &table.id.name, table.field_column(*field))
         };
@@ -175,7 +175,7 @@ fn fill_in(in_flight: &[IncompleteRow], lines: &[Bytes], batch: &mut Batch) -> R
         let (place, values) = table.decode_fields(line, &fields).map_err(|error| Error::Data(error.to_string()))?;
         let row = in_flight.get(place).ok_or_else(misfit)?;
         batch.grow(line.len());
-        let record = batch.records.get_mut(row.record).ok_or_else(misfit)?;
+        let record = batch.records.get_mut(row.record).ok_or_else(misfit)?.to_mut();
         for (field, value) in fields.iter().zip(values).filter(|(field, _)| row.fields.contains(field)) {
             set_after(record, *field, value);
         }

@@ -7,7 +7,7 @@ use crate::{
     event::{Batch, Emitter},
     table::RowError,
 };
-use levada_connector_api::{SourceOffset, SourceRecord};
+use levada_connector_api::{SourceOffset, packed::PolledRecord};
 use levada_connector_cdc::StreamEvent;
 
 /// The size of a full batch. It is small, so that the records are still in the CPU caches when the task's thread takes
@@ -18,7 +18,7 @@ const BATCH_BYTES: usize = 256 << 10;
 #[derive(Debug)]
 pub(crate) struct Delivery {
     /// Records in order.
-    pub records: Vec<SourceRecord>,
+    pub records: Vec<PolledRecord>,
     /// The table schemas that these records announce, by table OID.
     pub table_schemas: Vec<(u32, SourceOffset)>,
     /// The copies of a mirror that have changed up to `offset`, by table name.

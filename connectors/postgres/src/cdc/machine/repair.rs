@@ -5,7 +5,7 @@ use crate::{
     event::Moment,
     table::{DecodedRow, Table},
 };
-use levada_connector_api::Bytes;
+use levada_connector_api::{Bytes, packed::PolledRecord};
 use levada_connector_capture::repair::mark_repair;
 
 pub(super) use levada_connector_capture::repair::{REPAIRED, Repairs};
@@ -25,5 +25,5 @@ pub(crate) fn emit_repair(table: &Table, row: DecodedRow, is_absent: bool, momen
     } else {
         output.batch.records.push(output.emitter.read(table, row, moment));
     }
-    mark_repair(output.batch.records.iter_mut().skip(start));
+    mark_repair(output.batch.records.iter_mut().skip(start).map(PolledRecord::to_mut));
 }

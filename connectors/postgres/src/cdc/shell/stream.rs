@@ -72,16 +72,20 @@ impl Driver<'_> {
 
     /// Feeds the received frames to the machine. Returns whether it stopped early because a round is due.
     async fn take_frames(&mut self) -> Result<bool> {
+        // The clocks are read again only after a command, such as the delivery of a batch. Without one, the loop ends
+        // soon, because it does not read from the socket.
+        let mut now = self.around.now();
         loop {
             match self.link.next_frame() {
-                Ok(Some(frame)) => self.machine.frame(frame, self.around.now())?,
+                Ok(Some(frame)) => self.machine.frame(frame, now)?,
                 Ok(None) => return Ok(false),
                 Err(error) => return Err(self.deliver_before(error).await),
             }
             if self.machine.needs_shell() {
                 self.serve().await?;
+                now = self.around.now();
             }
-            if self.machine.interrupts_at().is_some_and(|due| self.around.elapsed() > due) {
+            if self.machine.interrupts_at().is_some_and(|due| now.elapsed > due) {
                 return Ok(true);
             }
         }

@@ -100,7 +100,7 @@ impl Runtime {
 
     pub(crate) fn deliver(&mut self, delivery: Option<Delivery>) {
         let Some(delivery) = delivery else { return };
-        let batch = self.handover.accept(delivery).unwrap();
+        let batch = self.handover.accept(delivery).unwrap().unpack();
         self.events.extend(batch.records.into_iter().map(Event::of));
         if !batch.checkpoints.is_empty() {
             self.uncommitted.push_back((self.events.len(), batch.checkpoints));
