@@ -2,7 +2,8 @@
 //! computation and one copy each of its head, key and value. The caller supplies the buffers and gets them back.
 
 use super::header::{TRANSPARENT, attributes, put};
-use super::varint::{Head, len32, len64};
+use super::repeats::{self, Repeats};
+use super::varint::{Head, len32, len64, push32};
 use super::{
     ATTRIBUTES_OFFSET, BatchHeader, CRC_OFFSET, Compression, HEADER_LEN, LOG_OVERHEAD, NO_PRODUCER_EPOCH,
     NO_PRODUCER_ID, NO_SEQUENCE, RecordError, compress,
@@ -14,13 +15,14 @@ const MAX_RECORD_OVERHEAD: usize = 5 + 1 + 10 + 5 + 5 + 5 + 5;
 /// The sizes of the batches that are compressed transparently. A smaller one gains too little.
 const TRANSPARENT_SIZES: std::ops::RangeInclusive<usize> = 1 << 10..=16 << 20;
 /// The zstd level of transparent compression. Higher levels cost more CPU, and gain little on repeated schemas.
-const TRANSPARENT_LEVEL: i32 = 1;
+const TRANSPARENT_LEVEL: i32 = repeats::LEVEL;
 
 /// Collects records into one batch.
 #[derive(Debug)]
 pub struct RecordBatchBuilder {
     /// Space for the header, then the records.
     buffer: Vec<u8>,
+    repeats: Repeats,
     base_offset: i64,
     leader_epoch: i32,
     base_timestamp: i64,
@@ -44,6 +46,7 @@ impl RecordBatchBuilder {
         buffer.resize(HEADER_LEN, 0);
         Self {
             buffer,
+            repeats: Repeats::default(),
             base_offset: 0,
             leader_epoch: -1,
             base_timestamp: 0,
@@ -190,6 +193,7 @@ impl RecordBatchBuilder {
         self.buffer.extend_from_slice(head.as_slice());
         if let Some(value) = value {
             self.buffer.extend_from_slice(value);
+            self.repeats.note(self.buffer.get(HEADER_LEN..).unwrap_or_default(), value.len());
         }
         if header_count == 0 {
             self.buffer.push(0);
@@ -203,17 +207,11 @@ impl RecordBatchBuilder {
     }
 
     fn put_headers<'a>(&mut self, count: i32, headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>) {
-        let mut head = Head::new();
-        head.varint(count);
-        self.buffer.extend_from_slice(head.as_slice());
+        push32(count, &mut self.buffer);
         for (name, content) in headers {
-            let mut head = Head::new();
-            head.varint(name.len() as i32);
-            self.buffer.extend_from_slice(head.as_slice());
+            push32(name.len() as i32, &mut self.buffer);
             self.buffer.extend_from_slice(name);
-            let mut head = Head::new();
-            head.varint(content.map_or(-1, |c| c.len() as i32));
-            self.buffer.extend_from_slice(head.as_slice());
+            push32(content.map_or(-1, |c| c.len() as i32), &mut self.buffer);
             self.buffer.extend_from_slice(content.unwrap_or_default());
         }
     }
@@ -261,7 +259,11 @@ impl RecordBatchBuilder {
     fn compress_into(&self, out: &mut Vec<u8>, codec: Compression, level: Option<i32>) -> Result<(), RecordError> {
         out.clear();
         out.resize(HEADER_LEN, 0);
-        compress(codec, level, self.buffer.get(HEADER_LEN..).unwrap_or_default(), out)
+        let block = self.buffer.get(HEADER_LEN..).unwrap_or_default();
+        if (codec, level) == (Compression::Zstd, Some(repeats::LEVEL)) && self.repeats.compress(block, out) {
+            return Ok(());
+        }
+        compress(codec, level, block, out)
     }
 
     fn seal(&mut self, codec: Compression) {

@@ -25,6 +25,7 @@ mod error;
 mod header;
 mod lost;
 mod record;
+mod repeats;
 mod scan;
 mod stream;
 #[cfg(test)]

@@ -78,12 +78,15 @@ mod tests {
 
     #[test]
     fn decompression_restores_the_bytes_of_the_uncompressed_batch() {
-        let values: [&[u8]; 2] = [&[b'a'; 3000], &vec![b'b'; 700_000]];
-        let (stored, plain) = (transparent(&values), builder(&values).finish());
-        assert!(stored.header.is_transparent() && stored.header.size() < 1000);
-        assert_eq!(stored.records(1 << 20).unwrap().count(), 2, "it is an ordinary zstd batch");
-        assert_eq!(stored.transparent_size(), Some(plain.len()));
-        assert_eq!(stored.without_transparent_compression().unwrap().to_bytes(), plain);
+        let with_schemas: Vec<_> = (0..50).map(|row| format!("{}{row}", "schema".repeat(500)).into_bytes()).collect();
+        for values in [vec![vec![b'a'; 3000], vec![b'b'; 700_000]], with_schemas] {
+            let values: Vec<_> = values.iter().map(Vec::as_slice).collect();
+            let (stored, plain) = (transparent(&values), builder(&values).finish());
+            assert!(stored.header.is_transparent() && stored.header.size() < 1000);
+            assert_eq!(stored.records(1 << 20).unwrap().count(), values.len(), "it is an ordinary zstd batch");
+            assert_eq!(stored.transparent_size(), Some(plain.len()));
+            assert_eq!(stored.without_transparent_compression().unwrap().to_bytes(), plain);
+        }
     }
 
     #[test]

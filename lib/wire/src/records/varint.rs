@@ -24,6 +24,17 @@ fn len_u64(value: u64) -> usize {
     (70 - (value | 1).leading_zeros() as usize) / 7
 }
 
+/// Appends a varint.
+#[inline]
+pub(super) fn push32(value: i32, out: &mut Vec<u8>) {
+    let mut rest = zigzag32(value);
+    while rest >= 0x80 {
+        out.push(rest as u8 | 0x80);
+        rest >>= 7;
+    }
+    out.push(rest as u8);
+}
+
 pub(super) fn read32(input: &mut &[u8]) -> Option<i32> {
     let raw = match input.split_first() {
         // Nearly every length and delta is below 64.
