@@ -108,6 +108,8 @@ pub struct BatchProducer {
     next_batch: u64,
     scratch: Vec<u8>,
     pub(super) transparent_compression: Option<TransparentCompression>,
+    /// The level of `options.compression`; `None` for its default.
+    pub(super) compression_level: Option<i32>,
     revoked: bool,
     /// Whether sent batches wait for [`BatchProducer::release`].
     is_holding: bool,
@@ -147,6 +149,7 @@ impl BatchProducer {
             next_batch: 0,
             scratch: Vec::new(),
             transparent_compression: None,
+            compression_level: None,
             revoked: false,
             is_holding: false,
         })
@@ -193,7 +196,7 @@ impl BatchProducer {
         let bytes = if is_transparent {
             builder.finish_transparent(&mut self.scratch)
         } else {
-            builder.finish_with(self.options.compression, None, &mut self.scratch)
+            builder.finish_with(self.options.compression, self.compression_level, &mut self.scratch)
         };
         let bytes = bytes.map_err(|error| ClientError::CorruptRecords {
             topic: partition.topic.to_string(),

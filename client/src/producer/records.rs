@@ -120,6 +120,11 @@ impl Producer {
         self.batches.transparent_compression = Some(Box::new(applies));
     }
 
+    /// Sets the level of `compression`, on the codec's own scale. `None` selects its default.
+    pub fn set_compression_level(&mut self, level: Option<i32>) {
+        self.batches.compression_level = level;
+    }
+
     /// Appends a record, after looking up a new topic and waiting for buffer capacity. Returns the id of its batch,
     /// which is submitted at once if the partition has nothing in flight and `linger` is 0.
     pub async fn send(&mut self, record: ProducerRecord<'_>) -> Result<u64, ClientError> {

@@ -13,6 +13,8 @@ pub struct ProducerOptions {
     pub client_id: String,
     /// `compression.type`: `none`, `gzip`, `snappy`, `lz4` or `zstd`.
     pub compression: String,
+    /// `compression.zstd.level`, if it is set.
+    pub zstd_level: Option<i32>,
     /// Whether a node's own broker gets the batches with transparent compression, instead of with `compression`.
     pub transparent_compression: bool,
     /// The topics that `transparent_compression` does not apply to.
@@ -34,6 +36,7 @@ impl Default for ProducerOptions {
         Self {
             client_id: "connector-producer".to_owned(),
             compression: "none".to_owned(),
+            zstd_level: None,
             transparent_compression: false,
             uncompressed_topics: Vec::new(),
             batch_bytes: 512 * 1024,

@@ -32,6 +32,7 @@ impl NativeProducer {
         let compression =
             Compression::ALL.into_iter().find(|codec| codec.name() == options.compression).unwrap_or(Compression::None);
         let supports_transparent = supports_transparent.filter(|_| options.transparent_compression);
+        let level = options.zstd_level.filter(|_| compression == Compression::Zstd);
         let uncompressed_topics = options.uncompressed_topics;
         let options = levada_client::ProducerOptions {
             compression,
@@ -46,6 +47,7 @@ impl NativeProducer {
         };
         let producer = Producer::connect(transport, Arc::new(owner), runtime, clock, options).await;
         let mut producer = producer.map_err(|error| bus_error("start of the producer", error))?;
+        producer.set_compression_level(level);
         if let Some(is_supported) = supports_transparent {
             producer.compress_transparently(move |topic| {
                 !uncompressed_topics.iter().any(|name| name == topic) && is_supported()

@@ -160,6 +160,10 @@ pub(super) fn producer(options: &ProducerOptions, tuning: Properties) -> Propert
         // librdkafka stores this as 32-bit microseconds. A longer time would overflow and disable the wait.
         ("topic.metadata.propagation.max.ms", &(HOUR / 2)),
     ]);
+    if let Some(level) = options.zstd_level.filter(|_| options.compression == "zstd") {
+        // librdkafka has no higher level.
+        properties.extend(of(&[("compression.level", &level.min(12))]));
+    }
     properties.extend(tuning);
     if let Some(id) = &options.transactional_id {
         let timeout = millis(options.transaction_timeout).clamp(1000, MAX_VALUE);

@@ -16,7 +16,11 @@ pub(super) const HEADERS: &str = "org.apache.kafka.connect.storage.SimpleHeaderC
 
 type Entries = &'static [(&'static str, &'static str)];
 
-const SOURCE: Entries = &[("exactly.once.support", "required"), ("producer.override.compression.type", "zstd")];
+const SOURCE: Entries = &[
+    ("exactly.once.support", "required"),
+    ("producer.override.compression.type", "zstd"),
+    ("producer.override.compression.zstd.level", "1"),
+];
 /// One partition orders truncations and reloads. Compaction would reject announcements, which have no key.
 const TOPICS: Entries = &[
     ("topic.creation.default.partitions", "1"),

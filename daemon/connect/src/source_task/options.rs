@@ -88,6 +88,11 @@ impl SourceTaskOptions {
                 value.clone_into(&mut self.producer.compression);
                 self.producer.transparent_compression = false;
             }
+            // Any other value is reported as ignored, such as one of Kafka's levels below 1.
+            "compression.zstd.level" => match value.trim().parse() {
+                Ok(level @ 1..=22) => self.producer.zstd_level = Some(level),
+                _ => self.ignored.push(format!("producer.override.{key}")),
+            },
             "batch.size" => {
                 let bytes: usize = value.trim().parse().map_err(|_| wrong("a number of bytes"))?;
                 self.producer.batch_bytes = bytes.clamp(1, 16 * 1024 * 1024);
@@ -240,13 +245,14 @@ mod tests {
     fn overrides_that_matter_are_read_and_others_are_named() {
         let options = read(&[
             ("producer.override.compression.type", "zstd"),
+            ("producer.override.compression.zstd.level", "1"),
             ("producer.override.batch.size", "1000"),
             ("producer.override.linger.ms", "20"),
             ("producer.override.acks", "1"),
             ("producer.override.acks.x", "1"),
         ])
         .unwrap();
-        assert_eq!(options.producer.compression, "zstd");
+        assert_eq!((&*options.producer.compression, options.producer.zstd_level), ("zstd", Some(1)));
         assert_eq!(options.producer.batch_bytes, 1000);
         assert_eq!(options.producer.linger, Duration::from_millis(20));
         assert_eq!(options.ignored, ["producer.override.acks", "producer.override.acks.x"]);
