@@ -47,6 +47,7 @@ impl TopicState {
     }
 
     /// Chooses a record's partition: the explicit one, that of its key's hash, or the sticky one if it has no key.
+    #[inline]
     pub(super) fn choose(&self, partition: Option<i32>, key: Option<&[u8]>) -> Result<usize, ClientError> {
         let count = self.places.len();
         match (partition, key) {

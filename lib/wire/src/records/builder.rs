@@ -115,11 +115,13 @@ impl RecordBatchBuilder {
     }
 
     /// Size of the batch so far, uncompressed.
+    #[inline]
     pub fn size(&self) -> usize {
         self.buffer.len()
     }
 
     /// An upper bound of the size after another record with this key and value and no headers.
+    #[inline]
     pub fn size_with(&self, key: usize, value: usize) -> usize {
         self.buffer.len().saturating_add(MAX_RECORD_OVERHEAD).saturating_add(key).saturating_add(value)
     }
@@ -292,6 +294,7 @@ impl RecordBatchBuilder {
     }
 }
 
+#[inline]
 fn part_len(part: Option<&[u8]>) -> Result<i32, RecordError> {
     part.map_or(Ok(-1), |part| i32::try_from(part.len()).map_err(|_| RecordError::BatchFull))
 }

@@ -1,24 +1,29 @@
 //! Zig-zag varints as records use them. Decoders consume from the front of a slice, and return `None` for malformed
 //! input.
 
+#[inline]
 pub(super) fn zigzag32(value: i32) -> u32 {
     ((value << 1) ^ (value >> 31)) as u32
 }
 
+#[inline]
 pub(super) fn zigzag64(value: i64) -> u64 {
     ((value << 1) ^ (value >> 63)) as u64
 }
 
 /// Bytes `value` takes as a varint.
+#[inline]
 pub(super) fn len32(value: i32) -> usize {
     len_u64(u64::from(zigzag32(value)))
 }
 
 /// Bytes `value` takes as a varlong.
+#[inline]
 pub(super) fn len64(value: i64) -> usize {
     len_u64(zigzag64(value))
 }
 
+#[inline]
 fn len_u64(value: u64) -> usize {
     // 7 bits a byte; zero takes one.
     (70 - (value | 1).leading_zeros() as usize) / 7
@@ -76,6 +81,7 @@ pub(super) struct Head {
 }
 
 impl Head {
+    #[inline]
     pub(super) fn new() -> Self {
         Self { bytes: [0; 48], len: 0 }
     }
