@@ -324,3 +324,29 @@ def test_the_effective_values_are_shown_and_broken_guarantees_are_rejected(mirro
     shown = run(pipe, 0, "connectors", "describe", SOURCE)
     assert re.search(r"PRESET KEY.*value.converter.replace.null.with.default +false", shown, re.DOTALL)
     assert "exactly.once.support=requested overrides preset=mirror" in shown
+
+
+@pytest.mark.long
+def test_a_first_read_in_ranges_resumes_after_kill_9(mirrors):
+    """The target's `doc` is NOT NULL, so it cannot take the update of a row that was deleted before it was read."""
+    pipe = mirrors()
+    partitions = (f"CREATE TABLE big_{n} PARTITION OF big FOR VALUES WITH (MODULUS 2, REMAINDER {n}) WITH (fillfactor = 10)" for n in range(2))
+    pipe.source.sql("CREATE TABLE big (id int PRIMARY KEY, n int, doc text NOT NULL) PARTITION BY HASH (id)",
+                    "ALTER TABLE big ALTER doc SET STORAGE EXTERNAL", *partitions,
+                    "INSERT INTO big SELECT g, 0, repeat('x', CASE WHEN g % 100 = 0 THEN 3000 ELSE 100 END) FROM generate_series(1, 60000) g")
+
+    def copy():
+        offsets = pipe.rest.get(f"/connectors/{SOURCE}/offsets").body["offsets"]
+        return next((entry["offset"]["mirror"] for entry in offsets if "mirror" in entry["offset"]), {})
+
+    pipe.create(SINK, pipe.sink_config())
+    pipe.create(SOURCE, {**pipe.source_config(), "snapshot.max.threads": "3", "max.batch.size": "10"})
+    levada.wait_for(lambda: "progress" in copy(), 120, "a range is finished")
+    pipe.source.sql("UPDATE big SET n = 1 WHERE id % 50 = 0")
+    pipe.node.kill9()
+    pipe.source.sql("DELETE FROM big WHERE id % 200 = 0", "UPDATE big SET id = -id WHERE id % 70 = 0")
+    pipe.node.start()
+    pipe.source.sql("UPDATE big SET n = 2 WHERE id % 30 = 0")
+    pipe.wait_until_equal()
+    pipe.wait_until_settled()
+    assert "resumed_until" in copy()

@@ -103,10 +103,10 @@ pub struct SnapshotConfig {
     /// Name of a custom snapshotter. Has no effect: custom snapshotters are Java classes and are not loaded.
     #[config(key = "snapshot.mode.custom.name", importance = "low", group = "Snapshot")]
     pub custom_name: Option<String>,
-    /// Maximum number of tables that a snapshot reads in parallel.
+    /// Maximum number of sessions that a snapshot reads in parallel. The PostgreSQL source divides a large table among them.
     #[config(key = "snapshot.max.threads", default = "1", min = 1, group = "Snapshot")]
     pub max_threads: i32,
-    /// Has no effect: a table is read by one session.
+    /// Has no effect: the source decides how a table is divided.
     #[config(key = "snapshot.max.threads.multiplier", default = "1", min = 1, importance = "low", group = "Snapshot")]
     pub threads_multiplier: i32,
     /// Delay before the snapshot begins.

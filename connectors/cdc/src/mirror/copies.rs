@@ -220,6 +220,7 @@ impl Copies {
             _ => {}
         }
         copy.is_limited &= !is_confirmed;
+        copy.progress = None;
         self.put(name.to_owned(), copy);
         Resync::Reload
     }
@@ -227,6 +228,8 @@ impl Copies {
     /// Begins a read of a table. Returns its copy as it was before, but with the table's present layout.
     pub fn begin_read(&mut self, seen: &SeenTable, now_ms: i64) -> Option<TableCopy> {
         self.update(seen.identity.id, |copy| {
+            copy.check_progress(seen);
+            copy.progress.take_if(|_| copy.layout != seen.layout);
             copy.layout.clone_from(&seen.layout);
             let before = copy.clone();
             copy.phase = Phase::Reloading;
@@ -235,15 +238,33 @@ impl Copies {
         })
     }
 
+    /// Stores the `progress` of a first read without marks, whose present attempt has the transactions before `read`.
+    pub fn advance_read(&mut self, table_id: u64, read: &ReadPoint, progress: Value) {
+        self.update(table_id, |copy| {
+            if copy.progress.replace(progress).is_none() {
+                copy.read = Some(read.clone());
+            }
+        });
+    }
+
     /// Takes back a read of which nothing was sent. `before` is the result of [`Self::begin_read`].
     pub fn undo_read(&mut self, before: TableCopy) {
-        self.update(before.table_id, |copy| *copy = TableCopy { textual: copy.textual.clone(), ..before });
+        self.update(before.table_id, |copy| {
+            let progress = before.progress.clone().filter(|_| copy.textual == before.textual);
+            *copy = TableCopy { textual: copy.textual.clone(), progress, ..before };
+        });
     }
 
     /// Ends the read that began with the copy `before`.
     pub fn end_read(&mut self, before: &TableCopy, read: ReadPoint, now_ms: i64) {
         self.update(before.table_id, |copy| {
-            (copy.phase, copy.read) = (Phase::Following, Some(read));
+            (copy.phase, copy.progress) = (Phase::Following, None);
+            if before.progress.is_some() {
+                // Some rows are as old as the first attempt, so all changes since then still apply.
+                copy.resumed_until = read.until;
+                return;
+            }
+            (copy.read, copy.resumed_until) = (Some(read), 0);
             if !copy.is_limited {
                 copy.history.changes.retain(|change| change.certainty == Notice);
             } else if before.phase != Phase::Unread && !copy.layout.key.is_empty() {
@@ -355,7 +376,7 @@ fn needs_confirmation(copy: &TableCopy, table_id: u64) -> bool {
 }
 
 fn hold(copy: &mut TableCopy, subject: &str, text: &str, now_ms: i64) {
-    (copy.phase, copy.history.is_gone) = (Phase::Held, false);
+    (copy.phase, copy.history.is_gone, copy.progress) = (Phase::Held, false, None);
     copy.history.set_notice(GONE, None, now_ms);
     copy.history.add(Change { needs_confirmation: true, ..Change::new(Certain, subject, text) }, now_ms);
 }
@@ -363,7 +384,7 @@ fn hold(copy: &mut TableCopy, subject: &str, text: &str, now_ms: i64) {
 /// A copy that no table feeds any more. It keeps its topic, and the version that the next description has to exceed.
 fn ended(copy: &TableCopy, phase: Phase) -> TableCopy {
     let history = History { topic: copy.history.topic.clone(), is_gone: true, ..History::default() };
-    TableCopy { phase, history, layout: Layout::default(), read: None, ..copy.clone() }
+    TableCopy { phase, history, layout: Layout::default(), read: None, progress: None, ..copy.clone() }
 }
 
 /// A copy that gets the rows of the table with its name.
@@ -445,6 +466,50 @@ mod tests {
         assert_eq!(scan(copies, &[("c", 1), ("a_b", 2)]), []);
         assert_eq!(copies.named("s.c").unwrap().topic(), "p.s.a_b");
         assert_eq!(scan(copies, &[("c", 1), ("a_b", 2), ("a b", 3)]), [read("p.s.a_b_3", None)]);
+    }
+
+    #[test]
+    fn a_first_read_resumes_unless_its_rows_may_have_changed_without_events() {
+        let (table, point) = (seen("t", 1), |until| ReadPoint { snapshot: String::new(), until });
+        let interrupted = || {
+            let mut copies = Copies::default();
+            copies.observe(&Observation { tables: vec![table.clone()], ..Observation::default() }, |_| true, 1);
+            copies.begin_read(&table, 1);
+            copies.advance_read(1, &point(10), Value::Bool(true));
+            Copies::load(copies.take_unstored())
+        };
+        let with_files = |files: &[(u64, u64)]| {
+            let identity = Table { files: files.iter().copied().collect(), ..table.identity.clone() };
+            SeenTable { identity, ..table.clone() }
+        };
+        let mut copies = interrupted();
+        assert!(copies.fed_by(1).unwrap().takes_changes());
+        let before = copies.begin_read(&with_files(&[(1, 1), (2, 2)]), 1).unwrap();
+        copies.advance_read(1, &point(20), Value::Bool(false));
+        copies.end_read(&before, point(20), 1);
+        let copy = copies.fed_by(1).unwrap();
+        assert_eq!((before.end_of_read(), &copy.read, copy.history.changes.len()), (None, &Some(point(10)), 0));
+        assert!(copy.may_lack_rows(19) && !copy.may_lack_rows(20));
+
+        let reloads =
+            |mut copies: Copies, seen: &SeenTable| copies.begin_read(seen, 1).unwrap().end_of_read().is_some();
+        assert!(reloads(interrupted(), &with_files(&[(1, 2)])) && reloads(interrupted(), &with_files(&[(2, 2)])));
+        assert!(reloads(interrupted(), &SeenTable { layout: layout("id a b"), ..table.clone() }));
+        let causes: [fn(&mut Copies); 4] = [
+            |copies| copies.lose_changes(false, 1),
+            |copies| copies.doubt(1),
+            |copies| assert_eq!(copies.request("s.t", true, false), Resync::Reload),
+            |copies| {
+                let before = copies.begin_read(&seen("t", 1), 1).unwrap();
+                copies.make_textual(1, 2, 23);
+                copies.undo_read(before);
+            },
+        ];
+        for cause in causes {
+            let mut copies = interrupted();
+            cause(&mut copies);
+            assert!(!copies.fed_by(1).unwrap().takes_changes() && reloads(copies, &table));
+        }
     }
 
     #[test]

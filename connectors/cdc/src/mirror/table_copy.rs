@@ -92,9 +92,16 @@ pub struct TableCopy {
     pub version: u64,
     /// A hash of the last row schema, without that version.
     pub fingerprint: u64,
-    /// The last complete read.
+    /// The last complete read. For a read that was resumed or has `progress`, its first attempt.
     #[serde(skip_serializing_if = "is_default")]
     pub read: Option<ReadPoint>,
+    /// How far its unfinished first read has come, in the source's notation. A `Reloading` copy that has this needs no reload:
+    /// it takes the changes after `read`, and its next read adds the other rows.
+    #[serde(skip_serializing_if = "is_default")]
+    pub progress: Option<Value>,
+    /// A log position after all commits that the last attempt of a resumed read saw.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) resumed_until: u64,
     /// The numbers and types of the columns that had a value which only their text can represent.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) textual: BTreeSet<(i32, u64)>,
@@ -150,6 +157,16 @@ impl TableCopy {
         matches!(self.phase, Phase::Unread | Phase::Following | Phase::Reloading)
     }
 
+    /// Whether the table's changes apply to it.
+    pub fn takes_changes(&self) -> bool {
+        self.phase == Phase::Following || (self.phase == Phase::Reloading && self.progress.is_some())
+    }
+
+    /// Whether changes after this log position may be of rows that it never got, because its first read was interrupted.
+    pub fn may_lack_rows(&self, position: u64) -> bool {
+        self.progress.is_some() || position < self.resumed_until
+    }
+
     /// Whether a column's values are sent as the database's text.
     pub fn is_textual(&self, number: i32, type_id: u64) -> bool {
         self.textual.contains(&(number, type_id))
@@ -170,11 +187,13 @@ impl TableCopy {
     /// The mark that ends its next read, or `None` if that read needs no marks. Only rows with a key can be sent twice.
     pub fn end_of_read(&self) -> Option<Reload> {
         let end = if self.is_limited { Reload::EndWithinLimit } else { Reload::End };
-        (self.phase != Phase::Unread || self.layout.key.is_empty()).then_some(end)
+        let is_first = self.phase == Phase::Unread || self.progress.is_some();
+        (!is_first || self.layout.key.is_empty()).then_some(end)
     }
 
     /// Requests a reload because of something that the stream or the catalog has shown.
     pub(super) fn doubt(&mut self) {
+        self.progress = None;
         if self.phase == Phase::Following {
             (self.phase, self.is_limited) = (Phase::Reloading, self.is_after_gap);
         }
@@ -192,8 +211,19 @@ impl TableCopy {
         self.layout = layout;
     }
 
+    /// Discards the progress of its read if the rows that were sent may have changed without events. Further partitions do no harm.
+    pub(super) fn check_progress(&mut self, seen: &SeenTable) {
+        let (known, now) = (self.history.identity.as_ref(), &seen.identity);
+        let is_intact = |known: &Table| {
+            (known.id, &known.columns, &known.key) == (now.id, &now.columns, &now.key)
+                && known.files.iter().all(|(part, file)| now.files.get(part) == Some(file))
+        };
+        self.progress.take_if(|_| !known.is_some_and(is_intact));
+    }
+
     /// Takes the identity of the table as it is now.
     pub(super) fn adopt(&mut self, seen: &SeenTable, now_ms: i64) {
+        self.check_progress(seen);
         self.scanned_highest = seen.layout.highest;
         self.history.adopt(self.history.topic.clone(), seen.identity.clone(), now_ms);
     }
@@ -267,7 +297,7 @@ impl TableCopy {
 
     /// Notes that some of the table's changes are missing from the stream.
     pub(super) fn lose_changes(&mut self, now_ms: i64) {
-        (self.is_after_gap, self.is_limited) = (true, true);
+        (self.is_after_gap, self.is_limited, self.progress) = (true, true, None);
         if self.phase != Phase::Unread {
             self.history.changes.iter_mut().for_each(|change| change.removes_rows = false);
             self.history.add(Change::new(Likely, "gap", "some of its changes are missing from the stream"), now_ms);

@@ -24,6 +24,7 @@ const CATALOGS: [&str; 9] = [
 /// A digest of the transactions that have written the rows of the catalogs. DDL inserts, replaces or deletes such rows, whereas
 /// `VACUUM` and `ANALYZE` update them in place.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(test, derive(Default))]
 pub(crate) struct Revision(String);
 
 impl Revision {

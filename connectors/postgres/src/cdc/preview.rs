@@ -1,7 +1,7 @@
 //! The first rows of the captured tables as snapshot events, read in a read-only transaction without a slot or a publication.
 
 use super::{
-    machine::{Capture, FullRead, Now, Snapshot, SnapshotCommand},
+    machine::{Capture, FullRead, Now, RangeReader, Snapshot, SnapshotCommand},
     server::{self, Database, SnapshotSession},
     shell::wall_time,
 };
@@ -75,7 +75,7 @@ async fn read(config: &SourceConfig, raw: &Config, collector: &mut Collector) ->
                 server::check_plan(&session.sql, &plan).await?;
                 machine.checked(capture, *plan, 0, Now::default())
             }
-            SnapshotCommand::Copy(mut read, _) => {
+            SnapshotCommand::Copy(mut read) => {
                 copy(&session, &mut read, capture, collector).await?;
                 machine.copied(capture, *read, wall_time())
             }
@@ -91,16 +91,16 @@ async fn copy(
     capture: &mut Capture,
     collector: &mut Collector,
 ) -> Result<()> {
-    while let Some(mut table) = read.next_table(capture, wall_time()) {
-        let plan = table.plan.clone();
-        while let Some(range) = table.range() {
-            let each = async |line| {
-                read.row(capture, &mut table, &line, wall_time())?;
-                collect(capture, collector)
-            };
-            session.copy(&plan, range, each).await?;
-            read.end_range(capture, &mut table, Now::default());
-        }
+    while !read.is_complete() {
+        read.divided(capture, Vec::new());
+        let Some(job) = read.next_job(wall_time()) else { break };
+        capture.output.emitter.set_time(wall_time().0);
+        let each = async |line| {
+            read.row(capture, &job, &line)?;
+            collect(capture, collector)
+        };
+        session.copy(&job, each).await?;
+        read.end_job(capture, &job, Now::default());
     }
     Ok(())
 }

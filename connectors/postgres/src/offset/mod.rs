@@ -9,9 +9,11 @@
 //! This is the stored form. The reader's `Ledger` builds it, and resumes from it.
 
 mod log;
+mod pages;
 mod position;
 
 pub(crate) use levada_connector_capture::offset::{Incremental, Resync, histories, history_partition, partition};
 pub(crate) use log::Resume;
 pub(crate) use log::{LogPosition, Sent};
+pub(crate) use pages::{END_PAGE, PageProgress};
 pub(crate) use position::{Covered, Current, MirrorProgress, Position, Progress};

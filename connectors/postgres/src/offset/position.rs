@@ -1,6 +1,9 @@
 //! A position as it is stored, and its keys in an offset.
 
-use super::log::{LogPosition, Resume};
+use super::{
+    log::{LogPosition, Resume},
+    pages::{PageProgress, distances, from_distances},
+};
 use crate::{event::TransactionCount, signal::TableRequest};
 use levada_connector_api::{OffsetMap, SourceOffset};
 use levada_connector_capture::offset::{Incremental, Resync, signals};
@@ -26,12 +29,8 @@ pub(crate) struct Progress {
 pub(crate) struct Current {
     /// Table.
     pub table: String,
-    /// Its `relfilenode`. After a rewrite, the page number is meaningless.
-    pub file: u32,
-    /// First page that is not read.
-    pub page: u64,
-    /// The xmin of the read: the oldest transaction that was still running for it.
-    pub xmin: u64,
+    /// Its finished pages.
+    pub pages: PageProgress,
 }
 
 /// Changes that the slot will deliver although the snapshot already contains them, because the slot is older than the
@@ -203,8 +202,8 @@ impl Position {
             incremental: offset.get("levada_incremental").and_then(Incremental::from_json),
             resync: offset.get("levada_resync").and_then(Resync::from_json),
             mirror: offset.get("levada_mirror").and_then(MirrorProgress::from_json),
-            tables: offset.get("levada_tables").and_then(tables),
-            published: offset.get("levada_published").and_then(tables).map(Arc::new),
+            tables: offset.get("levada_tables").and_then(from_distances),
+            published: offset.get("levada_published").and_then(from_distances).map(Arc::new),
             signals: signals(offset),
             system: text("levada_system"),
             database: number("levada_database")?.and_then(|oid| u32::try_from(oid).ok()),
@@ -213,21 +212,6 @@ impl Position {
             transaction: transaction(offset),
         })
     }
-}
-
-/// Delta-encodes table OIDs, because there may be many and offsets are written often.
-fn distances(tables: &BTreeSet<u32>) -> Value {
-    let mut before = 0;
-    tables.iter().map(|oid| oid - std::mem::replace(&mut before, *oid)).collect()
-}
-
-fn tables(distances: &Value) -> Option<BTreeSet<u32>> {
-    let mut oid = 0_u32;
-    let mut next = |distance: &Value| {
-        oid = oid.checked_add(u32::try_from(distance.as_u64()?).ok()?)?;
-        Some(oid)
-    };
-    distances.as_array()?.iter().map(&mut next).collect()
 }
 
 fn transaction(offset: &SourceOffset) -> Option<TransactionCount> {
@@ -260,14 +244,18 @@ impl Covered {
         Some(Self {
             snapshot: value.get("snapshot")?.as_str()?.to_owned(),
             until: value.get("until")?.as_i64()?.cast_unsigned(),
-            tables: Arc::new(tables(value.get("tables")?)?),
+            tables: Arc::new(from_distances(value.get("tables")?)?),
         })
     }
 }
 
 impl Progress {
     fn to_json(&self) -> Value {
-        let current = |current: &Current| json!({ "table": current.table, "file": current.file, "page": current.page, "xmin": current.xmin });
+        let current = |current: &Current| {
+            let mut value = current.pages.to_json();
+            value["table"] = json!(current.table);
+            value
+        };
         let current: Vec<_> = self.current.iter().map(current).collect();
         let mut value = json!({ "done": self.done, "current": current });
         if !self.requested.is_empty() {
@@ -282,9 +270,7 @@ impl Progress {
         let current = |current: &Value| {
             Some(Current {
                 table: current.get("table")?.as_str()?.to_owned(),
-                file: u32::try_from(current.get("file")?.as_u64()?).ok()?,
-                page: current.get("page")?.as_u64()?,
-                xmin: current.get("xmin")?.as_u64()?,
+                pages: PageProgress::from_json(current)?,
             })
         };
         let current = match value.get("current") {
@@ -308,6 +294,8 @@ mod tests {
 
     #[test]
     fn an_offset_round_trips() {
+        let mut pages = PageProgress::new(3);
+        pages.add(9, 4..8);
         let position = Position {
             log: LogPosition {
                 lsn: u64::MAX - 5,
@@ -322,7 +310,7 @@ mod tests {
             progress: Some(Progress {
                 requested: vec![TableRequest { table: "a.b".to_owned(), filter: Some("x".to_owned()) }],
                 done: vec!["a.b".to_owned()],
-                current: vec![Current { table: "c.d".to_owned(), file: 9, page: 4, xmin: 3 }],
+                current: vec![Current { table: "c.d".to_owned(), pages }],
             }),
             covered: Some(Covered {
                 snapshot: "5:9:6,7".to_owned(),

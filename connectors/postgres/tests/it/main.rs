@@ -23,6 +23,7 @@ mod proxy;
 mod publications;
 mod published_part;
 mod query;
+mod ranges;
 mod readme;
 mod reselect;
 mod restart;

@@ -660,7 +660,7 @@ fn reads_share_a_session_and_an_unchanged_catalog_is_not_scanned() {
     let mut mirror = Mirror::new(Server::with(&["log_statement=all", "log_line_prefix=%p "]), &tables);
     let log = mirror.server.log();
     let readers: Vec<_> =
-        log.lines().filter(|line| line.contains("COPY (")).map(|line| line.split(' ').next()).collect();
+        log.lines().filter(|line| line.contains("TO STDOUT")).map(|line| line.split(' ').next()).collect();
     assert_eq!(readers, [readers[0]; 5]);
 
     // The stream and the monitor each read the revision, and both describe tables with `has_virtual`.

@@ -82,11 +82,8 @@ fn an_interrupted_snapshot_resumes_and_the_last_events_equal_the_table() {
     };
     let threads = ("snapshot.max.threads", "2");
     let mut run = server.source(&[("max.queue.size", "4096"), threads], &offsets);
-    let progressed = || {
-        offsets
-            .get(&partition())
-            .is_some_and(|offset| offset["levada_snapshot"]["current"][0]["page"].as_i64() > Some(0))
-    };
+    let progressed =
+        || offsets.get(&partition()).is_some_and(|offset| offset["levada_snapshot"]["current"][0].is_object());
     let mut seen = 0;
     while !progressed() {
         let records = run.poll().unwrap();

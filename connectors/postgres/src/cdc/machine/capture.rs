@@ -148,6 +148,11 @@ impl Capture {
         self.ledger.tables.has_named_whole()
     }
 
+    /// The maximum number of sessions that read tables in full.
+    pub(super) fn sessions(&self) -> usize {
+        usize::try_from(self.config.snapshot.max_threads).unwrap_or(1)
+    }
+
     /// Takes the batch while the stream is not running or is paused. `published` has the OIDs of the published tables.
     pub(crate) fn take_rows(&mut self, due: Due, published: Option<Arc<BTreeSet<u32>>>) -> Option<Delivery> {
         self.take_delivery((due == Due::Checkpoint).then(|| self.ledger.position(None, published)))

@@ -1,90 +1,31 @@
-//! Tables that are read in full, by the initial snapshot or a blocking one. Several tables may be read at a time.
+//! Tables that are read in full, by the initial snapshot or a blocking one. Several ranges may be read at a time.
 //!
-//! A table is read in page ranges, and an offset follows each range, so that an interrupted read resumes after the last
-//! one. The second attempt sees a later state of the table than the first. The stream delivers every change since the
-//! first attempt began, so each row's last event is still its final state. A row that has moved into pages that were
-//! already read is read again.
+//! Offsets follow finished ranges, so that an interrupted read resumes with the others. The second attempt sees a later
+//! state of the table than the first. The stream delivers every change since the first attempt began, so each row's last
+//! event is still its final state.
 //!
-//! Each row is held back until the next one arrives, because the last row of a table and the last row of the snapshot
-//! are marked. An offset that covers a row waits with that row.
+//! Each row is held back until the next one of its table arrives, because the last row of a table and the last row of the
+//! snapshot are marked. An offset that covers a row waits with that row.
 
 use super::{
     capture::Capture,
     now::{Now, WallTime},
     output::Due,
-    planner::Planner,
-    tables::{PageCursor, TableState},
+    ranges::{Job, Part, RangeReader, Ranges, TablePlan},
+    tables::TableState,
     timers::Timer,
 };
 use crate::{
-    catalog::TableInfo,
     error::Result,
     event::{Emitter, Moment, SnapshotMark},
-    table::Table,
+    offset::PageProgress,
 };
 use levada_connector_api::{Bytes, packed::PolledRecord};
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-/// Pages of a range: 64 MiB.
-const RANGE_PAGES: u64 = 8192;
-/// The first server version that scans page ranges efficiently.
-const RANGE_VERSION: u32 = 140_000;
-/// The minimum interval between offsets at the end of a table. Each offset lists all finished tables, so an offset
-/// after every small table would have quadratic cost.
+/// The minimum interval between offsets after small tables and partitions. Each offset lists all finished ones, so an
+/// offset after each would have quadratic cost.
 const OFFSET_INTERVAL: Duration = Duration::from_secs(1);
-
-/// A table to be read, and which of its rows.
-#[derive(Debug)]
-pub(crate) struct TablePlan {
-    /// The table in the catalog.
-    pub info: TableInfo,
-    /// How its rows are decoded.
-    pub table: Table,
-    /// A signal's filter: a condition on the rows, or a query that replaces the table.
-    pub filter: Option<String>,
-    /// The query that replaces the table, from the signal or the configuration.
-    pub query: Option<String>,
-    /// Its estimated row count; 0 until the server is queried.
-    pub estimate: u64,
-}
-
-impl TablePlan {
-    /// The plan of a table with a signal's filter.
-    pub(crate) fn new(info: TableInfo, table: Table, filter: Option<String>, planner: &Planner) -> Self {
-        let query = filter.as_deref().filter(|filter| is_query(filter)).or_else(|| planner.override_of(&info.id));
-        Self { query: query.map(str::to_owned), info, table, filter, estimate: 0 }
-    }
-
-    /// The signal's filter, if it is a condition.
-    pub(crate) fn condition(&self) -> Option<&str> {
-        self.filter.as_deref().filter(|filter| !is_query(filter))
-    }
-}
-
-/// Whether a signal's filter is a query of its own, as Debezium allows for blocking snapshots.
-fn is_query(filter: &str) -> bool {
-    let word = filter.split_whitespace().next().unwrap_or_default();
-    word.eq_ignore_ascii_case("select") || word.eq_ignore_ascii_case("with")
-}
-
-/// The rows of a table that the shell has to read next.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Range {
-    /// The rows below `before_page` that were written by transactions from `xmin` on.
-    Moved {
-        /// The first page that the earlier attempt did not read.
-        before_page: u64,
-        /// The xmin of that attempt: the oldest transaction that was still running for it.
-        xmin: u64,
-    },
-    /// The rows of these pages.
-    Pages {
-        /// First page.
-        from: u64,
-        /// First page that is not read; `None` reads to the table's end.
-        to: Option<u64>,
-    },
-}
 
 /// A row that is held back: its mark depends on whether another row follows.
 #[derive(Debug)]
@@ -94,38 +35,36 @@ struct HeldRow {
 }
 
 /// One table while it is read.
-pub(crate) struct TableRead {
-    /// What is read.
-    pub plan: Arc<TablePlan>,
+#[derive(Debug)]
+struct TableRead {
+    plan: Arc<TablePlan>,
     name: String,
     moment: Moment,
-    cursor: PageCursor,
-    /// Whether the cursor already covers the held row. If so, the cursor is stored in the ledger only once that row is
-    /// added to the batch.
-    is_cursor_ahead: bool,
-    in_ranges: bool,
-    range: Option<Range>,
+    ranges: Ranges,
+    is_begun: bool,
+    /// Whether an offset is due that would cover the held row. The progress is stored once that row is in the batch.
+    owes_offset: bool,
     held: Option<HeldRow>,
-    has_rows: bool,
 }
 
 impl TableRead {
-    /// What to read next; `None` if the table is finished.
-    pub(crate) fn range(&self) -> Option<Range> {
-        self.range
-    }
-
-    fn pages(&self) -> Range {
-        let end = self.cursor.page + RANGE_PAGES;
-        Range::Pages { from: self.cursor.page, to: (self.in_ranges && end < self.plan.info.pages).then_some(end) }
+    fn store_progress(&self, capture: &mut Capture) -> Due {
+        capture.ledger.tables.set_whole(&self.name, TableState::ReadWhole(self.ranges.progress.clone()));
+        Due::Checkpoint
     }
 }
 
-/// What the tables of one read share.
+/// What the tables of one read share. Until it [`is_complete`](Self::is_complete), the shell lists the parts of each
+/// [`undivided`](Self::undivided) table, and then has the sessions take all jobs.
 #[derive(Debug)]
 pub(crate) struct FullRead {
-    /// The tables that no session has begun.
+    /// The maximum number of sessions.
+    pub sessions: usize,
+    /// The tables that have no ranges yet.
     waiting: VecDeque<TablePlan>,
+    tables: Vec<TableRead>,
+    /// The first table that may have jobs left.
+    current: usize,
     moment: Moment,
     xmin: u64,
     version: u32,
@@ -135,105 +74,72 @@ pub(crate) struct FullRead {
     ended: Option<(String, HeldRow)>,
     /// Whether an offset has to follow that row.
     owes_offset: bool,
-    /// When the end of a table gets an offset.
+    /// When the end of a table or of a small range gets an offset.
     offset_timer: Timer,
 }
 
 impl FullRead {
     /// Creates a read as of `moment`, on a server of this `version`. `xmin` is the oldest transaction that may still be
     /// running in the read's snapshot.
-    pub(super) fn new(waiting: VecDeque<TablePlan>, moment: Moment, xmin: u64, version: u32, now: Now) -> Self {
-        let offset_timer = Timer::after(OFFSET_INTERVAL, now);
-        Self { waiting, moment, xmin, version, has_rows: false, ended: None, owes_offset: false, offset_timer }
+    pub(super) fn new(
+        waiting: VecDeque<TablePlan>,
+        sessions: usize,
+        moment: Moment,
+        xmin: u64,
+        version: u32,
+        now: Now,
+    ) -> Self {
+        Self {
+            sessions,
+            waiting,
+            tables: Vec::new(),
+            current: 0,
+            moment,
+            xmin,
+            version,
+            has_rows: false,
+            ended: None,
+            owes_offset: false,
+            offset_timer: Timer::after(OFFSET_INTERVAL, now),
+        }
     }
 
-    /// The estimated rows of each table that no session has begun.
+    /// The estimated rows of each table that has no ranges yet.
     pub(crate) fn estimates(&self) -> Vec<u64> {
         self.waiting.iter().map(|plan| plan.estimate).collect()
     }
 
-    /// Starts the next table. It resumes after the pages of an earlier attempt, unless the table was rewritten.
-    pub(crate) fn next_table(&mut self, capture: &mut Capture, time: WallTime) -> Option<TableRead> {
-        let plan = Arc::new(self.waiting.pop_front()?);
-        let (name, file) = (plan.info.id.to_string(), plan.info.file);
-        // A custom query cannot resume at a page, so it starts over.
-        let stored = capture.ledger.tables.page_cursor(&name).filter(|at| at.file == file && plan.query.is_none());
-        let cursor = stored.unwrap_or(PageCursor { file, page: 0, xmin: self.xmin });
-        capture.ledger.tables.set_whole(&name, TableState::ReadWhole(cursor));
-        let mut read = TableRead {
+    /// Whether every table has its ranges, and sessions have taken them all.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.waiting.is_empty() && self.waiting() == 0
+    }
+
+    /// The next table whose parts have to be listed: [`Self::divided`]. That locks it, so a single session divides a table
+    /// only when its turn has come.
+    pub(crate) fn undivided(&mut self, capture: &Capture) -> Option<&TablePlan> {
+        while self.sessions > 1 || self.waiting() == 0 {
+            if self.waiting.front()?.is_divisible(self.version) {
+                return self.waiting.front();
+            }
+            self.divided(capture, Vec::new());
+        }
+        None
+    }
+
+    /// Takes the parts of that table, or none if it has to be read in one statement.
+    pub(crate) fn divided(&mut self, capture: &Capture, parts: Vec<Part>) {
+        let Some(plan) = self.waiting.pop_front() else { return };
+        let name = plan.info.id.to_string();
+        let stored = capture.ledger.tables.page_progress(&name).cloned();
+        self.tables.push(TableRead {
+            ranges: Ranges::new(parts, stored.unwrap_or(PageProgress::new(self.xmin)), self.sessions, self.version),
+            plan: Arc::new(plan),
             name,
-            moment: Moment { micros: time.micros(), ..self.moment.clone() },
-            cursor,
-            is_cursor_ahead: false,
-            in_ranges: self.version >= RANGE_VERSION && plan.info.kind == b'r' && plan.query.is_none(),
-            plan,
-            range: None,
+            moment: self.moment.clone(),
+            is_begun: false,
+            owes_offset: false,
             held: None,
-            has_rows: false,
-        };
-        let moved = Range::Moved { before_page: cursor.page, xmin: cursor.xmin };
-        read.range = Some(if cursor.page > 0 { moved } else { read.pages() });
-        Some(read)
-    }
-
-    /// Handles a line of COPY output.
-    pub(crate) fn row(
-        &mut self,
-        capture: &mut Capture,
-        read: &mut TableRead,
-        line: &Bytes,
-        time: WallTime,
-    ) -> Result<Option<Due>> {
-        let row = match read.plan.table.decode_line(line) {
-            Ok(row) => row,
-            Err(error) => return capture.output.bad_row(&error).map(|()| None),
-        };
-        capture.output.emitter.set_time(time.0);
-        let record = capture.output.emitter.read(&read.plan.table, row, &read.moment);
-        let mut due = self.release_ended(capture);
-        if let Some(held) = read.held.replace(HeldRow { record, first_in_table: !read.has_rows }) {
-            self.push(capture, held, false);
-        }
-        if std::mem::take(&mut read.is_cursor_ahead) {
-            capture.ledger.tables.set_whole(&read.name, TableState::ReadWhole(read.cursor));
-            due = Some(Due::Checkpoint);
-        }
-        read.has_rows = true;
-        capture.output.batch.grow(line.len() + 1024);
-        Ok(due.or_else(|| capture.output.is_full().then_some(Due::Rows)))
-    }
-
-    /// Finishes a range.
-    pub(crate) fn end_range(&mut self, capture: &mut Capture, read: &mut TableRead, now: Now) -> Option<Due> {
-        match read.range.take()? {
-            Range::Moved { .. } => {
-                read.range = Some(read.pages());
-                None
-            }
-            Range::Pages { to: Some(end), .. } => {
-                read.cursor.page = end;
-                read.range = Some(read.pages());
-                read.is_cursor_ahead = read.held.is_some();
-                if read.is_cursor_ahead {
-                    return None;
-                }
-                capture.ledger.tables.set_whole(&read.name, TableState::ReadWhole(read.cursor));
-                Some(Due::Checkpoint)
-            }
-            Range::Pages { to: None, .. } => {
-                let Some(held) = read.held.take() else {
-                    capture.ledger.tables.set_whole(&read.name, TableState::Streamed);
-                    return Some(Due::Checkpoint);
-                };
-                let due = self.release_ended(capture);
-                self.ended = Some((read.name.clone(), held));
-                if read.is_cursor_ahead || self.offset_timer.due() <= now.elapsed {
-                    self.owes_offset = true;
-                    self.offset_timer.restart(now);
-                }
-                due
-            }
-        }
+        });
     }
 
     /// Finishes the read. The held row is the last of the snapshot.
@@ -259,6 +165,65 @@ impl FullRead {
         }
         self.has_rows = true;
         capture.output.batch.records.push(held.record);
+    }
+}
+
+impl RangeReader for FullRead {
+    fn waiting(&self) -> usize {
+        self.tables.iter().skip(self.current).map(|table| table.ranges.waiting()).sum()
+    }
+
+    fn next_job(&mut self, time: WallTime) -> Option<Job> {
+        loop {
+            let table = self.tables.get_mut(self.current)?;
+            if let Some(range) = table.ranges.take() {
+                if !std::mem::replace(&mut table.is_begun, true) {
+                    table.moment.micros = time.micros();
+                }
+                return Some(Job { table: self.current, plan: Arc::clone(&table.plan), range });
+            }
+            self.current += 1;
+        }
+    }
+
+    fn row(&mut self, capture: &mut Capture, job: &Job, line: &Bytes) -> Result<Option<Due>> {
+        let Some(table) = self.tables.get_mut(job.table) else { return Ok(None) };
+        let row = match job.plan.table.decode_line(line) {
+            Ok(row) => row,
+            Err(error) => return capture.output.bad_row(&error).map(|()| None),
+        };
+        let record = capture.output.emitter.read(&job.plan.table, row, &table.moment);
+        let first_in_table = table.held.is_none();
+        let before = table.held.replace(HeldRow { record, first_in_table });
+        let stored = std::mem::take(&mut table.owes_offset).then(|| table.store_progress(capture));
+        let due = self.release_ended(capture).or(stored);
+        if let Some(held) = before {
+            self.push(capture, held, false);
+        }
+        capture.output.batch.grow(line.len() + 1024);
+        Ok(due.or_else(|| capture.output.is_full().then_some(Due::Rows)))
+    }
+
+    fn end_job(&mut self, capture: &mut Capture, job: &Job, now: Now) -> Option<Due> {
+        let table = self.tables.get_mut(job.table)?;
+        let (is_worth_an_offset, is_time) = (table.ranges.finish(&job.range), self.offset_timer.fire(now));
+        if !table.ranges.is_read() {
+            let is_due = is_worth_an_offset || is_time;
+            table.owes_offset |= is_due && table.held.is_some();
+            return (is_due && table.held.is_none()).then(|| table.store_progress(capture));
+        }
+        let Some(held) = table.held.take() else {
+            capture.ledger.tables.set_whole(&table.name, TableState::Streamed);
+            return is_time.then_some(Due::Checkpoint);
+        };
+        let (name, owes_offset) = (table.name.clone(), table.owes_offset || is_time);
+        let due = self.release_ended(capture);
+        (self.ended, self.owes_offset) = (Some((name, held)), owes_offset);
+        due
+    }
+
+    fn is_read(&self, job: &Job) -> bool {
+        self.tables.get(job.table).is_none_or(|table| table.ranges.is_read())
     }
 }
 

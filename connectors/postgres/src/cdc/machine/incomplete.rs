@@ -10,6 +10,7 @@ use crate::{
     table::{DecodedRow, Table},
 };
 use levada_connector_api::{Bytes, ErrorKind, Headers, SourceRecord, Value};
+use levada_connector_cdc::mirror::Reload;
 use std::sync::Arc;
 
 /// Rows that one query reads.
@@ -120,15 +121,26 @@ impl IncompleteRows {
     }
 
     /// Puts the response's values into the batch. If the batch has grown too large, returns its complete part, which
-    /// has no offset.
+    /// has no offset. `may_lack_rows` says whether the copy of a mirrored table may lack the rows that these events change.
     pub(crate) fn handle_response(
         &mut self,
         response: Result<Reselected>,
         output: &mut Output,
+        may_lack_rows: impl Fn(u32) -> bool,
     ) -> Result<Option<Delivery>> {
         let in_flight = std::mem::take(&mut self.in_flight);
-        match response.and_then(|read| fill_in(&in_flight, &read.lines, &mut output.batch).map(|()| read.unread)) {
-            Ok(unread) => {
+        match response.and_then(|read| Ok((fill_in(&in_flight, &read.lines, &mut output.batch)?, read.unread))) {
+            Ok((filled, unread)) => {
+                let mirrored = in_flight.first().and_then(|row| row.table.mirrored.as_ref());
+                if mirrored.is_some_and(|table| may_lack_rows(table.oid)) {
+                    // A sink cannot insert an incomplete row. These rows no longer exist, so their deletes follow.
+                    let is_gone = |place: &usize| !filled.contains(place) && !unread.contains(place);
+                    for (_, row) in in_flight.iter().enumerate().filter(|(place, _)| is_gone(place)) {
+                        if let Some(record) = output.batch.records.get_mut(row.record) {
+                            record.to_mut().headers.to_mut().push(Reload::Skip.header());
+                        }
+                    }
+                }
                 let unread = in_flight.into_iter().enumerate().filter(|(place, _)| unread.contains(place));
                 self.rows.extend(unread.map(|(_, row)| row));
                 self.rows.sort_by_key(|row| row.record);
@@ -167,9 +179,10 @@ fn fields_of(rows: &[IncompleteRow]) -> Vec<usize> {
     fields
 }
 
-/// Puts the values of `lines` into the records of the rows in `in_flight`.
-fn fill_in(in_flight: &[IncompleteRow], lines: &[Bytes], batch: &mut Batch) -> Result<()> {
-    let Some(IncompleteRow { table, .. }) = in_flight.first() else { return Ok(()) };
+/// Puts the values of `lines` into the records of the rows in `in_flight`. Returns the indexes of those rows.
+fn fill_in(in_flight: &[IncompleteRow], lines: &[Bytes], batch: &mut Batch) -> Result<Vec<usize>> {
+    let mut filled = Vec::with_capacity(lines.len());
+    let Some(IncompleteRow { table, .. }) = in_flight.first() else { return Ok(filled) };
     let (fields, misfit) = (fields_of(in_flight), || Error::Protocol("a row that was not requested".to_owned()));
     for line in lines {
         let (place, values) = table.decode_fields(line, &fields).map_err(|error| Error::Data(error.to_string()))?;
@@ -179,8 +192,9 @@ fn fill_in(in_flight: &[IncompleteRow], lines: &[Bytes], batch: &mut Batch) -> R
         for (field, value) in fields.iter().zip(values).filter(|(field, _)| row.fields.contains(field)) {
             set_after(record, *field, value);
         }
+        filled.push(place);
     }
-    Ok(())
+    Ok(filled)
 }
 
 /// Puts a value into a field of an event's `after`, which is the second field of the envelope.

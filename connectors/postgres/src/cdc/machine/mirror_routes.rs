@@ -50,7 +50,7 @@ impl Routes {
             Phase::Unread => Route::Dropped,
             // Other consumers need the deletes that a read does not show. Without a key, they would apply a change twice.
             _ if is_read && copy.layout.key.is_empty() => Route::Dropped,
-            Phase::Following if !is_read => match table.numbered.as_ref().filter(is_current) {
+            _ if copy.takes_changes() && !is_read => match table.numbered.as_ref().filter(is_current) {
                 Some(plan) => Route::Table(Arc::clone(plan)),
                 None => Route::Unnumbered(table.relation.clone()),
             },
@@ -66,7 +66,7 @@ impl Routes {
     pub(super) fn number(&mut self, capture: &mut Capture, oid: u32, present: Option<&SeenTable>, now_ms: i64) -> bool {
         let (Some(table), planner) = (self.0.get_mut(&oid), &mut capture.planner) else { return false };
         planner.copies.announced(oid.into(), &announced(&table.relation), present.map(|seen| &seen.layout));
-        if planner.copies.fed_by(oid.into()).is_none_or(|copy| copy.phase != Phase::Following) {
+        if planner.copies.fed_by(oid.into()).is_none_or(|copy| !copy.takes_changes()) {
             return true;
         }
         let Some((plan, is_new)) = planner.mirrored(oid, RowSource::Stream, now_ms) else { return false };

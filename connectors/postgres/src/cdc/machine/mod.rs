@@ -11,6 +11,7 @@
 //! | [`Start`] | the steps before the stream: whether changes are missing, and what `snapshot.mode` requires |
 //! | [`Snapshot`] | the steps of an initial or a blocking snapshot |
 //! | [`FullRead`] | turns tables that are read in full into events |
+//! | [`ranges::Ranges`] | divides a table among sessions, and resumes its read |
 //! | [`Stream`] | turns the server's messages into events, and reads tables between its transactions |
 //! | [`mirror::Mirror`] | with `preset=mirror`: scans the catalog, and reads tables instead of a [`Snapshot`] |
 //! | [`Feedback`] | schedules the status updates to the server |
@@ -42,6 +43,7 @@ mod now;
 mod output;
 mod overlap;
 mod planner;
+mod ranges;
 mod relations;
 mod repair;
 mod signals;
@@ -64,16 +66,16 @@ pub(super) use command::Command;
 pub(crate) use command::{Channel, MirrorQuery, MirrorResponse, MirrorScan, Query, Response};
 pub(crate) use commits::{DatabaseSnapshot, LONG_WAIT, PendingCommits};
 pub(crate) use feedback::Feedback;
-pub(super) use full_read::Range;
-pub(crate) use full_read::{FullRead, TablePlan};
+pub(crate) use full_read::FullRead;
 pub(crate) use gap::{ServerFacts, end_of_timeline};
 pub(crate) use handover::Handover;
 pub(super) use handover::Restart;
 pub(crate) use incomplete::{ReselectRequest, Reselected};
-pub(crate) use mirror_read::{MirrorRead, ReadOutcome};
+pub(crate) use mirror_read::{LockedTable, MirrorRead, ReadOutcome};
 pub(crate) use now::{Now, WallTime};
 pub(crate) use output::{Delivery, Due, Notice};
 pub(crate) use planner::{Planner, Reload};
+pub(crate) use ranges::{Job, Part, Range, RangeReader, TablePlan};
 pub(crate) use repair::{emit_repair, take_absence};
 pub(crate) use snapshot::{Snapshot, SnapshotCommand, SnapshotOpening, SnapshotSlot};
 pub(crate) use start::{Inspection, PublicationFacts, Start, StartCommand};

@@ -5,8 +5,9 @@
 
 use super::{
     capture::Capture,
-    full_read::{FullRead, TablePlan},
+    full_read::FullRead,
     now::{Now, WallTime},
+    ranges::TablePlan,
 };
 use crate::{
     catalog::{TableId, TableInfo},
@@ -57,8 +58,8 @@ pub(crate) enum SnapshotCommand {
     Plan(Box<TableInfo>),
     /// Have the server check the plan's query or condition, and estimate the rows: [`Snapshot::checked`].
     Check(Box<TablePlan>),
-    /// Read the tables in this many sessions: [`Snapshot::copied`].
-    Copy(Box<FullRead>, usize),
+    /// Read the tables as the [`FullRead`] says: [`Snapshot::copied`].
+    Copy(Box<FullRead>),
     /// Hand the batch with an offset to the task, and continue with the command.
     Checkpoint(Box<Self>),
     /// The snapshot is over.
@@ -166,9 +167,15 @@ impl Snapshot {
         if let Some(info) = self.unplanned.pop_front() {
             return SnapshotCommand::Plan(Box::new(info));
         }
-        let sessions = usize::try_from(capture.config.snapshot.max_threads).unwrap_or(1).min(self.plans.len());
-        let read = FullRead::new(std::mem::take(&mut self.plans), self.moment.clone(), self.xmin, self.version, now);
-        SnapshotCommand::Copy(Box::new(read), sessions)
+        let (plans, sessions) = (std::mem::take(&mut self.plans), capture.sessions());
+        SnapshotCommand::Copy(Box::new(FullRead::new(
+            plans,
+            sessions,
+            self.moment.clone(),
+            self.xmin,
+            self.version,
+            now,
+        )))
     }
 
     /// Receives a table's plan. The initial snapshot announces the table's schema here. For a blocking snapshot, the

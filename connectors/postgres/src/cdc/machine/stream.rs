@@ -536,7 +536,9 @@ impl Stream {
             }
             Response::Mirror(response) => return self.mirror_responded(response, now),
             Response::Reselected(read) => {
-                let ahead = capture.incomplete.handle_response(read, &mut capture.output)?;
+                let (copies, from) = (&capture.planner.copies, self.delivered_commit);
+                let may_lack_rows = |oid: u32| copies.fed_by(oid.into()).is_some_and(|copy| copy.may_lack_rows(from));
+                let ahead = capture.incomplete.handle_response(read, &mut capture.output, may_lack_rows)?;
                 if let Some(oid) = capture.incomplete.failed.take() {
                     capture.planner.copies.doubt(oid.into());
                 }

@@ -14,7 +14,7 @@
 
 use crate::{
     catalog::TableId,
-    offset::{Current, Incremental, Position, Progress},
+    offset::{Current, Incremental, PageProgress, Position, Progress},
     signal::TableRequest,
 };
 use levada_connector_api::Done;
@@ -34,7 +34,7 @@ pub(crate) enum TableState {
     /// Its rows were requested, and none is read yet.
     Waiting,
     /// It is read page by page while the stream is paused.
-    ReadWhole(PageCursor),
+    ReadWhole(PageProgress),
     /// It is read by its key, in chunks between the transactions of the stream.
     ReadInChunks(KeyCursor),
     /// It is read in chunks, and the next chunk has to wait.
@@ -63,17 +63,6 @@ pub(crate) enum Obstacle {
     PendingCommit,
     /// A blocking snapshot goes first.
     BlockingSnapshot,
-}
-
-/// The progress of a full read of a table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PageCursor {
-    /// The table's `relfilenode`. A rewrite creates a new file, whose pages hold other rows.
-    pub file: u32,
-    /// First page that is not read.
-    pub page: u64,
-    /// The xmin of the first attempt: the oldest transaction that was still running for it.
-    pub xmin: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -157,10 +146,10 @@ impl Tables {
             let mut progress = Progress::default();
             for Entry { requested, state, .. } in self.entries.iter().filter(|entry| entry.method == Method::Whole) {
                 progress.requested.extend((scope == Scope::Named).then(|| requested.clone()));
-                match *state {
+                match state {
                     TableState::Streamed => progress.done.push(requested.table.clone()),
-                    TableState::ReadWhole(PageCursor { file, page, xmin }) if page > 0 => {
-                        progress.current.push(Current { table: requested.table.clone(), file, page, xmin });
+                    TableState::ReadWhole(pages) if !pages.is_empty() => {
+                        progress.current.push(Current { table: requested.table.clone(), pages: pages.clone() });
                     }
                     _ => {}
                 }
@@ -325,9 +314,9 @@ impl Tables {
     }
 
     /// How far an earlier attempt got in the full read of a table.
-    pub(crate) fn page_cursor(&self, table: &str) -> Option<PageCursor> {
-        self.entries.iter().find_map(|entry| match entry.state {
-            TableState::ReadWhole(cursor) if entry.requested.table == table => Some(cursor),
+    pub(crate) fn page_progress(&self, table: &str) -> Option<&PageProgress> {
+        self.entries.iter().find_map(|entry| match &entry.state {
+            TableState::ReadWhole(pages) if entry.requested.table == table => Some(pages),
             _ => None,
         })
     }
@@ -428,9 +417,8 @@ impl Tables {
 
 /// The entries of a stored full read.
 fn whole_entries(progress: &Progress) -> Vec<Entry> {
-    let cursor = |current: &Current| PageCursor { file: current.file, page: current.page, xmin: current.xmin };
     let done = progress.done.iter().map(|table| (table, TableState::Streamed));
-    let current = progress.current.iter().map(|current| (&current.table, TableState::ReadWhole(cursor(current))));
+    let current = progress.current.iter().map(|current| (&current.table, TableState::ReadWhole(current.pages.clone())));
     let entry = |requested, state| Entry { requested, method: Method::Whole, state };
     if progress.requested.is_empty() {
         let begun = done.chain(current);

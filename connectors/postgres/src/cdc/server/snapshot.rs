@@ -5,8 +5,8 @@ use super::{
     database::{Database, snapshot_text},
 };
 use crate::{
-    catalog::{TableId, TableInfo},
-    cdc::machine::{Range, SnapshotOpening, SnapshotSlot, TablePlan},
+    catalog::{TableId, TableInfo, number, text},
+    cdc::machine::{Job, Part, Range, SnapshotOpening, SnapshotSlot, TablePlan},
     config::{LockingMode, SourceConfig},
     error::Result,
     lsn::Lsn,
@@ -18,6 +18,8 @@ use std::str::FromStr;
 
 /// How long the read of a mirrored table waits for its lock, in milliseconds. The stream stalls meanwhile.
 const MIRROR_LOCK_TIMEOUT_MS: u32 = 200;
+/// How long a further session of a read waits for a lock, in milliseconds.
+const COMPANION_LOCK_TIMEOUT_MS: u32 = 1000;
 
 /// The session.
 pub(crate) struct SnapshotSession {
@@ -72,19 +74,6 @@ impl SnapshotSession {
         session.sql.execute(&format!("table {} can't be read", table.id), &begin).await?;
         let snapshot = snapshot_text(&session.sql, database.version, "").await?;
         Ok((session, ReadPoint { snapshot, until: database.end_of_log().await?.0 }))
-    }
-
-    /// Reads these columns of the rows whose changes the stream sends as the table's, and calls `each` for every line.
-    pub(crate) async fn copy_own_rows(
-        &self,
-        table: &TableInfo,
-        columns: &[String],
-        each: impl AsyncFnMut(Bytes) -> Result<()>,
-    ) -> Result<()> {
-        let columns = columns.iter().map(|name| identifier(name)).collect::<Vec<_>>().join(", ");
-        let condition = table.published.rows.as_deref().unwrap_or("true");
-        let statement = format!("COPY (SELECT {columns} FROM {} WHERE {condition}) TO STDOUT", own_rows(table));
-        self.sql.copy_out(&format!("table {} can't be read", table.id), &statement, each).await
     }
 
     /// Begins the transaction of a preview, which allocates no transaction id.
@@ -154,30 +143,55 @@ impl SnapshotSession {
         self.sql.execute("the tables can't be locked", &query).await
     }
 
-    /// Opens further sessions with the same snapshot, so that there are `count` in total.
-    pub(crate) async fn companions(&self, database: &Database<'_>, count: usize) -> Result<Vec<Self>> {
-        if count <= 1 {
-            return Ok(Vec::new());
+    /// Exports the transaction's snapshot, and returns its name.
+    pub(crate) async fn export(&self) -> Result<String> {
+        Ok(self.value("the snapshot can't be shared", "SELECT pg_export_snapshot()").await?.unwrap_or_default())
+    }
+
+    /// Opens a further session with an `exported` snapshot. It must not wait long for a lock: the statement in its way may
+    /// itself wait for the exporting session, and the server cannot see that deadlock.
+    pub(crate) async fn begin_companion(database: &Database<'_>, exported: &str) -> Result<Self> {
+        let session = Self::open(database).await?;
+        session.begin(Some(exported)).await?;
+        let row_security = if database.config.preset.is_mirror() { "; SET LOCAL row_security = off" } else { "" };
+        let settings = format!("SET LOCAL lock_timeout = {COMPANION_LOCK_TIMEOUT_MS}{row_security}");
+        session.sql.execute("the snapshot can't be opened", &settings).await?;
+        Ok(session)
+    }
+
+    /// Locks a table and its partitions until the transaction ends, so that no row changes its page, and lists its parts.
+    /// There are none if the role cannot read each by its pages, or would then see other rows than through the table.
+    pub(crate) async fn parts(&self, table: &TableInfo) -> Result<Vec<Part>> {
+        let (name, is_partitioned) = (table.id.quoted(), table.kind == b'p');
+        let root = format!("{}::regclass", literal(&name));
+        let (relations, has_same_rows) = if is_partitioned {
+            let no_policy = format!("NOT row_security_active(c.oid) AND NOT row_security_active({root}::oid)");
+            (format!("SELECT relid::oid FROM pg_partition_tree({root}) WHERE isleaf"), no_policy)
+        } else {
+            (format!("{root}::oid"), "true".to_owned())
+        };
+        let query = format!(
+            "SELECT FROM ONLY {name} LIMIT 0; \
+             SELECT a.amname IS NOT DISTINCT FROM 'heap' AND has_table_privilege(c.oid, 'SELECT') \
+             AND has_schema_privilege(c.relnamespace, 'USAGE') AND {has_same_rows}, c.oid::regclass, \
+             pg_relation_filenode(c.oid), pg_relation_size(c.oid) / current_setting('block_size')::int \
+             FROM pg_class c LEFT JOIN pg_am a ON a.oid = c.relam WHERE c.oid IN ({relations}) ORDER BY c.oid"
+        );
+        let mut parts = Vec::new();
+        for row in self.sql.rows(&format!("table {} can't be read", table.id), &query).await? {
+            if text(&row, 0)? != "t" {
+                return Ok(Vec::new());
+            }
+            let partition = Some(text(&row, 1)?).filter(|_| is_partitioned).map(Into::into);
+            parts.push(Part { partition, file: number(&row, 2)?, pages: number(&row, 3)? });
         }
-        let exported: Option<String> =
-            self.value("the snapshot can't be shared", "SELECT pg_export_snapshot()").await?;
-        let mut sessions = Vec::new();
-        for _ in 1..count {
-            let session = Self::open(database).await?;
-            session.begin(exported.as_deref()).await?;
-            sessions.push(session);
-        }
-        Ok(sessions)
+        Ok(parts)
     }
 
     /// Reads a range of a table, and calls `each` for every line.
-    pub(crate) async fn copy(
-        &self,
-        plan: &TablePlan,
-        range: Range,
-        each: impl AsyncFnMut(Bytes) -> Result<()>,
-    ) -> Result<()> {
-        self.sql.copy_out(&format!("table {} can't be read", plan.table.id), &statement(plan, range), each).await
+    pub(crate) async fn copy(&self, job: &Job, each: impl AsyncFnMut(Bytes) -> Result<()>) -> Result<()> {
+        let action = format!("table {} can't be read", job.plan.info.id);
+        self.sql.copy_out(&action, &statement(&job.plan, &job.range), each).await
     }
 
     /// Like [`Self::commit`], but leaves the session to the next [`Self::begin_locked`].
@@ -200,7 +214,7 @@ pub(super) fn own_rows(table: &TableInfo) -> String {
     format!("{}{}", if table.kind == b'p' { "" } else { "ONLY " }, table.id.quoted())
 }
 
-fn statement(plan: &TablePlan, range: Range) -> String {
+fn statement(plan: &TablePlan, range: &Range) -> String {
     let TablePlan { info, table, .. } = plan;
     let columns: Vec<_> = table.column_names().iter().map(|name| identifier(name)).collect();
     let (columns, name) = (columns.join(", "), info.id.quoted());
@@ -209,31 +223,30 @@ fn statement(plan: &TablePlan, range: Range) -> String {
     if let Some(query) = plan.query.as_deref().map(bare) {
         return format!("COPY (SELECT {columns} FROM ({query}) levada_override WHERE {condition}) TO STDOUT");
     }
+    let (pages, partition) = (within(range), range.part.as_ref().and_then(|part| part.partition.as_deref()));
     let computed = |name: &String| info.columns.iter().any(|column| column.generated && column.name == *name);
     // COPY of a table rejects generated columns. It also omits the rows of tables that inherit from it.
     let is_plain = plan.filter.is_none()
         && info.published.rows.is_none()
         && info.kind == b'r'
-        && !info.has_children
+        && !plan.with_children
         && !table.column_names().iter().any(computed);
-    if is_plain && range == (Range::Pages { from: 0, to: None }) {
-        // `COPY t ()` is not valid SQL. A table without columns has only its row count.
-        let source = if columns.is_empty() { format!("(SELECT FROM {name})") } else { format!("{name} ({columns})") };
-        return format!("COPY {source} TO STDOUT");
+    // `COPY t ()` is not valid SQL. A table without columns has only its row count.
+    if is_plain && pages.is_empty() && !columns.is_empty() {
+        return format!("COPY {name} ({columns}) TO STDOUT");
     }
-    format!("COPY (SELECT {columns} FROM {name} WHERE {condition}{}) TO STDOUT", within(range))
+    let from = partition.map_or_else(|| if plan.with_children { name } else { own_rows(info) }, str::to_owned);
+    format!("COPY (SELECT {columns} FROM {from} WHERE {condition}{pages}) TO STDOUT")
 }
 
-/// The additional condition that selects the rows of a range.
-fn within(range: Range) -> String {
-    match range {
-        Range::Pages { from: 0, to: None } => String::new(),
-        Range::Pages { from, to: None } => format!(" AND ctid >= '({from},0)'"),
-        Range::Pages { from, to: Some(to) } => format!(" AND ctid >= '({from},0)' AND ctid < '({to},0)'"),
-        Range::Moved { before_page, xmin } => {
-            format!(" AND ctid < '({before_page},0)' AND age(xmin) <= age('{}'::xid)", xmin & 0xffff_ffff)
-        }
-    }
+/// The additional conditions that select the rows of a range.
+fn within(range: &Range) -> String {
+    let conditions = [
+        (range.from > 0).then(|| format!(" AND ctid >= '({},0)'", range.from)),
+        range.to.map(|to| format!(" AND ctid < '({to},0)'")),
+        range.written_since.map(|xmin| format!(" AND age(xmin) <= age('{}'::xid)", xmin & 0xffff_ffff)),
+    ];
+    conditions.into_iter().flatten().collect()
 }
 
 /// A table's row count from the statistics or, if it was never analyzed, from the planner's estimate.
@@ -254,10 +267,10 @@ mod tests {
 
     #[test]
     fn ranges_are_selected_by_ctid() {
-        assert_eq!(within(Range::Pages { from: 0, to: None }), "");
-        assert_eq!(within(Range::Pages { from: 0, to: Some(8) }), " AND ctid >= '(0,0)' AND ctid < '(8,0)'");
-        assert_eq!(within(Range::Pages { from: 8, to: None }), " AND ctid >= '(8,0)'");
-        let moved = Range::Moved { before_page: 8, xmin: (1 << 32) + 5 };
-        assert_eq!(within(moved), " AND ctid < '(8,0)' AND age(xmin) <= age('5'::xid)");
+        assert_eq!(within(&Range::default()), "");
+        let middle = Range { from: 4, to: Some(8), ..Range::default() };
+        assert_eq!(within(&middle), " AND ctid >= '(4,0)' AND ctid < '(8,0)'");
+        let newer = Range { from: 8, written_since: Some((1 << 32) + 5), ..Range::default() };
+        assert_eq!(within(&newer), " AND ctid >= '(8,0)' AND age(xmin) <= age('5'::xid)");
     }
 }

@@ -1,17 +1,20 @@
 //! Executes the queries of a mirror.
 
-use super::context::{Context, wall_time};
+use super::{
+    context::{Context, wall_time},
+    jobs,
+};
 use crate::{
     catalog::{self, Revision, TableId},
     cdc::{
-        machine::{Capture, Due, MirrorQuery, MirrorRead, MirrorResponse, MirrorScan, ReadOutcome},
+        machine::{Capture, LockedTable, MirrorQuery, MirrorRead, MirrorResponse, MirrorScan, ReadOutcome},
         server::{self, Database, SnapshotSession},
     },
-    error::{Error, Result},
+    error::Result,
     event::Moment,
 };
 use levada_connector_cdc::mirror::{Observation, Phase};
-use std::{collections::HashSet, sync::atomic::Ordering};
+use std::collections::HashSet;
 
 /// Executes a query.
 pub(super) async fn run(
@@ -95,37 +98,33 @@ async fn read(
     let Some((info, (seen, true))) = info.zip(identity.map(|table| capture.planner.see(table))) else {
         return Ok(ReadOutcome::NotReady);
     };
-    let (estimate, name, progress) =
-        (server::estimate(&session.sql, &info).await?, info.id.to_string(), &around.shared.progress);
-    let copies = &capture.planner.copies;
+    let (estimate, copies) = (server::estimate(&session.sql, &info).await?, &capture.planner.copies);
     let mut estimates = vec![estimate];
     estimates.resize(copies.pending().count().max(1), 0);
-    progress.begin_snapshot(copies.fed().filter(|copy| copy.phase == Phase::Following).count(), &estimates);
-    let Some(mut read) = MirrorRead::begin(capture, &seen, moment, wall_time()) else {
+    let done = copies.fed().filter(|copy| copy.phase == Phase::Following).count();
+    around.shared.progress.begin_snapshot(done, &estimates);
+    let table = LockedTable { info, seen, estimate, point };
+    let Some(mut read) = MirrorRead::begin(capture, table, moment, around.now()) else {
         return Ok(ReadOutcome::NotReady);
     };
-    let (rows, columns, mut is_retyped) =
-        (progress.begin_table(&name, estimate), read.table.column_names().to_vec(), false);
-    let each = async |line| {
-        rows.fetch_add(1, Ordering::Relaxed);
-        is_retyped = !read.row(capture, &line)?;
-        if is_retyped {
-            return Err(Error::Stopped);
-        }
-        if capture.output.is_full() {
-            read.has_delivered = true;
-            around.deliver(capture, Due::Checkpoint).await?;
-            capture.output.emitter.set_time(wall_time().0);
-        }
-        Ok(())
-    };
-    if let Err(error) = session.copy_own_rows(&info, &columns, each).await {
-        read.abandon(capture);
-        return if is_retyped { Ok(ReadOutcome::Retyped) } else { Err(error) };
+    let copied = Box::pin(copy(around, database, &session, &mut read, capture)).await;
+    if copied.is_ok() {
+        session.commit_and_keep(database).await;
+        database.writers.forget(oid);
     }
-    session.commit_and_keep(database).await;
-    database.writers.forget(oid);
-    progress.end_table(&name);
-    read.end(capture, point, wall_time());
-    Ok(ReadOutcome::Complete)
+    read.end(capture, copied, wall_time())
+}
+
+async fn copy(
+    around: Context<'_>,
+    database: &Database<'_>,
+    session: &SnapshotSession,
+    read: &mut MirrorRead,
+    capture: &mut Capture,
+) -> Result<()> {
+    if read.plan.is_divisible(database.version) {
+        let parts = session.parts(&read.plan.info).await?;
+        read.divided(parts, database.version);
+    }
+    jobs::run(around, database, session, read.sessions, read, capture).await
 }

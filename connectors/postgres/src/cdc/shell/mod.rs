@@ -4,6 +4,7 @@
 //! [`start`], [`snapshot`] and [`stream`] each serve the part of the machine that has the same name.
 
 mod context;
+mod jobs;
 mod mirror;
 mod replication;
 mod snapshot;

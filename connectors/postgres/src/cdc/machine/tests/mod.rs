@@ -3,6 +3,7 @@
 mod blocking;
 mod events;
 mod incremental;
+mod mirror;
 mod reselect;
 mod restart;
 mod runtime;

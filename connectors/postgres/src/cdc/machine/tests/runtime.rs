@@ -37,7 +37,8 @@ fn text(value: &Value) -> String {
 
 impl Event {
     fn of(record: SourceRecord) -> Self {
-        let Some(table) = record.topic.strip_prefix("p.public.").map(str::to_owned) else {
+        let table = record.topic.strip_prefix("p.public.").filter(|_| !record.value.is_null());
+        let Some(table) = table.map(str::to_owned) else {
             return Self { text: record.topic.to_string(), mark: String::new(), lsn: 0, record, row: None };
         };
         let (source, op) = (field(&record.value, 2), text(field(&record.value, 4)).chars().next().unwrap());
@@ -58,6 +59,7 @@ pub(super) struct Runtime {
     pub events: Vec<Event>,
     pub stored: Option<SourceOffset>,
     pub stored_shapes: BTreeMap<u32, SourceOffset>,
+    pub stored_copies: BTreeMap<String, SourceOffset>,
     /// The number of events that the stored offset covers.
     pub committed: usize,
     /// The checkpoints of each batch, with the number of events up to its end.
@@ -77,6 +79,7 @@ impl Runtime {
             events: Vec::new(),
             stored: None,
             stored_shapes: BTreeMap::new(),
+            stored_copies: BTreeMap::new(),
             committed: 0,
             uncommitted: VecDeque::new(),
             warnings: Vec::new(),

@@ -1,11 +1,13 @@
 //! A fake PostgreSQL server: tables of `(id, v)`, a WAL, and transactions that are in the WAL before queries see them.
 
 use crate::{
-    catalog::{CatalogColumn, TableId, TableInfo},
+    catalog::{CatalogColumn, TableId, TableIdentity, TableInfo},
+    cdc::machine::{Part, Range},
     datatype::{Kind, TypeInfo, TypeRegistry},
     net::PG_EPOCH_MICROS,
 };
 use bytes::{BufMut, Bytes};
+use serde_json::json;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 pub(super) const A: u32 = 1;
@@ -18,6 +20,8 @@ pub(super) const SIGNALS: u32 = 5;
 const NAMES: [&str; 5] = ["a", "b", "keyless", "labelled", "signals"];
 /// Pages of each table: three ranges.
 pub(crate) const PAGES: u64 = 20_000;
+/// A partitioned table has these pages in each partition, in the order of a row's `page`.
+const PARTITION_PAGES: u64 = 7000;
 const INT4: u32 = 23;
 const TEXT: u32 = 25;
 const ENUMERATION: u32 = 20_000;
@@ -86,6 +90,39 @@ pub(super) struct Table {
     added: usize,
     /// Its `relfilenode`.
     pub file: u32,
+    /// If it is partitioned, how often each partition was rewritten.
+    pub partitions: Vec<u32>,
+}
+
+impl Table {
+    /// The index of a row's part, and its page there.
+    fn place(&self, row: &Row) -> (usize, u64) {
+        if self.partitions.is_empty() {
+            return (0, row.page);
+        }
+        ((row.page / PARTITION_PAGES) as usize, row.page % PARTITION_PAGES)
+    }
+
+    pub(super) fn parts(&self) -> Vec<Part> {
+        if self.partitions.is_empty() {
+            return vec![Part { partition: None, file: self.file, pages: PAGES }];
+        }
+        let part = |(rewrites, number): (&u32, u32)| Part {
+            partition: Some(number.to_string().into()),
+            file: number * 10_000 + self.file + rewrites,
+            pages: PARTITION_PAGES,
+        };
+        self.partitions.iter().zip(1..).map(part).collect()
+    }
+
+    /// Whether a range has a row.
+    pub(super) fn has(&self, range: &Range, row: &Row) -> bool {
+        let (part, page) = self.place(row);
+        range.part.as_ref().is_none_or(|own| own.file == self.parts()[part].file)
+            && page >= range.from
+            && range.to.is_none_or(|to| page < to)
+            && range.written_since.is_none_or(|xmin| u64::from(row.xid) >= xmin)
+    }
 }
 
 /// What a query sees.
@@ -115,7 +152,7 @@ impl View {
         TableInfo {
             oid,
             id: TableId { schema: "public".to_owned(), name: name(oid).to_owned() },
-            kind: b'r',
+            kind: if table.partitions.is_empty() { b'r' } else { b'p' },
             replica: b'd',
             pages: PAGES,
             rows: table.rows.len() as f64,
@@ -127,6 +164,26 @@ impl View {
             unique: Vec::new(),
             published: crate::catalog::PublishedPart::default(),
         }
+    }
+
+    /// A table with a key, as a mirror identifies it.
+    pub(super) fn identity(&self, oid: u32) -> TableIdentity {
+        let column = |column: &CatalogColumn| {
+            json!({
+                "number": column.number, "name": column.name, "type_oid": column.type_oid, "modifier": -1,
+                "has_default": false, "is_required": column.not_null, "is_filled": false, "is_unsent": false,
+            })
+        };
+        let columns: Vec<_> = self.info(oid).columns.iter().map(column).collect();
+        let files: BTreeMap<_, _> = (oid * 10..).zip(self.tables[&oid].parts().iter().map(|part| part.file)).collect();
+        let id = json!({ "number": 1, "name": "id", "is_generated": false });
+        let key = json!({ "id": 1, "is_primary": true, "is_identity": false, "columns": [id] });
+        let identification = json!({ "oid": oid, "has_virtual": false, "key": key, "parts": [] });
+        let table = json!({
+            "oid": oid, "schema": "public", "name": name(oid), "is_listed": true, "files": files, "columns": columns,
+            "mirror": { "highest": columns.len(), "dropped": [], "identification": identification },
+        });
+        serde_json::from_value(table).unwrap()
     }
 
     /// The COPY lines of the rows that `wanted` selects.
@@ -299,6 +356,20 @@ impl Server {
         (transaction.commit, transaction.is_message) = (Some(transaction.records[0].lsn), true);
         self.commits.push(xid);
         self.reveal(xid);
+    }
+
+    /// Rewrites a table or one of its partitions as `VACUUM FULL` does: rows get other pages, and keep their transactions.
+    pub(super) fn rewrite(&mut self, oid: u32, partition: usize) {
+        let table = self.tables.get_mut(&oid).unwrap();
+        let (first, pages) = if table.partitions.is_empty() {
+            (0, PAGES)
+        } else {
+            (partition as u64 * PARTITION_PAGES, PARTITION_PAGES)
+        };
+        *table.partitions.get_mut(partition).unwrap_or(&mut table.file) += 1;
+        for row in table.rows.values_mut().filter(|row| (first..first + pages).contains(&row.page)) {
+            row.page = first + (row.page + pages / 2) % pages;
+        }
     }
 
     /// Inserts the rows from 1 to `count`, with `v` 0.

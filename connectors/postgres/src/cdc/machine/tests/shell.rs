@@ -3,15 +3,15 @@
 
 use super::{
     runtime::Runtime,
-    server::{Row, Sender, Server, View, all_tables},
+    server::{Sender, Server, View, all_tables},
 };
 use crate::{
-    catalog::{Holder, SlotState, TableId, TableInfo},
+    catalog::{Holder, Revision, SlotState, TableId, TableInfo},
     cdc::machine::{
         Capture, Channel, ChunkOutcome, ChunkRequest, ChunkRows, Command, DatabaseSnapshot, Due, Feedback, Inspection,
-        Now, PendingCommits, PublicationFacts, Query, Range, ReselectRequest, Reselected, Response, Restart,
-        ServerFacts, Snapshot, SnapshotCommand, SnapshotOpening, SnapshotSlot, SpillCommand, Start, StartCommand,
-        Stream, full_read::TableRead,
+        Job, LockedTable, MirrorQuery, MirrorRead, MirrorResponse, MirrorScan, Now, PendingCommits, PublicationFacts,
+        Query, RangeReader, ReselectRequest, Reselected, Response, Restart, ServerFacts, Snapshot, SnapshotCommand,
+        SnapshotOpening, SnapshotSlot, SpillCommand, Start, StartCommand, Stream,
     },
     error::{Error, Result},
     lsn::Lsn,
@@ -20,6 +20,7 @@ use crate::{
     table::Table,
 };
 use levada_connector_api::Bytes;
+use levada_connector_cdc::mirror::{Observation, ReadPoint};
 use std::{
     collections::{HashMap, VecDeque},
     time::Duration,
@@ -64,6 +65,18 @@ pub(super) struct Setup {
     pub added_text: String,
     /// Time that a range of a table takes.
     pub range_time: Duration,
+    /// Decides which session of a read takes the next step.
+    pub turn: u32,
+}
+
+/// The job of each busy session, and its remaining lines.
+type Jobs = Vec<(Job, VecDeque<Bytes>)>;
+
+/// The read of a mirrored table in progress.
+struct Mirroring {
+    read: MirrorRead,
+    view: View,
+    jobs: Jobs,
 }
 
 /// A snapshot in progress.
@@ -72,13 +85,12 @@ struct Reading {
     command: SnapshotCommand,
     /// What its transaction sees, from its first query on.
     view: Option<View>,
-    table: Option<TableRead>,
-    lines: Option<VecDeque<Bytes>>,
+    jobs: Jobs,
 }
 
 impl Reading {
     fn new(machine: Snapshot, view: Option<View>) -> Box<Self> {
-        Box::new(Self { command: machine.begin(), machine, view, table: None, lines: None })
+        Box::new(Self { command: machine.begin(), machine, view, jobs: Vec::new() })
     }
 }
 
@@ -94,6 +106,7 @@ struct Streaming {
     /// What the transaction of the chunk sees.
     chunk: Option<View>,
     blocking: Option<Box<Reading>>,
+    mirroring: Option<Box<Mirroring>>,
 }
 
 enum Phase {
@@ -265,7 +278,7 @@ impl Shell<'_> {
                     least_id(plan.filter.as_deref())?;
                     machine.checked(capture, *plan, 0, now)
                 }
-                SnapshotCommand::Copy(read, _) => machine.copied(capture, *read, now.wall),
+                SnapshotCommand::Copy(read) => machine.copied(capture, *read, now.wall),
                 SnapshotCommand::Checkpoint(next) => {
                     self.deliver(capture, Some(Due::Checkpoint));
                     *next
@@ -280,28 +293,90 @@ impl Shell<'_> {
 
     /// One step of copying. Returns whether there was one left.
     fn copy(&mut self, capture: &mut Capture, reading: &mut Reading) -> Result<bool> {
-        let Reading { command: SnapshotCommand::Copy(read, _), view: Some(view), .. } = reading else {
+        let Reading { command: SnapshotCommand::Copy(read), view: Some(view), jobs, .. } = reading else {
             return Ok(false);
         };
-        let Some((range, table)) = reading.table.as_mut().and_then(|table| Some((table.range()?, table))) else {
-            reading.table = read.next_table(capture, self.now.wall);
-            return Ok(reading.table.is_some());
-        };
-        let least = least_id(table.plan.condition())?;
-        let in_range = |id: i32, row: &Row| match range {
-            Range::Moved { before_page, xmin } => id >= least && row.page < before_page && u64::from(row.xid) >= xmin,
-            Range::Pages { from, to } => id >= least && row.page >= from && to.is_none_or(|to| row.page < to),
-        };
-        let lines = reading.lines.get_or_insert_with(|| view.lines(table.plan.info.oid, in_range).into());
-        let due = if let Some(line) = lines.pop_front() {
-            read.row(capture, table, &line, self.now.wall)?
+        if jobs.is_empty() {
+            while let Some(plan) = read.undivided(capture) {
+                let parts = view.tables[&plan.info.oid].parts();
+                read.divided(capture, parts);
+            }
+        }
+        let sessions = read.sessions;
+        Ok(self.work(capture, &mut **read, view, sessions, jobs)? || !read.is_complete())
+    }
+
+    /// One step of one of the `sessions`: it takes a job, reads a row, or ends its job. Returns whether there was one left.
+    fn work(
+        &mut self,
+        capture: &mut Capture,
+        reader: &mut impl RangeReader,
+        view: &View,
+        sessions: usize,
+        jobs: &mut Jobs,
+    ) -> Result<bool> {
+        if jobs.len() < sessions
+            && let Some(job) = reader.next_job(self.now.wall)
+        {
+            let (oid, least) = (job.plan.info.oid, least_id(job.plan.condition())?);
+            let lines = view.lines(oid, |id, row| id >= least && view.tables[&oid].has(&job.range, row));
+            jobs.push((job, lines.into()));
+            return Ok(true);
+        }
+        self.setup.turn = self.setup.turn.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+        let Some(session) = ((self.setup.turn >> 16) as usize).checked_rem(jobs.len()) else { return Ok(false) };
+        let due = if let Some(line) = jobs[session].1.pop_front() {
+            reader.row(capture, &jobs[session].0, &line)?
         } else {
-            reading.lines = None;
             self.now.elapsed += self.setup.range_time;
-            read.end_range(capture, table, *self.now)
+            reader.end_job(capture, &jobs.remove(session).0, *self.now)
         };
-        self.deliver(capture, due);
+        self.deliver(capture, due.map(|due| reader.delivering(due, *self.now)));
         Ok(true)
+    }
+
+    /// One step of a mirror's read. A lock makes it fail.
+    fn read_mirrored(&mut self, streaming: &mut Streaming, mut reading: Box<Mirroring>) -> Result<()> {
+        let (capture, Mirroring { read, view, jobs }) = (&mut streaming.machine.capture, &mut *reading);
+        let (oid, sessions) = (read.plan.info.oid, read.sessions);
+        let worked = if self.is_locked {
+            Err(Error::server("a range can't be read", "55P03", "lock timeout"))
+        } else {
+            self.work(capture, read, view, sessions, jobs)
+        };
+        if matches!(worked, Ok(true)) {
+            streaming.mirroring = Some(reading);
+            return Ok(());
+        }
+        let outcome = reading.read.end(capture, worked.map(drop), self.now.wall);
+        streaming.machine.handle_response(Response::Mirror(MirrorResponse::Read(oid, outcome)), *self.now)
+    }
+
+    fn query_mirror(&self, streaming: &mut Streaming, query: MirrorQuery) -> Option<MirrorResponse> {
+        let (capture, view, end) = (&mut streaming.machine.capture, self.server.view(), self.server.lsn);
+        match query {
+            MirrorQuery::Identify(relation) => {
+                Some(MirrorResponse::Identified(Some(Box::new(view.identity(relation.oid)))))
+            }
+            MirrorQuery::Scan(_) => {
+                let see = |(oid, _): (u32, TableId)| capture.planner.see(view.identity(oid)).0;
+                let tables = captured(capture).into_iter().map(see).collect();
+                let (observation, revision) =
+                    (Some(Observation { tables, ..Observation::default() }), Revision::default());
+                Some(MirrorResponse::Scanned(MirrorScan { observation, revision, from: end, until: end }))
+            }
+            MirrorQuery::Read(oid, moment) => {
+                let (seen, point) = (
+                    capture.planner.see(view.identity(oid)).0,
+                    ReadPoint { snapshot: view.snapshot.clone(), until: end },
+                );
+                let table = LockedTable { info: view.info(oid), seen, estimate: 0, point };
+                let mut read = MirrorRead::begin(capture, table, moment, *self.now).expect("a copy");
+                read.divided(view.tables[&oid].parts(), VERSION);
+                streaming.mirroring = Some(Box::new(Mirroring { read, view, jobs: Vec::new() }));
+                None
+            }
+        }
     }
 
     fn open_stream(&self, start: Start, from: u64) -> Phase {
@@ -318,6 +393,7 @@ impl Shell<'_> {
             files: HashMap::new(),
             chunk: None,
             blocking: None,
+            mirroring: None,
         }))
     }
 
@@ -332,6 +408,9 @@ impl Shell<'_> {
                 end => streaming.machine.handle_response(Response::ReadWhole(end.map(drop)), *self.now)?,
             }
             return Ok(Step::Copy);
+        }
+        if let Some(reading) = streaming.mirroring.take() {
+            return self.read_mirrored(streaming, reading).map(|()| Step::Copy);
         }
         if let Some(command) = streaming.machine.next_command(*self.now)? {
             return self.execute(streaming, command);
@@ -456,7 +535,7 @@ impl Shell<'_> {
                 Response::HeartbeatFailed
             }
             Query::Heartbeat(_) => return None,
-            Query::Mirror(_) => unreachable!("the simulation has no preset"),
+            Query::Mirror(query) => Response::Mirror(self.query_mirror(streaming, query)?),
         })
     }
 

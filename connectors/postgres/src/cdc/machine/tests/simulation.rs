@@ -1,9 +1,9 @@
 //! Random histories from seeds: writers, commits that queries see late, transactions in parts, added columns, signals,
-//! and a crash at any step.
+//! reads in several sessions, partitions, rewrites, a mirror, and a crash at any step.
 
 use super::{
     server::{A, B, KEYLESS, PAGES, Write, put},
-    world::World,
+    world::{MIRROR, World},
 };
 use std::{collections::HashSet, time::Duration};
 
@@ -31,6 +31,7 @@ struct Simulation {
     random: Random,
     /// Whether a crash discards the events after the stored offset, as with an exactly-once worker.
     is_exactly_once: bool,
+    is_mirror: bool,
     /// The last value that was written. Each write has a new one.
     value: i32,
 }
@@ -39,11 +40,13 @@ impl Simulation {
     fn new(seed: u64) -> Self {
         let mut random = Random(seed);
         let entrance =
-            [("snapshot.mode", "initial"), ("snapshot.while.streaming", "true"), ("snapshot.mode", "no_data")];
+            [("snapshot.mode", "initial"), ("snapshot.while.streaming", "true"), ("snapshot.mode", "no_data"), MIRROR];
         let entrance = random.pick(&entrance).unwrap();
+        let is_mirror = entrance == MIRROR;
         let mut world = World::new(&[
             entrance,
-            ("table.include.list", "public.a,public.b,public.keyless"),
+            ("table.include.list", if is_mirror { "public.a,public.b" } else { "public.a,public.b,public.keyless" }),
+            ("snapshot.max.threads", random.pick(&["1", "2", "3"]).unwrap()),
             ("max.batch.size", random.pick(&["1", "3", "100"]).unwrap()),
             ("incremental.snapshot.chunk.size", random.pick(&["2", "5"]).unwrap()),
             ("include.schema.changes", random.pick(&["true", "false"]).unwrap()),
@@ -52,6 +55,7 @@ impl Simulation {
         ]);
         (world.setup.has_small_steps, world.setup.sends_parts) = (true, random.below(3) == 0);
         world.setup.range_time = Duration::from_millis(random.below(2) * 400);
+        world.server.tables.get_mut(&B).unwrap().partitions = vec![0; 3];
         if random.below(3) == 0 {
             // A slot that is older than the snapshot.
             world.server.create_slot();
@@ -65,7 +69,7 @@ impl Simulation {
             world.server.request_snapshot("incremental", "[ab]");
             world.server.request_snapshot("blocking", "keyless");
         }
-        Self { world, is_exactly_once: random.below(2) == 0, random, value: 0 }
+        Self { world, is_exactly_once: is_mirror || random.below(2) == 0, is_mirror, random, value: 0 }
     }
 
     fn write(&mut self, xid: u32) {
@@ -75,7 +79,8 @@ impl Simulation {
         let oid = random.pick(&[A, B]).unwrap();
         let (oid, write) = match random.below(40) {
             0 => (oid, Write::Truncate),
-            1..=4 => (oid, Write::AddColumn),
+            // A new column makes a mirror's read start over.
+            1..=4 if !self.is_mirror || random.below(8) == 0 => (oid, Write::AddColumn),
             5..=10 => (oid, Write::Delete(id)),
             11..=14 => (oid, Write::Move { from, id, v }),
             15..=16 => (KEYLESS, put(100 + v, v)),
@@ -98,6 +103,14 @@ impl Simulation {
             (6..=7, Some((xid, false))) => self.write(xid),
             (8..=15, Some((xid, false))) => self.world.server.commit(xid),
             (8..=12, Some((xid, true))) => self.world.server.reveal(xid),
+            (16, _) if self.random.below(4) == 0 => {
+                self.world.server.rewrite(self.random.pick(&[A, B]).unwrap(), self.random.below(3) as usize);
+            }
+            (16..=17, _) if self.is_mirror => {
+                if self.random.below(10) == 0 {
+                    self.world.server.request_snapshot("blocking", self.random.pick(&["a", "b"]).unwrap());
+                }
+            }
             (16..=17, _) => {
                 let kind = self.random.pick(&["incremental", "incremental", "blocking"]).unwrap();
                 self.world.server.request_snapshot(kind, self.random.pick(&["a", "b", "[ab]"]).unwrap());
@@ -115,6 +128,7 @@ impl Simulation {
         let runtime = &mut self.world.runtime;
         let unsure = if self.is_exactly_once { 0 } else { runtime.events.len() - runtime.committed };
         runtime.events.truncate(runtime.committed + self.random.below(unsure as u64 + 1) as usize);
+        self.world.set_threads(self.random.below(3) as i32 + 1);
         self.world.crash();
     }
 
@@ -134,6 +148,8 @@ impl Simulation {
             }
         }
         self.world.is_locked = false;
+        // A mirror pauses after a read that has failed.
+        self.world.now.elapsed += Duration::from_secs(10);
         self.world.server.finish_all();
         self.world.server.signal("resume-snapshot", "");
         self.world.try_settle().map_err(|error| error.to_string())?;
@@ -141,7 +157,7 @@ impl Simulation {
     }
 
     fn check(&mut self) -> Result<(), String> {
-        for oid in [A, B, KEYLESS] {
+        for oid in [A, B].into_iter().chain((!self.is_mirror).then_some(KEYLESS)) {
             let (copy, table) = self.world.both(oid);
             if copy != table {
                 return Err(format!("the last events of table {oid} give {copy:?}, and the table has {table:?}"));
@@ -172,13 +188,13 @@ fn run(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn the_last_event_of_each_row_is_its_last_state() {
-    run(0..40);
+    run(0..80);
 }
 
 #[test]
 #[ignore = "many more seeds; part of make test-long"]
 fn the_last_event_of_each_row_is_its_last_state_in_many_more_histories() {
-    run(40..1500);
+    run(80..2000);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use super::{
     server::{A, B, KEYLESS, PAGES, Server, Write, put},
     world::{NO_DATA, ONE_BY_ONE, Step, World},
 };
-use crate::cdc::machine::tables::{PageCursor, TableState};
+use crate::cdc::machine::tables::TableState;
 use serde_json::json;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ fn interrupted() -> World {
     let mut world = World::new(&[]);
     world.server.fill(A, 9);
     assert_eq!(world.take(4).len(), 4);
-    assert!(matches!(world.state("a"), TableState::ReadWhole(PageCursor { page: 8192, .. })));
+    assert!(matches!(world.state("a"), TableState::ReadWhole(pages) if pages.to_json()["page"] == 8192));
     assert_eq!(world.state("b"), TableState::Waiting);
     world.commit();
     world.crash();
@@ -67,8 +67,31 @@ fn a_slow_snapshot_of_small_tables_has_offsets_between_them_and_a_quick_one_has_
 fn an_interrupted_snapshot_resumes_after_its_pages_and_finds_rows_that_moved_into_them() {
     let mut world = interrupted();
     world.server.run(A, [Write::Put { id: 9, v: 1, page: 0 }, Write::Delete(2)]);
-    assert_eq!(world.settle(), ["r a 9=1", "r a 5=0", "r a 6=0", "r a 7=0", "r a 8=0", "u a 9=1", "d a 2"]);
+    assert_eq!(world.settle(), ["r a 5=0", "r a 6=0", "r a 7=0", "r a 8=0", "r a 9=1", "u a 9=1", "d a 2"]);
     world.assert_copied(A);
+}
+
+#[test]
+fn sessions_share_a_partitioned_table_and_other_sessions_resume_it() {
+    for turn in 0..20 {
+        let mut world = World::new(&[("snapshot.max.threads", "3")]);
+        (world.setup.turn, world.server.tables.get_mut(&A).unwrap().partitions) = (turn, vec![0; 3]);
+        world.server.run(A, (0..100).map(|id| Write::Put { id, v: 0, page: id as u64 * 200 }));
+        world.take(70);
+        world.commit();
+        let stored = world.stored().progress.unwrap().current.remove(0).pages;
+        let is_finished = |id: &u64| {
+            let file = 10_000 * (1 + id * 200 / 7000) as u32;
+            stored.of(file).iter().any(|pages| pages.contains(&(id * 200 % 7000)))
+        };
+        let unfinished = (0..100).filter(|id| !is_finished(id)).count();
+        assert!(unfinished < 60, "{stored:?}");
+        world.restart_with(&[("snapshot.max.threads", ["1", "5"][turn as usize % 2])]);
+        assert_eq!(world.settle().len(), unfinished, "{stored:?}");
+        world.assert_copied(A);
+        let marks = |mark: &str| world.runtime.events.iter().filter(|event| event.mark.contains(mark)).count();
+        assert_eq!((marks("first"), marks("last")), (2, 1));
+    }
 }
 
 #[test]

@@ -13,11 +13,13 @@ use crate::{
     offset::{self, Position},
 };
 use levada_connector_api::{Checkpoint, Config, ConnectorConfig};
+use levada_connector_cdc::{TABLE_KEY, mirror::Reload};
 use std::{collections::BTreeMap, time::Duration};
 
 pub(super) use super::shell::Step;
 
 pub(super) const NO_DATA: (&str, &str) = ("snapshot.mode", "no_data");
+pub(super) const MIRROR: (&str, &str) = ("preset", "mirror");
 /// Makes each record a separate delivery with its own offset.
 pub(crate) const ONE_BY_ONE: (&str, &str) = ("max.batch.size", "1");
 
@@ -88,6 +90,8 @@ impl World {
             self.runtime.stored_lsn = self.runtime.stored_lsn.max(released.unwrap_or(0));
             if *partition == offset::partition("p") {
                 self.runtime.stored = Some(offset);
+            } else if let Some(table) = partition.get(TABLE_KEY).and_then(|table| table.as_str()) {
+                self.runtime.stored_copies.insert(table.to_owned(), offset);
             } else {
                 let table = all_tables().find(|(oid, _)| *partition == crate::table_schema::partition("p", *oid));
                 self.runtime.stored_shapes.insert(table.unwrap().0, offset);
@@ -116,6 +120,12 @@ impl World {
         self.runtime.uncommitted.clear();
         let stored = self.runtime.stored.as_ref().map(|offset| Position::from_offset(offset).unwrap());
         self.runtime.handover = Handover::new(&self.config, stored);
+        self.runtime.handover.restore_copies(self.runtime.stored_copies.clone());
+    }
+
+    /// Sets `snapshot.max.threads` for the next reader.
+    pub(super) fn set_threads(&mut self, threads: i32) {
+        self.config.snapshot.max_threads = threads;
     }
 
     /// Commits, and starts the task again with these keys.
@@ -181,13 +191,17 @@ impl World {
     /// Returns a table twice: as reconstructed by a consumer that applies every event in order, and as it is on the
     /// server.
     pub(super) fn both(&self, oid: u32) -> (BTreeMap<i32, i32>, BTreeMap<i32, i32>) {
-        let mut copy = BTreeMap::new();
-        let rows = self.runtime.events.iter().filter_map(|event| event.row.as_ref());
-        for (_, op, id, v) in rows.filter(|(table, ..)| table == name(oid)) {
-            match op {
-                't' => copy.clear(),
-                'd' => drop(copy.remove(id)),
-                _ => drop(copy.insert(*id, *v)),
+        let (mut copy, mut staged) = (BTreeMap::new(), BTreeMap::new());
+        let topic = format!("p.public.{}", name(oid));
+        for event in self.runtime.events.iter().filter(|event| *event.record.topic == *topic) {
+            let mark = Reload::of(&event.record.headers);
+            let rows = if mark.is_some() { &mut staged } else { &mut copy };
+            match (mark, &event.row) {
+                (Some(Reload::End | Reload::EndWithinLimit), _) => copy = std::mem::take(&mut staged),
+                (Some(Reload::Begin), _) | (None | Some(Reload::Row), Some((_, 't', ..))) => rows.clear(),
+                (Some(Reload::Skip), _) | (_, None) => {}
+                (_, Some((_, 'd', id, _))) => drop(rows.remove(id)),
+                (_, Some((_, _, id, v))) => drop(rows.insert(*id, *v)),
             }
         }
         (copy, self.server.tables[&oid].rows.iter().map(|(id, row)| (*id, row.v)).collect())
