@@ -378,7 +378,7 @@ setup_mongodb() {
 
 # What the long tests run in the Java host, and the servers that those connectors need.
 setup_java_long() {
-  setup_java_plugins debezium-mariadb mirror mongodb; setup_debezium; setup_mongodb
+  setup_java_plugins debezium-mariadb debezium-mysql mirror mongodb; setup_debezium; setup_mongodb
   pip_install python-mongodb tests/foreign/java-plugins/mongodb/requirements.txt "MongoDB's Python client"
 }
 
@@ -402,7 +402,7 @@ setup_test() {
 setup_check() { # setup_check CRATE
   case $1 in
     # Their tests start real servers and clients.
-    levada | levada-connector-postgres | levada-connector-s3 | levada-connector-sql | levada-connector-http | levada-connector-file*) setup_test ;;
+    levada | levada-connector-mysql | levada-connector-postgres | levada-connector-s3 | levada-connector-sql | levada-connector-http | levada-connector-file*) setup_test ;;
     levada-bus) want_build; apt_install; check_cargo; setup_nextest ;;
     *) want_compilers; want make make; apt_install; check_cargo; setup_nextest ;;
   esac

@@ -1,0 +1,30 @@
+//! Decodes the binary log of MySQL and MariaDB, without I/O.
+//!
+//! [`Decoder`] checks each event's CRC, tracks the position, and decompresses. Table maps and rows are decoded only on
+//! request, so that the changes of other tables cost little and cannot fail. An event that might change rows is never
+//! skipped: it is returned, or it is an error.
+
+mod decoder;
+mod error;
+mod event;
+mod gtid;
+mod gtid_events;
+mod payload;
+mod query;
+mod rows;
+mod statement;
+mod table_map;
+#[cfg(test)]
+pub(crate) mod tests;
+mod tokens;
+
+pub(crate) use decoder::Decoder;
+pub(crate) use error::BinlogError;
+pub(crate) use event::{Body, Event};
+pub(crate) use gtid::{Gtid, GtidError, GtidSet, Source};
+pub(crate) use gtid_events::GtidEvent;
+pub(crate) use query::Query;
+pub(crate) use rows::{Image, RowChange, Rows, RowsKind};
+pub(crate) use statement::{Statement, TableName, Xid};
+pub(crate) use table_map::{TableColumns, TableMap};
+pub(crate) use tokens::{Dialect, Token, Tokens};

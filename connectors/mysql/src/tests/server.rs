@@ -1,0 +1,185 @@
+//! A private server for each test, and readers for its tables and its binary log.
+
+use crate::{
+    binlog::{BinlogError, Decoder, Event},
+    datatype::{CATALOG_COLUMNS, Codec, Column, decode_text_row},
+    flavor::Flavor,
+    net::{ConnectOptions, DumpRequest, DumpStart, NetError, Session, TlsMode},
+};
+use levada_connector_api::Value;
+use std::{
+    env,
+    fs::{self, File},
+    net::TcpListener,
+    path::{Path, PathBuf},
+    process::{Child, Command},
+    time::{Duration, Instant},
+};
+use tempfile::TempDir;
+
+const OPTIONS: [&str; 10] = [
+    "--bind-address=127.0.0.1",
+    "--innodb-buffer-pool-size=32M",
+    "--innodb-flush-log-at-trx-commit=0",
+    "--sync-binlog=0",
+    "--log-bin=binlog",
+    "--server-id=1",
+    "--binlog-row-metadata=FULL",
+    "--max-allowed-packet=64M",
+    // Settings that a session must not depend on.
+    "--sql-mode=NO_BACKSLASH_ESCAPES,PAD_CHAR_TO_FULL_LENGTH",
+    "--default-time-zone=+05:00",
+];
+
+struct Process(Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+pub(super) struct Server {
+    pub flavor: Flavor,
+    /// Those of the user root.
+    pub options: ConnectOptions,
+    /// Its default database is `d`.
+    pub session: Session,
+    _process: Process,
+    _home: TempDir,
+}
+
+fn succeed(command: &mut Command) {
+    let output =
+        command.output().unwrap_or_else(|error| panic!("{command:?}: {error}; run scripts/setup-test-tools.sh"));
+    assert!(output.status.success(), "{command:?}: {output:?}");
+}
+
+/// An initialized data directory, which all tests copy.
+fn template(name: &str, initialize: &mut Command) -> PathBuf {
+    let directory = env::current_exe().unwrap().ancestors().nth(3).unwrap().join("tmp");
+    fs::create_dir_all(&directory).unwrap();
+    let (lock, path) = (File::create(directory.join(format!("{name}.lock"))).unwrap(), directory.join(name));
+    lock.lock().unwrap();
+    if !path.exists() {
+        let partial = TempDir::new_in(directory).unwrap();
+        succeed(initialize.arg(format!("--datadir={}/data", partial.path().display())));
+        fs::rename(partial.path().join("data"), &path).unwrap();
+    }
+    path
+}
+
+impl Server {
+    /// `None` if MySQL is not installed.
+    pub(super) async fn start(flavor: Flavor, more: &[String]) -> Option<Self> {
+        let (program, template, specific): (PathBuf, _, &[&str]) = if flavor == Flavor::MariaDb {
+            let specific = &["--innodb-log-file-size=4M", "--binlog-format=ROW"];
+            let install = ["--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db", "--force"];
+            let template = template("mariadb", Command::new("mariadb-install-db").args(install).arg(specific[0]));
+            ("/usr/sbin/mariadbd".into(), template, specific)
+        } else {
+            let installed = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/test-tools/mysql/bin/mysqld");
+            let program = env::var_os("LEVADA_TEST_MYSQLD").map_or_else(installed, PathBuf::from);
+            if !program.exists() {
+                eprintln!("skipped: {} does not exist; set LEVADA_TEST_MYSQLD", program.display());
+                return None;
+            }
+            let specific = &[
+                "--innodb-redo-log-capacity=8M",
+                "--mysqlx=OFF",
+                "--performance-schema=OFF",
+                "--gtid-mode=ON",
+                "--enforce-gtid-consistency=ON",
+            ];
+            let install = ["--no-defaults", "--user=root", "--initialize-insecure", specific[0]];
+            let template = template("mysql", Command::new(&program).args(install));
+            (program, template, specific)
+        };
+        let directory = TempDir::new().unwrap();
+        let home = directory.path().display();
+        succeed(Command::new("cp").arg("-r").arg(template).arg(format!("{home}/data")));
+        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let mut command = Command::new(program);
+        command.args(["--no-defaults", "--user=root"]).args(OPTIONS).args(specific).args(more);
+        command.args([format!("--datadir={home}/data"), format!("--socket={home}/socket"), format!("--port={port}")]);
+        command.args([format!("--log-error={home}/log"), format!("--tmpdir={home}")]);
+        let mut process = Process(command.spawn().unwrap());
+        let options = ConnectOptions { tls: TlsMode::Disabled, ..ConnectOptions::new("127.0.0.1", port, "root", "") };
+        let start = Instant::now();
+        let session = loop {
+            match Session::connect(&options).await {
+                Ok(session) => break session,
+                Err(error) => assert!(
+                    error.is_transient() && process.0.try_wait().unwrap().is_none() && start.elapsed().as_secs() < 120,
+                    "{error}: {:?}",
+                    fs::read_to_string(directory.path().join("log"))
+                ),
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        };
+        assert_eq!(session.server().flavor, flavor);
+        let mut server = Self { flavor, options, session, _process: process, _home: directory };
+        server.run("CREATE DATABASE d CHARACTER SET utf8mb4;\nUSE d").await;
+        Some(server)
+    }
+
+    /// Runs statements that are separated by a semicolon at the end of a line.
+    pub(super) async fn run(&mut self, script: &str) {
+        for sql in script.split(";\n") {
+            let shown = sql.get(..600).unwrap_or(sql);
+            self.session.execute(sql).await.unwrap_or_else(|error| panic!("{shown}: {error}"));
+        }
+    }
+
+    pub(super) async fn value(&mut self, sql: &str) -> String {
+        self.session.query(sql).await.unwrap()[0].text(0).unwrap().to_owned()
+    }
+
+    /// The current end of the binary log.
+    pub(super) async fn position(&mut self) -> DumpStart {
+        let files = self.session.query("SHOW BINARY LOGS").await.unwrap();
+        let last = files.last().unwrap();
+        DumpStart::Position { file: last.text(0).unwrap().to_owned(), position: last.number(1).unwrap() }
+    }
+
+    /// The events from `start` to the current end, and the position after them.
+    pub(super) async fn try_events(&self, start: &DumpStart) -> Result<(Vec<Event>, DumpStart), NetError> {
+        let heartbeat = Duration::from_secs(60);
+        let request = DumpRequest { server_id: 7, start: start.clone(), heartbeat, stop_at_end: true };
+        let mut stream = Session::connect(&self.options).await?.dump(&request).await?;
+        let (mut decoder, mut events) = (Decoder::new(self.flavor, stream.has_checksums(), 64 << 20), Vec::new());
+        while let Some(raw) = stream.next().await? {
+            decoder.push(raw);
+            let decoded: Result<Vec<_>, BinlogError> = std::iter::from_fn(|| decoder.next().transpose()).collect();
+            events.extend(decoded.unwrap());
+        }
+        Ok((events, DumpStart::Position { file: decoder.file().to_string(), position: decoder.position() }))
+    }
+
+    /// The events that a script causes.
+    pub(super) async fn events_of(&mut self, script: &str) -> Vec<Event> {
+        let start = self.position().await;
+        self.run(script).await;
+        self.try_events(&start).await.unwrap().0
+    }
+
+    pub(super) async fn catalog(&mut self, table: &str) -> Vec<Column> {
+        let sql = format!(
+            "SELECT {CATALOG_COLUMNS} FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = 'd' AND TABLE_NAME = '{table}' \
+             ORDER BY ORDINAL_POSITION"
+        );
+        let rows = self.session.query(&sql).await.unwrap();
+        rows.iter().map(|row| Column::from_catalog(self.flavor, &row.fields().collect::<Vec<_>>()).unwrap()).collect()
+    }
+
+    /// The rows of a table in the order of its column `id`, as a snapshot reads them.
+    pub(super) async fn snapshot(&mut self, table: &str, columns: &[Column], codecs: &[Codec]) -> Vec<Vec<Value>> {
+        let list = columns.iter().map(Column::select_expression).collect::<Vec<_>>().join(", ");
+        let rows = self.session.query(&format!("SELECT {list} FROM {table} ORDER BY id")).await.unwrap();
+        let decode = |row: &crate::net::Row| {
+            decode_text_row(codecs, row.packet()).unwrap_or_else(|error| panic!("{:?}: {error}", columns[error.column]))
+        };
+        rows.iter().map(decode).collect()
+    }
+}
