@@ -60,13 +60,40 @@ pub struct Plugin {
     pub(super) launcher: Option<Launcher>,
     /// The plugin from another origin that has the same class.
     pub(super) namesake: Option<Arc<Plugin>>,
+    /// See [`Self::yielding_to_jars`].
+    pub(super) yields_to_jars: bool,
 }
 
 impl Plugin {
     /// A connector that is compiled in.
     pub fn built_in(info: ConnectorInfo, factory: Factory) -> Self {
         let (origin, placement) = (Origin::Static, Placement::Static);
-        Self { info, factory, origin, placement, task_class: None, artifact: None, launcher: None, namesake: None }
+        Self {
+            info,
+            factory,
+            origin,
+            placement,
+            task_class: None,
+            artifact: None,
+            launcher: None,
+            namesake: None,
+            yields_to_jars: false,
+        }
+    }
+
+    /// Lets a jar with the same class stay the default, so that an upgrade does not move its connectors to this plugin. An alias
+    /// or `plugin.placement=static` selects this one.
+    #[must_use]
+    pub fn yielding_to_jars(self) -> Self {
+        Self { yields_to_jars: true, ..self }
+    }
+
+    /// Whether `config` selects this plugin even if a jar has its class.
+    pub(super) fn is_chosen_over_jars(&self, config: &Config) -> bool {
+        let name = config.get("connector.class").map_or("", |class| class.trim());
+        !self.yields_to_jars
+            || Placement::requested(config) == Some(Placement::Static)
+            || !is_name_of(&self.info.class, name)
     }
 
     /// A connector of a library or jar that is never loaded into the daemon.
@@ -81,6 +108,7 @@ impl Plugin {
             artifact: Some(Arc::clone(artifact)),
             launcher: None,
             namesake: None,
+            yields_to_jars: false,
         }
     }
 

@@ -58,6 +58,17 @@ pub enum NotFound {
         /// Possible reasons why jars were not found, as additional sentences.
         hints: String,
     },
+    /// A jar would take precedence over the built-in class, and the classes of some files are unknown.
+    #[error(
+        "a file in plugin.path cannot be read, and may have the class {class}; fix that, or set plugin.placement=static to use \
+         the built-in connector{hints}"
+    )]
+    UnknownJars {
+        /// The class name as configured.
+        class: String,
+        /// Why the files cannot be read, as additional sentences.
+        hints: String,
+    },
     /// No jar has the class in the requested version.
     #[error(
         "{VERSION_KEY}={wanted} matches no installed version of {class} ({installed}); install that version, or change the key"
@@ -114,12 +125,17 @@ impl Registry {
         self.list(Arc::new(plugin));
     }
 
-    /// Adds the connector of a jar. Call it after all native plugins were added, which take precedence.
+    /// Adds the connector of a jar. Call it after all native plugins were added, which take precedence unless they yield.
     fn add_jar(&mut self, mut plugin: Plugin) {
         let native = self.native(&plugin.info.class).cloned();
         plugin.namesake.clone_from(&native);
         let plugin = Arc::new(plugin);
         match native {
+            Some(native) if native.yields_to_jars => {
+                self.plugins.retain(|known| !Arc::ptr_eq(known, &native));
+                self.supersede(&native, &plugin.origin);
+                self.list(Arc::clone(&plugin));
+            }
             Some(native) => self.supersede(&plugin, &native.origin),
             None => self.list(Arc::clone(&plugin)),
         }
@@ -223,7 +239,7 @@ impl Registry {
         self.loader.as_ref()
     }
 
-    /// The plugin that a class name resolves to by default. Native plugins take precedence over jars.
+    /// The plugin that a class name resolves to by default. Native plugins take precedence over jars, unless they yield.
     pub fn find(&self, name: &str) -> Option<&Arc<Plugin>> {
         if self.natives().any(|plugin| plugin.is_called(name)) {
             return self.native(name);
@@ -256,10 +272,18 @@ impl Registry {
     fn default_version(&self, config: &Config) -> Option<&Arc<Plugin>> {
         let class = config.get("connector.class")?.trim();
         if Placement::requested(config) == Some(Placement::Java) {
-            named(self.jars.iter(), class)
-        } else {
-            self.find(class)
+            return named(self.jars.iter(), class);
         }
+        let found = self.find(class)?;
+        if let Some(built_in) =
+            found.namesake.as_ref().filter(|it| it.yields_to_jars && found.placement == Placement::Java)
+        {
+            return Some(if built_in.is_chosen_over_jars(config) { built_in } else { found });
+        }
+        // A jar that cannot run now may be the one that the connector has been using.
+        let may_be_in_jar =
+            !self.hints.is_empty() || self.unusable.iter().any(|(class, ..)| *class == found.info.class);
+        Some(found).filter(|found| !may_be_in_jar || found.is_chosen_over_jars(config))
     }
 
     /// The plugin of the connector with this configuration, ready to create instances in the connector's placement.
@@ -277,10 +301,10 @@ impl Registry {
             return Err(NotFound::Unusable { path, reason });
         }
         let (class, hints) = (name.to_owned(), self.hints());
-        Err(if self.native(name).is_some() {
-            NotFound::NoJar { class, hints }
-        } else {
-            NotFound::Unknown { class, hints }
+        Err(match self.native(name) {
+            Some(_) if Placement::requested(config) == Some(Placement::Java) => NotFound::NoJar { class, hints },
+            Some(_) => NotFound::UnknownJars { class, hints },
+            None => NotFound::Unknown { class, hints },
         })
     }
 
@@ -427,6 +451,37 @@ mod tests {
         assert_eq!((registry.plugins().len(), registry.superseded().len()), (3, 1));
         let shadowed = registry.lookup(&config("a.FileConnector", "java")).unwrap();
         assert!(shadowed.is_called("FileSource") && shadowed.built_in_namesake().is_some());
+    }
+
+    #[test]
+    fn a_yielding_class_runs_only_where_no_jar_may_have_it_or_it_is_chosen() {
+        let mut registry = Registry::default();
+        registry.add(plugin("a.FileConnector", ConnectorKind::Source).yielding_to_jars());
+        let origin = |registry: &Registry, class, placement| {
+            registry.lookup(&config(class, placement)).map(|it| it.origin.clone())
+        };
+        assert_eq!(origin(&registry, "a.FileConnector", ""), Some(Origin::Static));
+
+        let mut without_java = registry.clone();
+        without_java.skip_with_hint(SkippedFile { path: "/p/x".into(), reason: "install Java".to_owned() });
+        let error = without_java.placed(&config("a.FileConnector", ""), Lifetime::Request).unwrap_err().to_string();
+        assert!(error.contains("install Java") && error.contains("plugin.placement=static"), "{error}");
+
+        let jar = Origin::Jar("/p/x".into());
+        let mut of_jar = plugin("a.FileConnector", ConnectorKind::Source);
+        of_jar.info.aliases.clear();
+        registry.add_jar(Plugin { origin: jar.clone(), placement: Placement::Java, ..of_jar });
+        for (class, placement) in
+            [("a.FileConnector", ""), ("File", ""), ("a.FileConnector", "process"), ("FileSource", "java")]
+        {
+            assert_eq!(origin(&registry, class, placement), Some(jar.clone()), "{class} {placement}");
+        }
+        for (class, placement) in [("a.FileConnector", "static"), ("FileSource", ""), ("FileSource", "process")] {
+            for registry in [&registry, &without_java] {
+                assert_eq!(origin(registry, class, placement), Some(Origin::Static), "{class} {placement}");
+            }
+        }
+        assert_eq!((registry.plugins().len(), &registry.superseded()[0].by), (1, &jar));
     }
 
     #[test]
