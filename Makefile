@@ -35,7 +35,7 @@ demo: ## a mirrored database, files, S3, Iceberg and HTTP with real data and a k
 	@scripts/setup-test-tools.sh compilers
 	@echo "[2/3] Building Levada with the profile '$(PROFILE)', and installing what the demo needs"
 	@$(BESIDE) "scripts/setup-test-tools.sh demo" cargo build --profile $(PROFILE) --locked -p levada -p levada-streams-bench --bin levada --bin order-totals \
-		--no-default-features --features levada/http,levada/iceberg,levada/postgres,levada/s3,levada/sql
+		--no-default-features --features levada/http,levada/iceberg,levada/mysql,levada/postgres,levada/s3,levada/sql
 	@echo "[3/3] Running the demo"
 	@scripts/demo.sh $(PROFILE)
 

@@ -1,11 +1,42 @@
-//! Change data capture from MySQL and MariaDB, with the keys and events of Debezium's connectors.
+//! Change data capture from MySQL and MariaDB, with the keys, events and offsets of Debezium's connectors.
+//!
+//! | Modules | Their job |
+//! |---|---|
+//! | `net`, `binlog`, `datatype` | the client protocol, the binlog's events, and the values of columns |
+//! | `table`, `event`, `offset` | the plans of tables, Debezium's records, and the stored offset |
+//! | `machine` | every decision, without I/O |
+//! | `server`, `shell`, `task` | the SQL, the loop that executes the machine's commands, and the runtime's interface |
 
-#![allow(dead_code, unused_imports, reason = "the connector that uses these modules comes next")]
-
+#[allow(dead_code, unused_imports, reason = "verification and the mirror preset use the rest")]
 mod binlog;
+mod config;
+mod connector;
+#[allow(dead_code, unused_imports, reason = "verification and the mirror preset use the rest")]
 mod datatype;
+mod error;
+mod event;
 mod flavor;
+mod machine;
+#[allow(dead_code, unused_imports, reason = "verification and the mirror preset use the rest")]
 mod net;
+mod offset;
+mod position;
 mod reader;
+mod server;
+mod shell;
+mod table;
+mod task;
 #[cfg(test)]
 mod tests;
+
+use levada_connector_api::SourceConnector;
+
+pub use connector::MySqlSource;
+
+/// Version that the connectors report.
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The source under the class names of Debezium's MySQL and MariaDB connectors.
+pub fn sources() -> [fn() -> Box<dyn SourceConnector>; 2] {
+    [|| Box::new(MySqlSource::mysql()), || Box::new(MySqlSource::mariadb())]
+}

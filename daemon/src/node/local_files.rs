@@ -30,8 +30,16 @@ const DATA_KEYS: [&str; 9] = [
     "transaction.spill.directory",
 ];
 /// Endings of the keys and JDBC URL parameters that name a certificate or key store.
-const TLS_ENDINGS: [&str; 6] =
-    ["keystore.location", "truststore.location", "http.client.keystore", "sslcert", "sslkey", "sslrootcert"];
+const TLS_ENDINGS: [&str; 8] = [
+    "keystore.location",
+    "truststore.location",
+    "http.client.keystore",
+    "database.ssl.keystore",
+    "database.ssl.truststore",
+    "sslcert",
+    "sslkey",
+    "sslrootcert",
+];
 /// Ending of the client override whose value may be a `file:` URL.
 const TOKEN_URL: &str = ".sasl.oauthbearer.token.endpoint.url";
 

@@ -123,6 +123,12 @@ pub(crate) fn builtin(registry: &mut Registry) {
         let (info, factory) = (make().info(), Factory::Source(Arc::new(move || Ok(make()))));
         registry.add(Plugin::built_in(info, factory));
     }
+    // Nodes ran Debezium's jars under these class names before they were built in.
+    #[cfg(feature = "mysql")]
+    for make in levada_connector_mysql::sources() {
+        let (info, factory) = (make().info(), Factory::Source(Arc::new(move || Ok(make()))));
+        registry.add(Plugin::built_in(info, factory).yielding_to_jars());
+    }
     for make in sinks {
         let (info, factory) = (make().info(), Factory::Sink(Arc::new(move || Ok(make()))));
         registry.add(Plugin::built_in(info, factory));

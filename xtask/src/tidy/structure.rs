@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The crates below these directories may have no import cycle and no spread type. Elsewhere these are only notes, except for a
 /// cycle that includes a folder. Add a crate once it has no notes.
-const STRICT: [&str; 2] = ["connectors/postgres", "broker-core"];
+const STRICT: [&str; 3] = ["connectors/mysql", "connectors/postgres", "broker-core"];
 /// The maximum number of files with an inherent `impl` block of one type.
 const MAX_FILES: usize = 2;
 /// Stateless facades with one file for each Kafka API, to which that maximum does not apply.
 const FACADES: [&str; 1] = ["GroupCoordinator"];
 /// Directories of pure state machines.
-const PURE: [&str; 1] = ["connectors/postgres/src/cdc/machine"];
+const PURE: [&str; 2] = ["connectors/mysql/src/machine", "connectors/postgres/src/cdc/machine"];
 /// Words that such a directory must not use.
 const IMPURE: [&str; 9] = ["async", "await", "tokio", "fs", "thread", "Instant", "SystemTime", "Sql", "Replication"];
 

@@ -1,4 +1,4 @@
-//! The gauges of the PostgreSQL CDC source, and the same figures under the names that Debezium's JMX exporter rules give.
+//! The gauges of the CDC sources, and the same figures under the names that Debezium's JMX exporter rules give.
 
 use crate::task::TaskHealth;
 use levada_connector_api::{Progress, Severity};
@@ -32,8 +32,24 @@ levada_telemetry::metrics! {
 }
 
 levada_telemetry::metrics! {
+    pub MYSQL_METRICS;
+    /// 1 while the task streams from the binlog. Absent otherwise.
+    MYSQL_CONNECTED = Gauge "levada_connect_task_mysql_connected" ["connector", "task"] per Task;
+    /// Inserts, updates, deletes and truncates of captured tables that the task has read since its start.
+    MYSQL_CHANGES = Gauge "levada_connect_task_mysql_changes" ["connector", "task"] per Task;
+    /// Milliseconds since the task last read a change. Absent before the first one.
+    MYSQL_CHANGE_AGE = Gauge "levada_connect_task_mysql_last_change_age_ms" ["connector", "task"] per Task;
+    /// Tables of the task's current or last initial or blocking snapshot.
+    MYSQL_TABLES = Gauge "levada_connect_task_mysql_snapshot_tables" ["connector", "task"] per Task;
+    /// Tables of that snapshot that have not been read completely.
+    MYSQL_REMAINING = Gauge "levada_connect_task_mysql_snapshot_remaining_tables" ["connector", "task"] per Task;
+    /// Rows read in that snapshot.
+    MYSQL_ROWS = Gauge "levada_connect_task_mysql_snapshot_rows" ["connector", "task"] per Task;
+}
+
+levada_telemetry::metrics! {
     pub DEBEZIUM_METRICS;
-    /// 1 while the task streams from its replication slot.
+    /// 1 while the task streams from its replication slot or binlog.
     CONNECTED = Gauge "debezium_metrics_Connected" ["plugin", "name", "context", "connector"] per Task;
     /// Changes received since the task's start (`streaming`), or rows read in its current or last snapshot (`snapshot`).
     EVENTS = Gauge "debezium_metrics_TotalNumberOfEventsSeen" ["plugin", "name", "context", "connector"] per Task;
@@ -55,40 +71,53 @@ levada_telemetry::metrics! {
     ROWS_SCANNED = Gauge "debezium_metrics_RowsScanned" ["plugin", "name", "context", "connector", "table"] per Task;
 }
 
-const PLUGIN: &str = "postgres";
+/// The prefix of each source's gauges, and the gauge that is 1 while it streams.
+const SOURCES: [(&str, &str); 2] = [("postgres_", "slot_active"), ("mysql_", "connected")];
 
-/// Adds Debezium's metrics if `progress` comes from a PostgreSQL CDC task. Debezium's label `name` holds the
-/// `topic.prefix`.
-pub(super) fn write(connector: &str, name: &str, progress: &Progress, health: &TaskHealth, page: &mut MetricsPage) {
-    let gauge = |name: &str| progress.gauges.iter().find(|gauge| gauge.name == name).map(|gauge| gauge.value);
-    let Some(changes) = gauge("postgres_changes") else { return };
+/// Adds Debezium's metrics if `progress` comes from a CDC task. Debezium's label `name` holds the
+/// `topic.prefix`. `is_mariadb` says that the connector's class is named for MariaDB.
+pub(super) fn write(
+    connector: &str,
+    name: &str,
+    is_mariadb: bool,
+    progress: &Progress,
+    health: &TaskHealth,
+    page: &mut MetricsPage,
+) {
+    let find =
+        |prefix: &str, name: &str| progress.gauges.iter().find(|gauge| gauge.name.strip_prefix(prefix) == Some(name));
+    let source =
+        SOURCES.into_iter().find_map(|(prefix, active)| Some((prefix, active, find(prefix, "changes")?.value)));
+    let Some((prefix, active, changes)) = source else { return };
+    let gauge = |name: &str| find(prefix, name).map(|gauge| gauge.value);
+    let plugin = if prefix == "mysql_" && is_mariadb { "mariadb" } else { prefix.trim_end_matches('_') };
     let mut add =
-        |metric: &Metric<4>, context: &str, value: i64| page.add(metric, [&PLUGIN, &name, &context, &connector], value);
+        |metric: &Metric<4>, context: &str, value: i64| page.add(metric, [&plugin, &name, &context, &connector], value);
 
     // The reported slot state is the last one that the task could read, so it is outdated once the server is
     // unreachable.
     let is_interrupted = health.ended
         || health.failing.iter().any(|failing| failing.call == "poll")
         || health.problems.iter().any(|problem| problem.severity == Severity::Stalled);
-    add(&CONNECTED, "streaming", i64::from(gauge("postgres_slot_active") == Some(1) && !is_interrupted));
+    add(&CONNECTED, "streaming", i64::from(gauge(active) == Some(1) && !is_interrupted));
     add(&EVENTS, "streaming", changes);
     if !health.ended {
-        add(&SINCE_LAST_EVENT, "streaming", gauge("postgres_last_change_age_ms").unwrap_or(-1));
+        add(&SINCE_LAST_EVENT, "streaming", gauge("last_change_age_ms").unwrap_or(-1));
         if let Some(lag_ms) = progress.lag_ms {
             add(&BEHIND_SOURCE, "streaming", i64::try_from(lag_ms).unwrap_or(i64::MAX));
         }
     }
 
     let is_running = progress.phase == "snapshot" && !health.ended;
-    let remaining = gauge("postgres_snapshot_remaining_tables");
+    let remaining = gauge("snapshot_remaining_tables");
     add(&SNAPSHOT_RUNNING, "snapshot", i64::from(is_running));
     add(&SNAPSHOT_COMPLETED, "snapshot", i64::from(!is_running && remaining == Some(0)));
     add(&SNAPSHOT_ABORTED, "snapshot", i64::from(!is_running && remaining > Some(0)));
-    add(&TOTAL_TABLES, "snapshot", gauge("postgres_snapshot_tables").unwrap_or(0));
+    add(&TOTAL_TABLES, "snapshot", gauge("snapshot_tables").unwrap_or(0));
     add(&REMAINING_TABLES, "snapshot", remaining.unwrap_or(0));
-    add(&EVENTS, "snapshot", gauge("postgres_snapshot_rows").unwrap_or(0));
+    add(&EVENTS, "snapshot", gauge("snapshot_rows").unwrap_or(0));
     for table in &progress.items {
-        page.add(&ROWS_SCANNED, [&PLUGIN, &name, &"snapshot", &connector, &table.name], table.rows.done);
+        page.add(&ROWS_SCANNED, [&plugin, &name, &"snapshot", &connector, &table.name], table.rows.done);
     }
 }
 
@@ -104,7 +133,8 @@ mod tests {
             |(name, value): &(&str, i64)| Gauge { name: format!("postgres_{name}"), labels: Vec::new(), value: *value };
         let gauges = gauges.iter().map(gauge).collect();
         let progress = Progress { phase: phase.to_owned(), gauges, ..Progress::default() };
-        let lines = lines(|page| write("c", "shop", &progress, &TaskHealth { ended, ..TaskHealth::default() }, page));
+        let lines =
+            lines(|page| write("c", "shop", false, &progress, &TaskHealth { ended, ..TaskHealth::default() }, page));
         let is_set = |flag: &&str| {
             let start = format!("debezium_metrics_{flag}{{plugin=\"postgres\",name=\"shop\",");
             lines.iter().any(|line| line.starts_with(&start) && line.ends_with(" 1"))

@@ -109,7 +109,9 @@ pub fn write(view: &View, abandoned_threads: usize, page: &mut MetricsPage) {
             tasks::write(kind, id, &metrics, page);
         }
         if let Some((reported, prefix)) = reported.zip(view.setting(&id.connector, "topic.prefix")) {
-            cdc::write(&id.connector, prefix.trim(), &reported, &health, page);
+            let is_mariadb =
+                view.setting(&id.connector, "connector.class").is_some_and(|it| it.to_lowercase().contains("mariadb"));
+            cdc::write(&id.connector, prefix.trim(), is_mariadb, &reported, &health, page);
         }
     }
 }

@@ -8,7 +8,7 @@ mod connectors;
 mod progress;
 mod tasks;
 
-pub use cdc::{DEBEZIUM_METRICS, POSTGRES_METRICS};
+pub use cdc::{DEBEZIUM_METRICS, MYSQL_METRICS, POSTGRES_METRICS};
 pub use connectors::{CONNECTOR_METRICS, write, write_unsent_dead_letters};
 pub use progress::PROGRESS_METRICS;
 pub use tasks::TASK_METRICS;

@@ -1,6 +1,6 @@
 //! Metrics that a task reports about itself: problems, progress and its own gauges.
 
-use super::POSTGRES_METRICS;
+use super::{MYSQL_METRICS, POSTGRES_METRICS};
 use crate::task::TaskId;
 use levada_connector_api::{Problem, Progress, Severity};
 use levada_telemetry::prometheus::MetricsPage;
@@ -51,7 +51,7 @@ pub(super) fn write(id: &TaskId, problems: &[Problem], progress: Option<&Progres
             }
         }
         let name = format!("levada_connect_task_{}", sanitize(&gauge.name));
-        let declared = POSTGRES_METRICS.iter().find(|metric| metric.name == name);
+        let declared = POSTGRES_METRICS.iter().chain(MYSQL_METRICS).find(|metric| metric.name == name);
         let help = declared.map_or("A gauge that the task's connector defines.", |metric| metric.help);
         page.add_task_gauge(name, help, labels, gauge.value);
     }

@@ -25,7 +25,7 @@ struct Family {
 /// The first family that matches applies.
 const SOURCES: &[Family] = &[
     Family {
-        classes: &["jdbcsource", "querysource", "mysqlsource", "mariadbsource", "sqlitesource"],
+        classes: &["jdbcsource", "querysource"],
         invalidating: &[],
         uncertain: &[
             "connection.url",
@@ -41,7 +41,7 @@ const SOURCES: &[Family] = &[
         ],
     },
     Family {
-        classes: &["debezium", "postgres"],
+        classes: &["debezium", "postgres", "mysql", "mariadb"],
         invalidating: &["topic.prefix"],
         uncertain: &["database.hostname", "database.port", "database.dbname", "slot.name"],
     },

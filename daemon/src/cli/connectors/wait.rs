@@ -127,7 +127,9 @@ pub(in crate::cli) async fn wait(rest: &Rest, name: &str, wanted: Wanted, waitin
 
 fn is_cdc_source(found: &Overview) -> bool {
     let class = found.class.to_ascii_lowercase();
-    found.kind == "source" && class.contains("postgres") && !class.contains("query")
+    found.kind == "source"
+        && ["postgres", "mysql", "mariadb"].iter().any(|it| class.contains(it))
+        && !class.contains("query")
 }
 
 /// Whether a task has reported progress. Also true if the worker does not support progress reports.

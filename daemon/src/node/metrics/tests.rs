@@ -11,7 +11,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 /// Set to write the tables instead of comparing them.
 const WRITE: &str = "LEVADA_WRITE_README";
 
-fn sections() -> [(&'static str, Vec<Descriptor>); 10] {
+fn sections() -> [(&'static str, Vec<Descriptor>); 11] {
     [
         ("process", [page::METRICS, PAGE_METRICS, PROCESS_METRICS].concat()),
         ("requests", requests::METRICS.to_vec()),
@@ -22,6 +22,7 @@ fn sections() -> [(&'static str, Vec<Descriptor>); 10] {
         ("connectors", connect::CONNECTOR_METRICS.to_vec()),
         ("tasks", [connect::TASK_METRICS, connect::PROGRESS_METRICS].concat()),
         ("postgres", connect::POSTGRES_METRICS.to_vec()),
+        ("mysql", connect::MYSQL_METRICS.to_vec()),
         ("debezium", connect::DEBEZIUM_METRICS.to_vec()),
     ]
 }

@@ -1,7 +1,6 @@
 // The connectors by system and job. A job lists its classes, the default first; the others differ in their configuration keys.
 
 const SPOOL = name => `com.github.jcustenborder.kafka.connect.spooldir.SpoolDir${name}SourceConnector`;
-const CDC = "io.debezium.connector.postgresql.PostgresConnector";
 const JDBC_SOURCES = { "io.confluent.connect.jdbc.JdbcSourceConnector": "Confluent", "io.aiven.connect.jdbc.JdbcSourceConnector": "Aiven" };
 const JDBC_SINKS = { "io.confluent.connect.jdbc.JdbcSinkConnector": "Confluent", "io.aiven.connect.jdbc.JdbcSinkConnector": "Aiven" };
 const DEBEZIUM_SINK = { "io.debezium.connector.jdbc.JdbcSinkConnector": "Debezium" };
@@ -17,10 +16,15 @@ const database = (id, system, url, sinks) => [
   { id: `${id}-sink`, system, job: "Tables", about: "Inserts, upserts and deletes rows; can create tables.", classes: sinks, url },
 ];
 
+const cdc = (id, system, name) => ({ id: `${id}-cdc`, system, job: "CDC", about: "Takes a snapshot, then streams every insert, update and delete.",
+  classes: { [`io.debezium.connector.${id}.${name}`]: "Debezium" } });
+
 const JOBS = [
-  { id: "postgresql-cdc", system: "PostgreSQL", job: "CDC", about: "Takes a snapshot, then streams every insert, update and delete.", classes: { [CDC]: "Debezium" } },
+  cdc("postgresql", "PostgreSQL", "PostgresConnector"),
   ...database("postgresql", "PostgreSQL", "jdbc:postgresql://HOST:5432/DATABASE", { ...DEBEZIUM_SINK, ...JDBC_SINKS }),
+  cdc("mysql", "MySQL", "MySqlConnector"),
   ...database("mysql", "MySQL", "jdbc:mysql://HOST:3306/DATABASE", { ...DEBEZIUM_SINK, ...JDBC_SINKS }),
+  cdc("mariadb", "MariaDB", "MariaDbConnector"),
   ...database("mariadb", "MariaDB", "jdbc:mariadb://HOST:3306/DATABASE", { ...DEBEZIUM_SINK, ...JDBC_SINKS }),
   ...database("sqlite", "SQLite", "jdbc:sqlite:/PATH/TO/FILE.db", JDBC_SINKS),
   { id: "s3-source", system: "S3", job: "Objects", about: "Reads the objects of a bucket, or restores a backup.",
@@ -67,4 +71,4 @@ export function findPlugin(plugins, name) {
 /** Values for keys whose definition lists none. */
 export const choicesOf = name => JOBS.find(job => Object.hasOwn(job.classes, name))?.choices ?? {};
 
-export const isCdc = plugin => plugin?.class === CDC;
+export const isCdc = plugin => JOBS.some(({ job, classes }) => job === "CDC" && Object.hasOwn(classes, plugin?.class));

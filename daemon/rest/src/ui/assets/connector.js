@@ -28,7 +28,7 @@ export async function show({ main, life, parts: [name, tab = ""], parameters }) 
   const destroy = async () => {
     const text = "Its offsets are kept: a new connector with this name resumes from them.";
     const { config } = info, setting = key => (config[key] || "").trim().toLowerCase();
-    const keepsSlot = cdc && setting("slot.drop.on.stop") !== "true" && setting("snapshot.mode") !== "initial_only";
+    const keepsSlot = cdc && "database.dbname" in config && setting("slot.drop.on.stop") !== "true" && setting("snapshot.mode") !== "initial_only";
     const slot = config["slot.name"] || "debezium";
     const warning = keepsSlot && h("p", {}, `The replication slot ${slot} is kept and retains WAL, which can fill the server's disk. `,
       "Unless a connector will read it again, run this in the database: ", h("code", {}, `SELECT pg_drop_replication_slot('${slot}');`));

@@ -1,0 +1,33 @@
+//! Keys of how values are represented.
+
+use crate::datatype::{TypeOptions, UnsignedBigintMode};
+use levada_connector_api::ConnectorConfig;
+use levada_connector_capture::config::{BinaryMode, DecimalMode, TimeMode};
+
+/// How values are represented.
+#[derive(Clone, Debug, ConnectorConfig)]
+pub(crate) struct ValuesConfig {
+    /// How `DECIMAL` values are represented: `precise` (exact, as bytes), `double` or `string`.
+    #[config(key = "decimal.handling.mode", default = "precise", group = "Types")]
+    pub decimal: DecimalMode,
+    /// How dates and times are represented: `adaptive_time_microseconds`, `connect`, `isostring`, `microseconds`,
+    /// `nanoseconds` or `structured`.
+    #[config(key = "time.precision.mode", default = "adaptive_time_microseconds", group = "Types")]
+    pub time: TimeMode,
+    /// How binary values are represented: `bytes`, or a string encoded as `base64`, `base64-url-safe` or `hex`.
+    #[config(key = "binary.handling.mode", default = "bytes", group = "Types")]
+    pub binary: BinaryMode,
+    /// How `BIGINT UNSIGNED` values are represented: `long` (values from 2^63 on become negative) or `precise` (a decimal).
+    #[config(key = "bigint.unsigned.handling.mode", default = "long", group = "Types")]
+    pub unsigned_bigint: UnsignedBigintMode,
+    /// Whether the years 0 to 99 of a date are moved to 1970 to 2069.
+    #[config(key = "enable.time.adjuster", default = "true", importance = "low", group = "Types")]
+    pub adjust_years: bool,
+}
+
+impl ValuesConfig {
+    pub(crate) fn options(&self) -> TypeOptions {
+        let Self { decimal, time, binary, unsigned_bigint, adjust_years } = *self;
+        TypeOptions { decimal, time, binary, unsigned_bigint, adjust_years }
+    }
+}

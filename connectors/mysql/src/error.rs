@@ -1,0 +1,72 @@
+//! The errors of the source, and how the runtime treats them.
+
+use crate::{binlog::BinlogError, net::NetError};
+use levada_connector_api::{ConnectorError, ErrorKind};
+
+/// A failure of the source.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    /// A request to the server has failed.
+    #[error("{action}: {source}")]
+    Net { action: String, source: Box<NetError> },
+    /// The binlog cannot be decoded.
+    #[error("the binlog at {position} cannot be read: {source}")]
+    Binlog { position: String, source: Box<BinlogError> },
+    /// A change cannot become an event.
+    #[error("{0}")]
+    Data(String),
+    /// The user has to fix the configuration, the privileges or the server's settings.
+    #[error("{0}")]
+    Setup(String),
+    /// Changes are missing between the stored offset and what the server has.
+    #[error("{0}")]
+    Gap(String),
+    /// A table cannot be read right now. The read is tried again, and the stream continues.
+    #[error("{0}")]
+    Busy(String),
+    /// A condition of the server that may end by itself.
+    #[error("{0}")]
+    Transient(String),
+}
+
+/// Result of the source.
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
+
+impl Error {
+    /// The server's error number.
+    pub(crate) fn code(&self) -> Option<u16> {
+        match self {
+            Self::Net { source, .. } => source.code(),
+            _ => None,
+        }
+    }
+
+    /// How the runtime reacts.
+    pub(crate) fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Net { source, .. } if source.is_transient() => ErrorKind::Retriable,
+            Self::Busy(_) | Self::Transient(_) => ErrorKind::Retriable,
+            Self::Net { .. } | Self::Setup(_) => ErrorKind::Config,
+            Self::Binlog { .. } | Self::Data(_) => ErrorKind::Data,
+            Self::Gap(_) => ErrorKind::Fatal,
+        }
+    }
+}
+
+/// Names the action that a request belongs to.
+pub(crate) trait During<T> {
+    /// `action` reads like "listing the tables".
+    fn during(self, action: &str) -> Result<T>;
+}
+
+impl<T> During<T> for Result<T, NetError> {
+    fn during(self, action: &str) -> Result<T> {
+        self.map_err(|source| Error::Net { action: action.to_owned(), source: Box::new(source) })
+    }
+}
+
+impl From<Error> for ConnectorError {
+    fn from(error: Error) -> Self {
+        Self::new(error.kind(), error.to_string())
+    }
+}

@@ -1,0 +1,182 @@
+//! The state that the parts of the machine share.
+
+use super::command::{Command, Listed};
+use crate::{
+    binlog::TableName,
+    config::SourceConfig,
+    error::{Error, Result},
+    event::{Emitter, Origin, SchemaChanges},
+    offset::Offset,
+    table::{Definition, Planner, Table},
+};
+use levada_connector_api::{Bytes, Config, SourceOffset, SourceRecord, Str};
+use levada_connector_capture::{
+    config::{FailureMode, GuardrailAction},
+    incremental::IncrementalProgress,
+};
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::Arc,
+};
+
+/// The size of a full batch. It is small, so that its records are still in the CPU caches when they are converted.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// Records for the runtime, and the offset after them.
+#[derive(Debug, Default)]
+pub(crate) struct Delivery {
+    pub records: Vec<SourceRecord>,
+    /// `None` if a task could not resume after these records.
+    pub offset: Option<SourceOffset>,
+    /// Whether all tables are read, and nothing is streamed.
+    pub is_last: bool,
+}
+
+/// A message for the operator.
+#[derive(Debug)]
+pub(crate) enum Notice {
+    Warning(String),
+    Info(String),
+    /// Sets or clears the reason why a table is not read.
+    Delay(Option<String>),
+    /// A snapshot begins, or resumes after `done` tables. The others have these estimated row counts.
+    SnapshotBegun {
+        done: usize,
+        estimates: Vec<u64>,
+    },
+    TableBegun {
+        name: String,
+        estimate: u64,
+    },
+    TableEnded(String),
+    SnapshotEnded,
+    Incremental(Option<IncrementalProgress>),
+}
+
+/// The plan of a table's rows in the stream, and the part of its table map that it was built from.
+pub(super) struct StreamPlan {
+    pub definition: Bytes,
+    pub table: Arc<Table>,
+}
+
+/// The shared state.
+pub(super) struct Capture {
+    pub config: SourceConfig,
+    /// The state after the records so far.
+    pub offset: Offset,
+    pub planner: Planner,
+    pub emitter: Emitter,
+    /// The schema change topic, unless it is disabled.
+    pub schema_changes: Option<SchemaChanges>,
+    /// The stream's plans, by database and table.
+    pub plans: HashMap<(Str, Str), StreamPlan>,
+    /// What the catalog has said for the event that is being handled.
+    pub definitions: HashMap<TableName, Option<Definition>>,
+    /// The commands that precede any new decision.
+    pub commands: VecDeque<Command>,
+    pub notices: Vec<Notice>,
+    /// The changes that were streamed since the shell last asked.
+    pub changes: u64,
+    /// The queries of `snapshot.select.statement.overrides`, by table.
+    overrides: HashMap<String, String>,
+    is_in_snapshot: Box<dyn Fn(&str) -> bool + Send>,
+}
+
+impl Capture {
+    pub(super) fn new(config: &SourceConfig, raw: &Config, origin: &Origin, offset: Offset) -> Self {
+        let emitter = Emitter::new(config, origin);
+        let (source, transaction) = (Arc::clone(&emitter.source_schema), Arc::clone(&emitter.schemas.transaction));
+        let query = |table: &String| {
+            Some((
+                table.trim().to_owned(),
+                raw.get(&format!("snapshot.select.statement.overrides.{}", table.trim()))?.clone(),
+            ))
+        };
+        Self {
+            config: config.clone(),
+            offset,
+            schema_changes: config.tables.schema_changes.then(|| SchemaChanges::new(config, origin, &source)),
+            planner: Planner::new(config, raw, source, transaction),
+            emitter,
+            plans: HashMap::new(),
+            definitions: HashMap::new(),
+            commands: VecDeque::new(),
+            notices: Vec::new(),
+            changes: 0,
+            overrides: config.snapshot.overrides.iter().flatten().filter_map(query).collect(),
+            is_in_snapshot: Box::new(config.snapshot.includes()),
+        }
+    }
+
+    /// Whether the batch has reached `times` its usual size.
+    pub(super) fn is_full(&self, times: usize) -> bool {
+        let (records, bytes) = (self.emitter.batch.records.len(), self.emitter.batch.bytes);
+        records >= times * self.config.binlog.max_batch as usize || (records > 0 && bytes >= times * BATCH_BYTES)
+    }
+
+    pub(super) fn warn(&mut self, text: String) {
+        self.notices.push(Notice::Warning(text));
+    }
+
+    pub(super) fn inform(&mut self, text: String) {
+        self.notices.push(Notice::Info(text));
+    }
+
+    /// Handles changes that cannot become events, as `event.processing.failure.handling.mode` says.
+    pub(super) fn reject(&mut self, cause: String) -> Result<()> {
+        match self.config.events.failure {
+            FailureMode::Fail => {
+                return Err(Error::Data(format!(
+                    "{cause}. To skip such changes, set event.processing.failure.handling.mode=warn, and request a snapshot \
+                     of the table afterwards"
+                )));
+            }
+            FailureMode::Warn => self.warn(format!("changes are skipped: {cause}")),
+            FailureMode::Skip | FailureMode::Ignore => {}
+        }
+        Ok(())
+    }
+
+    /// Whether the catalog has been asked about a table for this event. If not, it is asked now.
+    pub(super) fn has_definition(&mut self, name: &TableName) -> bool {
+        let is_known = self.definitions.contains_key(name);
+        if !is_known {
+            self.commands.push_back(Command::Describe(name.clone()));
+        }
+        is_known
+    }
+
+    /// The user's query for the snapshot of a table.
+    pub(super) fn override_of(&self, table: &str) -> Option<&str> {
+        self.overrides.get(table).map(String::as_str)
+    }
+
+    /// Whether the initial snapshot reads a table's rows.
+    pub(super) fn snapshots_rows_of(&self, table: &str) -> bool {
+        self.offset.initial.as_ref().is_some_and(|initial| !initial.omits_rows) && (self.is_in_snapshot)(table)
+    }
+
+    /// Whether the initial snapshot has yet to read all rows of a table. They will contain the changes that are streamed now.
+    pub(super) fn awaits_snapshot(&self, table: &str) -> bool {
+        let Some(initial) = &self.offset.initial else { return false };
+        let is_waiting = match initial.tables.iter().position(|waiting| waiting.table == table) {
+            Some(place) => place > 0 || initial.last.is_none(),
+            None => initial.rest_from.as_deref().is_some_and(|from| table >= from),
+        };
+        is_waiting && self.snapshots_rows_of(table) && self.override_of(table).is_none()
+    }
+
+    /// Applies `guardrail.collections.max`.
+    pub(super) fn check_table_count(&mut self, tables: &[Listed]) -> Result<()> {
+        let max = self.config.capture.max_tables as usize;
+        if max > 0 && tables.len() > max {
+            let text =
+                format!("{} tables are captured, which is more than guardrail.collections.max={max}", tables.len());
+            match self.config.capture.max_tables_action {
+                GuardrailAction::Fail => return Err(Error::Setup(text)),
+                GuardrailAction::Warn => self.warn(text),
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,237 @@
+//! Turns the items of a committed transaction into events.
+
+use super::{
+    capture::{Capture, StreamPlan},
+    ddl::{self, TableChange},
+    reads::Reads,
+    signals::Signals,
+    transactions::{Header, Item, is_begin},
+};
+use crate::{
+    binlog::{BinlogError, Body, Image, RowChange, Rows, TableMap, TableName},
+    error::{Error, Result},
+    event::Moment,
+    offset::Emitted,
+    position::LogPosition,
+    table::Table,
+};
+use levada_connector_api::{Bytes, Value};
+use levada_connector_capture::envelope::SnapshotMark;
+use std::sync::Arc;
+
+/// A batch grows to this many times its usual size before it ends inside a transaction.
+pub(super) const OVERFULL: usize = 4;
+
+/// The transaction whose items are being emitted.
+#[derive(Debug)]
+pub(super) struct Changes {
+    moment: Moment,
+    has_commit_time: bool,
+    is_open: bool,
+    /// The last table map of each table id.
+    maps: Vec<TableMap>,
+    /// Whether the names in statements have to be converted to lower case, as those in table maps are.
+    folds_names: bool,
+}
+
+impl Changes {
+    pub(super) fn new(folds_names: bool) -> Self {
+        let moment = Moment::at(LogPosition::default(), 0, SnapshotMark::Streaming);
+        Self { moment, has_commit_time: false, is_open: false, maps: Vec::new(), folds_names }
+    }
+
+    pub(super) fn begin(&mut self, header: Header, capture: &mut Capture) {
+        (self.moment, self.has_commit_time, self.is_open) = (header.moment, header.has_commit_time, true);
+        capture.emitter.begin(&self.moment);
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.is_open
+    }
+
+    /// Ends the transaction. Returns whether it had rows.
+    pub(super) fn end(&mut self) -> bool {
+        self.is_open = false;
+        self.maps.drain(..).count() > 0
+    }
+
+    /// Emits an item. Returns it if it waits for a command, or for the delivery of the batch.
+    pub(super) fn apply(
+        &mut self,
+        mut item: Item,
+        capture: &mut Capture,
+        reads: &mut Reads,
+        signals: &mut Signals,
+    ) -> Result<Option<Item>> {
+        (self.moment.log.offset, self.moment.row) = (item.event.position, 0);
+        if !self.has_commit_time {
+            self.moment.micros = i64::from(item.event.timestamp) * 1_000_000;
+        }
+        let is_emitted = item.index < capture.offset.emitted.events;
+        let is_done = match item.event.body {
+            Body::TableMap(map) => {
+                self.maps.retain(|known| known.table_id != map.table_id);
+                self.maps.push(map);
+                return Ok(None);
+            }
+            Body::RowsQuery(sql) => {
+                self.moment.query = Some(sql);
+                return Ok(None);
+            }
+            Body::Query(ref query) if is_begin(query) => {
+                self.moment.thread = Some(query.thread_id);
+                return Ok(None);
+            }
+            _ if is_emitted => return Ok(None),
+            Body::Rows(ref mut rows) => {
+                return self
+                    .rows(rows, item.index, &mut item.rows, capture, reads, signals)
+                    .map(|is_done| (!is_done).then_some(item));
+            }
+            Body::Query(ref query) => ddl::statement(query, &self.moment, self.folds_names, capture, reads)?,
+            Body::Incident { ref message } => {
+                let log = &self.moment.log;
+                capture.reject(format!("the server reports at {log} that its binlog lacks changes: {message}"))?;
+                ddl::table_changed(&TableChange::Unlogged(None), &self.moment, capture, reads);
+                true
+            }
+            _ => true,
+        };
+        if is_done {
+            capture.offset.emitted = Emitted { events: item.index + 1, rows: 0 };
+        }
+        Ok((!is_done).then_some(item))
+    }
+
+    /// Emits the rows of the event `index`, of which `taken` were taken before. Returns whether all are done.
+    fn rows(
+        &mut self,
+        rows: &mut Rows,
+        index: u64,
+        taken: &mut u64,
+        capture: &mut Capture,
+        reads: &mut Reads,
+        signals: &mut Signals,
+    ) -> Result<bool> {
+        let Some(map) = self.maps.iter().find(|map| map.table_id == rows.table_id) else { return Ok(true) };
+        let log = self.moment.log.clone();
+        let damaged = |source| Error::Binlog { position: log.to_string(), source: Box::new(source) };
+        // These rows may be older than binlog_row_metadata=FULL, if Debezium has emitted them.
+        if (Emitted { events: index, rows: *taken }) < capture.offset.emitted {
+            let codecs = map.skipping_codecs().map_err(damaged)?;
+            while *taken < capture.offset.emitted.rows && rows.next_change(&codecs).map_err(damaged)?.is_some() {
+                *taken += 1;
+            }
+            if rows.clone().next_change(&codecs).map_err(damaged)?.is_none() {
+                return Ok(true);
+            }
+        }
+        let name = || TableName { database: map.database.to_string(), table: map.table.to_string() };
+        let table = match plan(map, capture) {
+            Ok(Some(table)) => table,
+            Ok(None) => return Ok(false),
+            Err(Error::Binlog { source, .. }) if matches!(*source, BinlogError::NoColumnNames { .. }) => {
+                let cause = "were logged without binlog_row_metadata=FULL, so their columns are unknown";
+                capture.reject(format!("the rows of table {} at {log} {cause}", name()))?;
+                ddl::table_changed(&TableChange::Unlogged(Some(name())), &self.moment, capture, reads);
+                return Ok(true);
+            }
+            Err(error) => return Err(error),
+        };
+        let holds_signals = capture.planner.scope.is_signal_table(&table.name);
+        let is_captured = !holds_signals || capture.planner.scope.has_table(&name());
+        let is_emitted = is_captured && !capture.awaits_snapshot(&table.name);
+        if !is_emitted && !holds_signals {
+            return Ok(true);
+        }
+        if *taken == 0 {
+            capture.emitter.batch.bytes += rows.size();
+        }
+        while !capture.is_full(OVERFULL) {
+            let change = match rows.next_change(&table.codecs) {
+                Ok(None) => return Ok(true),
+                Ok(Some(change)) => complete(change).ok_or_else(|| {
+                    "lacks columns, because its session had another binlog_row_image than FULL".to_owned()
+                }),
+                Err(BinlogError::Value { column, source }) => {
+                    let column = table.columns.get(column).map_or("", |column| &column.name);
+                    Err(format!("has a value in column {column} that cannot be converted: {source}"))
+                }
+                Err(error) => return Err(damaged(error)),
+            };
+            match change {
+                Ok((before, after)) => {
+                    if let (true, None, Some(row)) = (holds_signals, &before, &after) {
+                        signals.row(&table, row, capture);
+                    }
+                    if is_emitted {
+                        self.moment.row = *taken as i32;
+                        emit(&table, before, after, &self.moment, capture, reads);
+                    }
+                }
+                Err(cause) => {
+                    capture.reject(format!("a row of table {} at {log} {cause}", table.name))?;
+                    ddl::table_changed(&TableChange::Unlogged(Some(name())), &self.moment, capture, reads);
+                }
+            }
+            *taken += 1;
+            capture.offset.emitted = Emitted { events: index, rows: *taken };
+        }
+        Ok(false)
+    }
+}
+
+/// The plan for the rows of a table map. `None` while the catalog is asked.
+fn plan(map: &TableMap, capture: &mut Capture) -> Result<Option<Arc<Table>>> {
+    let key = (map.database.clone(), map.table.clone());
+    if let Some(plan) = capture.plans.get(&key).filter(|plan| plan.definition == map.definition) {
+        return Ok(Some(Arc::clone(&plan.table)));
+    }
+    let name = TableName { database: map.database.to_string(), table: map.table.to_string() };
+    let damaged = |source| Error::Binlog { position: format!("a table map of {name}"), source: Box::new(source) };
+    let columns = map.columns().map_err(damaged)?;
+    if !capture.has_definition(&name) {
+        return Ok(None);
+    }
+    let definition = capture.definitions.remove(&name).flatten();
+    if definition.is_none() {
+        capture.warn(format!(
+            "the catalog does not show table {name}, whose changes are streamed. Unless it was dropped or renamed since, \
+             GRANT SELECT on it, or snapshots will omit it"
+        ));
+    }
+    let table = Arc::new(capture.planner.of_table_map(&name, columns, definition.as_ref())?);
+    // Copies, because the originals keep a whole buffer of the stream alive.
+    let plan = StreamPlan { definition: Bytes::copy_from_slice(&map.definition), table: Arc::clone(&table) };
+    capture.plans.insert((table.database.clone(), table.short_name.clone()), plan);
+    Ok(Some(table))
+}
+
+type Values = Option<Vec<Value>>;
+
+/// The rows before and after a change, unless the binlog lacks some of their values.
+fn complete(change: RowChange) -> Option<(Values, Values)> {
+    let is_complete = [&change.before, &change.after].into_iter().flatten().all(|image| image.missing.is_empty());
+    let values = |image: Option<Image>| image.map(|image| image.values);
+    is_complete.then(|| (values(change.before), values(change.after)))
+}
+
+fn emit(table: &Table, before: Values, after: Values, moment: &Moment, capture: &mut Capture, reads: &mut Reads) {
+    let chunk = reads.chunk_of(&table.name);
+    let identities = chunk.is_some().then(|| [&before, &after].map(|row| row.as_ref().map(|row| table.identity(row))));
+    let emitter = &mut capture.emitter;
+    let (source, count) = (emitter.source(moment, table), emitter.batch.records.len());
+    match (before, after) {
+        (None, Some(after)) => emitter.insert(table, after, source),
+        (Some(before), Some(after)) => emitter.update(table, before, after, source),
+        (Some(before), None) => emitter.delete(table, before, source),
+        (None, None) => {}
+    }
+    if let Some((chunk, [before, after])) = chunk.zip(identities) {
+        // A row whose event is skipped stays in the chunk, unless it no longer exists.
+        let is_emitted = emitter.batch.records.len() > count;
+        let gone = before.filter(|before| Some(before) != after.as_ref());
+        gone.into_iter().chain(after.filter(|_| is_emitted)).for_each(|identity| chunk.drop_row(&identity));
+    }
+    capture.changes += 1;
+}

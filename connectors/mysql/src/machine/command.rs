@@ -1,0 +1,105 @@
+//! The machine's commands, and the shell's responses. The shell executes one command at a time.
+
+use crate::{
+    binlog::{TableName, Xid},
+    error::Error,
+    net::{DumpStart, Row},
+    position::{LogPosition, Position},
+    table::Definition,
+};
+use std::time::Duration;
+
+/// A source of signals other than the signal table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Channel {
+    /// The worker: its REST interface and the signal topic.
+    Worker,
+    /// The file that `signal.file` names.
+    File,
+}
+
+/// Something that the shell has to do, and the method of the machine that takes the result.
+#[derive(Debug)]
+pub(crate) enum Command {
+    /// Replace the stream by one that starts here: `connected`.
+    Connect(DumpStart),
+    /// End the stream.
+    Disconnect,
+    /// Take the stream's next event: `received`. If none has arrived, deliver the batch unless it is empty.
+    Receive,
+    /// Hand the result of `deliver` to the runtime.
+    Deliver,
+    Sleep(Duration),
+    /// Look a table up in the catalog: `described`.
+    Describe(TableName),
+    /// List the captured tables: `tables_listed`.
+    ListTables,
+    /// Find the last transaction before this position that prepared this XA transaction: `prepared_found`.
+    FindPrepared(Xid, LogPosition),
+    /// Fetch the signals of a channel: `signals_fetched`.
+    FetchSignals(Channel),
+    /// Remove the fetched signals from their channel, because an offset now records their effect.
+    ForgetSignals(Channel),
+    /// Run `heartbeat.action.query`.
+    Heartbeat(String),
+    /// Report how many bytes of the binlog follow this position.
+    MeasureLag(LogPosition),
+    /// A step of reading tables: `read`.
+    Read(ReadCommand),
+}
+
+/// What a view is opened for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// A snapshot. The view lists the captured tables. If it has to be exact, writes may be blocked for a moment.
+    Snapshot { is_exact: bool },
+    /// A chunk. The stream stalls meanwhile, so nothing waits for long.
+    Chunk,
+}
+
+/// A step of reading tables. They are read in a view, which is a read-only transaction with a consistent snapshot.
+#[derive(Debug)]
+pub(crate) enum ReadCommand {
+    /// Open a view that sees the transaction which ends at `streamed`, and all earlier ones: [`ReadResponse::Opened`].
+    OpenView { purpose: Purpose, streamed: Option<LogPosition> },
+    /// Keep the table `database.table` from being altered until the next one is opened, and describe it:
+    /// [`ReadResponse::Table`].
+    OpenTable { name: String, with_ddl: bool },
+    /// Start a query, and fetch its first row: [`ReadResponse::Row`].
+    Select(String),
+    /// Fetch the next row: [`ReadResponse::Row`].
+    Fetch,
+    /// End the view: [`ReadResponse::Closed`].
+    CloseView,
+}
+
+/// The result of a [`ReadCommand`].
+#[derive(Debug)]
+pub(crate) enum ReadResponse {
+    Opened(Box<View>),
+    /// The table, unless it does not exist.
+    Table(Option<Box<Definition>>),
+    /// The next row, unless there is none.
+    Row(Option<Row>),
+    /// The end of the binlog after the view has ended. The view saw nothing after it.
+    Closed(LogPosition),
+    /// The server has rejected the step, and the view has ended.
+    Failed(Box<Error>),
+}
+
+/// An open view.
+#[derive(Debug)]
+pub(crate) struct View {
+    /// It sees all transactions before this position. Unless it is exact, it may also see later ones.
+    pub position: Position,
+    pub is_exact: bool,
+    pub tables: Vec<Listed>,
+}
+
+/// A captured table.
+#[derive(Clone, Debug)]
+pub(crate) struct Listed {
+    pub name: TableName,
+    /// The estimated number of rows.
+    pub rows: u64,
+}

@@ -1,0 +1,178 @@
+//! The statements in the binlog: what they do to tables, and their events.
+
+use super::{capture::Capture, reads::Reads};
+use crate::{
+    binlog::{Query, Statement, TableName},
+    error::Result,
+    event::{Moment, SchemaChange},
+};
+use levada_connector_api::Str;
+
+/// What has happened to a table, which need not be captured, besides changes of single rows.
+#[derive(Clone, Debug)]
+pub(super) enum TableChange {
+    Created(TableName),
+    /// `moves_rows` means that rows came or went without events, as with `DROP PARTITION`.
+    Altered {
+        table: TableName,
+        moves_rows: bool,
+    },
+    /// A swap of two tables is two renames in one statement.
+    Renamed {
+        from: TableName,
+        to: TableName,
+    },
+    Truncated(TableName),
+    Dropped(TableName),
+    DatabaseDropped(String),
+    /// Changes of this table, or of any, were skipped because the binlog does not have their rows.
+    Unlogged(Option<TableName>),
+}
+
+impl TableChange {
+    /// The kind and the table of its schema change record.
+    fn announced(&self) -> Option<(&'static str, &TableName)> {
+        match self {
+            Self::Created(table) => Some(("CREATE", table)),
+            Self::Altered { table, .. } | Self::Renamed { to: table, .. } => Some(("ALTER", table)),
+            Self::Dropped(table) => Some(("DROP", table)),
+            Self::Truncated(_) | Self::DatabaseDropped(_) | Self::Unlogged(_) => None,
+        }
+    }
+
+    fn concerns(&self, database: &str, table: &str) -> bool {
+        let is = |name: &TableName| name.database == database && name.table == table;
+        match self {
+            Self::Created(name) | Self::Altered { table: name, .. } | Self::Truncated(name) | Self::Dropped(name) => {
+                is(name)
+            }
+            Self::Renamed { from, to } => is(from) || is(to),
+            Self::DatabaseDropped(dropped) => dropped == database,
+            Self::Unlogged(_) => false,
+        }
+    }
+}
+
+/// Every change of a table passes here, in the order of the binlog.
+pub(super) fn table_changed(change: &TableChange, moment: &Moment, capture: &mut Capture, reads: &mut Reads) {
+    if !matches!(change, TableChange::Truncated(_) | TableChange::Unlogged(_)) {
+        capture.plans.retain(|(database, table), _| !change.concerns(database, table));
+    }
+    reads.discard_chunk(|table| change.concerns(&table.database, &table.short_name));
+    let scope = &capture.planner.scope;
+    match change {
+        TableChange::Altered { table, moves_rows: true } if scope.has_table(table) => {
+            capture.warn(format!(
+                "the statement at {} has added or removed rows of table {table} without events",
+                moment.log
+            ));
+        }
+        TableChange::Renamed { to, .. } if scope.has_table(to) => {
+            Reads::table_replaced(&to.to_string(), &moment.log, capture);
+        }
+        _ => {}
+    }
+}
+
+/// Handles a statement. Returns false if it has to be handled again, once the catalog has described its tables.
+pub(super) fn statement(
+    query: &Query,
+    moment: &Moment,
+    folds_names: bool,
+    capture: &mut Capture,
+    reads: &mut Reads,
+) -> Result<bool> {
+    let fold = |name: &str| if folds_names { name.to_lowercase() } else { name.to_owned() };
+    let changes = table_changes(&query.statement, fold);
+    let Capture { planner, config, emitter, .. } = &*capture;
+    let is_announced = |table: &TableName| {
+        config.tables.schema_changes
+            && planner.scope.has_database(&table.database)
+            && (!config.tables.only_captured_ddl || planner.scope.has_table(table))
+    };
+    let announced: Vec<_> =
+        changes.iter().filter_map(TableChange::announced).filter(|(_, it)| is_announced(it)).collect();
+    let truncated = match changes.as_slice() {
+        [TableChange::Truncated(table)] if planner.scope.has_table(table) && !emitter.skips("t") => Some(table),
+        _ => None,
+    };
+    let described = announced.iter().filter(|(kind, _)| *kind != "DROP").map(|(_, table)| *table);
+    if !described.chain(truncated).all(|table| capture.has_definition(table)) {
+        return Ok(false);
+    }
+    if let Statement::Change(_) = query.statement {
+        reject_unlogged(&changes, moment, capture)?;
+    }
+    if let Some(table) = truncated {
+        truncate(table, moment, capture)?;
+    }
+    let Capture { schema_changes, emitter, definitions, planner, .. } = capture;
+    if let Some(topic) = schema_changes {
+        for (kind, name) in announced {
+            let definition = definitions.get(name).and_then(Option::as_ref).filter(|_| kind != "DROP");
+            topic.emit(emitter, moment, &name.database, &query.sql, Some(SchemaChange { kind, name, definition }));
+        }
+        if let Statement::CreateDatabase(name) | Statement::AlterDatabase(name) | Statement::DropDatabase(name) =
+            &query.statement
+            && planner.scope.has_database(name)
+        {
+            topic.emit(emitter, moment, &fold(name), &query.sql, None);
+        }
+    }
+    definitions.clear();
+    for change in &changes {
+        table_changed(change, moment, capture, reads);
+    }
+    Ok(true)
+}
+
+fn table_changes(statement: &Statement, fold: impl Fn(&str) -> String) -> Vec<TableChange> {
+    let name = |name: &TableName| TableName { database: fold(&name.database), table: fold(&name.table) };
+    match statement {
+        Statement::CreateTable { table, .. } => vec![TableChange::Created(name(table))],
+        Statement::AlterTable { table, renamed_to, moves_rows, other } => {
+            let altered = |table| TableChange::Altered { table: name(table), moves_rows: *moves_rows };
+            let renamed = renamed_to.as_ref().map(|to| TableChange::Renamed { from: name(table), to: name(to) });
+            renamed.is_none().then_some(table).into_iter().chain(other).map(altered).chain(renamed).collect()
+        }
+        Statement::Rename(pairs) => {
+            pairs.iter().map(|(from, to)| TableChange::Renamed { from: name(from), to: name(to) }).collect()
+        }
+        Statement::Truncate(table) => vec![TableChange::Truncated(name(table))],
+        Statement::DropTables(tables) => tables.iter().map(|table| TableChange::Dropped(name(table))).collect(),
+        Statement::DropDatabase(database) => vec![TableChange::DatabaseDropped(fold(database))],
+        Statement::Change(tables) if tables.is_empty() => vec![TableChange::Unlogged(None)],
+        Statement::Change(tables) => tables.iter().map(|table| TableChange::Unlogged(Some(name(table)))).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Rejects a change that was logged as a statement, if it may have written a captured table.
+fn reject_unlogged(changes: &[TableChange], moment: &Moment, capture: &mut Capture) -> Result<()> {
+    let affected = changes.iter().find_map(|change| match change {
+        TableChange::Unlogged(None) => Some("an unknown table".to_owned()),
+        TableChange::Unlogged(Some(table)) if capture.planner.scope.has_table(table) => Some(format!("table {table}")),
+        _ => None,
+    });
+    // The statement is not quoted, because it can hold the values of masked columns.
+    let cause = "was logged as a statement without its rows, because its session had another binlog_format than ROW";
+    affected.map_or(Ok(()), |table| capture.reject(format!("a change of {table} at {} {cause}", moment.log)))
+}
+
+fn truncate(name: &TableName, moment: &Moment, capture: &mut Capture) -> Result<()> {
+    let key = (Str::from(name.database.as_str()), Str::from(name.table.as_str()));
+    let table = match (capture.plans.get(&key), capture.definitions.get(name)) {
+        (Some(plan), _) => &*plan.table,
+        (None, Some(Some(definition))) => &capture.planner.of_definition(definition)?,
+        (None, _) => {
+            capture.warn(format!(
+                "the truncation of table {name} at {} has no event: the table no longer exists",
+                moment.log
+            ));
+            return Ok(());
+        }
+    };
+    capture.emitter.truncate(table, capture.emitter.source(moment, table));
+    capture.changes += 1;
+    Ok(())
+}

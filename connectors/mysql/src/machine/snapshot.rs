@@ -1,0 +1,252 @@
+//! Reads whole tables in one view, while the stream rests at the view's position.
+//!
+//! The rows of a table come in the order of its primary key, and each offset has the last key. So a snapshot that is
+//! interrupted continues in a new view. The stream first catches up with that view, and skips the changes of the tables that
+//! have not been begun. A table without a key has no offsets between its rows.
+
+use super::{
+    capture::{Capture, Notice},
+    command::{Command, Listed, ReadCommand, View},
+};
+use crate::{
+    error::Result,
+    event::{Moment, SchemaChange},
+    net::Row,
+    offset::WholeReads,
+    position::LogPosition,
+    table::{Definition, Selection, Table},
+};
+use levada_connector_api::Value;
+use levada_connector_capture::{envelope::SnapshotMark, signal::TableRequest};
+use std::{collections::BTreeMap, sync::Arc};
+
+/// How many waiting tables an offset names. The order of `snapshot.tables.order.by.row.count` holds only among these.
+const NAMED_TABLES: usize = 8;
+const NAMED_TABLES_IN_ORDER: usize = 2000;
+
+/// The table that is being read.
+struct Current {
+    table: Arc<Table>,
+    /// Whether its rows come in the order of its key.
+    is_ordered: bool,
+    /// The block `source` of most of its rows.
+    source: Value,
+    has_rows: bool,
+    /// Its last emitted row.
+    emitted: Option<Row>,
+}
+
+/// A row whose mark depends on what follows it.
+struct Held {
+    table: Arc<Table>,
+    values: Vec<Value>,
+    row: Row,
+    mark: SnapshotMark,
+}
+
+/// A snapshot in an open view.
+pub(super) struct Snapshot {
+    pub is_initial: bool,
+    moment: Moment,
+    /// The estimated rows of each captured table.
+    listed: BTreeMap<String, u64>,
+    current: Option<Current>,
+    held: Option<Held>,
+    is_first: bool,
+}
+
+impl Snapshot {
+    pub(super) fn new(is_initial: bool, view: View, nanos: i64) -> Self {
+        Self {
+            is_initial,
+            moment: Moment::at(view.position.log, nanos / 1000, SnapshotMark::Snapshot),
+            listed: view.tables.into_iter().map(|Listed { name, rows }| (name.to_string(), rows)).collect(),
+            current: None,
+            held: None,
+            is_first: false,
+        }
+    }
+
+    /// The position that the stream has to reach first.
+    pub(super) fn position(&self) -> &LogPosition {
+        &self.moment.log
+    }
+
+    fn queue<'a>(&self, capture: &'a mut Capture) -> &'a mut WholeReads {
+        let offset = &mut capture.offset;
+        if self.is_initial { &mut offset.initial } else { &mut offset.blocking }.get_or_insert_default()
+    }
+
+    /// Starts to read.
+    pub(super) fn begin(&mut self, capture: &mut Capture) {
+        let queue = self.queue(capture);
+        self.is_first = queue.done == 0 && queue.last.is_none();
+        let named = queue.tables.iter().filter_map(|request| self.listed.get(&request.table));
+        let rest = queue.rest_from.iter().flat_map(|from| self.listed.range(from.clone()..)).map(|(_, rows)| rows);
+        let notice =
+            Notice::SnapshotBegun { done: queue.done as usize, estimates: named.chain(rest).copied().collect() };
+        capture.notices.push(notice);
+        capture.commands.push_back(Command::Deliver);
+        self.open_next(capture);
+    }
+
+    /// Opens the first waiting table that exists, or closes the view.
+    fn open_next(&mut self, capture: &mut Capture) {
+        let command = loop {
+            self.name_more_tables(capture);
+            let queue = self.queue(capture);
+            let is_announced = queue.is_announced;
+            let Some(name) = queue.tables.front().map(|request| request.table.clone()) else {
+                self.release(SnapshotMark::Last, capture);
+                break ReadCommand::CloseView;
+            };
+            let with_ddl = self.is_initial && !is_announced && capture.schema_changes.is_some();
+            let estimate = self.listed.get(&name).copied();
+            capture.notices.extend(estimate.map(|estimate| Notice::TableBegun { name: name.clone(), estimate }));
+            if estimate.is_some() && (with_ddl || self.reads_rows(&name, capture)) {
+                break ReadCommand::OpenTable { name, with_ddl };
+            }
+            self.finish_table(capture);
+        };
+        capture.commands.push_back(Command::Read(command));
+    }
+
+    fn reads_rows(&self, table: &str, capture: &Capture) -> bool {
+        !self.is_initial || capture.snapshots_rows_of(table)
+    }
+
+    fn name_more_tables(&self, capture: &mut Capture) {
+        let queue = self.queue(capture);
+        let is_empty = queue.tables.is_empty();
+        let Some(from) = queue.rest_from.take_if(|_| is_empty) else { return };
+        let config = &capture.config.snapshot;
+        let count = if config.order_by_rows == "disabled" { NAMED_TABLES } else { NAMED_TABLES_IN_ORDER };
+        let mut rest = self.listed.range(from..);
+        let mut tables: Vec<_> = rest.by_ref().take(count).collect();
+        config.put_in_order(&mut tables, |(_, rows)| **rows as f64);
+        let queue = self.queue(capture);
+        queue.tables.extend(tables.into_iter().map(|(table, _)| TableRequest { table: table.clone(), filter: None }));
+        queue.rest_from = rest.next().map(|(table, _)| table.clone());
+    }
+
+    /// Removes the first table from the queue.
+    pub(super) fn finish_table(&mut self, capture: &mut Capture) {
+        self.current = None;
+        let queue = self.queue(capture);
+        let name = queue.tables.front().map(|request| request.table.clone());
+        queue.finish_table();
+        capture.notices.extend(name.map(Notice::TableEnded));
+    }
+
+    /// Announces the first table, and starts its query.
+    pub(super) fn table_opened(&mut self, definition: &Definition, capture: &mut Capture) -> Result<()> {
+        let table = Arc::new(capture.planner.of_definition(definition)?);
+        if let (Some(topic), Some(ddl)) = (&capture.schema_changes, &definition.create) {
+            let change = SchemaChange { kind: "CREATE", name: &definition.name, definition: Some(definition) };
+            topic.emit(&mut capture.emitter, &self.moment, &definition.name.database, ddl, Some(change));
+        }
+        let overridden = capture.override_of(&table.name).map(str::to_owned);
+        let queue = self.queue(capture);
+        queue.is_announced = true;
+        let key = table.key_signature();
+        if queue.key != key {
+            (queue.key, queue.last) = (key, None);
+        }
+        let filter = queue.tables.front().and_then(|request| request.filter.clone()).or(overridden);
+        let selection = Selection { filter: filter.as_deref(), after: queue.last.as_deref(), ..Selection::default() };
+        let (sql, is_ordered) = (table.select(&selection)?, !table.primary_key.is_empty() && !selection.is_query());
+        if !self.reads_rows(&table.name, capture) {
+            self.end_table(capture);
+            return Ok(());
+        }
+        let source = capture.emitter.source(&self.moment, &table);
+        self.current = Some(Current { table, is_ordered, source, has_rows: false, emitted: None });
+        capture.commands.push_back(Command::Read(ReadCommand::Select(sql)));
+        Ok(())
+    }
+
+    /// Takes the next row of the current table.
+    pub(super) fn row(&mut self, row: Row, capture: &mut Capture) -> Result<()> {
+        let Some(current) = &mut self.current else { return Ok(()) };
+        let mut needs_offset = false;
+        match current.table.decode(&row) {
+            Ok(values) => {
+                let (table, is_first_in_table) = (Arc::clone(&current.table), !current.has_rows);
+                // There will be no other offset until the table's end.
+                needs_offset = is_first_in_table && !current.is_ordered;
+                current.has_rows = true;
+                let mark = match (std::mem::take(&mut self.is_first), is_first_in_table) {
+                    (true, _) => SnapshotMark::First,
+                    (false, true) if self.queue(capture).last.is_none() => SnapshotMark::FirstInTable,
+                    _ => SnapshotMark::Snapshot,
+                };
+                match self.held.replace(Held { table, values, row, mark }) {
+                    Some(held) if is_first_in_table => {
+                        self.emit(Held { mark: SnapshotMark::LastInTable, ..held }, capture);
+                    }
+                    Some(held) => self.emit(held, capture),
+                    None => {}
+                }
+            }
+            Err(error) => capture.reject(error.to_string())?,
+        }
+        if needs_offset || capture.is_full(1) {
+            capture.commands.push_back(Command::Deliver);
+        }
+        capture.commands.push_back(Command::Read(ReadCommand::Fetch));
+        Ok(())
+    }
+
+    pub(super) fn end_table(&mut self, capture: &mut Capture) {
+        self.finish_table(capture);
+        if capture.is_full(1) {
+            capture.commands.push_back(Command::Deliver);
+        }
+        self.open_next(capture);
+    }
+
+    fn emit(&mut self, held: Held, capture: &mut Capture) {
+        let Held { table, values, row, mark } = held;
+        let current = self.current.as_mut().filter(|current| Arc::ptr_eq(&current.table, &table));
+        let source = match &current {
+            Some(current) if mark == SnapshotMark::Snapshot => current.source.clone(),
+            _ => capture.emitter.source(&Moment { mark, ..self.moment.clone() }, &table),
+        };
+        capture.emitter.batch.bytes += row.packet().len();
+        capture.emitter.read(&table, values, source);
+        if let Some(current) = current {
+            current.emitted = Some(row);
+        }
+    }
+
+    fn release(&mut self, mark: SnapshotMark, capture: &mut Capture) {
+        if let Some(held) = self.held.take() {
+            self.emit(Held { mark, ..held }, capture);
+        }
+    }
+
+    /// Whether the held row belongs to a table that the offset counts as finished.
+    fn holds_finished_row(&self) -> bool {
+        self.held.is_some() && !self.current.as_ref().is_some_and(|current| current.has_rows)
+    }
+
+    /// Called when the view has ended early.
+    pub(super) fn interrupt(&mut self, capture: &mut Capture) {
+        if self.holds_finished_row() {
+            self.release(SnapshotMark::LastInTable, capture);
+        }
+        self.held = None;
+    }
+
+    /// Puts the last emitted key into the offset. Returns whether a task could resume from that offset.
+    pub(super) fn store_progress(&self, capture: &mut Capture) -> bool {
+        match &self.current {
+            Some(Current { table, is_ordered: true, emitted: Some(row), .. }) => {
+                self.queue(capture).last = Some(table.key_texts(row));
+                true
+            }
+            Some(Current { emitted: Some(_), .. }) => false,
+            _ => !self.holds_finished_row(),
+        }
+    }
+}

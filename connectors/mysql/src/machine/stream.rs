@@ -1,0 +1,373 @@
+//! The machine: decides the next command, and passes each result to the part that asked for it.
+
+use super::{
+    capture::{Capture, Delivery, Notice},
+    changes::{Changes, OVERFULL},
+    command::{Channel, Command, Listed, ReadResponse},
+    ddl::{self, TableChange},
+    reads::Reads,
+    signals::Signals,
+    start::{Resume, ServerFacts, start_at},
+    timers::{Duty, Now, Timers},
+    transactions::{Step, Transactions},
+};
+use crate::{
+    binlog::{Body, Decoder, TableName, Xid},
+    config::{SnapshotMode, SourceConfig},
+    error::{Error, Result},
+    event::{Moment, Origin},
+    flavor::Flavor,
+    net::DumpStart,
+    offset::{Emitted, Offset, WholeReads},
+    position::{LogPosition, Position},
+    table::{Definition, Scope},
+};
+use levada_connector_api::{Bytes, Config, SourceOffset, Str, TaskSignal};
+use levada_connector_capture::envelope::SnapshotMark;
+use std::time::Duration;
+
+/// The pause of a machine that has nothing to do.
+const IDLE: Duration = Duration::from_millis(100);
+
+/// Where a machine begins.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Restart {
+    /// The offset to resume from; `None` if there is none yet.
+    pub offset: Option<SourceOffset>,
+    /// Whether this run of the task has delivered that offset, so that `snapshot.mode=always` has had its effect.
+    pub is_own: bool,
+}
+
+/// The source's state between two commands.
+pub(crate) struct Machine {
+    capture: Capture,
+    transactions: Transactions,
+    changes: Changes,
+    reads: Reads,
+    signals: Signals,
+    timers: Timers,
+    flavor: Flavor,
+    server: Str,
+    /// Decodes the stream, while there is one.
+    decoder: Option<Decoder>,
+    /// How to request the first stream, as long as the offset's position is not one in this server's binlog.
+    first_start: Option<DumpStart>,
+    /// Whether the offset counts events in Debezium's way, which this source does not store.
+    is_foreign_count: bool,
+    /// The position of the last delivered offset.
+    delivered: Option<LogPosition>,
+    lag: Duration,
+    is_done: bool,
+}
+
+impl Machine {
+    /// Checks the server and the stored offset.
+    pub(crate) fn new(
+        config: &SourceConfig,
+        raw: &Config,
+        origin: &Origin,
+        facts: &ServerFacts,
+        restart: &Restart,
+    ) -> Result<Self> {
+        let stored = restart.offset.as_ref().map(|stored| Offset::from_stored(stored, facts.flavor)).transpose();
+        let stored =
+            stored.map_err(|reason| Error::Setup(format!("the stored offset cannot be used: {reason}; reset it")))?;
+        let is_new = stored.as_ref().is_none_or(|offset| offset.is_snapshot_lost);
+        let mut machine = Self {
+            capture: Capture::new(config, raw, origin, stored.unwrap_or_default()),
+            transactions: Transactions::new(config, facts.flavor, facts.identity.clone()),
+            changes: Changes::new(facts.variable("lower_case_table_names") == "1"),
+            reads: Reads::default(),
+            signals: Signals::default(),
+            timers: Timers::new(config),
+            flavor: facts.flavor,
+            server: facts.identity.clone(),
+            decoder: None,
+            first_start: None,
+            is_foreign_count: false,
+            delivered: None,
+            lag: Duration::ZERO,
+            is_done: false,
+        };
+        let faults = facts.faults(machine.scope());
+        if config.streams() && !faults.is_empty() {
+            return Err(Error::Setup(faults.join(". Also, ")));
+        }
+        let mode = config.initial.mode;
+        if is_new && mode == SnapshotMode::Recovery {
+            return Err(Error::Setup(
+                "snapshot.mode=recovery needs a stored offset; use initial or no_data".to_owned(),
+            ));
+        }
+        machine.signals.check_selection(&mut machine.capture);
+        if is_new || (mode == SnapshotMode::Always && !restart.is_own && machine.capture.offset.initial.is_none()) {
+            machine.start_over();
+        } else if config.streams() {
+            match facts.resume(&machine.capture.offset.position, config)? {
+                Resume::At(start) => machine.resume(start),
+                Resume::Gap(reason) => machine.gap(&reason)?,
+            }
+        }
+        machine.reads.report_chunks(&mut machine.capture);
+        Ok(machine)
+    }
+
+    fn resume(&mut self, start: DumpStart) {
+        let offset = &mut self.capture.offset;
+        let is_foreign = offset.position.server.is_none();
+        let is_elsewhere = !is_foreign && offset.position.server.as_ref() != Some(&self.server);
+        let is_resent = is_elsewhere && offset.is_in_transaction();
+        // Debezium also counts events outside of transactions, and another server may divide rows into other events.
+        if is_elsewhere || (is_foreign && offset.emitted <= Emitted { events: 1, rows: 0 }) {
+            offset.emitted = Emitted::default();
+        }
+        if is_elsewhere {
+            offset.read_until = None;
+        }
+        let (config, is_in_transaction) = (&self.capture.config, offset.is_in_transaction());
+        let count = offset.transaction.take();
+        self.capture.emitter.transaction = count.filter(|_| is_in_transaction && config.events.transaction_metadata);
+        self.is_foreign_count =
+            is_foreign && is_in_transaction && self.flavor == Flavor::MariaDb && config.binlog.include_query;
+        self.transactions.counts_annotations = self.is_foreign_count;
+        if is_resent {
+            self.capture
+                .warn("the first events of one transaction are sent again, because the server is another one".into());
+        }
+        let is_located = !is_foreign && matches!(start, DumpStart::Position { .. });
+        self.first_start = (!is_located).then_some(start);
+    }
+
+    /// Begins with the initial snapshot, whose view gives the stream its position.
+    fn start_over(&mut self) {
+        let capture = &mut self.capture;
+        let Offset { signals, selection, .. } = std::mem::take(&mut capture.offset);
+        let initial = Some(WholeReads::all(!capture.config.snapshots_rows()));
+        capture.offset = Offset { initial, selection, signals, ..Offset::default() };
+        capture.emitter.end(0);
+        self.changes.end();
+        capture.commands.extend([Command::Disconnect, Command::Sleep(capture.config.snapshot.delay)]);
+        self.reads = Reads::default();
+        self.reads.places_stream = true;
+        self.transactions.restart(Position::default(), true);
+        (self.first_start, self.is_foreign_count) = (None, false);
+    }
+
+    /// Called when the server lacks changes that follow the offset.
+    pub(crate) fn gap(&mut self, reason: &str) -> Result<()> {
+        if !self.capture.config.snapshots_after_gap() {
+            return Err(Error::Gap(format!(
+                "changes are missing: {reason}. Reset the connector's offsets for a new snapshot, or set \
+                 snapshot.mode=when_needed. A snapshot does not show the rows that were deleted meanwhile"
+            )));
+        }
+        self.capture
+            .warn(format!("changes are missing, so the tables are read again; deletes in the gap are lost: {reason}"));
+        self.start_over();
+        Ok(())
+    }
+
+    pub(crate) fn scope(&self) -> &Scope {
+        &self.capture.planner.scope
+    }
+
+    /// Advances until the shell has something to do.
+    pub(crate) fn next_command(&mut self, now: Now) -> Result<Command> {
+        self.capture.emitter.now = now.nanos;
+        loop {
+            if let Some(command) = self.capture.commands.pop_front() {
+                if matches!(command, Command::Connect(_) | Command::Disconnect | Command::FindPrepared(..)) {
+                    self.decoder = None;
+                }
+                return Ok(command);
+            }
+            match self.advance(now) {
+                Ok(Some(command)) => return Ok(command),
+                Ok(None) => {}
+                Err(Error::Gap(reason)) => self.gap(&reason)?,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Takes one step. A command for the shell is either returned or queued.
+    fn advance(&mut self, now: Now) -> Result<Option<Command>> {
+        if self.signals.is_busy() {
+            self.signals.follow(&mut self.capture, &mut self.reads);
+            return Ok(None);
+        }
+        let is_between = !self.capture.offset.is_in_transaction();
+        if self.capture.is_full(if is_between { 1 } else { OVERFULL }) {
+            return Ok(Some(Command::Deliver));
+        }
+        if self.decoder.is_some()
+            && let Some(duty) = self.timers.take_due(now)
+        {
+            return Ok(self.duty(duty));
+        }
+        if is_between && !self.changes.is_open() {
+            let is_located = self.is_located();
+            self.reads.step(&mut self.capture, is_located, now);
+            if !self.capture.commands.is_empty() {
+                return Ok(None);
+            }
+        }
+        if self.reads.places_stream || !self.capture.config.streams() {
+            self.is_done = self.capture.offset.initial.is_none();
+            return Ok(Some(if self.is_done { Command::Deliver } else { Command::Sleep(IDLE) }));
+        }
+        let Some(decoder) = &mut self.decoder else {
+            let position = self.capture.offset.position.clone();
+            let start = self.first_start.clone().unwrap_or_else(|| start_at(&position.log));
+            self.transactions.restart(position, matches!(start, DumpStart::Position { .. }));
+            return Ok(Some(Command::Connect(start)));
+        };
+        if let Some(step) = self.transactions.steps.pop_front() {
+            return self.apply(step, now).map(|()| None);
+        }
+        let event = decoder.next().map_err(|source| Error::Binlog {
+            position: format!("{}:{}", decoder.file(), decoder.position()),
+            source: Box::new(source),
+        })?;
+        let Some(event) = event else { return Ok(Some(Command::Receive)) };
+        if matches!(event.body, Body::Heartbeat) {
+            self.lag = Duration::ZERO;
+        }
+        self.transactions.push(event, decoder.file(), decoder.position(), &mut self.capture.planner.scope)?;
+        Ok(None)
+    }
+
+    /// Whether the offset's file and position are known to be those of this server.
+    fn is_located(&self) -> bool {
+        self.first_start.is_none() || !self.capture.config.streams()
+    }
+
+    fn apply(&mut self, step: Step, now: Now) -> Result<()> {
+        let capture = &mut self.capture;
+        match step {
+            Step::Advance(position) => (capture.offset.position, self.first_start) = (position, None),
+            Step::Begin(header) => self.changes.begin(header, capture),
+            Step::Item(item) => {
+                if let Some(rest) = self.changes.apply(item, capture, &mut self.reads, &mut self.signals)? {
+                    self.transactions.steps.push_front(Step::Item(rest));
+                }
+            }
+            Step::End { position, micros, server_id } => {
+                capture.emitter.end(micros);
+                if self.changes.end() {
+                    self.reads.streamed = Some(position.log.clone());
+                }
+                let offset = &mut capture.offset;
+                offset.read_until.take_if(|end| *end <= position.log);
+                (offset.position, offset.emitted) = (position, Emitted::default());
+                (offset.ts_sec, offset.server_id) = (Some(micros.div_euclid(1_000_000)), Some(server_id.into()));
+                (self.first_start, self.is_foreign_count) = (None, false);
+                self.lag = Duration::from_micros((now.nanos / 1000).saturating_sub(micros).max(0).unsigned_abs());
+            }
+            Step::Run(command) => capture.commands.push_back(command),
+        }
+        Ok(())
+    }
+
+    /// Does what a timer asks for.
+    fn duty(&mut self, duty: Duty) -> Option<Command> {
+        let (is_located, capture) = (self.is_located(), &mut self.capture);
+        let log = &capture.offset.position.log;
+        match duty {
+            Duty::Checkpoint => {
+                (!self.changes.is_open() && self.delivered.as_ref() != Some(log)).then_some(Command::Deliver)
+            }
+            Duty::Signals(channel) => (!self.is_foreign_count).then_some(Command::FetchSignals(channel)),
+            Duty::MeasureLag => is_located.then(|| Command::MeasureLag(log.clone())),
+            Duty::Heartbeat => {
+                capture.emitter.heartbeat();
+                capture
+                    .config
+                    .events
+                    .heartbeat_query
+                    .clone()
+                    .filter(|sql| !sql.trim().is_empty())
+                    .map(Command::Heartbeat)
+            }
+        }
+    }
+
+    /// Called when a stream has been requested.
+    pub(crate) fn connected(&mut self, has_checksums: bool) {
+        self.decoder =
+            Some(Decoder::new(self.flavor, has_checksums, self.capture.config.binlog.max_event_bytes as usize));
+    }
+
+    /// Takes an event of the stream.
+    pub(crate) fn received(&mut self, event: Bytes) {
+        if let Some(decoder) = &mut self.decoder {
+            decoder.push(event);
+        }
+    }
+
+    pub(crate) fn described(&mut self, name: TableName, definition: Option<Definition>) {
+        self.capture.definitions.insert(name, definition);
+    }
+
+    pub(crate) fn tables_listed(&mut self, tables: &[Listed]) -> Result<()> {
+        self.signals.tables_listed(tables, &mut self.capture)
+    }
+
+    pub(crate) fn signals_fetched(&mut self, channel: Channel, signals: Vec<TaskSignal>) {
+        self.signals.fetched(channel, signals, &mut self.capture);
+    }
+
+    /// Takes the start of the transaction that prepared `xid`, unless the binlog no longer has it.
+    pub(crate) fn prepared_found(&mut self, xid: &Xid, start: Option<LogPosition>) -> Result<()> {
+        let start = match start {
+            Some(start) => start,
+            None if self.capture.config.snapshots_after_gap() => {
+                return self.gap(&format!("the server has purged the rows of XA transaction {xid}"));
+            }
+            None => {
+                self.capture
+                    .reject(format!("XA transaction {xid} was committed, but the server has purged its rows"))?;
+                let after = self.transactions.skip_prepared();
+                let moment = Moment::at(after.clone(), 0, SnapshotMark::Streaming);
+                ddl::table_changed(&TableChange::Unlogged(None), &moment, &mut self.capture, &mut self.reads);
+                after
+            }
+        };
+        self.capture.commands.push_back(Command::Connect(start_at(&start)));
+        Ok(())
+    }
+
+    pub(crate) fn read(&mut self, response: ReadResponse, now: Now) -> Result<()> {
+        self.reads.respond(response, &mut self.capture, now)
+    }
+
+    pub(crate) fn has_records(&self) -> bool {
+        !self.capture.emitter.batch.records.is_empty()
+    }
+
+    /// Takes the records so far, with the offset after them.
+    pub(crate) fn deliver(&mut self) -> Delivery {
+        let capture = &mut self.capture;
+        let can_resume = self.reads.store_progress(capture) && !self.is_foreign_count && !self.signals.is_busy();
+        capture.offset.transaction.clone_from(&capture.emitter.transaction);
+        self.delivered = Some(capture.offset.position.log.clone());
+        let records = std::mem::take(&mut capture.emitter.batch).records;
+        capture.emitter.batch.records.reserve(records.len());
+        Delivery { records, offset: can_resume.then(|| capture.offset.to_stored()), is_last: self.is_done }
+    }
+
+    /// The last delivery of a machine that has failed, so that the next one repeats no record.
+    pub(crate) fn conclude(mut self) -> Option<Delivery> {
+        self.reads.interrupt(&mut self.capture);
+        Some(self.deliver()).filter(|delivery| delivery.offset.is_some() && !delivery.records.is_empty())
+    }
+
+    pub(crate) fn take_notices(&mut self) -> Vec<Notice> {
+        std::mem::take(&mut self.capture.notices)
+    }
+
+    /// The age of the last streamed transaction, and the number of changes since the last call.
+    pub(crate) fn take_activity(&mut self) -> (Duration, u64) {
+        (self.lag, std::mem::take(&mut self.capture.changes))
+    }
+}

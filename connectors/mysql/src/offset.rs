@@ -1,0 +1,301 @@
+//! The source's offset: Debezium's members, and Levada's own, whose names begin with `levada_`.
+
+use crate::{
+    binlog::GtidSet,
+    flavor::Flavor,
+    position::{LogPosition, Position},
+};
+use levada_connector_api::{SourceOffset, Str};
+use levada_connector_capture::{
+    offset::{self, Incremental},
+    repair::REPAIRED,
+    signal::TableRequest,
+    transaction::TransactionCount,
+};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, VecDeque};
+
+/// The prefix of the members that count a transaction's events for each table.
+const COLLECTION_ORDER: &str = "transaction_data_collection_order_";
+
+/// How much of the transaction after the position has been emitted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Emitted {
+    /// Its binlog events, counted from the one that begins it.
+    pub events: u64,
+    /// The rows of the next event.
+    pub rows: u64,
+}
+
+/// The tables that wait to be read whole, as one snapshot.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct WholeReads {
+    /// The next tables. The first one may be partly read.
+    pub tables: VecDeque<TableRequest>,
+    /// All captured tables from this name on wait too. So the offset stays small with any number of tables.
+    pub rest_from: Option<String>,
+    /// Whether only the tables' definitions are emitted.
+    pub omits_rows: bool,
+    /// Whether the definition of the first table has been emitted.
+    pub is_announced: bool,
+    /// The key of the last emitted row of the first table.
+    pub last: Option<Vec<String>>,
+    /// The columns of that key.
+    pub key: Vec<String>,
+    /// The number of finished tables.
+    pub done: u64,
+}
+
+impl WholeReads {
+    /// A snapshot of all captured tables.
+    pub(crate) fn all(omits_rows: bool) -> Self {
+        Self { rest_from: Some(String::new()), omits_rows, ..Self::default() }
+    }
+
+    /// Removes the first table.
+    pub(crate) fn finish_table(&mut self) {
+        self.tables.pop_front();
+        (self.is_announced, self.last, self.key) = (false, None, Vec::new());
+        self.done += 1;
+    }
+
+    fn to_json(&self) -> Value {
+        let tables: Vec<_> = self.tables.iter().map(TableRequest::to_json).collect();
+        json!({
+            "tables": tables, "rest_from": self.rest_from, "omits_rows": self.omits_rows, "announced": self.is_announced,
+            "last": self.last, "key": self.key, "done": self.done,
+        })
+    }
+
+    fn from_json(value: &Value) -> Option<Self> {
+        Some(Self {
+            tables: value.get("tables")?.as_array()?.iter().map(TableRequest::from_json).collect::<Option<_>>()?,
+            rest_from: value.get("rest_from").and_then(Value::as_str).map(str::to_owned),
+            omits_rows: value.get("omits_rows")?.as_bool()?,
+            is_announced: value.get("announced")?.as_bool()?,
+            last: value.get("last").and_then(texts),
+            key: texts(value.get("key")?)?,
+            done: value.get("done")?.as_u64()?,
+        })
+    }
+}
+
+/// Everything that a task needs to resume.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Offset {
+    /// All transactions before it have been emitted.
+    pub position: Position,
+    pub emitted: Emitted,
+    /// The time and the originating server of the last transaction.
+    pub ts_sec: Option<i64>,
+    pub server_id: Option<i64>,
+    /// The events of the open transaction, with `provide.transaction.metadata`.
+    pub transaction: Option<TransactionCount<String>>,
+    /// The rest of the initial snapshot.
+    pub initial: Option<WholeReads>,
+    /// Whether Debezium was interrupted in its snapshot, which has no progress to resume from.
+    pub is_snapshot_lost: bool,
+    /// The rest of a blocking snapshot.
+    pub blocking: Option<WholeReads>,
+    /// The rest of an incremental snapshot, and the columns of its cursor.
+    pub incremental: Incremental,
+    pub incremental_key: Vec<String>,
+    /// The end of the binlog after the last snapshot. A table that got its name before it may have been read under that name
+    /// as it was before the rename.
+    pub read_until: Option<LogPosition>,
+    /// The lists that selected the tables, with `snapshot.new.tables=incremental`.
+    pub selection: Option<Value>,
+    /// The next offset in each partition of the signal topic.
+    pub signals: BTreeMap<i32, i64>,
+    /// The id of the last finished repair.
+    pub repaired: Option<String>,
+}
+
+impl Offset {
+    /// Whether the position is that of a transaction whose events are partly emitted.
+    pub(crate) fn is_in_transaction(&self) -> bool {
+        self.emitted != Emitted::default()
+    }
+
+    /// The stored form.
+    pub(crate) fn to_stored(&self) -> SourceOffset {
+        let mut stored = SourceOffset::new();
+        let mut put = |name: &str, value: Option<Value>| stored.extend(value.map(|value| (name.to_owned(), value)));
+        let Position { log, gtids, server, file_created } = &self.position;
+        let positive = |number: u64| (number > 0).then(|| json!(number));
+        put("ts_sec", self.ts_sec.map(Value::from));
+        put("file", Some(json!(log.file.as_str())));
+        put("pos", Some(json!(log.offset)));
+        put("gtids", gtids.as_ref().map(|gtids| json!(gtids.to_string())));
+        put("row", positive(self.emitted.rows));
+        put("server_id", self.server_id.map(Value::from));
+        put("event", positive(self.emitted.events));
+        put("snapshot", self.initial.as_ref().map(|_| json!("INITIAL")));
+        put("snapshot_completed", self.initial.as_ref().map(|_| json!(false)));
+        if let Some(count) = &self.transaction {
+            put("transaction_id", Some(json!(count.xid)));
+            for (table, events) in &count.collections {
+                put(&format!("{COLLECTION_ORDER}{table}"), Some(json!(events)));
+            }
+        }
+        put("levada_server", server.as_ref().map(|server| json!(server.as_str())));
+        put("levada_file_created", file_created.map(Value::from));
+        put("levada_snapshot", self.initial.as_ref().map(WholeReads::to_json));
+        put("levada_blocking", self.blocking.as_ref().map(WholeReads::to_json));
+        if !self.incremental.tables.is_empty() {
+            put("levada_incremental", Some(self.incremental.to_json()));
+            put("levada_incremental_key", Some(json!(self.incremental_key)));
+        }
+        put("levada_read_until", self.read_until.as_ref().map(|end| json!([end.file.as_str(), end.offset])));
+        put("levada_selection", self.selection.clone());
+        put("levada_signals", (!self.signals.is_empty()).then(|| json!(Vec::from_iter(&self.signals))));
+        put(REPAIRED, self.repaired.clone().map(Value::from));
+        stored
+    }
+
+    /// Parses the stored form, which Debezium may have written. The error is a clause about the offset.
+    pub(crate) fn from_stored(stored: &SourceOffset, flavor: Flavor) -> Result<Self, InvalidOffset> {
+        let text = |name: &str| stored.get(name).and_then(Value::as_str);
+        let number = |name: &'static str| match stored.get(name) {
+            None | Some(Value::Null) => Ok(None),
+            Some(value) => {
+                let parsed = value.as_u64().or_else(|| value.as_str()?.parse().ok());
+                parsed.map(Some).ok_or(InvalidOffset::Member(name))
+            }
+        };
+        let whole = |name: &'static str| {
+            stored.get(name).map(|value| WholeReads::from_json(value).ok_or(InvalidOffset::Member(name))).transpose()
+        };
+        let file = text("file").ok_or(InvalidOffset::Member("file"))?;
+        let gtids = text("gtids").map(|gtids| GtidSet::parse(flavor, gtids)).transpose();
+        let position = Position {
+            log: LogPosition { file: file.into(), offset: number("pos")?.ok_or(InvalidOffset::Member("pos"))? },
+            gtids: gtids.map_err(|_| InvalidOffset::Member("gtids"))?,
+            server: text("levada_server").map(Str::from),
+            file_created: number("levada_file_created")?.map(|seconds| seconds as u32),
+        };
+        let initial = whole("levada_snapshot")?;
+        let incremental = match stored.get("levada_incremental") {
+            Some(value) => Incremental::from_json(value).ok_or(InvalidOffset::Member("levada_incremental"))?,
+            None => Incremental { tables: debezium_incremental(stored).unwrap_or_default(), ..Incremental::default() },
+        };
+        let until =
+            |value: &Value| Some(LogPosition { file: value.get(0)?.as_str()?.into(), offset: value.get(1)?.as_u64()? });
+        Ok(Self {
+            position,
+            emitted: Emitted { events: number("event")?.unwrap_or(0), rows: number("row")?.unwrap_or(0) },
+            ts_sec: number("ts_sec")?.map(|seconds| seconds as i64),
+            server_id: number("server_id")?.map(|id| id as i64),
+            transaction: text("transaction_id").map(|id| transaction(id, stored)),
+            is_snapshot_lost: initial.is_none() && is_in_snapshot(stored),
+            initial,
+            blocking: whole("levada_blocking")?,
+            incremental,
+            incremental_key: stored.get("levada_incremental_key").and_then(texts).unwrap_or_default(),
+            read_until: stored.get("levada_read_until").and_then(until),
+            selection: stored.get("levada_selection").cloned(),
+            signals: offset::signals(stored),
+            repaired: text(REPAIRED).map(str::to_owned),
+        })
+    }
+}
+
+/// Why a stored offset cannot be used.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum InvalidOffset {
+    #[error("its member `{0}` is missing or malformed")]
+    Member(&'static str),
+}
+
+fn texts(value: &Value) -> Option<Vec<String>> {
+    value.as_array()?.iter().map(|text| text.as_str().map(str::to_owned)).collect()
+}
+
+fn transaction(id: &str, stored: &SourceOffset) -> TransactionCount<String> {
+    let count =
+        |(name, events): (&String, &Value)| Some((name.strip_prefix(COLLECTION_ORDER)?.to_owned(), events.as_i64()?));
+    let collections: Vec<_> = stored.iter().filter_map(count).collect();
+    TransactionCount { xid: id.to_owned(), total: collections.iter().map(|(_, events)| events).sum(), collections }
+}
+
+/// Debezium's releases write `true` or `INITIAL`.
+fn is_in_snapshot(stored: &SourceOffset) -> bool {
+    let is_true = |value: &Value| *value == true || *value == "true";
+    stored.get("snapshot").is_some_and(|value| is_true(value) || *value == "INITIAL")
+        && !stored.get("snapshot_completed").is_some_and(is_true)
+}
+
+/// The tables of Debezium's unfinished incremental snapshot. Its cursor is a serialized Java object, so the first table is read
+/// from its beginning.
+fn debezium_incremental(stored: &SourceOffset) -> Option<Vec<TableRequest>> {
+    let list: Value = serde_json::from_str(stored.get("incremental_snapshot_collections")?.as_str()?).ok()?;
+    let request = |entry: &Value| {
+        let text = |name: &str| entry.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
+        Some(TableRequest {
+            table: text("incremental_snapshot_collections_id")?.to_owned(),
+            filter: text("incremental_snapshot_collections_additional_condition").map(str::to_owned),
+        })
+    };
+    Some(list.as_array()?.iter().filter_map(request).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(stored: Value) -> Result<Offset, InvalidOffset> {
+        Offset::from_stored(stored.as_object().unwrap(), Flavor::MySql)
+    }
+
+    #[test]
+    fn debeziums_offset_is_written_back_unchanged() {
+        let stored = json!({"ts_sec": 1798268615, "file": "binlog.000002", "pos": 1840,
+            "gtids": "3e11fa47-71ca-11e1-9e33-c80aa9429562:1-16", "row": 1, "server_id": 1, "event": 2});
+        let offset = parse(stored.clone()).unwrap();
+        assert_eq!(offset.emitted, Emitted { events: 2, rows: 1 });
+        assert_eq!(Value::Object(offset.to_stored()).to_string(), stored.to_string());
+    }
+
+    #[test]
+    fn debeziums_unfinished_snapshots_are_recognized() {
+        let is_lost = |snapshot: Value, completed: Value| {
+            let stored = json!({"file": "b.1", "pos": 4, "snapshot": snapshot, "snapshot_completed": completed});
+            parse(stored).unwrap().is_snapshot_lost
+        };
+        assert!(is_lost(json!("INITIAL"), json!(false)) && is_lost(json!(true), json!(null)));
+        assert!(!is_lost(json!("INITIAL"), json!(true)) && !is_lost(json!("INCREMENTAL"), json!(null)));
+        let list = r#"[{"incremental_snapshot_collections_id":"d.t",
+            "incremental_snapshot_collections_additional_condition":"id > 5"}]"#;
+        let offset = parse(json!({"file": "b.1", "pos": 4, "incremental_snapshot_collections": list})).unwrap();
+        assert_eq!(offset.incremental.tables, [TableRequest { table: "d.t".into(), filter: Some("id > 5".into()) }]);
+    }
+
+    #[test]
+    fn every_member_survives_storage() {
+        let table = TableRequest { table: "d.t".into(), filter: None };
+        let (log, key) = (LogPosition::start_of("b.1".into()), vec!["id".to_owned()]);
+        let last = Some(vec!["7".to_owned()]);
+        let whole = WholeReads { tables: [table.clone()].into(), last, key: key.clone(), ..WholeReads::all(false) };
+        let offset = Offset {
+            position: Position { log: log.clone(), gtids: None, server: Some("7".into()), file_created: Some(9) },
+            transaction: Some(TransactionCount { xid: "x".into(), total: 2, collections: vec![("d.t".into(), 2)] }),
+            initial: Some(whole.clone()),
+            blocking: Some(whole),
+            incremental: Incremental { tables: vec![table], paused: true, ..Incremental::default() },
+            incremental_key: key,
+            read_until: Some(log),
+            selection: Some(json!([])),
+            signals: [(0, 5)].into(),
+            repaired: Some("r".into()),
+            ..Offset::default()
+        };
+        assert_eq!(Offset::from_stored(&offset.to_stored(), Flavor::MySql), Ok(offset));
+    }
+
+    #[test]
+    fn a_malformed_member_is_named() {
+        assert_eq!(parse(json!({"pos": 4})), Err(InvalidOffset::Member("file")));
+        assert_eq!(parse(json!({"file": "b.1", "pos": -4})), Err(InvalidOffset::Member("pos")));
+        assert_eq!(parse(json!({"file": "b.1", "pos": 4, "gtids": "x"})), Err(InvalidOffset::Member("gtids")));
+    }
+}

@@ -1,0 +1,83 @@
+//! Reads tables and their definitions from `information_schema`.
+
+use crate::{
+    binlog::TableName,
+    datatype::{CATALOG_COLUMNS, Column},
+    error::{During, Error, Result},
+    machine::Listed,
+    net::{Row, Session, quote_text},
+    table::{Definition, Scope, quote_table},
+};
+
+/// Views have no rows of their own, and MariaDB's sequences are no tables to Debezium.
+const IS_TABLE: &str = "TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')";
+
+/// The captured tables that the user may see.
+pub(crate) async fn list_tables(session: &mut Session, scope: &Scope) -> Result<Vec<Listed>> {
+    const ACTION: &str = "listing the tables";
+    let (databases, mut tables) = (session.query("SHOW DATABASES").await.during(ACTION)?, Vec::new());
+    for database in databases.iter().filter_map(|row| row.text(0)).filter(|database| scope.has_database(database)) {
+        let sql = format!(
+            "SELECT TABLE_NAME, TABLE_ROWS FROM information_schema.TABLES WHERE TABLE_SCHEMA = {} AND {IS_TABLE}",
+            quote_text(database)
+        );
+        let listed = |row: &Row| {
+            let name = TableName { database: database.to_owned(), table: row.text(0)?.to_owned() };
+            scope.has_table(&name).then(|| Listed { name, rows: row.number(1).unwrap_or(0) })
+        };
+        tables.extend(session.query(&sql).await.during(ACTION)?.iter().filter_map(listed));
+    }
+    Ok(tables)
+}
+
+/// The definition of a table, unless it does not exist.
+pub(crate) async fn describe(session: &mut Session, name: &TableName, with_ddl: bool) -> Result<Option<Definition>> {
+    let action = &format!("describing table {name}");
+    let is_it = format!("TABLE_SCHEMA = {} AND TABLE_NAME = {}", quote_text(&name.database), quote_text(&name.table));
+    let sql = format!(
+        "SELECT TABLE_TYPE, TABLE_COLLATION, TABLE_COMMENT, TABLE_ROWS FROM information_schema.TABLES WHERE {is_it} AND {IS_TABLE}"
+    );
+    let Some(table) = session.query(&sql).await.during(action)?.pop() else { return Ok(None) };
+    let sql = format!(
+        "SELECT {CATALOG_COLUMNS}, COLUMN_KEY FROM information_schema.COLUMNS WHERE {is_it} ORDER BY ORDINAL_POSITION"
+    );
+    let (mut columns, mut primary_key) = (Vec::new(), Vec::new());
+    for row in session.query(&sql).await.during(action)? {
+        let fields: Vec<_> = row.fields().collect();
+        primary_key.extend((fields.last() == Some(&Some(b"PRI".as_slice()))).then_some(columns.len()));
+        let column = Column::from_catalog(session.server().flavor, &fields);
+        columns.push(column.map_err(|error| Error::Setup(format!("{action}: {error}")))?);
+    }
+    if primary_key.len() > 1 {
+        let sql = format!(
+            "SELECT INDEX_NAME, COLUMN_NAME FROM information_schema.STATISTICS WHERE {is_it} AND NON_UNIQUE = 0 \
+             ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX"
+        );
+        primary_key = in_key_order(primary_key, &columns, &session.query(&sql).await.during(action)?);
+    }
+    let mut create = None;
+    if with_ddl {
+        let sql = format!("SHOW CREATE TABLE {}", quote_table(&name.database, &name.table));
+        let rows = session.query(&sql).await.during(action)?;
+        create = rows.first().and_then(|row| row.bytes(1)).map(|ddl| String::from_utf8_lossy(ddl).into_owned());
+    }
+    Ok((!columns.is_empty()).then(|| Definition {
+        name: name.clone(),
+        columns,
+        primary_key,
+        charset: table.text(1).and_then(|collation| collation.split('_').next()).map(str::to_owned),
+        comment: table.text(2).unwrap_or_default().to_owned(),
+        rows: table.number(3).unwrap_or(0),
+        is_versioned: table.text(0) == Some("SYSTEM VERSIONED"),
+        create,
+    }))
+}
+
+/// Sorts the key's columns as the first unique index does that consists of them. `parts` are index and column names.
+fn in_key_order(key: Vec<usize>, columns: &[Column], parts: &[Row]) -> Vec<usize> {
+    let place = |part: &Row| columns.iter().position(|column| Some(column.name.as_str()) == part.text(1));
+    let mut indexes =
+        parts.chunk_by(|a, b| a.text(0) == b.text(0)).filter_map(|index| index.iter().map(place).collect());
+    let is_key = |index: &Vec<usize>| index.len() == key.len() && index.iter().all(|column| key.contains(column));
+    indexes.find(is_key).unwrap_or(key)
+}

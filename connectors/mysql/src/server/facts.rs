@@ -1,0 +1,136 @@
+//! Sessions on one server, and what that server says about itself.
+
+use super::log::{executed_gtids, log_files, log_status};
+use crate::{
+    binlog::GtidSet,
+    config::SourceConfig,
+    error::{During, Error, Result},
+    flavor::Flavor,
+    machine::ServerFacts,
+    net::{BinlogStream, ConnectOptions, DumpRequest, DumpStart, Session},
+};
+use levada_connector_api::Str;
+use std::{collections::BTreeMap, time::Duration};
+
+/// The interval at which an idle server reports its position.
+const HEARTBEAT: Duration = Duration::from_secs(1);
+/// A session must outlast a paused task, and a snapshot in another session.
+const PATIENCE: &str = "SET SESSION wait_timeout = 604800, net_write_timeout = 604800";
+const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', 'binlog_format', 'binlog_row_image', \
+    'binlog_row_metadata', 'gtid_mode', 'log_slave_updates', 'log_replica_updates', 'lower_case_table_names')";
+
+/// Opens sessions, and makes sure that they all reach the same server.
+pub(crate) struct Server {
+    options: ConnectOptions,
+    statements: Vec<String>,
+    replica_id: u32,
+    pub identity: Str,
+    pub flavor: Flavor,
+}
+
+impl Server {
+    /// Opens the first session. `class` is the database that the connector's class is named for.
+    pub(crate) async fn open(config: &SourceConfig, class: Flavor) -> Result<(Self, Session)> {
+        let mut options = config.connection.options(class);
+        options.max_packet_bytes = (config.binlog.max_event_bytes as usize).saturating_add(1);
+        let (session, identity) = connect(&options).await?;
+        let (statements, replica_id) = (config.connection.statements(), config.binlog.server_id as u32);
+        Ok((Self { options, statements, replica_id, identity, flavor: session.server().flavor }, session))
+    }
+
+    pub(crate) async fn session(&self) -> Result<Session> {
+        let (session, identity) = connect(&self.options).await?;
+        if identity != self.identity {
+            return Err(Error::Transient(format!(
+                "database.hostname has led to server {} and then to server {identity}; it must name one server at a time",
+                self.identity
+            )));
+        }
+        Ok(session)
+    }
+
+    /// A session that reads tables.
+    pub(crate) async fn reading_session(&self) -> Result<Session> {
+        let mut session = self.session().await?;
+        for sql in &self.statements {
+            session.execute(sql).await.during("running database.initial.statements")?;
+        }
+        // The codecs depend on these settings, whatever those statements have done.
+        let sql = "SET NAMES utf8mb4, character_set_results = NULL, time_zone = '+00:00', sql_mode = ''";
+        session.execute(sql).await.during("setting up a session")?;
+        session
+            .execute("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+            .await
+            .during("setting up a session")?;
+        Ok(session)
+    }
+
+    /// Requests the binlog.
+    pub(crate) async fn dump(&self, start: DumpStart) -> Result<BinlogStream> {
+        let request = DumpRequest { server_id: self.replica_id, start, heartbeat: HEARTBEAT, stop_at_end: false };
+        self.session().await?.dump(&request).await.during("requesting the binlog")
+    }
+}
+
+/// A session, and the identity of its server.
+async fn connect(options: &ConnectOptions) -> Result<(Session, Str)> {
+    let mut session = Box::pin(Session::connect(options)).await.during("connecting")?;
+    session.execute(PATIENCE).await.during("setting up a session")?;
+    let sql = if session.server().flavor == Flavor::MySql { "SELECT @@server_uuid" } else { "SELECT @@server_id" };
+    let rows = session.query(sql).await.during("identifying the server")?;
+    let identity = rows.first().and_then(|row| row.text(0)).unwrap_or_default().into();
+    Ok((session, identity))
+}
+
+/// Reads the server's settings. The state of its binlog is read only if it has one, and `streams` says that it is needed.
+pub(crate) async fn facts(server: &Server, session: &mut Session, streams: bool) -> Result<ServerFacts> {
+    const ACTION: &str = "reading the server's settings";
+    let rows = session.query(VARIABLES).await.during(ACTION)?;
+    let variables: BTreeMap<_, _> =
+        rows.iter().filter_map(|row| Some((row.text(0)?.to_owned(), row.text(1)?.to_owned()))).collect();
+    let mut facts = ServerFacts {
+        flavor: server.flavor,
+        identity: server.identity.clone(),
+        variables,
+        files: Vec::new(),
+        executed: None,
+        purged: None,
+        logged_databases: Vec::new(),
+        ignored_databases: Vec::new(),
+        databases: Vec::new(),
+        hides_replicated_changes: false,
+    };
+    if !streams || facts.variable("log_bin") != "ON" {
+        return Ok(facts);
+    }
+    let status = log_status(session).await?;
+    let list = |index| {
+        let text = status.as_ref().and_then(|row| row.text(index)).unwrap_or_default();
+        text.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect()
+    };
+    (facts.logged_databases, facts.ignored_databases) = (list(2), list(3));
+    let rows = session.query("SHOW DATABASES").await.during(ACTION)?;
+    facts.databases = rows.iter().filter_map(|row| row.text(0)).map(str::to_owned).collect();
+    facts.files = log_files(session).await?;
+    facts.executed = executed_gtids(session).await?;
+    if facts.executed.is_some() && facts.flavor == Flavor::MySql {
+        let rows = session.query("SELECT @@global.gtid_purged").await.during(ACTION)?;
+        facts.purged = rows.first().and_then(|row| GtidSet::parse(Flavor::MySql, row.text(0)?).ok());
+    }
+    if [facts.variable("log_slave_updates"), facts.variable("log_replica_updates")].contains(&"OFF") {
+        facts.hides_replicated_changes = is_replica(session).await?;
+    }
+    Ok(facts)
+}
+
+/// Whether the server replicates from another one. `SHOW REPLICA STATUS` would need a further privilege on MariaDB.
+async fn is_replica(session: &mut Session) -> Result<bool> {
+    const ACTION: &str = "checking whether the server is a replica";
+    let server = session.server();
+    if server.flavor == Flavor::MariaDb {
+        let rows = session.query("SHOW GLOBAL STATUS LIKE 'Slaves_running'").await.during(ACTION)?;
+        return Ok(rows.first().and_then(|row| row.number::<u64>(1)).is_some_and(|running| running > 0));
+    }
+    let sql = if server.number >= (8, 0, 22) { "SHOW REPLICA STATUS" } else { "SHOW SLAVE STATUS" };
+    Ok(!session.query(sql).await.during(ACTION)?.is_empty())
+}

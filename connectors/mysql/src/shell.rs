@@ -1,0 +1,347 @@
+//! Executes the machine's commands: it owns the sessions, the stream and the clocks.
+
+use crate::{
+    config::SourceConfig,
+    error::{During, Error, Result},
+    event::Origin,
+    machine::{Channel, Command, Delivery, Machine, Notice, Now, ReadCommand, ReadResponse, Restart},
+    net::{BinlogStream, Session},
+    position::LogPosition,
+    server::{self, Server, Viewer},
+};
+use levada_connector_api::{Config, Gauge, Problem, SourceTaskContext, TaskSignal};
+use levada_connector_capture::{
+    progress::{LogState, ProgressTracker},
+    signal::SignalFile,
+};
+use levada_connector_kit::problems::Problems;
+use std::{
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::{Duration, SystemTime},
+};
+use tokio::time::{Instant, sleep, timeout};
+
+/// The longest wait for an event before the machine is asked again.
+const TICK: Duration = Duration::from_millis(100);
+/// The time without a response after which the task is reported as stalled (invariant 11).
+const STALL: Duration = Duration::from_secs(7);
+/// The parts of the task's problems.
+const SILENCE: &str = "silence";
+const DELAY: &str = "delay";
+/// The server cannot send the binlog from the requested position.
+const CANNOT_SEND: u16 = 1236;
+
+/// The configuration and services of a task, which outlast its shells.
+pub(crate) struct Settings {
+    pub config: SourceConfig,
+    /// The raw configuration, for keys that are patterns.
+    pub raw: Config,
+    pub origin: Origin,
+    pub context: Arc<dyn SourceTaskContext>,
+    pub progress: ProgressTracker,
+    pub problems: Problems,
+    /// Signals that were taken from the runtime and that no offset records yet. If a shell fails, the next one executes them.
+    pub inbox: Mutex<Vec<TaskSignal>>,
+}
+
+impl Settings {
+    /// Withdraws what a shell has reported about its server.
+    pub(crate) fn disconnected(&self) {
+        self.progress.set_log(None);
+        for part in [SILENCE, DELAY] {
+            self.problems.set(part, Vec::new());
+        }
+    }
+
+    /// Runs a request, and reports a stall while it takes long.
+    async fn watched<T>(&self, what: &str, request: impl Future<Output = T>) -> T {
+        let mut request = Box::pin(request);
+        if let Ok(response) = timeout(STALL, &mut request).await {
+            return response;
+        }
+        self.report_stall(what);
+        let response = request.await;
+        self.problems.set(SILENCE, Vec::new());
+        response
+    }
+
+    fn report_stall(&self, what: &str) {
+        let host = &self.config.connection.hostname;
+        let text =
+            format!("the task waits for {what} from {host}; SHOW PROCESSLIST there shows what its sessions wait for");
+        self.problems.set(SILENCE, vec![Problem::stalled(text)]);
+    }
+}
+
+/// The open stream.
+struct Stream {
+    events: BinlogStream,
+    has_events: bool,
+    /// For how long the shell has waited in vain. The time of a pause does not count.
+    silence: Duration,
+}
+
+/// A machine, and its connections to one server.
+pub(crate) struct Shell {
+    settings: Arc<Settings>,
+    machine: Machine,
+    server: Server,
+    /// The session for short queries.
+    control: Session,
+    viewer: Viewer,
+    stream: Option<Stream>,
+    signal_file: SignalFile,
+    /// Counts the rows of the table that a snapshot is reading.
+    rows: Arc<AtomicU64>,
+    started: Instant,
+    now: Now,
+}
+
+impl Shell {
+    /// Connects, and starts a machine.
+    pub(crate) async fn open(settings: Arc<Settings>, restart: Restart) -> Result<Self> {
+        let Settings { config, raw, origin, .. } = &*settings;
+        let connect = async {
+            let (server, mut control) = Server::open(config, origin.class).await?;
+            let facts = server::facts(&server, &mut control, config.streams()).await?;
+            Ok((Machine::new(config, raw, origin, &facts, &restart)?, server, control))
+        };
+        let connected: Result<_> = settings.watched("a connection", connect).await;
+        let (machine, server, control) = connected?;
+        Ok(Self {
+            machine,
+            server,
+            control,
+            viewer: Viewer::new(config),
+            stream: None,
+            signal_file: SignalFile::new(&config.snapshot.signal_file, &config.capture.topic_prefix),
+            rows: Arc::default(),
+            started: Instant::now(),
+            now: Now::default(),
+            settings,
+        })
+    }
+
+    /// Executes commands until there is something for the runtime.
+    pub(crate) async fn next(&mut self) -> Result<Delivery> {
+        self.read_clocks();
+        loop {
+            let command = self.machine.next_command(self.now);
+            self.report();
+            match command? {
+                Command::Deliver => break,
+                Command::Receive if !self.receive().await? => break,
+                Command::Receive => {}
+                Command::Read(ReadCommand::Fetch) => {
+                    // Most rows have arrived already, and need no timer.
+                    let ready = tokio::select! {
+                        biased;
+                        response = self.viewer.fetch() => Some(response),
+                        () = std::future::ready(()) => None,
+                    };
+                    let response = match ready {
+                        Some(response) => response,
+                        None => self.settings.watched("the next row of a table", self.viewer.fetch()).await,
+                    };
+                    self.read(response?)?;
+                }
+                command => {
+                    Box::pin(self.execute(command)).await?;
+                    self.read_clocks();
+                }
+            }
+        }
+        self.report_activity();
+        Ok(self.machine.deliver())
+    }
+
+    /// The last delivery after a failure.
+    pub(crate) fn conclude(mut self) -> Option<Delivery> {
+        self.report();
+        self.machine.conclude()
+    }
+
+    fn read_clocks(&mut self) {
+        let since_1970 = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        self.now = Now { elapsed: self.started.elapsed(), nanos: since_1970.as_nanos() as i64 };
+    }
+
+    /// Gives the machine the next event, unless none arrives for a moment. Returns false if its records should not wait.
+    async fn receive(&mut self) -> Result<bool> {
+        let Some(stream) = &mut self.stream else { return Ok(true) };
+        let mut event = stream.events.next_buffered();
+        if let Ok(None) = event {
+            let has_records = self.machine.has_records();
+            let arrived = tokio::select! {
+                biased;
+                event = stream.events.next() => Some(event),
+                () = std::future::ready(()), if has_records => return Ok(false),
+                () = sleep(TICK) => None,
+            };
+            let was_stalled = stream.silence >= STALL;
+            stream.silence = if arrived.is_some() { Duration::ZERO } else { stream.silence + TICK };
+            match (was_stalled, stream.silence >= STALL) {
+                (false, true) => self.settings.report_stall("an event or a heartbeat"),
+                (true, false) => self.settings.problems.set(SILENCE, Vec::new()),
+                _ => {}
+            }
+            let limit = self.settings.config.binlog.silence_timeout.max(STALL);
+            if stream.silence > limit {
+                let text = format!(
+                    "the server has sent nothing for {} ms (connect.keep.alive.interval.ms)",
+                    limit.as_millis()
+                );
+                return Err(Error::Transient(text));
+            }
+            event = match arrived {
+                Some(Ok(None)) => return Err(Error::Transient("the server has ended the stream".to_owned())),
+                Some(event) => event,
+                None => Ok(None),
+            };
+            self.read_clocks();
+        }
+        match event.during("reading the binlog, which needs the REPLICATION SLAVE privilege") {
+            Ok(None) => self.report_activity(),
+            Ok(Some(event)) => {
+                self.stream.iter_mut().for_each(|stream| stream.has_events = true);
+                self.machine.received(event);
+            }
+            Err(error) => self.stream_failed(error)?,
+        }
+        Ok(true)
+    }
+
+    fn stream_failed(&mut self, error: Error) -> Result<()> {
+        let has_events = self.stream.take().is_some_and(|stream| stream.has_events);
+        let text = error.to_string();
+        match error.code() {
+            Some(_) if text.contains("with the same server_") => Err(Error::Setup(format!(
+                "another replica or connector uses database.server.id={}; choose another id",
+                self.settings.config.binlog.server_id
+            ))),
+            // The next start checks what the server still has.
+            Some(CANNOT_SEND) if has_events => Err(Error::Transient(text)),
+            Some(CANNOT_SEND) => self.machine.gap(&text),
+            _ => Err(error),
+        }
+    }
+
+    fn read(&mut self, response: ReadResponse) -> Result<()> {
+        if let ReadResponse::Row(Some(_)) = response {
+            self.rows.fetch_add(1, Ordering::Relaxed);
+        }
+        self.machine.read(response, self.now)
+    }
+
+    async fn execute(&mut self, command: Command) -> Result<()> {
+        let Self { settings, machine, server, control, .. } = self;
+        match command {
+            Command::Connect(start) => {
+                self.stream = None;
+                let events = settings.watched("the binlog", server.dump(start)).await?;
+                machine.connected(events.has_checksums());
+                self.stream = Some(Stream { events, has_events: false, silence: Duration::ZERO });
+            }
+            Command::Disconnect => {
+                self.stream = None;
+                settings.progress.set_log(None);
+            }
+            Command::Sleep(time) => sleep(time).await,
+            Command::Describe(name) => {
+                let definition =
+                    settings.watched("a table's definition", server::describe(control, &name, false)).await?;
+                machine.described(name, definition);
+            }
+            Command::ListTables => {
+                let scope = machine.scope().clone();
+                machine.tables_listed(
+                    &settings.watched("the list of tables", server::list_tables(control, &scope)).await?,
+                )?;
+            }
+            Command::FindPrepared(xid, before) => {
+                self.stream = None;
+                let max = settings.config.binlog.max_event_bytes as usize;
+                let search = server::find_prepared(server, control, &xid, &before, max);
+                machine.prepared_found(&xid, settings.watched("the rows of an XA transaction", search).await?)?;
+            }
+            Command::FetchSignals(Channel::Worker) => {
+                let mut inbox = settings.inbox.lock().unwrap_or_else(PoisonError::into_inner);
+                if inbox.is_empty() {
+                    *inbox = settings.context.take_signals();
+                }
+                if !inbox.is_empty() {
+                    machine.signals_fetched(Channel::Worker, inbox.clone());
+                }
+            }
+            Command::FetchSignals(Channel::File) => {
+                if let Some(signals) = self.signal_file.fetch(|text| settings.context.warn(text)) {
+                    machine.signals_fetched(Channel::File, signals);
+                }
+            }
+            Command::ForgetSignals(Channel::Worker) => {
+                settings.inbox.lock().unwrap_or_else(PoisonError::into_inner).clear();
+            }
+            Command::ForgetSignals(Channel::File) => {
+                self.signal_file.forget().map_err(|error| Error::Setup(error.to_string()))?;
+            }
+            Command::Heartbeat(sql) => {
+                match settings
+                    .watched("heartbeat.action.query", control.execute(&sql))
+                    .await
+                    .during("heartbeat.action.query")
+                {
+                    Err(error) if error.code().is_some() => settings.context.warn(&error.to_string()),
+                    done => drop(done?),
+                }
+            }
+            Command::MeasureLag(position) => {
+                let files = settings.watched("the list of binlog files", server::log_files(control)).await?;
+                settings.progress.set_log(Some(log_state(&files, &position)));
+            }
+            Command::Read(command) => {
+                let request = self.viewer.run(command, server, control, machine.scope());
+                let response = settings.watched("a snapshot", request).await?;
+                self.read_clocks();
+                self.read(response)?;
+            }
+            Command::Receive | Command::Deliver => {}
+        }
+        Ok(())
+    }
+
+    fn report_activity(&mut self) {
+        let (lag, changes) = self.machine.take_activity();
+        self.settings.progress.set_lag(lag);
+        self.settings.progress.add_changes(changes);
+    }
+
+    /// Passes the machine's notices on.
+    fn report(&mut self) {
+        let Settings { context, progress, problems, .. } = &*self.settings;
+        for notice in self.machine.take_notices() {
+            match notice {
+                Notice::Warning(text) => context.warn(&text),
+                Notice::Info(text) => tracing::info!(connector = context.connector(), "{text}"),
+                Notice::Delay(reason) => problems.set(DELAY, reason.map(Problem::degraded).into_iter().collect()),
+                Notice::SnapshotBegun { done, estimates } => progress.begin_snapshot(done, &estimates),
+                Notice::TableBegun { name, estimate } => self.rows = progress.begin_table(&name, estimate),
+                Notice::TableEnded(name) => progress.end_table(&name),
+                Notice::SnapshotEnded => progress.end_snapshot(),
+                Notice::Incremental(incremental) => progress.set_incremental(incremental),
+            }
+        }
+    }
+}
+
+/// How far a stream at `position` is behind, given the end of each binlog file.
+fn log_state(files: &[LogPosition], position: &LogPosition) -> LogState {
+    let unread = |end: &LogPosition| if end.file == position.file { end.offset - position.offset } else { end.offset };
+    let behind = files.iter().filter(|end| *end > position).map(unread).sum();
+    LogState {
+        lag_bytes: Some(behind),
+        gauges: vec![Gauge { name: "mysql_connected".to_owned(), labels: Vec::new(), value: 1 }],
+    }
+}

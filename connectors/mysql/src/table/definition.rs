@@ -1,0 +1,21 @@
+//! A table as the catalog has it at one moment.
+
+use crate::{binlog::TableName, datatype::Column};
+
+/// The definition of a table.
+#[derive(Clone, Debug)]
+pub(crate) struct Definition {
+    pub name: TableName,
+    pub columns: Vec<Column>,
+    /// The indexes of the key's columns, in the key's order. A unique index of NOT NULL columns stands in for a primary key.
+    pub primary_key: Vec<usize>,
+    /// The default character set.
+    pub charset: Option<String>,
+    pub comment: String,
+    /// The estimated number of rows.
+    pub rows: u64,
+    /// Whether it is a system-versioned table of MariaDB.
+    pub is_versioned: bool,
+    /// Its `CREATE TABLE` statement, if that was requested.
+    pub create: Option<String>,
+}

@@ -1,0 +1,13 @@
+//! Captured tables: which they are, their definitions in the catalog, and the plans that turn their rows into values.
+
+mod definition;
+mod plan;
+mod planner;
+mod scope;
+mod select;
+
+pub(crate) use definition::Definition;
+pub(crate) use plan::Table;
+pub(crate) use planner::Planner;
+pub(crate) use scope::Scope;
+pub(crate) use select::{Selection, quote_table};

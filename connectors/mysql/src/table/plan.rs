@@ -1,0 +1,91 @@
+//! The plan of a table: its schemas, and how a decoded row becomes a key and a value.
+
+use crate::{
+    datatype::{Codec, Column, decode_text_row},
+    error::{Error, Result},
+    net::Row,
+};
+use levada_connector_api::{Schema, Str, Value};
+use levada_connector_capture::mask::Mask;
+use std::sync::Arc;
+
+/// The plan of a table. A decoded row has one value for each of its columns.
+#[derive(Debug)]
+pub(crate) struct Table {
+    /// `database.table`.
+    pub name: String,
+    pub database: Str,
+    pub short_name: Str,
+    pub topic: Arc<str>,
+    pub columns: Vec<Column>,
+    /// The columns that nothing needs are skipped, and null.
+    pub codecs: Vec<Codec>,
+    /// The columns that identify and order its rows.
+    pub primary_key: Vec<usize>,
+    /// The schema and the columns of its events' key.
+    pub key: Option<(Arc<Schema>, Vec<usize>)>,
+    /// The column and the mask of each field of a row's value. `None` if the value has all columns, unchanged.
+    pub fields: Option<Vec<(usize, Option<Mask>)>>,
+    pub value_schema: Arc<Schema>,
+    pub envelope_schema: Arc<Schema>,
+}
+
+impl Table {
+    pub(crate) fn key_schema(&self) -> Option<Arc<Schema>> {
+        self.key.as_ref().map(|(schema, _)| Arc::clone(schema))
+    }
+
+    /// The key of a row's events.
+    pub(crate) fn key_of(&self, row: &[Value]) -> Value {
+        let Some((schema, columns)) = &self.key else { return Value::Null };
+        Value::structure(Arc::clone(schema), pick(row, columns))
+    }
+
+    /// A row as `before` or `after`.
+    pub(crate) fn value_of(&self, mut row: Vec<Value>) -> Value {
+        if let Some(fields) = &self.fields {
+            let field = |(column, mask): &(usize, Option<Mask>)| {
+                let value = row.get_mut(*column).map(std::mem::take).unwrap_or_default();
+                match mask {
+                    Some(mask) if mask.hides_null() || !value.is_null() => mask.apply(value),
+                    _ => value,
+                }
+            };
+            row = fields.iter().map(field).collect();
+        }
+        Value::structure(Arc::clone(&self.value_schema), row)
+    }
+
+    /// Identifies a row by the values of its primary key, whether it comes from a query or from the binlog.
+    pub(crate) fn identity(&self, row: &[Value]) -> String {
+        format!("{:?}", pick(row, &self.primary_key))
+    }
+
+    /// Decodes a row of [`Self::select`].
+    pub(crate) fn decode(&self, row: &Row) -> Result<Vec<Value>> {
+        decode_text_row(&self.codecs, row.packet()).map_err(|error| {
+            let column = self.columns.get(error.column).map_or("", |column| &column.name);
+            Error::Data(format!(
+                "column {column} of table {} has a value that cannot be converted: {}",
+                self.name, error.source
+            ))
+        })
+    }
+
+    pub(crate) fn key_columns(&self) -> impl Iterator<Item = &Column> {
+        self.primary_key.iter().filter_map(|index| self.columns.get(*index))
+    }
+
+    /// The names and types of the primary key's columns. A cursor is valid only while they stay the same.
+    pub(crate) fn key_signature(&self) -> Vec<String> {
+        let collation = |column: &Column| column.declared.as_ref().and_then(|declared| declared.collation.clone());
+        let part = |column: &Column| {
+            format!("{} {} {}", column.name, column.sql_type(), collation(column).unwrap_or_default())
+        };
+        self.key_columns().map(part).collect()
+    }
+}
+
+fn pick(row: &[Value], columns: &[usize]) -> Vec<Value> {
+    columns.iter().map(|column| row.get(*column).cloned().unwrap_or_default()).collect()
+}

@@ -1,0 +1,170 @@
+//! Builds the plans of tables: from the catalog for a snapshot, and from a table map for the stream.
+
+use super::{Definition, Scope, Table};
+use crate::{
+    binlog::{TableColumns, TableName},
+    config::SourceConfig,
+    datatype::{Codec, Column, TypeOptions},
+    error::{Error, Result},
+};
+use levada_connector_api::{Config, Field, Schema, SchemaType};
+use levada_connector_capture::{
+    envelope::envelope_schema,
+    mask::{Mask, Masks},
+    naming::Naming,
+};
+use std::sync::Arc;
+
+/// The prefix of the columns that MySQL adds for a functional index. Only the binlog has them.
+const HIDDEN_PREFIX: &str = "!hidden!";
+
+/// Everything that a plan depends on besides its table.
+pub(crate) struct Planner {
+    pub scope: Scope,
+    options: TypeOptions,
+    masks: Masks,
+    naming: Naming,
+    source_schema: Arc<Schema>,
+    transaction_schema: Arc<Schema>,
+}
+
+impl Planner {
+    /// The schemas are those of the blocks `source` and `transaction`.
+    pub(crate) fn new(config: &SourceConfig, raw: &Config, source: Arc<Schema>, transaction: Arc<Schema>) -> Self {
+        Self {
+            scope: Scope::new(config),
+            options: config.values.options(),
+            masks: Masks::new(raw),
+            naming: Naming::new(&config.capture, &config.events),
+            source_schema: source,
+            transaction_schema: transaction,
+        }
+    }
+
+    /// The plan for the rows of a query.
+    pub(crate) fn of_definition(&self, definition: &Definition) -> Result<Table> {
+        reject_versioned(definition)?;
+        self.plan(&definition.name, definition.columns.clone(), definition.primary_key.clone())
+    }
+
+    /// The plan for the rows of the binlog. The catalog may be newer than they are, so it adds only what a table map lacks, such
+    /// as defaults, to the columns whose names and types agree.
+    pub(crate) fn of_table_map(&self, name: &TableName, map: TableColumns, now: Option<&Definition>) -> Result<Table> {
+        let TableColumns { mut columns, primary_key } = map;
+        if let Some(definition) = now {
+            reject_versioned(definition)?;
+            for column in &mut columns {
+                if let Some(known) = definition.columns.iter().find(|known| known.name == column.name) {
+                    column.refine(known);
+                }
+            }
+        }
+        self.plan(name, columns, primary_key)
+    }
+
+    fn plan(&self, name: &TableName, columns: Vec<Column>, primary_key: Vec<usize>) -> Result<Table> {
+        let TableName { database, table } = name;
+        let filters = &self.scope.filters;
+        let topic = self.naming.table(database, table);
+        let key = self.key_columns(name, &columns)?.unwrap_or_else(|| primary_key.clone());
+        let holds_signals = self.scope.is_signal_table(&name.to_string());
+        let mut value_schema = Schema::new(SchemaType::Struct).named(self.naming.schema(&format!("{topic}.Value")));
+        value_schema.optional = true;
+        let (mut codecs, mut fields) = (Vec::new(), Vec::new());
+        for (index, column) in columns.iter().enumerate() {
+            let is_hidden =
+                column.is_internal() || (column.declared.is_none() && column.name.starts_with(HIDDEN_PREFIX));
+            let in_value = !is_hidden && filters.column(database, table, &column.name);
+            let is_needed = in_value || holds_signals || key.contains(&index) || primary_key.contains(&index);
+            let codec = if is_needed { self.codec(name, column)? } else { Codec::skip(column) };
+            if in_value {
+                let (schema, mask) = self.field_schema(name, column, codec.schema().clone());
+                value_schema.fields.push(Field { name: self.naming.field(&column.name), schema: Arc::new(schema) });
+                fields.push((index, mask));
+            }
+            codecs.push(codec);
+        }
+        let mut key_schema = Schema::new(SchemaType::Struct).named(self.naming.schema(&format!("{topic}.Key")));
+        for (column, codec) in key.iter().filter_map(|index| columns.get(*index).zip(codecs.get(*index))) {
+            key_schema
+                .fields
+                .push(Field { name: self.naming.field(&column.name), schema: Arc::new(codec.schema().clone()) });
+        }
+        let is_unchanged = fields.len() == columns.len() && fields.iter().all(|(_, mask)| mask.is_none());
+        let value_schema = Arc::new(value_schema);
+        let envelope =
+            envelope_schema(&self.naming, &topic, &value_schema, &self.source_schema, &self.transaction_schema);
+        Ok(Table {
+            name: name.to_string(),
+            database: database.as_str().into(),
+            short_name: table.as_str().into(),
+            topic,
+            columns,
+            codecs,
+            primary_key,
+            key: (!key.is_empty()).then(|| (Arc::new(key_schema), key)),
+            fields: (!is_unchanged).then_some(fields),
+            value_schema,
+            envelope_schema: Arc::new(envelope),
+        })
+    }
+
+    fn codec(&self, name: &TableName, column: &Column) -> Result<Codec> {
+        Codec::new(column, &self.options).map_err(|error| {
+            let column = &column.name;
+            Error::Setup(format!(
+                "column {column} of table {name} cannot be captured: {error}. Add it to column.exclude.list"
+            ))
+        })
+    }
+
+    /// The columns that `message.key.columns` names for a table.
+    fn key_columns(&self, name: &TableName, columns: &[Column]) -> Result<Option<Vec<usize>>> {
+        let index = |wanted: &String| {
+            let found = columns.iter().position(|column| column.name.eq_ignore_ascii_case(wanted));
+            found.ok_or_else(|| {
+                Error::Setup(format!("message.key.columns names {wanted}, which table {name} does not have"))
+            })
+        };
+        self.scope
+            .filters
+            .key_columns(&name.database, &name.table)
+            .map(|names| names.iter().map(index).collect())
+            .transpose()
+    }
+
+    /// Adds the parameters of a field in the row's value, and finds its mask.
+    fn field_schema(&self, name: &TableName, column: &Column, mut schema: Schema) -> (Schema, Option<Mask>) {
+        let TableName { database, table } = name;
+        let type_name = column.type_name();
+        if self.scope.filters.propagates(database, table, &column.name, &type_name) {
+            let text = |number: Option<u32>| number.map(|number| number.to_string());
+            let parameters = [
+                ("type", Some(type_name)),
+                ("length", text(column.length())),
+                ("scale", text(column.scale())),
+                ("name", Some(column.name.clone())),
+            ];
+            for (key, value) in parameters.into_iter().filter_map(|(key, value)| Some((key, value?))) {
+                schema.parameters.insert(format!("__debezium.source.column.{key}"), value);
+            }
+        }
+        let mask = self.masks.of(database, table, &column.name, column.length().map(|length| length as usize));
+        let mask = mask.filter(|mask| schema.kind == SchemaType::String || matches!(mask, Mask::Truncate(_)));
+        if let Some((parameter, text)) = mask.as_ref().map(Mask::parameter) {
+            schema.parameters.insert(parameter.to_owned(), text);
+        }
+        (schema, mask)
+    }
+}
+
+/// The binlog has the history rows of such a table as inserts, and its deletes as updates.
+fn reject_versioned(definition: &Definition) -> Result<()> {
+    if definition.is_versioned {
+        let name = &definition.name;
+        return Err(Error::Setup(format!(
+            "table {name} is system-versioned, which is not supported; add it to table.exclude.list"
+        )));
+    }
+    Ok(())
+}

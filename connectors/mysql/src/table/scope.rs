@@ -1,0 +1,85 @@
+//! Which databases and tables are captured.
+
+use crate::{binlog::TableName, config::SourceConfig};
+use levada_connector_api::Str;
+use levada_connector_capture::{filter::Filters, pattern::Choice};
+use serde_json::{Value, json};
+use std::collections::HashMap;
+
+const SYSTEM_DATABASES: [&str; 4] = ["information_schema", "mysql", "performance_schema", "sys"];
+/// The maximum number of remembered decisions (invariant 9).
+const MAX_REMEMBERED: usize = 100_000;
+
+/// The selection of tables.
+#[derive(Clone, Debug)]
+pub(crate) struct Scope {
+    pub filters: Filters,
+    databases: Choice,
+    /// The signal table, as `database.table`. Its rows are read whether or not it is captured.
+    signal_table: Option<String>,
+    /// Whether the stream needs the rows of a table, by the database's name, a zero byte and the table's name.
+    needed: HashMap<String, bool>,
+    name: String,
+}
+
+fn is_system(database: &str, _table: &str) -> bool {
+    SYSTEM_DATABASES.iter().any(|system| system.eq_ignore_ascii_case(database))
+}
+
+impl Scope {
+    pub(crate) fn new(config: &SourceConfig) -> Self {
+        let tables = &config.tables;
+        let databases = Choice::new(tables.database_include.as_deref(), tables.database_exclude.as_deref());
+        Self {
+            filters: Filters::new(&config.capture, databases.clone(), is_system),
+            databases,
+            signal_table: config.snapshot.source_channel().map(|name| name.trim().to_owned()),
+            needed: HashMap::new(),
+            name: String::new(),
+        }
+    }
+
+    pub(crate) fn has_database(&self, database: &str) -> bool {
+        !is_system(database, "") && self.databases.chooses(database)
+    }
+
+    pub(crate) fn has_table(&self, name: &TableName) -> bool {
+        self.filters.table(&name.database, &name.table)
+    }
+
+    /// `name` is `database.table`.
+    pub(crate) fn is_signal_table(&self, name: &str) -> bool {
+        self.signal_table.as_deref() == Some(name)
+    }
+
+    /// Whether a table is captured or holds signals. It is asked for every statement in the binlog.
+    pub(crate) fn needs_rows(&mut self, database: &Str, table: &Str) -> bool {
+        self.name.clear();
+        self.name.extend([database.as_str(), "\0", table.as_str()]);
+        if let Some(is_needed) = self.needed.get(&self.name) {
+            return *is_needed;
+        }
+        if self.needed.len() >= MAX_REMEMBERED {
+            self.needed.clear();
+        }
+        let is_needed = self.filters.table(database, table) || self.is_signal_table(&format!("{database}.{table}"));
+        self.needed.insert(self.name.clone(), is_needed);
+        is_needed
+    }
+
+    /// The lists that select the tables, for an offset.
+    pub(crate) fn stored_form(config: &SourceConfig) -> Value {
+        let SourceConfig { tables, capture, .. } = config;
+        let lists =
+            [&tables.database_include, &tables.database_exclude, &capture.table_include, &capture.table_exclude];
+        json!(lists.map(|list| list.as_deref().unwrap_or_default()))
+    }
+
+    /// A predicate for the tables that the lists in an offset select.
+    pub(crate) fn of_stored(stored: &Value) -> impl Fn(&TableName) -> bool + use<> {
+        let lists: [Vec<String>; 4] = serde_json::from_value(stored.clone()).unwrap_or_default();
+        let databases = Choice::new(Some(&lists[0]), Some(&lists[1]));
+        let tables = Choice::new(Some(&lists[2]), Some(&lists[3]));
+        move |name| databases.chooses(&name.database) && tables.chooses(&name.to_string())
+    }
+}

@@ -1,0 +1,208 @@
+//! The source task. It runs a shell while it is polled, and starts another one after a failure.
+
+use crate::{
+    config::{RULES, SourceConfig},
+    error::Error,
+    event::Origin,
+    flavor::Flavor,
+    machine::{Delivery, Restart},
+    shell::{Settings, Shell},
+};
+use levada_connector_api::{
+    Checkpoint, Config, ConnectorConfig, ConnectorError, ErrorKind, Result, SourceBatch, SourcePartition, SourceTask,
+    SourceTaskContext,
+};
+use levada_connector_capture::{offset, progress::ProgressTracker, signal::accept_signals};
+use levada_connector_kit::problems::Problems;
+use std::{
+    pin::Pin,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+use tokio::runtime::Runtime;
+
+/// The longest wait between two checks for a stop.
+const MAX_WAIT: Duration = Duration::from_millis(100);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The work up to the next delivery. It is kept between polls, and returns its shell.
+type Work = Pin<Box<dyn Future<Output = (Option<Box<Shell>>, Result<Delivery, Error>)> + Send>>;
+
+/// The task.
+pub(crate) struct MySqlSourceTask {
+    class: Flavor,
+    running: Option<Running>,
+}
+
+struct Running {
+    settings: Arc<Settings>,
+    partition: Arc<SourcePartition>,
+    /// Where the next shell begins: after the last offset that the runtime has got.
+    restart: Restart,
+    work: Option<Work>,
+    /// The failure that follows the last delivery.
+    failure: Option<Error>,
+    /// The shells that have failed since the last progress.
+    failures: i32,
+    reported_at: Option<Instant>,
+    is_done: bool,
+    runtime: Runtime,
+}
+
+impl MySqlSourceTask {
+    /// `class` is the database that the connector's class is named for.
+    pub(crate) fn new(class: Flavor) -> Self {
+        Self { class, running: None }
+    }
+}
+
+impl SourceTask for MySqlSourceTask {
+    fn start(&mut self, context: Arc<dyn SourceTaskContext>, raw: Config) -> Result<()> {
+        let config = SourceConfig::parse(&raw)?;
+        for found in RULES.unsupported(&raw) {
+            context.warn(&format!("{}: {}", found.key, found.reason));
+        }
+        let prefix = &config.capture.topic_prefix;
+        let partition = offset::partition(prefix);
+        let stored = context.offsets(std::slice::from_ref(&partition))?.into_iter().next().flatten();
+        accept_signals(&*context, &config.snapshot, prefix, stored.as_ref().map(offset::signals).as_ref())?;
+        let of_task = Arc::clone(&context);
+        let settings = Settings {
+            origin: Origin { class: self.class, task: context.task(), run_id: uuid::Uuid::new_v4().to_string() },
+            progress: ProgressTracker::new("mysql"),
+            problems: Problems::new(move |all| of_task.set_problems(all)),
+            inbox: Mutex::default(),
+            config,
+            raw,
+            context,
+        };
+        self.running = Some(Running {
+            settings: Arc::new(settings),
+            partition: Arc::new(partition),
+            restart: Restart { offset: stored, is_own: false },
+            work: None,
+            failure: None,
+            failures: 0,
+            reported_at: None,
+            is_done: false,
+            runtime: levada_connector_kit::jdbc::runtime()?,
+        });
+        Ok(())
+    }
+
+    fn poll(&mut self, max_wait: Duration) -> Result<SourceBatch> {
+        let running = self.running.as_mut().ok_or_else(|| ConnectorError::fatal("poll before start"))?;
+        if running.is_done {
+            running.settings.context.wait(max_wait);
+            return Ok(SourceBatch::default());
+        }
+        let mut left = max_wait;
+        loop {
+            let wait = left.min(MAX_WAIT);
+            let delivery = running.advance(wait);
+            if let Some(error) = running.failure.take_if(|_| delivery.is_none()) {
+                return Err(running.failed(error));
+            }
+            running.report_progress();
+            left = left.saturating_sub(wait);
+            if delivery.is_some() || left.is_zero() || running.settings.context.cancelled() {
+                return Ok(running.accept(delivery.unwrap_or_default()));
+            }
+        }
+    }
+
+    fn is_movable(&self) -> bool {
+        true
+    }
+
+    fn stop(&mut self) {
+        if let Some(Running { work, runtime, .. }) = self.running.take() {
+            drop(work);
+            // A name lookup may still be running.
+            runtime.shutdown_background();
+        }
+    }
+
+    fn version(&self) -> String {
+        crate::VERSION.to_owned()
+    }
+}
+
+impl Running {
+    /// Runs the shell for at most about `wait`.
+    fn advance(&mut self, wait: Duration) -> Option<Delivery> {
+        if self.failure.is_some() {
+            return None;
+        }
+        let work = self.work.get_or_insert_with(|| first_work(Arc::clone(&self.settings), self.restart.clone()));
+        let (shell, outcome) = self.runtime.block_on(async {
+            // The runtime learns of ready sockets first. Otherwise their timeouts would expire after a pause.
+            tokio::task::yield_now().await;
+            tokio::time::timeout(wait, work).await.ok()
+        })?;
+        self.work = None;
+        match outcome {
+            Ok(delivery) => {
+                self.work = shell.map(|shell| Box::pin(next_work(shell)) as Work);
+                Some(delivery)
+            }
+            Err(error) => {
+                self.failure = Some(error);
+                shell?.conclude()
+            }
+        }
+    }
+
+    fn accept(&mut self, delivery: Delivery) -> SourceBatch {
+        let Delivery { records, offset, is_last } = delivery;
+        if is_last {
+            (self.work, self.reported_at, self.is_done) = (None, None, true);
+            self.settings.progress.set_done();
+            self.report_progress();
+        }
+        let has_moved = offset.is_some() && offset != self.restart.offset;
+        if has_moved {
+            (self.restart, self.failures) = (Restart { offset: offset.clone(), is_own: true }, 0);
+        }
+        let offset = offset.filter(|_| has_moved || !records.is_empty());
+        let checkpoint = offset.map(|offset| Checkpoint::new(records.len(), Arc::clone(&self.partition), offset));
+        SourceBatch { records, checkpoints: checkpoint.into_iter().collect() }
+    }
+
+    fn report_progress(&mut self) {
+        if self.reported_at.is_none_or(|at| at.elapsed() >= PROGRESS_INTERVAL) {
+            self.reported_at = Some(Instant::now());
+            self.settings.context.set_progress(self.settings.progress.progress());
+        }
+    }
+
+    /// The runtime's error for a shell that has failed.
+    fn failed(&mut self, error: Error) -> ConnectorError {
+        let settings = &self.settings;
+        settings.disconnected();
+        if let Some(progress) = settings.progress.last_progress() {
+            settings.context.set_progress(progress);
+        }
+        let (error, max) = (ConnectorError::from(error), settings.config.binlog.max_retries);
+        self.failures = self.failures.saturating_add(1);
+        if error.kind == ErrorKind::Retriable && max >= 0 && self.failures > max {
+            let text = format!("reading failed {} times (errors.max.retries={max}): {error}", self.failures);
+            return ConnectorError::retries_used_up(text, error);
+        }
+        error
+    }
+}
+
+fn first_work(settings: Arc<Settings>, restart: Restart) -> Work {
+    Box::pin(async move {
+        match Box::pin(Shell::open(settings, restart)).await {
+            Ok(shell) => next_work(Box::new(shell)).await,
+            Err(error) => (None, Err(error)),
+        }
+    })
+}
+
+async fn next_work(mut shell: Box<Shell>) -> (Option<Box<Shell>>, Result<Delivery, Error>) {
+    let outcome = shell.next().await;
+    (Some(shell), outcome)
+}

@@ -1,0 +1,10 @@
+//! The source against real MariaDB and MySQL servers, which the tests start themselves. MySQL's tests are `#[ignore]`d.
+
+mod events;
+mod gaps;
+mod readme;
+mod run;
+mod server;
+mod signals;
+mod snapshot;
+mod transactions;
