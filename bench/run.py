@@ -22,6 +22,7 @@ import http_sink  # noqa: E402
 import iceberg  # noqa: E402
 import java_source  # noqa: E402
 import many  # noqa: E402
+import mysql_source  # noqa: E402
 import pipeline  # noqa: E402
 import postgres_bench  # noqa: E402
 import postgres_sink  # noqa: E402
@@ -40,7 +41,8 @@ SECTIONS = {"pipeline": pipeline, "scaling": scaling, "records": record_path,
             "files": files, "cold": cold, "converters": converters, "clients": clients, "postgres": postgres_bench, "sink": postgres_sink,
             "s3": s3, "iceberg": iceberg, "http": http_sink, "csv": csv_source, "expressions": expressions,
             "java": java_source, "tls": tls, "cluster": three_nodes, "streams": streams,
-            "external": external, "transactions": transactions, "many": many, "verify": verify, "fetch": source_fetch}
+            "external": external, "transactions": transactions, "many": many, "verify": verify, "fetch": source_fetch,
+            "mysql": mysql_source}
 
 
 def main():
@@ -50,8 +52,8 @@ def main():
     parser.add_argument("--lines", type=int, default=files.LINES)
     parser.add_argument("--records", type=int, default=1_000_000, help="1 KiB records of the clients, tls and fetch sections")
     parser.add_argument("--copied", type=int, default=300_000, help="1 KiB records of the cluster section, and five times as many of 100 bytes")
-    parser.add_argument("--rows", type=int, default=1_000_000, help="rows of the PostgreSQL snapshot")
-    parser.add_argument("--events", type=int, default=300_000, help="changes of the PostgreSQL catch-up")
+    parser.add_argument("--rows", type=int, default=1_000_000, help="rows of the PostgreSQL and MySQL snapshots")
+    parser.add_argument("--events", type=int, default=300_000, help="changes of their catch-up")
     parser.add_argument("--upserts", type=int, default=200_000, help="rows that PostgreSQL's sink writes")
     parser.add_argument("--objects", type=int, default=400_000, help="1 KiB records of the S3 and HTTP sinks")
     parser.add_argument("--keys", type=int, default=10_000_000, help="rows of the Iceberg table that is upserted")

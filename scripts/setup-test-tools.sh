@@ -419,6 +419,6 @@ case "${1:-test}" in
   test) setup_test ;;
   long) want wget wget; setup_test; setup_apicurio; setup_iceberg_java engine; setup_seaweedfs; setup_mysql; setup_java_long; cargo_tool cargo-semver-checks 0.51.0 ;;
   bench) want_build; want_demo; want_test; want_bench; apt_install; check_cargo; setup_python; setup_java; setup_load; setup_debezium; setup_kafka_streams
-    setup_duckdb_iceberg; setup_iceberg_sink; pip_install python-bench bench/requirements.txt "Arrow's PostgreSQL driver" ;;
+    setup_duckdb_iceberg; setup_iceberg_sink; pip_install python-bench bench/requirements.txt "Arrow's PostgreSQL driver"; setup_java_plugins debezium-mariadb ;;
   *) say "unknown: $1 (compilers, build, package, java-host, check, lint, demo, test, long or bench)"; exit 2 ;;
 esac
