@@ -10,7 +10,7 @@ use crate::{
 };
 use levada_connector_api::{
     Checkpoint, Config, ConnectorConfig, ConnectorError, ErrorKind, Result, SourceBatch, SourcePartition, SourceTask,
-    SourceTaskContext,
+    SourceTaskContext, packed::PackedBatch,
 };
 use levada_connector_capture::{offset, progress::ProgressTracker, signal::accept_signals};
 use levada_connector_kit::problems::Problems;
@@ -91,10 +91,14 @@ impl SourceTask for MySqlSourceTask {
     }
 
     fn poll(&mut self, max_wait: Duration) -> Result<SourceBatch> {
+        self.poll_packed(max_wait).map(PackedBatch::unpack)
+    }
+
+    fn poll_packed(&mut self, max_wait: Duration) -> Result<PackedBatch> {
         let running = self.running.as_mut().ok_or_else(|| ConnectorError::fatal("poll before start"))?;
         if running.is_done {
             running.settings.context.wait(max_wait);
-            return Ok(SourceBatch::default());
+            return Ok(PackedBatch::default());
         }
         let mut left = max_wait;
         loop {
@@ -153,7 +157,7 @@ impl Running {
         }
     }
 
-    fn accept(&mut self, delivery: Delivery) -> SourceBatch {
+    fn accept(&mut self, delivery: Delivery) -> PackedBatch {
         let Delivery { records, offset, is_last } = delivery;
         if is_last {
             (self.work, self.reported_at, self.is_done) = (None, None, true);
@@ -166,7 +170,7 @@ impl Running {
         }
         let offset = offset.filter(|_| has_moved || !records.is_empty());
         let checkpoint = offset.map(|offset| Checkpoint::new(records.len(), Arc::clone(&self.partition), offset));
-        SourceBatch { records, checkpoints: checkpoint.into_iter().collect() }
+        PackedBatch { records, checkpoints: checkpoint.into_iter().collect() }
     }
 
     fn report_progress(&mut self) {

@@ -1,29 +1,37 @@
 //! Builds the records of rows, transactions and heartbeats. It holds everything that they share.
+//!
+//! The frequent records are packed (ADR 20): the changes of the stream, and the rows in the middle of a snapshot.
 
 use crate::{config::SourceConfig, flavor::Flavor, position::LogPosition, table::Table};
-use levada_connector_api::{Header, Headers, Schema, SchemaType, SourceRecord, Str, Value};
+use levada_connector_api::{
+    Header, Headers, Schema, SchemaType, SourceRecord, Str, Value,
+    packed::{Part, PolledRecord, RecordTemplate, Row},
+};
 use levada_connector_capture::{
     envelope::{CommonSchemas, SnapshotMark, context_headers, optional, plain, source_schema},
     naming::Naming,
+    row_event::{ENVELOPE_CELLS, EventLayout, Operation, push_envelope},
     transaction::TransactionCount,
 };
 use std::sync::Arc;
 
 /// The approximate memory of a record besides its values.
 const RECORD_OVERHEAD: usize = 1024;
+/// The number of cells that [`Moment::push_cells`] adds.
+const SOURCE_CELLS: usize = 11;
 
 /// Records on their way to the runtime.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
-    pub records: Vec<SourceRecord>,
+    pub records: Vec<PolledRecord>,
     /// Their approximate memory in bytes.
     pub bytes: usize,
 }
 
 impl Batch {
-    pub(crate) fn push(&mut self, record: SourceRecord) {
+    pub(crate) fn push(&mut self, record: impl Into<PolledRecord>) {
         self.bytes += RECORD_OVERHEAD;
-        self.records.push(record);
+        self.records.push(record.into());
     }
 }
 
@@ -62,6 +70,24 @@ impl Moment {
     /// A moment outside of any transaction.
     pub(crate) fn at(log: LogPosition, micros: i64, mark: SnapshotMark) -> Self {
         Self { micros, server_id: 0, gtid: None, log, row: 0, thread: None, query: None, mark }
+    }
+
+    /// Adds the fields of the block `source` that differ between the events of a table.
+    fn push_cells(&self, row: &mut Row) {
+        let text = |text: &Option<Str>| text.clone().map_or(Value::Null, Value::String);
+        row.extend([
+            Value::Int64(self.micros.div_euclid(1000)),
+            Value::String(self.mark.text()),
+            Value::Int64(self.micros),
+            Value::Int64(self.micros.saturating_mul(1000)),
+            Value::Int64(self.server_id.into()),
+            text(&self.gtid),
+            Value::String(self.log.file.clone()),
+            Value::Int64(self.log.offset as i64),
+            Value::Int32(self.row),
+            self.thread.map_or(Value::Null, |thread| Value::Int64(thread.into())),
+            text(&self.query),
+        ]);
     }
 
     /// The id of the transaction that begins at this moment.
@@ -136,27 +162,45 @@ impl Emitter {
     }
 
     pub(crate) fn source_of(&self, moment: &Moment, database: Str, table: Option<Str>) -> Value {
-        let text = |text: Option<Str>| text.map_or(Value::Null, Value::String);
-        let values = vec![
-            Value::String(Str::from_static(crate::VERSION)),
-            Value::String(Str::from_static(self.connector)),
-            Value::String(self.prefix.clone()),
-            Value::Int64(moment.micros.div_euclid(1000)),
-            Value::String(moment.mark.text()),
-            Value::String(database),
-            Value::Null,
-            Value::Int64(moment.micros),
-            Value::Int64(moment.micros.saturating_mul(1000)),
-            text(table),
-            Value::Int64(moment.server_id.into()),
-            text(moment.gtid.clone()),
-            Value::String(moment.log.file.clone()),
-            Value::Int64(moment.log.offset as i64),
-            Value::Int32(moment.row),
-            moment.thread.map_or(Value::Null, |thread| Value::Int64(thread.into())),
-            text(moment.query.clone()),
+        let mut row = Row::with_capacity(SOURCE_CELLS, 0);
+        moment.push_cells(&mut row);
+        self.source_part(database, table, 0).value(&row)
+    }
+
+    /// The block `source`, whose cells begin with the index `first`.
+    fn source_part(&self, database: Str, table: Option<Str>, first: usize) -> Part {
+        let (text, cell) = (|text| Part::Constant(Value::String(text)), |cell| Part::Cell(first + cell));
+        let parts = [
+            text(Str::from_static(crate::VERSION)),
+            text(Str::from_static(self.connector)),
+            text(self.prefix.clone()),
+            cell(0),
+            cell(1),
+            text(database),
+            Part::NULL,
+            cell(2),
+            cell(3),
+            table.map_or(Part::NULL, text),
         ];
-        Value::structure(Arc::clone(&self.source_schema), values)
+        Part::Struct(Arc::clone(&self.source_schema), parts.into_iter().chain((4..SOURCE_CELLS).map(cell)).collect())
+    }
+
+    fn layout<'a>(&self, table: &'a Table) -> EventLayout<'a> {
+        let (key, key_only_cells) = table.key_cells();
+        let (topic, envelope, row) = (&table.topic, &table.envelope_schema, &table.value_schema);
+        EventLayout { topic, envelope, row, key, key_only_cells, headers: self.headers_of(None) }
+    }
+
+    /// The template for the rows of a snapshot that share this moment.
+    pub(crate) fn read_template(&self, table: &Table, moment: &Moment) -> Arc<RecordTemplate> {
+        self.layout(table).template(Operation::Read, |_| Part::Constant(self.source(moment, table)))
+    }
+
+    /// A row of a snapshot, with the result of [`Self::read_template`].
+    pub(crate) fn read_packed(&mut self, table: &Table, values: Vec<Value>, template: &Arc<RecordTemplate>) {
+        let mut row = table.cells_of(values, ENVELOPE_CELLS);
+        push_envelope(&mut row, Value::Null, self.now);
+        self.batch.push(PolledRecord::packed(template, row));
     }
 
     /// A row of a snapshot.
@@ -165,46 +209,84 @@ impl Emitter {
         self.push(table, key, ("r", Value::Null, table.value_of(row)), source, None);
     }
 
-    /// A new row.
-    pub(crate) fn insert(&mut self, table: &Table, row: Vec<Value>, source: Value) {
-        if !self.skips("c") {
-            let key = table.key_of(&row);
-            self.push(table, key, ("c", Value::Null, table.value_of(row)), source, None);
+    /// A change in the stream.
+    pub(crate) fn change(
+        &mut self,
+        table: &Table,
+        before: Option<Vec<Value>>,
+        after: Option<Vec<Value>>,
+        moment: &Moment,
+    ) {
+        match (before, after) {
+            (None, Some(after)) => self.push_packed(table, Operation::Create, after, Vec::new(), moment),
+            (Some(before), Some(after)) if table.has_other_key(&before, &after) => {
+                self.move_row(table, before, after, moment)
+            }
+            (Some(before), Some(after)) => {
+                let before = table.fields_of(before);
+                if !self.skips_unchanged || before != table.fields_of(after.clone()) {
+                    self.push_packed(table, Operation::UpdateWithOld, after, before, moment);
+                }
+            }
+            (Some(before), None) if !self.skips("d") => {
+                let key = table.key_of(&before);
+                self.push_packed(table, Operation::Delete, before, Vec::new(), moment);
+                self.push_tombstone(table, key, None);
+            }
+            _ => {}
         }
     }
 
-    /// An updated row. A key change becomes a delete, a tombstone and a create, and `skipped.operations` applies to these
-    /// events instead of the update.
-    pub(crate) fn update(&mut self, table: &Table, before: Vec<Value>, after: Vec<Value>, source: Value) {
-        let key = table.key_of(&after);
-        let moves =
-            |(_, columns): &(_, Vec<usize>)| columns.iter().any(|index| before.get(*index) != after.get(*index));
-        let old_key = table.key.as_ref().is_some_and(moves).then(|| table.key_of(&before));
-        let (before, after) = (table.value_of(before), table.value_of(after));
-        let Some(old_key) = old_key else {
-            if !(self.skips("u") || self.skips_unchanged && before == after) {
-                self.push(table, key, ("u", before, after), source, None);
-            }
+    /// `old` has the fields of the row before an update.
+    fn push_packed(
+        &mut self,
+        table: &Table,
+        operation: Operation,
+        values: Vec<Value>,
+        old: Vec<Value>,
+        moment: &Moment,
+    ) {
+        if self.skips(operation.code()) {
             return;
-        };
+        }
+        let mut row = table.cells_of(values, old.len() + ENVELOPE_CELLS + SOURCE_CELLS);
+        row.extend(old);
+        push_envelope(&mut row, self.transaction_block(table), self.now);
+        moment.push_cells(&mut row);
+        let source = |first| self.source_part(table.database.clone(), Some(table.short_name.clone()), first);
+        let template =
+            table.templates[operation as usize].get_or_init(|| self.layout(table).template(operation, source));
+        self.batch.push(PolledRecord::packed(template, row));
+    }
+
+    /// A key change becomes a delete, a tombstone and a create, and `skipped.operations` applies to these events instead of the
+    /// update.
+    fn move_row(&mut self, table: &Table, before: Vec<Value>, after: Vec<Value>, moment: &Moment) {
+        let (old_key, key, source) = (table.key_of(&before), table.key_of(&after), self.source(moment, table));
         let header =
             |name, key: &Value| Header { key: Str::from_static(name), schema: table.key_schema(), value: key.clone() };
         let (to_new, to_old) = (header("__debezium.newkey", &key), header("__debezium.oldkey", &old_key));
         if !self.skips("d") {
-            self.push(table, old_key, ("d", before, Value::Null), source.clone(), Some(to_new));
-            self.push_tombstone();
+            self.push(
+                table,
+                old_key.clone(),
+                ("d", table.value_of(before), Value::Null),
+                source.clone(),
+                Some(to_new.clone()),
+            );
+            self.push_tombstone(table, old_key, Some(to_new));
         }
         if !self.skips("c") {
-            self.push(table, key, ("c", Value::Null, after), source, Some(to_old));
+            self.push(table, key, ("c", Value::Null, table.value_of(after)), source, Some(to_old));
         }
     }
 
-    /// A deleted row.
+    /// A row that a repair has not found.
     pub(crate) fn delete(&mut self, table: &Table, row: Vec<Value>, source: Value) {
         if !self.skips("d") {
             let key = table.key_of(&row);
-            self.push(table, key, ("d", table.value_of(row), Value::Null), source, None);
-            self.push_tombstone();
+            self.push(table, key.clone(), ("d", table.value_of(row), Value::Null), source, None);
+            self.push_tombstone(table, key, None);
         }
     }
 
@@ -240,18 +322,27 @@ impl Emitter {
             value_schema: Some(Arc::clone(&table.envelope_schema)),
             value: Value::structure(Arc::clone(&table.envelope_schema), values),
             timestamp: None,
-            headers: match own {
-                None => self.headers.clone(),
-                Some(own) => [own].into_iter().chain(self.headers.iter().cloned()).collect(),
-            },
+            headers: self.headers_of(own),
         });
     }
 
-    /// Follows the last record with its tombstone.
-    fn push_tombstone(&mut self) {
-        if let Some(deleted) = self.batch.records.last().filter(|deleted| self.has_tombstones && !deleted.key.is_null())
-        {
-            self.batch.push(SourceRecord { value_schema: None, value: Value::Null, ..deleted.clone() });
+    /// The headers of a record of a table, which may have one of its `own`.
+    fn headers_of(&self, own: Option<Header>) -> Headers {
+        match own {
+            None => self.headers.clone(),
+            Some(own) => [own].into_iter().chain(self.headers.iter().cloned()).collect(),
+        }
+    }
+
+    fn push_tombstone(&mut self, table: &Table, key: Value, own: Option<Header>) {
+        if self.has_tombstones && !key.is_null() {
+            let (key_schema, headers) = (table.key_schema(), self.headers_of(own));
+            self.batch.push(SourceRecord {
+                key_schema,
+                key,
+                headers,
+                ..SourceRecord::new(Arc::clone(&table.topic), Value::Null)
+            });
         }
     }
 

@@ -9,7 +9,7 @@ use crate::{
     offset::Offset,
     table::{Definition, Planner, Table},
 };
-use levada_connector_api::{Bytes, Config, SourceOffset, SourceRecord, Str};
+use levada_connector_api::{Bytes, Config, SourceOffset, Str, packed::PolledRecord};
 use levada_connector_capture::{
     config::{FailureMode, GuardrailAction},
     incremental::IncrementalProgress,
@@ -25,7 +25,7 @@ const BATCH_BYTES: usize = 256 << 10;
 /// Records for the runtime, and the offset after them.
 #[derive(Debug, Default)]
 pub(crate) struct Delivery {
-    pub records: Vec<SourceRecord>,
+    pub records: Vec<PolledRecord>,
     /// `None` if a task could not resume after these records.
     pub offset: Option<SourceOffset>,
     /// Whether all tables are read, and nothing is streamed.

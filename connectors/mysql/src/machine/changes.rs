@@ -220,13 +220,8 @@ fn emit(table: &Table, before: Values, after: Values, moment: &Moment, capture: 
     let chunk = reads.chunk_of(&table.name);
     let identities = chunk.is_some().then(|| [&before, &after].map(|row| row.as_ref().map(|row| table.identity(row))));
     let emitter = &mut capture.emitter;
-    let (source, count) = (emitter.source(moment, table), emitter.batch.records.len());
-    match (before, after) {
-        (None, Some(after)) => emitter.insert(table, after, source),
-        (Some(before), Some(after)) => emitter.update(table, before, after, source),
-        (Some(before), None) => emitter.delete(table, before, source),
-        (None, None) => {}
-    }
+    let count = emitter.batch.records.len();
+    emitter.change(table, before, after, moment);
     if let Some((chunk, [before, after])) = chunk.zip(identities) {
         // A row whose event is skipped stays in the chunk, unless it no longer exists.
         let is_emitted = emitter.batch.records.len() > count;

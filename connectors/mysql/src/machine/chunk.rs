@@ -11,7 +11,7 @@ use crate::{
     net::Row,
     table::{Definition, Selection, Table},
 };
-use levada_connector_api::Value;
+use levada_connector_api::{Value, packed::PolledRecord};
 use levada_connector_capture::{envelope::SnapshotMark, repair::mark_repair, signal::TableRequest};
 use std::collections::HashMap;
 
@@ -144,7 +144,7 @@ impl Chunk {
             }
         }
         if is_repair {
-            mark_repair(emitter.batch.records.iter_mut().skip(start));
+            mark_repair(emitter.batch.records.iter_mut().skip(start).map(PolledRecord::to_mut));
             return false;
         }
         offset.incremental.last = self.last.map(|row| self.table.key_texts(&row));

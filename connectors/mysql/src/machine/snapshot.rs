@@ -16,7 +16,7 @@ use crate::{
     position::LogPosition,
     table::{Definition, Selection, Table},
 };
-use levada_connector_api::Value;
+use levada_connector_api::{Value, packed::RecordTemplate};
 use levada_connector_capture::{envelope::SnapshotMark, signal::TableRequest};
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -29,8 +29,8 @@ struct Current {
     table: Arc<Table>,
     /// Whether its rows come in the order of its key.
     is_ordered: bool,
-    /// The block `source` of most of its rows.
-    source: Value,
+    /// The template of its rows that are neither first nor last.
+    template: Arc<RecordTemplate>,
     has_rows: bool,
     /// Its last emitted row.
     emitted: Option<Row>,
@@ -159,8 +159,8 @@ impl Snapshot {
             self.end_table(capture);
             return Ok(());
         }
-        let source = capture.emitter.source(&self.moment, &table);
-        self.current = Some(Current { table, is_ordered, source, has_rows: false, emitted: None });
+        let template = capture.emitter.read_template(&table, &self.moment);
+        self.current = Some(Current { table, is_ordered, template, has_rows: false, emitted: None });
         capture.commands.push_back(Command::Read(ReadCommand::Select(sql)));
         Ok(())
     }
@@ -208,12 +208,12 @@ impl Snapshot {
     fn emit(&mut self, held: Held, capture: &mut Capture) {
         let Held { table, values, row, mark } = held;
         let current = self.current.as_mut().filter(|current| Arc::ptr_eq(&current.table, &table));
-        let source = match &current {
-            Some(current) if mark == SnapshotMark::Snapshot => current.source.clone(),
-            _ => capture.emitter.source(&Moment { mark, ..self.moment.clone() }, &table),
-        };
-        capture.emitter.batch.bytes += row.packet().len();
-        capture.emitter.read(&table, values, source);
+        let emitter = &mut capture.emitter;
+        emitter.batch.bytes += row.packet().len();
+        match &current {
+            Some(current) if mark == SnapshotMark::Snapshot => emitter.read_packed(&table, values, &current.template),
+            _ => emitter.read(&table, values, emitter.source(&Moment { mark, ..self.moment.clone() }, &table)),
+        }
         if let Some(current) = current {
             current.emitted = Some(row);
         }

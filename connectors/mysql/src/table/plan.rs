@@ -5,9 +5,12 @@ use crate::{
     error::{Error, Result},
     net::Row,
 };
-use levada_connector_api::{Schema, Str, Value};
-use levada_connector_capture::mask::Mask;
-use std::sync::Arc;
+use levada_connector_api::{
+    Schema, Str, Value,
+    packed::{self, Part, RecordTemplate},
+};
+use levada_connector_capture::{mask::Mask, row_event::Operation};
+use std::sync::{Arc, OnceLock};
 
 /// The plan of a table. A decoded row has one value for each of its columns.
 #[derive(Debug)]
@@ -28,6 +31,8 @@ pub(crate) struct Table {
     pub fields: Option<Vec<(usize, Option<Mask>)>>,
     pub value_schema: Arc<Schema>,
     pub envelope_schema: Arc<Schema>,
+    /// The template of each operation in the stream, built for its first event. The plan must not change after that.
+    pub templates: [OnceLock<Arc<RecordTemplate>>; Operation::COUNT],
 }
 
 impl Table {
@@ -41,8 +46,43 @@ impl Table {
         Value::structure(Arc::clone(schema), pick(row, columns))
     }
 
+    /// Whether an update has changed the key of a row's events.
+    pub(crate) fn has_other_key(&self, before: &[Value], after: &[Value]) -> bool {
+        self.key.iter().flat_map(|(_, columns)| columns).any(|index| before.get(*index) != after.get(*index))
+    }
+
+    /// The key within [`Self::cells_of`], and the number of cells that only the key has.
+    pub(crate) fn key_cells(&self) -> (Part, usize) {
+        match (&self.key, &self.fields) {
+            (None, _) => (Part::NULL, 0),
+            (Some((schema, columns)), None) => {
+                (Part::Struct(Arc::clone(schema), columns.iter().copied().map(Part::Cell).collect()), 0)
+            }
+            (Some((schema, columns)), Some(fields)) => (Part::cells(schema, fields.len()), columns.len()),
+        }
+    }
+
+    /// The cells of a row's fields and of its key, with capacity for `more`.
+    pub(crate) fn cells_of(&self, row: Vec<Value>, more: usize) -> packed::Row {
+        let key = self
+            .key
+            .as_ref()
+            .filter(|_| self.fields.is_some())
+            .map(|(_, columns)| pick(&row, columns))
+            .unwrap_or_default();
+        let mut cells = packed::Row::with_capacity(row.len() + key.len() + more, 0);
+        cells.extend(self.fields_of(row));
+        cells.extend(key);
+        cells
+    }
+
     /// A row as `before` or `after`.
-    pub(crate) fn value_of(&self, mut row: Vec<Value>) -> Value {
+    pub(crate) fn value_of(&self, row: Vec<Value>) -> Value {
+        Value::structure(Arc::clone(&self.value_schema), self.fields_of(row))
+    }
+
+    /// The fields of that value.
+    pub(crate) fn fields_of(&self, mut row: Vec<Value>) -> Vec<Value> {
         if let Some(fields) = &self.fields {
             let field = |(column, mask): &(usize, Option<Mask>)| {
                 let value = row.get_mut(*column).map(std::mem::take).unwrap_or_default();
@@ -53,7 +93,7 @@ impl Table {
             };
             row = fields.iter().map(field).collect();
         }
-        Value::structure(Arc::clone(&self.value_schema), row)
+        row
     }
 
     /// Identifies a row by the values of its primary key, whether it comes from a query or from the binlog.

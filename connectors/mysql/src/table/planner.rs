@@ -106,6 +106,7 @@ impl Planner {
             fields: (!is_unchanged).then_some(fields),
             value_schema,
             envelope_schema: Arc::new(envelope),
+            templates: Default::default(),
         })
     }
 

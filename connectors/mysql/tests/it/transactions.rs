@@ -7,7 +7,6 @@ use crate::{
 
 on_both_servers!(
     a_task_resumes_inside_a_transaction,
-    rolled_back_rows_are_not_emitted,
     xa_transactions_are_emitted_at_their_commit,
     compressed_events_are_read,
 );
@@ -36,6 +35,19 @@ fn a_task_resumes_inside_a_transaction(server: &Server) {
     let numbers: Vec<_> =
         rows.map(|row| (row["after"]["id"].clone(), row["transaction"]["total_order"].clone())).collect();
     assert!(numbers == (1..=2501).map(|n| (n.into(), n.into())).collect::<Vec<_>>(), "{} rows", numbers.len());
+}
+
+#[test]
+fn mariadb_logs_rolled_back_rows() {
+    rolled_back_rows_are_not_emitted(&Server::mariadb(&[]));
+}
+
+/// With GTIDs, MySQL rejects the transactions that would do it.
+#[test]
+#[ignore = "MySQL starts slowly"]
+fn mysql_logs_rolled_back_rows() {
+    let server = Server::mysql(&["--gtid-mode=OFF", "--enforce-gtid-consistency=OFF"]);
+    server.iter().for_each(rolled_back_rows_are_not_emitted);
 }
 
 fn rolled_back_rows_are_not_emitted(server: &Server) {
