@@ -9,8 +9,20 @@ from collections.abc import Callable
 from typing import Any
 
 import postgres_bench
-from measure import AT_LEAST_ONCE, Peer, connect, cpu_seconds, daemon, figure, fresh, levada, memory_mb
+from measure import (
+    AT_LEAST_ONCE,
+    Peer,
+    connect,
+    cpu_seconds,
+    daemon,
+    figure,
+    fresh,
+    levada,
+    memory_mb,
+)
 
+# Importing `measure` has put these on the path.
+# isort: split
 import admin
 import mariadb
 

@@ -23,6 +23,8 @@ use std::time::Duration;
 
 /// The interval between attempts to read a table that is locked, or that was replaced after the view began.
 const RETRY: Duration = Duration::from_secs(2);
+/// The interval between attempts to open the view of a snapshot. Each one may block the application's writes while it waits.
+const VIEW_RETRY: Duration = Duration::from_secs(30);
 /// A lock timeout, a deadlock, and a table that is newer than the view.
 const RETRIED_CODES: [u16; 3] = [1205, 1213, 1412];
 /// The maximum number of keys in a chunk of a repair.
@@ -259,6 +261,7 @@ impl Reads {
         if !is_retried && (is_initial || error.kind() == ErrorKind::Retriable) {
             return Err(error);
         }
+        let interval = if matches!(self.state, State::OpeningSnapshot { .. }) { VIEW_RETRY } else { RETRY };
         let given_up = |what: &str, table: &str| format!("the {what} of table {table} is aborted: {error}");
         match std::mem::take(&mut self.state) {
             State::Snapshot(mut snapshot) => {
@@ -280,7 +283,7 @@ impl Reads {
             _ => return Err(error),
         }
         if is_retried {
-            self.retry_at = now.elapsed + RETRY;
+            self.retry_at = now.elapsed + interval;
             self.set_delay(Some(format!("a snapshot waits, and is tried again: {error}")), capture);
         }
         capture.commands.extend([Command::Read(ReadCommand::CloseView), Command::Deliver]);

@@ -15,7 +15,7 @@ use std::{collections::BTreeMap, time::Duration};
 /// The interval at which an idle server reports its position.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 /// A session must outlast a paused task, and a snapshot in another session.
-const PATIENCE: &str = "SET SESSION wait_timeout = 604800, net_write_timeout = 604800";
+const LONG_TIMEOUTS: &str = "SET SESSION wait_timeout = 604800, net_write_timeout = 604800";
 const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', 'binlog_format', 'binlog_row_image', \
     'binlog_row_metadata', 'gtid_mode', 'log_slave_updates', 'log_replica_updates', 'lower_case_table_names')";
 
@@ -75,7 +75,7 @@ impl Server {
 /// A session, and the identity of its server.
 async fn connect(options: &ConnectOptions) -> Result<(Session, Str)> {
     let mut session = Box::pin(Session::connect(options)).await.during("connecting")?;
-    session.execute(PATIENCE).await.during("setting up a session")?;
+    session.execute(LONG_TIMEOUTS).await.during("setting up a session")?;
     let sql = if session.server().flavor == Flavor::MySql { "SELECT @@server_uuid" } else { "SELECT @@server_id" };
     let rows = session.query(sql).await.during("identifying the server")?;
     let identity = rows.first().and_then(|row| row.text(0)).unwrap_or_default().into();
