@@ -1,5 +1,4 @@
-//! The records of a batch, decompressed piece by piece as they are read. The whole decompressed batch is never in
-//! memory at once.
+//! The records of a batch, decompressed piece by piece as they are read. A large batch is never in memory as a whole.
 
 use std::fmt;
 use std::io::Read;
@@ -13,6 +12,19 @@ use super::{Batch, BatchHeader, Compression, Record, RecordError, RecordRef};
 
 /// The number of bytes that are decompressed at a time.
 const PIECE: usize = 128 << 10;
+
+/// The size up to which a zstd batch that declares its size is one piece.
+const WHOLE: usize = 2 << 20;
+
+/// Decompresses a small zstd batch in one call. A streaming decoder would write each byte into its window first, and then copy
+/// it. Any other batch, including a damaged one, is left to that decoder.
+fn whole_zstd(input: &[u8]) -> Option<Bytes> {
+    let size = zstd::zstd_safe::get_frame_content_size(input).ok()??;
+    let size = usize::try_from(size).ok().filter(|size| *size <= WHOLE)?;
+    let mut piece = Vec::with_capacity(size);
+    zstd::zstd_safe::decompress(&mut piece, input).ok()?;
+    Some(piece.into())
+}
 
 /// The records of one batch, with absolute offsets and timestamps. Records of an uncompressed batch share the batch's
 /// memory. Records of a compressed batch share the decompressed piece that contains them.
@@ -37,6 +49,7 @@ impl RecordStream {
     pub fn new(batch: &Batch, record_limit: usize) -> Result<Self, RecordError> {
         let (piece, rest, record_limit) = match batch.header.compression()? {
             Compression::None => (batch.records.clone(), None, usize::MAX),
+            Compression::Zstd if let Some(piece) = whole_zstd(&batch.records) => (piece, None, record_limit),
             codec => (Bytes::new(), Some(decoder(codec, batch.records.clone(), record_limit)?), record_limit),
         };
         Ok(Self { header: batch.header, piece, position: 0, rest, next: 0, record_limit })
