@@ -2,7 +2,7 @@
 
 use crate::{
     Config, ConnectorContext, ConnectorError, ConnectorInfo, OffsetChange, OutputRecord, OutputTopic, PlannedWrite,
-    PreviewLimits, Problem, Progress, Result, SinkRecord,
+    PreviewLimits, Problem, Progress, Projection, Result, SinkRecord,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -226,6 +226,12 @@ pub trait SinkTask: Send {
     /// before `close`. Such a task is never suspended. Called once, after `start`.
     fn idle_put_interval(&self) -> Option<Duration> {
         None
+    }
+
+    /// The parts of a record that the task reads, so that the runtime can skip the others. Called once, after `start`. The
+    /// runtime asks only the tasks of connectors that are linked into it.
+    fn projection(&self) -> Projection {
+        Projection::ALL
     }
 
     /// Whether calls may come from different threads, one at a time. The runtime can then convert the next batch during a `put`, and

@@ -24,7 +24,7 @@ pub use dry_run::{Unregistered, create_dry_run};
 pub use error::ConvertError;
 pub(crate) use json::DecimalFormat;
 pub use json::JsonConverter;
-pub use levada_formats::row_program::RowEncoder;
+pub use levada_formats::{picker::Picker, row_program::RowEncoder};
 pub use levada_java::values::SchemaAndValue;
 pub use plugin::{PluginConverter, RecordPart, raw_headers, serialized_bytes, serialized_header, serialized_value};
 pub(crate) use primitive::{PrimitiveConverter, PrimitiveKind};
@@ -74,6 +74,12 @@ pub trait Converter: Send + Sync {
         self.to_connect(topic, bytes)
     }
 
+    /// A faster reader for the keys or values of one batch of `topic`, if the converter has one.
+    fn batch_reader<'a>(&'a self, topic: &'a str, picker: Picker<'a>) -> Option<Box<dyn BatchReader + 'a>> {
+        let _ = (topic, picker);
+        None
+    }
+
     /// The header that must accompany the bytes from [`Converter::from_connect`]. Most converters have none.
     fn header(
         &self,
@@ -95,6 +101,14 @@ pub trait Converter: Send + Sync {
     fn as_plugin(&self) -> Option<&PluginConverter> {
         None
     }
+}
+
+/// The fast path of [`Converter::to_connect_with`]. It remembers the last schema, so that a record with the same one takes no
+/// lock, and it never waits.
+pub trait BatchReader {
+    /// Deserializes a value, in which the parts that are not picked may be null. Returns `None` for an unknown schema, for
+    /// unusual input and for every error; the caller then asks the converter itself.
+    fn read(&mut self, headers: &[RawHeader], bytes: &Bytes) -> Option<SchemaAndValue>;
 }
 
 /// Converts headers. Shared by all tasks of a connector.

@@ -7,7 +7,7 @@ use crate::{
     unavailable::inherit,
 };
 use levada_connector_api::{
-    Config, ConnectorError, Result,
+    Config, ConnectorError, Projection, Result,
     abi::stage::{Stage, StageClass, StageKind},
 };
 
@@ -142,6 +142,15 @@ impl<R: ConnectRecord> Transform<R> for Guarded<R> {
 
     fn class(&self) -> &str {
         self.inner.class()
+    }
+
+    fn projection(&self, later: &Projection) -> Projection {
+        match self.predicate {
+            Predicate::Cel(..) => Projection::ALL,
+            Predicate::HasHeaderKey(_) | Predicate::RecordIsTombstone | Predicate::TopicNameMatches(_) => {
+                self.inner.projection(later).union(later)
+            }
+        }
     }
 }
 

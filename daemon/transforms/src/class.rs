@@ -5,7 +5,7 @@ use super::{
     unavailable::{self, Placeholder},
 };
 use levada_connector_api::{
-    Config, ConfigDef, ConnectorConfig, ConnectorError, Result, SinkRecord, SourceRecord, config::KeyError,
+    Config, ConfigDef, ConnectorConfig, ConnectorError, Projection, Result, SinkRecord, SourceRecord, config::KeyError,
 };
 use std::sync::Arc;
 
@@ -85,6 +85,10 @@ impl<T: Plugin, R: ConnectRecord> Transform<R> for Instance<T> {
 
     fn class(&self) -> &str {
         self.class
+    }
+
+    fn projection(&self, later: &Projection) -> Projection {
+        self.inner.projection(later)
     }
 }
 

@@ -39,7 +39,7 @@ pub use class::{Class, below};
 pub use expression::{Condition, ExpressionError, RecordView};
 pub(crate) use record::{ConnectRecord, Part};
 
-use levada_connector_api::{ConnectorConfig, Result, config::KeyError};
+use levada_connector_api::{ConnectorConfig, Projection, Result, config::KeyError};
 use std::sync::Arc;
 use unavailable::Placeholder;
 
@@ -56,6 +56,11 @@ pub trait Transform<R>: Send {
 
     /// Class name, for error reports.
     fn class(&self) -> &str;
+
+    /// The parts of a record that are read by this transform, or by its successors, which read `later` of its result.
+    fn projection(&self, _later: &Projection) -> Projection {
+        Projection::ALL
+    }
 
     /// The link's batch interface, if its transform or predicate comes from a plugin.
     fn as_batch_link(&mut self) -> Option<&mut BatchLink<R>> {
@@ -91,6 +96,11 @@ trait Plugin: Sized + Send + 'static {
 
     /// Gives the connector's placeholder for [unavailable] values to a transform that handles them itself.
     fn set_placeholder(&mut self, _: &Arc<Placeholder>) {}
+
+    /// See [`Transform::projection`].
+    fn projection(&self, _later: &Projection) -> Projection {
+        Projection::ALL
+    }
 
     /// See [`Transform::apply`].
     fn apply<R: ConnectRecord>(&mut self, record: R) -> Result<Option<R>>;

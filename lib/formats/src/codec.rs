@@ -23,6 +23,12 @@ pub trait FormatWriter: Send {
     /// Encodes the next value, and appends any finished output to `out`.
     fn write(&mut self, schema: Option<&Arc<Schema>>, value: &Value, out: &mut Vec<u8>) -> Result<()>;
 
+    /// As [`Self::write`], for values that are already split into columns.
+    #[cfg(feature = "parquet")]
+    fn write_rows(&mut self, _rows: &crate::ParquetRows, _out: &mut Vec<u8>) -> Result<()> {
+        Err(FormatError::file("only Parquet files are written from columns"))
+    }
+
     /// Appends the end of the file.
     fn finish(&mut self, out: &mut Vec<u8>) -> Result<()>;
 

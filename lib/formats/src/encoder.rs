@@ -85,16 +85,31 @@ impl FileEncoder {
     /// Encodes the next value, and appends any finished output to `out`. A [`crate::FormatError::Record`] leaves the file as
     /// it was before that value.
     pub fn write(&mut self, schema: Option<&Arc<Schema>>, value: &Value, out: &mut Vec<u8>) -> Result<()> {
+        self.encode(1, out, |writer, out| writer.write(schema, value, out))
+    }
+
+    /// As [`Self::write`], for the next values of a Parquet file.
+    #[cfg(feature = "parquet")]
+    pub fn write_rows(&mut self, rows: &crate::ParquetRows, out: &mut Vec<u8>) -> Result<()> {
+        self.encode(rows.count() as u64, out, |writer, out| writer.write_rows(rows, out))
+    }
+
+    fn encode(
+        &mut self,
+        values: u64,
+        out: &mut Vec<u8>,
+        write: impl FnOnce(&mut dyn FormatWriter, &mut Vec<u8>) -> Result<()>,
+    ) -> Result<()> {
         if self.compressor.is_none() {
-            self.writer.write(schema, value, out)?;
+            write(&mut *self.writer, out)?;
         } else {
-            self.writer.write(schema, value, &mut self.plain)?;
+            write(&mut *self.writer, &mut self.plain)?;
             if self.plain.len() >= BLOCK {
                 self.compressor.write(&self.plain, out)?;
                 self.plain.clear();
             }
         }
-        self.written += 1;
+        self.written += values;
         Ok(())
     }
 

@@ -22,6 +22,7 @@ pub mod limits;
 mod native_type;
 #[cfg(feature = "parquet")]
 mod parquet;
+pub mod picker;
 mod read;
 mod read_limits;
 pub mod row_program;
@@ -42,8 +43,8 @@ pub use json::{DecimalFormat, JsonOptions, write_json};
 pub use native_type::{Clock, NESTED_JSON, NativeType, TimeUnit, is_json};
 #[cfg(feature = "parquet")]
 pub use parquet::{
-    ByteValues, ParquetCodec, ParquetOptions, ParquetReader, Unsigned64, check_parquet_pages, parquet_footer,
-    without_panic,
+    ByteValues, ParquetCodec, ParquetColumns, ParquetOptions, ParquetReader, ParquetRows, Unsigned64,
+    check_parquet_pages, is_sample_distinct, parquet_footer, without_panic,
 };
 pub use read::{ReadFormat, detected, value_of};
 pub use read_limits::{MAX_COLUMNS, ReadLimits, ValueSize, XZ_MEMORY_KIB};

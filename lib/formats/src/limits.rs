@@ -90,8 +90,15 @@ impl ValueCount {
         self.add(owned_values(value)).map(|()| value.clone())
     }
 
+    /// The values so far.
     #[inline]
-    pub(crate) fn add(&self, values: usize) -> Result<(), LimitError> {
+    pub fn total(&self) -> usize {
+        self.0.get()
+    }
+
+    /// Counts values.
+    #[inline]
+    pub fn add(&self, values: usize) -> Result<(), LimitError> {
         self.0.set(self.0.get().saturating_add(values));
         if self.0.get() > MAX_VALUES { Err(LimitError::Values) } else { Ok(()) }
     }

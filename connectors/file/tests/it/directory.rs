@@ -354,3 +354,41 @@ fn csv_files_have_a_header() {
     let file = ("topics/t/partition=0/t+0+0000000000.csv".to_owned(), b"id,name\n7,\"a, b\"\n".to_vec());
     assert_eq!(files(&world.path("out")), [file]);
 }
+
+/// With the least memory, a file of 1 MB is buffered as columns. With much memory it stays a list of records.
+#[test]
+fn a_parquet_file_that_is_buffered_as_columns_has_the_same_bytes_and_errors() {
+    let at = Schema::new(SchemaType::Int64).named("io.debezium.time.MicroTimestamp");
+    let schema =
+        Arc::new(Schema::structure([("name", Arc::new(Schema::new(SchemaType::String))), ("at", Arc::new(at))]));
+    let row = |offset: i64| {
+        // The first file has no bad record, the second has one after it has become large, and the third before.
+        let at = if matches!(offset, 11_500 | 12_001) { Value::Null } else { Value::Int64(offset * 7919 % 1000) };
+        let value = Value::structure(Arc::clone(&schema), vec![Value::string(format!("{offset:<100}")), at]);
+        SinkRecord { value_schema: Some(Arc::clone(&schema)), ..record("t", 0, offset, value) }
+    };
+    let records: Vec<_> = (0..18_000).map(row).collect();
+    let written = |memory: &str, native: &str| {
+        let (world, mut group) = (World::new(), GroupOffsets::new());
+        let keys = [
+            ("format.class", "ParquetFormat"),
+            ("flush.size", "6000"),
+            ("buffer.memory.bytes", memory),
+            ("native.types", native),
+        ];
+        let mut run = start(&world, &group, &keys);
+        run.context.tolerate_errors();
+        records.chunks(700).for_each(|batch| run.put(batch).unwrap());
+        commit_until(&mut run, &mut group, 18_000);
+        let mut reported: Vec<_> =
+            run.context.reported().into_iter().map(|(record, error)| (record.offset, error)).collect();
+        reported.sort();
+        run.stop();
+        (files(&world.path("out")), reported)
+    };
+    for native in ["false", "true"] {
+        let (columns, records) = (written("16777216", native), written("1073741824", native));
+        assert_eq!((columns.0.len(), columns.1.len(), &columns.1), (3, 2, &records.1));
+        assert!(columns.0 == records.0, "native.types={native}");
+    }
+}

@@ -1,24 +1,69 @@
-//! Buffers the records of a file: the newer ones in memory, and the older ones on disk.
+//! Buffers the records of a file: the newer ones in memory and the older ones on disk, or else as columns.
 
-use super::spill::{Extent, Spill};
+use super::{
+    columnar::Columnar,
+    spill::{Extent, Spill},
+};
 use levada_connector_api::{Bytes, ConnectorError, Result, SinkRecord, Value, abi::batch};
-use std::mem;
+use levada_formats::ParquetRows;
+use std::{borrow::Cow, mem};
 
-/// Records in order.
+/// Records in order: those in columns, then those on disk, then those in memory.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
+    /// Takes the next records, until it rejects one.
+    columnar: Option<Box<Columnar>>,
+    columns: Vec<ParquetRows>,
     spilled: Vec<Extent>,
     records: Vec<SinkRecord>,
     bytes: usize,
 }
 
+/// Consecutive records of a batch.
+pub(super) enum Chunk {
+    Columns(Vec<ParquetRows>),
+    Records(Vec<SinkRecord>),
+}
+
 impl Batch {
     /// Adds a record and returns its memory use.
-    pub(super) fn push(&mut self, record: SinkRecord) -> usize {
-        let bytes = weight(&record);
+    pub(super) fn push(&mut self, record: Cow<'_, SinkRecord>) -> usize {
+        let bytes = self.columnar.as_mut().and_then(|columnar| columnar.push(&record)).unwrap_or_else(|| {
+            // The writer thread reports a record that does not fit, so it gets the rest of the file as records.
+            if let Some(mut columnar) = self.columnar.take() {
+                self.columns.extend(columnar.take());
+            }
+            weight(self.records.push_mut(record.into_owned()))
+        });
         self.bytes += bytes;
-        self.records.push(record);
         bytes
+    }
+
+    /// Whether records are split into columns.
+    pub(super) fn is_columnar(&self) -> bool {
+        self.columnar.is_some()
+    }
+
+    /// Whether any records are on disk.
+    pub(super) fn has_spilled(&self) -> bool {
+        !self.spilled.is_empty()
+    }
+
+    /// Splits the records into columns, now and from now on. They must be all records of the file, and must be in memory.
+    /// Columns cannot be spilled.
+    pub(super) fn start_columns(&mut self, columnar: Columnar) {
+        (self.columnar, self.bytes) = (Some(Box::new(columnar)), 0);
+        for record in mem::take(&mut self.records) {
+            self.push(Cow::Owned(record));
+        }
+    }
+
+    /// Removes the records so far.
+    pub(super) fn take(&mut self) -> Self {
+        let mut taken = mem::take(self);
+        self.columnar = taken.columnar.take();
+        taken.columns.extend(self.columnar.iter_mut().flat_map(|columnar| columnar.take()));
+        taken
     }
 
     /// Bytes in memory.
@@ -49,15 +94,18 @@ impl Batch {
         Ok(Some(mem::take(&mut self.bytes)))
     }
 
-    /// Passes the records to `take` in order, one chunk at a time.
-    pub(super) fn each(self, mut take: impl FnMut(Vec<SinkRecord>) -> Result<()>) -> Result<()> {
+    /// Passes the records of a [taken](Self::take) batch to `take` in order, one chunk at a time.
+    pub(super) fn each(self, mut take: impl FnMut(Chunk) -> Result<()>) -> Result<()> {
+        if !self.columns.is_empty() {
+            take(Chunk::Columns(self.columns))?;
+        }
         for extent in self.spilled {
             let bytes = extent.read().map_err(|cause| {
                 ConnectorError::fatal(format!("records that waited on disk can't be read: {cause}"))
             })?;
-            take(batch::read_sink(Bytes::from(bytes))?)?;
+            take(Chunk::Records(batch::read_sink(Bytes::from(bytes))?))?;
         }
-        if self.records.is_empty() { Ok(()) } else { take(self.records) }
+        if self.records.is_empty() { Ok(()) } else { take(Chunk::Records(self.records)) }
     }
 }
 
@@ -92,20 +140,21 @@ mod tests {
         let mut spill = Spill::new(home.path().to_owned(), 1 << 20);
         let mut batch = Batch::default();
         for offset in 0..10 {
-            batch.push(record("t", 0, offset, Value::Int64(offset)));
+            batch.push(Cow::Owned(record("t", 0, offset, Value::Int64(offset))));
             if offset % 3 == 0 {
                 assert!(batch.spill(&mut spill).unwrap().unwrap() > 0);
             }
         }
         let mut offsets = Vec::new();
-        let taken = batch.each(|records| {
+        let taken = batch.each(|chunk| {
+            let Chunk::Records(records) = chunk else { panic!("no columns were started") };
             offsets.extend(records.iter().map(|record| record.offset));
             Ok(())
         });
         taken.unwrap();
         assert_eq!(offsets, (0..10).collect::<Vec<_>>());
         let mut full = Batch::default();
-        full.push(record("t", 0, 0, Value::Int64(1)));
+        full.push(Cow::Owned(record("t", 0, 0, Value::Int64(1))));
         assert!(full.spill(&mut Spill::new(home.path().to_owned(), 1)).unwrap().is_none() && full.bytes() > 0);
     }
 }

@@ -14,11 +14,14 @@
 //! step 1. A task that has lost its partitions cannot do step 1, so it never completes a file that the new owner does
 //! not know about.
 //!
+//! A large Parquet file is buffered as columns instead ([`columnar`]), and streamed to its writer thread.
+//!
 //! Invariants: an offset is committed only after all files before it are complete (invariant 7); memory and disk are bounded
 //! whatever the number of open files (invariant 9).
 
 mod batch;
 mod boundary;
+mod columnar;
 mod compatibility;
 mod confine;
 mod content;

@@ -11,6 +11,7 @@ use super::{
 use levada_connector_api::{Committed, Schema, SinkRecord, TopicPartition};
 use levada_formats::Result;
 use std::{
+    borrow::Cow,
     collections::{HashMap, VecDeque},
     mem,
     sync::{
@@ -99,12 +100,13 @@ pub(super) struct Partition {
 /// The open files.
 #[derive(Debug, Default)]
 struct Open {
-    files: HashMap<(Arc<str>, u32), OpenFile>,
-    /// Maps each file's id to its key in `files`.
-    keys: HashMap<u64, (Arc<str>, u32)>,
-    /// The generation of each path's file. It increases when a record's schema does not fit the file and a planned
-    /// boundary prevents closing it.
-    generations: HashMap<Arc<str>, u32>,
+    /// In the order of their ids.
+    files: Vec<OpenFile>,
+    /// The index of each path's latest file. A path gets an additional file when a record's schema does not fit the file and
+    /// a planned boundary prevents closing it.
+    latest: HashMap<Arc<str>, usize>,
+    /// The path and the file of the last record, which most records share.
+    last: Option<(Arc<str>, usize)>,
     records: u64,
     start: i64,
     /// The offset after the last record.
@@ -115,6 +117,16 @@ struct Open {
     began: i64,
     path: Option<Arc<str>>,
     clock: Vec<(i64, i64)>,
+}
+
+impl Open {
+    /// The index of a path's latest file.
+    fn find(&self, path: &Arc<str>) -> Option<usize> {
+        match &self.last {
+            Some((known, index)) if known == path => Some(*index),
+            _ => self.latest.get(path).copied(),
+        }
+    }
 }
 
 /// The result of adding a record.
@@ -146,14 +158,14 @@ impl Partition {
 
     /// Open files.
     pub(crate) fn open_files(&mut self) -> impl Iterator<Item = &mut OpenFile> {
-        self.open.files.values_mut()
+        self.open.files.iter_mut()
     }
 
     /// The file with this id, unless it was passed to a writer thread.
     pub(super) fn file(&mut self, id: u64) -> Option<&mut OpenFile> {
-        match self.open.keys.get(&id) {
-            Some(key) => self.open.files.get_mut(key),
-            None => self.closed.iter_mut().flat_map(|closed| &mut closed.files).find(|file| file.id == id),
+        match self.open.files.binary_search_by_key(&id, |file| file.id) {
+            Ok(index) => self.open.files.get_mut(index),
+            Err(_) => self.closed.iter_mut().flat_map(|closed| &mut closed.files).find(|file| file.id == id),
         }
     }
 
@@ -164,7 +176,7 @@ impl Partition {
 
     /// All remaining files, when the task gives up the partition.
     pub(crate) fn into_files(self) -> impl Iterator<Item = OpenFile> {
-        self.closed.into_iter().flat_map(|closed| closed.files).chain(self.open.files.into_values())
+        self.closed.into_iter().flat_map(|closed| closed.files).chain(self.open.files)
     }
 
     /// Adds a record. `now` is the wall-clock time in milliseconds since the epoch. `tombstone` is the path for a null
@@ -172,7 +184,7 @@ impl Partition {
     pub(super) fn put(
         &mut self,
         settings: &Settings,
-        mut record: SinkRecord,
+        mut record: Cow<'_, SinkRecord>,
         tombstone: Option<&str>,
         now: i64,
         id: &mut u64,
@@ -189,26 +201,25 @@ impl Partition {
         if self.plan.is_empty() && self.closes(&settings.rotation, &placed) {
             self.close_open(offset);
         }
-        let mut generation = self.open.generations.get(&placed.path).copied().unwrap_or(0);
-        if let Some(file) = self.open.files.get(&(Arc::clone(&placed.path), generation)) {
+        let mut index = self.open.find(&placed.path);
+        if let Some(file) = index.and_then(|index| self.open.files.get(index)) {
             match fit(settings, file, &record) {
                 Fit::Same => {}
                 Fit::Projected(value) => {
+                    let record = record.to_mut();
                     record.value = value;
                     record.value_schema.clone_from(&file.schema);
                 }
-                Fit::Other if self.plan.is_empty() => {
-                    self.close_open(offset);
-                    generation = 0;
-                }
-                // Files may be closed only at the pending planned boundary, so start an additional file instead.
                 Fit::Other => {
-                    generation += 1;
-                    self.open.generations.insert(Arc::clone(&placed.path), generation);
+                    index = None;
+                    // Files may be closed only at a pending planned boundary. Until then, the path gets an additional file.
+                    if self.plan.is_empty() {
+                        self.close_open(offset);
+                    }
                 }
             }
         }
-        let bytes = self.add(settings, record, &placed, generation, (clock, now), tombstone.is_some(), id);
+        let bytes = self.add(settings, record, &placed, index, (clock, now), tombstone.is_some(), id);
         if self.plan.is_empty() && settings.rotation.records.is_some_and(|max| self.open.records >= max) {
             self.close_open(offset + 1);
         }
@@ -219,9 +230,9 @@ impl Partition {
     fn add(
         &mut self,
         settings: &Settings,
-        record: SinkRecord,
+        record: Cow<'_, SinkRecord>,
         placed: &Placed,
-        generation: u32,
+        index: Option<usize>,
         (clock, now): (i64, i64),
         tombstones: bool,
         id: &mut u64,
@@ -236,18 +247,18 @@ impl Partition {
             open.clock.push((offset, clock));
         }
         let late = settings.rotation.append_late && placed.time.is_some_and(|time| open.first_time > Some(time));
-        if !late || open.path.is_none() {
+        if open.path.as_ref().is_none_or(|path| !late && *path != placed.path) {
             open.path = Some(Arc::clone(&placed.path));
         }
         (open.records, open.end) = (open.records + 1, offset + 1);
         let (layout, start) = (&self.layout, open.start);
-        let file = open.files.entry((Arc::clone(&placed.path), generation)).or_insert_with(|| {
+        let index = index.unwrap_or_else(|| {
             *id += 1;
-            open.keys.insert(*id, (Arc::clone(&placed.path), generation));
+            let is_first = open.latest.insert(Arc::clone(&placed.path), open.files.len()).is_none();
             // In a name template, the start offset is that of all open files of the partition, unless each key has its
             // own file.
-            let start = if generation == 0 && layout.names_partition_start() { start } else { offset };
-            OpenFile {
+            let start = if is_first && layout.names_partition_start() { start } else { offset };
+            open.files.push(OpenFile {
                 id: *id,
                 name: layout.name(&record, &placed.path, start, clock),
                 tombstones,
@@ -262,8 +273,13 @@ impl Partition {
                 topic: Arc::clone(&record.topic),
                 schema: record.value_schema.clone(),
                 key_schema: record.key_schema.clone(),
-            }
+            });
+            open.files.len() - 1
         });
+        if open.last.as_ref().is_none_or(|(_, last)| *last != index) {
+            open.last = Some((Arc::clone(&placed.path), index));
+        }
+        let file = &mut open.files[index];
         if !file.has_key && !record.key.is_null() {
             file.has_key = true;
             file.key_schema.clone_from(&record.key_schema);
@@ -287,7 +303,7 @@ impl Partition {
             return false;
         }
         let changed = open.path.as_ref() != Some(&placed.path);
-        let is_new = || !open.files.contains_key(&(Arc::clone(&placed.path), 0));
+        let is_new = || open.find(&placed.path).is_none();
         let full = rotation.max_open.is_some_and(|max| open.files.len() >= max && is_new());
         let clocks = changed && self.layout.uses_clock() && open.clock.len() >= MAX_CLOCKS;
         let by_time = match (rotation.interval_ms, placed.time, open.first_time) {
@@ -328,7 +344,7 @@ impl Partition {
     pub(super) fn reach(&mut self, offset: i64) {
         while let Some(boundary) = self.plan.front().filter(|boundary| boundary.end <= offset).cloned() {
             self.plan.pop_front();
-            let files = mem::take(&mut self.open).files.into_values().collect::<Vec<_>>();
+            let files = mem::take(&mut self.open).files;
             // The boundary is committed already.
             let left = Arc::new(AtomicUsize::new(files.len()));
             self.closed.push_back(Closed { boundary, files, stage: Stage::Released(left) });
@@ -338,8 +354,7 @@ impl Partition {
     fn close_open(&mut self, end: i64) {
         let open = mem::take(&mut self.open);
         let boundary = Boundary { end, clock: open.clock };
-        let files = open.files.into_values().collect();
-        self.closed.push_back(Closed { boundary, files, stage: Stage::Decided });
+        self.closed.push_back(Closed { boundary, files: open.files, stage: Stage::Decided });
     }
 
     /// Whether a boundary or a complete file is waiting for a commit.

@@ -1,8 +1,9 @@
 //! A storage sink's settings, independent of its key names and its target.
 
-use super::{Compatibility, Content, NativeTypes};
+use super::{Compatibility, Content, Field, NativeTypes};
 use crate::{
     TypingRule,
+    native::Rewriter,
     partition::{Partitioner, Zone},
     template::NameTemplate,
 };
@@ -133,4 +134,25 @@ pub struct Settings {
     pub spill_directory: PathBuf,
     /// The number of writer threads.
     pub threads: usize,
+}
+
+impl Settings {
+    /// The rewriter for a kind of file. Files of raw keys or values have no types to convert.
+    pub(super) fn rewriter(&self, FileKind { format, content, .. }: &FileKind) -> Option<Rewriter> {
+        if matches!((format, content), (Format::Bytes { .. }, Content::Key | Content::Value)) {
+            return None;
+        }
+        Rewriter::new(self.native_types?, format, content.has(Field::Key), content.has(Field::Value))
+    }
+
+    /// The buffered bytes from which a file may be streamed to its encoder.
+    pub(super) fn stream_bytes(&self) -> usize {
+        self.memory / 16
+    }
+
+    /// Whether a file or its name depends on the records' keys.
+    pub(super) fn reads_keys(&self) -> bool {
+        self.kinds.iter().any(|kind| kind.content.has(Field::Key))
+            || matches!(&self.layout, Layout::Template { template, .. } if template.has_key())
+    }
 }

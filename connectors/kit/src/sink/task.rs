@@ -4,15 +4,17 @@ pub(super) mod preview;
 
 use super::{
     Nulls, Settings, Target,
+    columnar::Columnar,
     partition::Partition,
     spill::Spill,
     writers::{WriterContext, Writers},
 };
 use levada_connector_api::{
-    Committed, Config, ConnectorError, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
+    Committed, Config, ConnectorError, Projection, Result, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
 };
 use levada_formats::{Datum, Typing};
 use std::{
+    borrow::Cow,
     cmp::Reverse,
     collections::HashMap,
     sync::{
@@ -26,6 +28,9 @@ use std::{
 const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest wait for files when the task stops. Files that are still incomplete are written again later.
 const LAST_WAIT: Duration = Duration::from_secs(10);
+
+/// The open files that are passed to the writer threads as they grow. Each needs its own encoder.
+const MAX_STREAMS: usize = 4;
 
 /// Parses a configuration and opens the target. The flag is set when the task stops, which must end all waits.
 pub(crate) type Begin = Box<dyn Fn(&Config, Arc<AtomicBool>) -> Result<(Settings, Box<dyn Target>)> + Send>;
@@ -112,9 +117,10 @@ impl SinkTask for FilesTask {
         running.enforce_memory_limit()?;
         let now = now();
         running.tick(now);
-        for record in records {
-            running.take(record, now)?;
+        for records in records.chunk_by(|a, b| a.partition == b.partition && a.original_topic() == b.original_topic()) {
+            running.take(records, now)?;
         }
+        running.stream_columns();
         // These records are already accepted, so ignore an error here. It recurs before the next records are accepted.
         let _ = running.enforce_memory_limit();
         running.release();
@@ -156,6 +162,11 @@ impl SinkTask for FilesTask {
         Ok(())
     }
 
+    fn projection(&self) -> Projection {
+        let reads_keys = self.running.as_ref().is_none_or(|running| running.settings.reads_keys());
+        if reads_keys { Projection::ALL } else { Projection::ALL.without_key() }
+    }
+
     fn is_movable(&self) -> bool {
         true
     }
@@ -182,53 +193,58 @@ impl SinkTask for FilesTask {
 }
 
 impl Running {
-    fn take(&mut self, record: &SinkRecord, now: i64) -> Result<()> {
-        let place = TopicPartition { topic: Arc::clone(record.original_topic()), partition: record.partition };
+    /// Takes records of one topic partition.
+    fn take(&mut self, records: &[SinkRecord], now: i64) -> Result<()> {
+        let Some(first) = records.first() else { return Ok(()) };
+        let place = TopicPartition { topic: Arc::clone(first.original_topic()), partition: first.partition };
         let Some(partition) = self.partitions.get_mut(&place) else {
             let text = format!("a record of {}-{} came, which the task does not own", place.topic, place.partition);
             return Err(ConnectorError::fatal(text));
         };
-        let mut tombstone = None;
-        if record.value.is_null() {
-            match &self.settings.nulls {
-                Nulls::Keep => {}
-                Nulls::Write(path) => tombstone = Some(path.as_str()),
-                Nulls::Ignore(reported) => {
-                    if *reported {
-                        // The record is skipped even without error tolerance or a dead letter queue.
-                        let _ = self.context.report(record, ConnectorError::data("the record has a null value"));
+        records.iter().try_for_each(|record| {
+            let mut tombstone = None;
+            if record.value.is_null() {
+                match &self.settings.nulls {
+                    Nulls::Keep => {}
+                    Nulls::Write(path) => tombstone = Some(path.as_str()),
+                    Nulls::Ignore(reported) => {
+                        if *reported {
+                            // The record is skipped even without error tolerance or a dead letter queue.
+                            let _ = self.context.report(record, ConnectorError::data("the record has a null value"));
+                        }
+                        return Ok(());
                     }
-                    return Ok(());
-                }
-                Nulls::Fail => {
-                    let text = format!(
-                        "record {} of {}-{} has a null value; set behavior.on.null.values to ignore or write",
-                        record.offset, place.topic, place.partition
-                    );
-                    return self.context.report(record, ConnectorError::data(text));
-                }
-            }
-        }
-        self.settings.typing.check_applies(std::slice::from_ref(record))?;
-        let taken = match &mut self.typing {
-            Some(typing) if record.value_schema.is_none() && !record.value.is_null() => {
-                match typing.apply(&record.topic, &record.value) {
-                    Ok(typed) => with_value(record, typed),
-                    Err(error) => {
-                        let text = format!("record {} of {}-{}: {error}", record.offset, place.topic, place.partition);
+                    Nulls::Fail => {
+                        let text = format!(
+                            "record {} of {}-{} has a null value; set behavior.on.null.values to ignore or write",
+                            record.offset, place.topic, place.partition
+                        );
                         return self.context.report(record, ConnectorError::data(text));
                     }
                 }
             }
-            _ => record.clone(),
-        };
-        match partition.put(&self.settings, taken, tombstone, now, &mut self.last_file) {
-            Ok(taken) => {
-                self.held = self.held.saturating_add_signed(taken.bytes);
-                Ok(())
+            self.settings.typing.check_applies(std::slice::from_ref(record))?;
+            let taken = match &mut self.typing {
+                Some(typing) if record.value_schema.is_none() && !record.value.is_null() => {
+                    match typing.apply(&record.topic, &record.value) {
+                        Ok(typed) => Cow::Owned(with_value(record, typed)),
+                        Err(error) => {
+                            let text =
+                                format!("record {} of {}-{}: {error}", record.offset, place.topic, place.partition);
+                            return self.context.report(record, ConnectorError::data(text));
+                        }
+                    }
+                }
+                _ => Cow::Borrowed(record),
+            };
+            match partition.put(&self.settings, taken, tombstone, now, &mut self.last_file) {
+                Ok(taken) => {
+                    self.held = self.held.saturating_add_signed(taken.bytes);
+                    Ok(())
+                }
+                Err(error) => self.context.report(record, error.into()),
             }
-            Err(error) => self.context.report(record, error.into()),
-        }
+        })
     }
 
     fn tick(&mut self, now: i64) {
@@ -287,6 +303,37 @@ impl Running {
         Err(ConnectorError::retriable(format!("records wait to be written: {transient_error}")))
     }
 
+    fn free_streams(&mut self) -> usize {
+        let streams = self.partitions.values_mut().flat_map(Partition::open_files).filter(|file| file.streaming);
+        MAX_STREAMS.saturating_sub(streams.count())
+    }
+
+    /// Passes the columns of large Parquet files to their encoders, and switches files that have become large to columns.
+    fn stream_columns(&mut self) {
+        let large = self.settings.stream_bytes();
+        if self.held < large {
+            return;
+        }
+        let mut free = self.free_streams();
+        for file in self.partitions.values_mut().flat_map(Partition::open_files) {
+            let bytes = file.batch.bytes();
+            if bytes < large {
+                continue;
+            }
+            if free > 0
+                && !(file.streaming || file.tombstones || file.batch.has_spilled())
+                && let Some(columnar) = Columnar::new(&self.settings)
+            {
+                free -= 1;
+                file.batch.start_columns(columnar);
+            } else if !file.batch.is_columnar() {
+                continue;
+            }
+            self.writers.stream(file);
+            self.held = self.held.saturating_sub(bytes);
+        }
+    }
+
     /// Keeps buffered records within a quarter of the memory. Another quarter is for records in flight, and the rest is
     /// for the encoders' buffers.
     fn enforce_memory_limit(&mut self) -> Result<()> {
@@ -294,9 +341,7 @@ impl Running {
         if self.held <= max {
             return Ok(());
         }
-        let streams =
-            self.partitions.values_mut().flat_map(Partition::open_files).filter(|file| file.streaming).count();
-        let mut free = 4_usize.saturating_sub(streams);
+        let mut free = self.free_streams();
         let mut files: Vec<_> = Vec::new();
         for partition in self.partitions.values_mut() {
             // `open_files` and `closed_files` both borrow the partition mutably, so they cannot be chained.
@@ -314,7 +359,7 @@ impl Running {
             let Some(file) = partition.file(id) else { continue };
             // Stream a large file to its encoder. Spill small files instead, because each streamed file needs its own
             // encoder.
-            if file.streaming || (free > 0 && bytes >= self.settings.memory / 16 && !latest_only) {
+            if file.streaming || (free > 0 && bytes >= self.settings.stream_bytes() && !latest_only) {
                 free = free.saturating_sub(usize::from(!file.streaming));
                 self.writers.stream(file);
                 self.held = self.held.saturating_sub(bytes);

@@ -4,8 +4,12 @@
 //! same name. Transient errors are retried until the task stops, and are reported in the connector's health meanwhile.
 
 use super::{
-    Content, Field, FileKind, NameRange, NativeTypes, Origin, Output, Range, RetryPolicy, Settings, Target,
-    batch::Batch, content::Rows, partition::OpenFile, pool::Pool, record_keys::KeyWriter,
+    Content, FileKind, NameRange, Origin, Output, Range, RetryPolicy, Settings, Target,
+    batch::{Batch, Chunk},
+    content::Rows,
+    partition::OpenFile,
+    pool::Pool,
+    record_keys::KeyWriter,
 };
 use crate::native::Rewriter;
 use levada_connector_api::{ConnectorError, Problem, Result, SinkRecord, SinkTaskContext};
@@ -165,14 +169,14 @@ impl Writers {
     /// Writes the records that an open file has buffered so far.
     pub(super) fn stream(&self, file: &mut OpenFile) {
         file.streaming = true;
-        let batch = std::mem::take(&mut file.batch);
+        let batch = file.batch.take();
         self.send(file, batch, None);
     }
 
     /// Writes the rest of a file, completes it, and decrements `left`.
     pub(super) fn finish(&self, mut file: OpenFile, left: Arc<AtomicUsize>) {
         let range = Range { last: file.last, count: file.count };
-        let batch = std::mem::take(&mut file.batch);
+        let batch = file.batch.take();
         self.send(&file, batch, Some((range, left)));
     }
 
@@ -229,14 +233,6 @@ struct Worker {
     /// Files that lack records because a write failed. They are never completed (invariant 7).
     broken: HashSet<u64>,
     rows: Rows,
-}
-
-/// The rewriter for a kind of file. Files of raw keys or values have no types to convert.
-fn rewriter(settings: NativeTypes, FileKind { format, content, .. }: &FileKind) -> Option<Rewriter> {
-    if matches!((format, content), (Format::Bytes { .. }, Content::Key | Content::Value)) {
-        return None;
-    }
-    Rewriter::new(settings, format, content.has(Field::Key), content.has(Field::Value))
 }
 
 /// A file that is encoded as its records arrive.
@@ -342,9 +338,14 @@ impl Worker {
         };
         let retry_policy = RetryPolicy { shared: &shared, thread: self.number };
         let bytes = job.batch.bytes();
-        let written = job.batch.each(|records| {
-            for record in &records {
-                self.add(kinds, &mut files, record)?;
+        let written = job.batch.each(|chunk| {
+            match chunk {
+                Chunk::Records(records) => records.iter().try_for_each(|record| self.add(kinds, &mut files, record))?,
+                Chunk::Columns(parts) => {
+                    for rows in parts {
+                        files.iter_mut().try_for_each(|file| file.encoder.write_rows(&rows, &mut file.bytes))?;
+                    }
+                }
             }
             files.iter_mut().try_for_each(|file| file.output.write(&mut file.bytes, &retry_policy))
         });
@@ -369,7 +370,7 @@ impl Worker {
     fn begin(&self, kind: &FileKind, job: &Job) -> Result<Written> {
         let typed_keys = matches!(kind.content, Content::Key) && kind.format.has_one_schema();
         Ok(Written {
-            rewriter: self.shared.settings.native_types.and_then(|native| rewriter(native, kind)),
+            rewriter: self.shared.settings.rewriter(kind),
             keys: typed_keys.then(|| KeyWriter::new(&kind.format, job.nullable_keys)),
             encoder: FileEncoder::new(&kind.format, kind.compression, kind.level)?,
             bytes: Vec::new(),

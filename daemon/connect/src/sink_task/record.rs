@@ -7,12 +7,12 @@ use super::{
     SinkTaskSpec,
     dead_letters::{DeadLetters, Failed as FailedAt},
 };
-use crate::task::{FailedRecord, SharedTaskState, Stage, TaskFailure, Tried, converted, with_retries};
+use crate::task::{CallGuard, FailedRecord, SharedTaskState, Stage, TaskFailure, Tried, converted, with_retries};
 use bytes::Bytes;
 use headers::HeaderReader;
 use levada_bus::{ConsumedRecord, PartitionRecords};
-use levada_connector_api::{ConnectorError, RawHeader, SinkRecord, TopicPartition};
-use levada_converters::{ConvertError, Converter, SchemaAndValue};
+use levada_connector_api::{ConnectorError, Projection, RawHeader, SinkRecord, SinkTask, TopicPartition};
+use levada_converters::{BatchReader, ConvertError, Converter, Picker, SchemaAndValue};
 use levada_transforms::mirror::is_announcement;
 use parking_lot::Mutex;
 use std::{ops::ControlFlow, sync::Arc};
@@ -20,11 +20,32 @@ use std::{ops::ControlFlow, sync::Arc};
 /// The dead letter queue, shared with the task's context.
 pub(super) type SharedDeadLetters = Arc<Mutex<Option<DeadLetters>>>;
 
+/// The records whose transforms are monitored as one call, so that the clock is not read for each.
+const RECORDS_PER_CALL: usize = 64;
+
+/// The parts of a fetched record that the transforms or the started task read.
+pub(super) fn projection(spec: &SinkTaskSpec, task: &dyn SinkTask) -> Projection {
+    // The task's copy of a record becomes its dead letter record if the log no longer has the original.
+    let last = if spec.options.dead_letters.is_some() { Projection::ALL } else { task.projection() };
+    spec.transforms.iter().rfold(last, |later, transform| transform.projection(&later))
+}
+
+/// The state for converting the fetched records of one partition.
+struct Readers<'a> {
+    shared: &'a SharedTaskState,
+    keys: Option<Box<dyn BatchReader + 'a>>,
+    values: Option<Box<dyn BatchReader + 'a>>,
+    headers: HeaderReader,
+    /// Monitors the transforms of consecutive records. It is dropped before any step that may wait.
+    call: Option<CallGuard<'a>>,
+}
+
 /// Converts the records of one partition into `out`, omitting dropped and skipped ones. Returns false if the task is
 /// asked to stop first; then none of the records may count as consumed.
 pub(super) fn convert(
     shared: &SharedTaskState,
     spec: &mut SinkTaskSpec,
+    projection: &Projection,
     dead_letters: &SharedDeadLetters,
     mut fetched: PartitionRecords,
     out: &mut Vec<SinkRecord>,
@@ -38,8 +59,18 @@ pub(super) fn convert(
         return staged::convert(shared, spec, dead_letters, &fetched, out);
     }
     let queued = spec.options.dead_letters.is_some();
-    let mut headers = HeaderReader::default();
-    for record in fetched.records {
+    let (keys, values) = (Arc::clone(&spec.key_converter), Arc::clone(&spec.value_converter));
+    let mut readers = Readers {
+        shared,
+        keys: keys.batch_reader(&fetched.partition.topic, Picker::keys(projection)),
+        values: values.batch_reader(&fetched.partition.topic, Picker::values(projection)),
+        headers: HeaderReader::default(),
+        call: None,
+    };
+    for (index, record) in fetched.records.into_iter().enumerate() {
+        if index.is_multiple_of(RECORDS_PER_CALL) {
+            readers.call = None;
+        }
         // Its bytes are shared, not copied.
         let original = queued.then(|| record.clone());
         if let Some(original) = &original
@@ -54,10 +85,11 @@ pub(super) fn convert(
             original: original.as_ref(),
             dead_letters,
         };
-        let converted = match sink_record(shared, spec, &fetched.partition, record, &mut headers) {
+        let converted = match sink_record(spec, &fetched.partition, record, &mut readers) {
             None => return Ok(false),
             Some(Ok(converted)) => converted,
             Some(Err((stage, class, error))) => {
+                readers.call = None;
                 give_up(shared, spec, stage, &class, &position, &error.into())?;
                 continue;
             }
@@ -65,7 +97,7 @@ pub(super) fn convert(
         if spec.transforms.is_empty() {
             out.push(converted);
         } else {
-            match transform(shared, spec, converted, &position)? {
+            match transform(spec, converted, &position, &mut readers)? {
                 ControlFlow::Continue(converted) => out.extend(converted),
                 ControlFlow::Break(()) => return Ok(false),
             }
@@ -104,17 +136,26 @@ fn value_of(
 
 /// Returns `None` if the task is asked to stop first.
 fn sink_record(
-    shared: &SharedTaskState,
     spec: &SinkTaskSpec,
     partition: &TopicPartition,
     mut record: ConsumedRecord,
-    reader: &mut HeaderReader,
+    readers: &mut Readers<'_>,
 ) -> Option<Result<SinkRecord, Failed>> {
     let bytes = (record.key.take(), record.value.take());
-    let (topic, headers) = (&*partition.topic, &*record.headers);
-    let key = value_of(shared, spec, (Stage::KeyConverter, &*spec.key_converter), (topic, headers, bytes.0))?;
-    let value = value_of(shared, spec, (Stage::ValueConverter, &*spec.value_converter), (topic, headers, bytes.1))?;
-    Some(key.and_then(|key| with_headers(spec, partition, record, reader, key, value?)))
+    let (shared, topic, headers) = (readers.shared, &*partition.topic, &*record.headers);
+    let mut read =
+        |reader: Option<&mut (dyn BatchReader + '_)>, stage, converter: &dyn Converter, bytes: Option<Bytes>| {
+            if let Some(read) = reader.zip(bytes.as_ref()).and_then(|(reader, bytes)| reader.read(headers, bytes)) {
+                return Some(Ok(read));
+            }
+            if bytes.is_some() && converter.may_wait() {
+                readers.call = None;
+            }
+            value_of(shared, spec, (stage, converter), (topic, headers, bytes))
+        };
+    let key = read(readers.keys.as_deref_mut(), Stage::KeyConverter, &*spec.key_converter, bytes.0)?;
+    let value = read(readers.values.as_deref_mut(), Stage::ValueConverter, &*spec.value_converter, bytes.1)?;
+    Some(key.and_then(|key| with_headers(spec, partition, record, &mut readers.headers, key, value?)))
 }
 
 fn with_headers(
@@ -146,27 +187,28 @@ fn with_headers(
 
 /// The transformed record, unless it was dropped. Breaks if the task is asked to stop.
 fn transform(
-    shared: &SharedTaskState,
     spec: &mut SinkTaskSpec,
     record: SinkRecord,
     position: &Place<'_>,
+    Readers { shared, call, .. }: &mut Readers<'_>,
 ) -> Result<ControlFlow<(), Option<SinkRecord>>, TaskFailure> {
+    let shared = *shared;
     let mut current = record;
     for index in 0..spec.transforms.len() {
         let Some(transform) = spec.transforms.get_mut(index) else { break };
-        let result = {
+        let result = if spec.options.errors.retries() {
             let _call = shared.calling("transform");
-            if spec.options.errors.retries() {
-                with_retries(shared, &spec.options.errors, || transform.apply(current.clone()))
-            } else {
-                Tried::Done(transform.apply(current))
-            }
+            with_retries(shared, &spec.options.errors, || transform.apply(current.clone()))
+        } else {
+            call.get_or_insert_with(|| shared.calling("transform"));
+            Tried::Done(transform.apply(current))
         };
         match result {
             Tried::Done(Ok(Some(next))) => current = next,
             Tried::Done(Ok(None)) => return Ok(ControlFlow::Continue(None)),
             Tried::Stopping => return Ok(ControlFlow::Break(())),
             Tried::Done(Err(error)) => {
+                *call = None;
                 let class = transform.class().to_owned();
                 return give_up(shared, spec, Stage::Transformation, &class, position, &error)
                     .map(|()| ControlFlow::Continue(None));

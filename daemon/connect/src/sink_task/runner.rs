@@ -9,7 +9,7 @@ use super::{
     dead_letters::DeadLetters,
     offsets::Offsets,
     put_limit::PutLimit,
-    record::{SharedDeadLetters, convert},
+    record::{SharedDeadLetters, convert, projection},
     unrecoverable,
 };
 use crate::task::{
@@ -18,7 +18,7 @@ use crate::task::{
 };
 use flow_control::IdlePuts;
 use levada_bus::{BusConsumer, ConsumerEvent, PartitionRecords};
-use levada_connector_api::{Committed, ConnectorError, ErrorKind, SinkRecord, SinkTask, TopicPartition};
+use levada_connector_api::{Committed, ConnectorError, ErrorKind, Projection, SinkRecord, SinkTask, TopicPartition};
 use levada_env::{Instant, memory};
 use parking_lot::Mutex;
 use std::{collections::VecDeque, sync::Arc, time::Duration};
@@ -87,6 +87,7 @@ fn run(
     let runner = Box::new(Runner {
         shared: Arc::clone(shared),
         put_limit: PutLimit::new(&spec.options),
+        projection: projection(&spec, &*task),
         spec,
         is_movable: task.is_movable(),
         idle_puts: task.idle_put_interval().map(IdlePuts::new),
@@ -152,6 +153,8 @@ enum Reason {
 struct Runner {
     shared: Arc<SharedTaskState>,
     spec: SinkTaskSpec,
+    /// What the transforms and the task read of a fetched record.
+    projection: Projection,
     task: Overlapped<dyn SinkTask, Put>,
     is_movable: bool,
     consumer: Box<dyn BusConsumer>,
@@ -389,7 +392,14 @@ impl Runner {
             if count > 0 && self.shared.metrics.count_topic(&partition.partition.topic, count) {
                 self.shared.topic_active(&partition.partition.topic);
             }
-            if !convert(&self.shared, &mut self.spec, &self.dead_letters, partition, &mut batch.records)? {
+            if !convert(
+                &self.shared,
+                &mut self.spec,
+                &self.projection,
+                &self.dead_letters,
+                partition,
+                &mut batch.records,
+            )? {
                 return Ok(());
             }
         }

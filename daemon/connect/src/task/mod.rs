@@ -28,6 +28,7 @@ mod supervisor;
 mod thread;
 
 pub use abandoned::AbandonedThreads;
+pub(crate) use call_watch::CallGuard;
 pub(crate) use commit_timer::CommitTimer;
 pub(crate) use errors::{ErrorPolicy, Stage, Tolerance};
 pub(crate) use errors::{FailedRecord, MIN_RETRY_DELAY};

@@ -30,7 +30,7 @@ enum PlanEntry {
 type Written = (Arc<Schema>, Arc<[u8]>);
 
 /// The first bytes of envelopes, and the schema in them.
-type Head = (Box<[u8]>, Arc<Schema>);
+pub(super) type Head = (Arc<[u8]>, Arc<Schema>);
 
 #[derive(Debug)]
 pub(super) struct SchemaCache {
@@ -121,13 +121,13 @@ impl SchemaCache {
         Ok(schema)
     }
 
-    /// If `input` begins with a cached head, returns the head's length and schema.
-    pub(super) fn head(&self, input: &[u8]) -> Option<(usize, Arc<Schema>)> {
+    /// If `input` begins with a cached head, returns the head and its schema.
+    pub(super) fn head(&self, input: &[u8]) -> Option<Head> {
         let mut heads = self.heads.lock();
         let found = heads.iter().rposition(|(head, _)| input.starts_with(head))?;
         // The most recently used head comes last, where the next search starts.
         heads[found..].rotate_left(1);
-        heads.last().map(|(head, schema)| (head.len(), Arc::clone(schema)))
+        heads.last().cloned()
     }
 
     /// Keeps the head of an envelope with this schema.

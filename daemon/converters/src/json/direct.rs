@@ -11,6 +11,7 @@ use super::{
 use bytes::Bytes;
 use levada_connector_api::{Schema, SchemaType, Str, Value, logical};
 use levada_formats::{
+    json_value::unescaped_len,
     limits::ValueCount,
     slot::{self, fill},
 };
@@ -38,7 +39,17 @@ pub(super) fn supports(schema: &Schema) -> bool {
         && schema.value_schema.as_deref().is_none_or(supports)
 }
 
-impl Parser<'_> {
+#[inline]
+pub(super) fn is_decimal(schema: &Schema) -> bool {
+    schema.name.as_deref() == Some(logical::DECIMAL)
+}
+
+/// The value of a struct's field that the object omits.
+pub(super) fn missing(schema: &Schema, index: usize, use_defaults: bool, count: &ValueCount) -> Option<Value> {
+    counted(&Json::Null, &schema.fields[index].schema, use_defaults, count).ok()
+}
+
+impl<'a> Parser<'a> {
     /// As [`read::counted`], into a [`slot`].
     pub(crate) fn typed(
         &mut self,
@@ -49,11 +60,11 @@ impl Parser<'_> {
         slot: &mut Value,
     ) -> Option<()> {
         let by_tree = |json: &Json, schema: &Arc<Schema>| counted(json, schema, use_defaults, count).ok();
-        let is_decimal = || schema.name.as_deref() == Some(logical::DECIMAL);
         match (self.peek()?, schema.kind) {
             _ if depth > MAX_DEPTH => return None,
             (b'n', _) if schema.optional && schema.default.is_none() => self.word("null", ())?,
-            _ if is_decimal() => fill(slot, by_tree(&self.value(depth)?, schema)?),
+            (b'"', SchemaType::Bytes) if let Some(text) = self.plain() => fill(slot, Value::Bytes(read::base64(text)?)),
+            _ if is_decimal(schema) => fill(slot, by_tree(&self.value(depth)?, schema)?),
             (b'"', SchemaType::String) => self.string(slot)?,
             (_, SchemaType::Int64) if let Some(number) = self.integer() => fill(slot, Value::Int64(number)),
             (_, SchemaType::Int32) if let Some(number) = self.integer() => {
@@ -67,7 +78,7 @@ impl Parser<'_> {
                 count,
                 slot,
                 |parser, index, slot| parser.typed(&schema.fields[index].schema, use_defaults, count, depth + 1, slot),
-                |index| by_tree(&Json::Null, &schema.fields[index].schema),
+                |index| missing(schema, index, use_defaults, count),
             )?,
             (b'[', SchemaType::Array) => {
                 let item = schema.value_schema.as_ref()?;
@@ -78,6 +89,26 @@ impl Parser<'_> {
         Some(())
     }
 
+    /// Validates a value as [`Self::typed`] does, without building structs and strings.
+    pub(super) fn skip(
+        &mut self,
+        schema: &Arc<Schema>,
+        use_defaults: bool,
+        count: &ValueCount,
+        depth: usize,
+    ) -> Option<()> {
+        let is_ordinary = depth <= MAX_DEPTH && !is_decimal(schema);
+        match (self.peek()?, schema.kind) {
+            (b'"', SchemaType::String) if is_ordinary && self.plain().is_some() => Some(()),
+            (_, SchemaType::Int64) if is_ordinary && self.integer().is_some() => Some(()),
+            (b'{', SchemaType::Struct) if is_ordinary => self.fields(schema, count, |parser, index| match parser {
+                Some(parser) => parser.skip(&schema.fields[index].schema, use_defaults, count, depth + 1),
+                None => missing(schema, index, use_defaults, count).map(drop),
+            }),
+            _ => self.typed(schema, use_defaults, count, depth, &mut Value::Null),
+        }
+    }
+
     /// Reads an object as a struct. `present` reads the value of the field with a given index, and `missing` supplies
     /// the value of an omitted field.
     #[inline(never)]
@@ -86,30 +117,41 @@ impl Parser<'_> {
         schema: &Arc<Schema>,
         count: &ValueCount,
         slot: &mut Value,
-        present: impl Fn(&mut Self, usize, &mut Value) -> Option<()>,
+        mut present: impl FnMut(&mut Self, usize, &mut Value) -> Option<()>,
         missing: impl Fn(usize) -> Option<Value>,
     ) -> Option<()> {
-        count.add_struct(schema.fields.len()).ok()?;
         let mut values = slot::nulls(schema.fields.len());
-        let mut fields = schema.fields.iter().zip(&mut values).enumerate();
-        self.each(*b"{}", |parser| {
-            parser.take(b'"')?;
-            let name = parser.unescaped()?;
-            parser.take(b'"')?;
-            parser.colon()?;
-            loop {
-                let (index, (field, slot)) = fields.next()?;
-                if field.name.as_bytes() == name {
-                    return present(parser, index, slot);
-                }
-                fill(slot, missing(index)?);
-            }
+        self.fields(schema, count, |parser, index| match parser {
+            Some(parser) => present(parser, index, &mut values[index]),
+            None => missing(index).map(|value| fill(&mut values[index], value)),
         })?;
-        for (index, (_, slot)) in fields {
-            fill(slot, missing(index)?);
-        }
         fill(slot, Value::structure(Arc::clone(schema), values));
         Some(())
+    }
+
+    /// Consumes an object, and calls `field` with the index of each field of `schema`. It gets the parser at the field's value,
+    /// or `None` if the object omits the field.
+    #[inline]
+    fn fields(
+        &mut self,
+        schema: &Schema,
+        count: &ValueCount,
+        mut field: impl FnMut(Option<&mut Self>, usize) -> Option<()>,
+    ) -> Option<()> {
+        count.add_struct(schema.fields.len()).ok()?;
+        let mut fields = schema.fields.iter().enumerate();
+        self.each(*b"{}", |parser| {
+            let name = parser.plain()?;
+            parser.colon()?;
+            loop {
+                let (index, next) = fields.next()?;
+                if next.name.as_bytes() == name {
+                    return field(Some(parser), index);
+                }
+                field(None, index)?;
+            }
+        })?;
+        fields.try_for_each(|(index, _)| field(None, index))
     }
 
     /// An array whose items `item` reads.
@@ -164,6 +206,14 @@ impl Parser<'_> {
     #[inline]
     fn string(&mut self, slot: &mut Value) -> Option<()> {
         self.text().map(|text| fill(slot, Value::String(text)))
+    }
+
+    /// Consumes a string without escapes. Otherwise the position is unchanged.
+    #[inline]
+    fn plain(&mut self) -> Option<&'a [u8]> {
+        let rest = self.input.get(self.at..)?.strip_prefix(b"\"")?;
+        let (text, after) = rest.split_at_checked(unescaped_len(rest))?;
+        after.starts_with(b"\"").then(|| self.at += text.len() + 2).map(|()| text)
     }
 
     fn double(&mut self) -> Option<f64> {

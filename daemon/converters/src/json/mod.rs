@@ -3,6 +3,7 @@
 //! With schemas enabled, every record is an envelope `{"schema":S,"payload":P}`. The mapping between a schema and the
 //! bytes of S is cached in both directions, so a stream with one schema converts it once.
 
+mod batch;
 mod cache;
 pub(super) mod direct;
 mod envelope;
@@ -14,7 +15,7 @@ pub(super) mod tree;
 pub(super) mod write;
 
 use super::{
-    ConvertError, Converter, HeaderConverter, RowEncoder, SchemaAndValue,
+    BatchReader, ConvertError, Converter, HeaderConverter, Picker, RowEncoder, SchemaAndValue,
     detect::{looks_like, looks_like_json},
 };
 use bytes::Bytes;
@@ -165,7 +166,7 @@ impl JsonConverter {
         }
         let (head, schema) = match &self.options.schema_content {
             Some(schema) => self.is_content_direct.then(|| (0, Arc::clone(schema)))?,
-            None => self.cache.head(bytes)?,
+            None => self.cache.head(bytes).map(|(head, schema)| (head.len(), schema))?,
         };
         let value = direct::document(bytes.slice(head..), |parser, slot| {
             parser.typed(&schema, self.options.replace_null_with_default, &ValueCount::default(), 0, slot)?;
@@ -186,7 +187,7 @@ impl JsonConverter {
         if self.options.schemas_enable
             && self.options.schema_content.is_none()
             && let Some((head, schema)) = self.cache.head(&bytes)
-            && let Some(payload) = envelope::payload(&bytes, head)
+            && let Some(payload) = envelope::payload(&bytes, head.len())
         {
             return with_schema(schema, &payload);
         }
@@ -253,6 +254,13 @@ impl Converter for JsonConverter {
 
     fn to_connect(&self, _topic: &str, bytes: Option<Bytes>) -> Result<SchemaAndValue, ConvertError> {
         self.read(bytes)
+    }
+
+    fn batch_reader<'a>(&'a self, _topic: &'a str, picker: Picker<'a>) -> Option<Box<dyn BatchReader + 'a>> {
+        if !self.options.schemas_enable || self.options.schema_content.is_some() {
+            return None;
+        }
+        Some(Box::new(batch::EnvelopeReader { converter: self, picker, head: None }))
     }
 }
 

@@ -49,7 +49,7 @@ pub(crate) fn counted(
         (SchemaType::Float32, json) => float(json).and_then(narrowed).map(Value::Float32),
         (SchemaType::Float64, json) => float(json).map(Value::Float64),
         (SchemaType::String, Json::Text(text)) => Some(Value::String(text.clone())),
-        (SchemaType::Bytes, Json::Text(text)) => base64(text).map(Value::Bytes),
+        (SchemaType::Bytes, Json::Text(text)) => base64(text.as_bytes()).map(Value::Bytes),
         (SchemaType::Array, Json::Array(items)) => {
             let element = schema.value_schema.as_ref().ok_or_else(|| incomplete("array"))?;
             let item = |(index, item)| read(item, element).map_err(|error| error.within(&format!("[{index}]")));
@@ -111,7 +111,7 @@ fn read_map(
 }
 
 /// A short value, such as a Decimal, takes one allocation.
-fn base64(text: &str) -> Option<Bytes> {
+pub(super) fn base64(text: &[u8]) -> Option<Bytes> {
     let mut short = [0; 48];
     if text.len() > short.len() {
         return STANDARD.decode(text).ok().map(Bytes::from);
@@ -127,7 +127,7 @@ fn incomplete(kind: &str) -> ConvertError {
 /// Reads a Decimal from the Base64 of its unscaled bytes, or from a number.
 fn read_decimal(json: &Json, schema: &Schema) -> Result<Value, ConvertError> {
     let bytes = match json {
-        Json::Text(text) => base64(text),
+        Json::Text(text) => base64(text.as_bytes()),
         Json::Number(text) => {
             let scale = schema
                 .scale()

@@ -1,7 +1,7 @@
 //! `io.confluent.connect.avro.AvroConverter`.
 
 use super::{Format, ReadValue, WriteValue, options::flag, registry::Known};
-use crate::{ConvertError, RowEncoder, SchemaAndValue};
+use crate::{ConvertError, Picker, RowEncoder, SchemaAndValue};
 use bytes::Bytes;
 use levada_connector_api::{Config, Schema, Value, packed::Part};
 use levada_formats::avro::{AvroMapping, AvroPlan, AvroSchema, avro_schema};
@@ -73,5 +73,10 @@ impl ReadValue for AvroSchema {
         // A top-level bytes value has no length prefix.
         let value = if self.is_bytes() { Value::Bytes(bytes) } else { Self::read(self, bytes)? };
         Ok(SchemaAndValue { schema: self.connect(), value })
+    }
+
+    fn pick(&self, bytes: Bytes, picker: &mut Picker<'_>) -> Option<SchemaAndValue> {
+        let value = if self.is_bytes() { Value::Bytes(bytes) } else { Self::pick(self, bytes, picker)? };
+        Some(SchemaAndValue { schema: picker.reads_any().then(|| self.connect()).flatten(), value })
     }
 }

@@ -25,7 +25,7 @@ pub(crate) use protobuf::ProtobufFormat;
 pub(crate) use registry::of_config as registry_of;
 pub use registry::{BuiltinRegistry, Known, Registry};
 
-use super::{ConvertError, Converter, RowEncoder, SchemaAndValue};
+use super::{BatchReader, ConvertError, Converter, Picker, RowEncoder, SchemaAndValue};
 use bytes::Bytes;
 use cache::Cache;
 use framing::{Id, Placement};
@@ -75,6 +75,31 @@ pub(crate) trait WriteValue: Send + Sync {
 pub(crate) trait ReadValue: Send + Sync {
     /// Reads the value that follows the schema id.
     fn read(&self, bytes: Bytes) -> Result<SchemaAndValue, ConvertError>;
+
+    /// As [`BatchReader::read`].
+    fn pick(&self, bytes: Bytes, _: &mut Picker<'_>) -> Option<SchemaAndValue> {
+        self.read(bytes).ok()
+    }
+}
+
+/// Reads the values of a batch whose schemas are cached.
+struct CachedReader<'a> {
+    readers: &'a Cache<Id, Box<dyn ReadValue>>,
+    topic: &'a str,
+    is_key: bool,
+    picker: Picker<'a>,
+    last: Option<(Id, Arc<Box<dyn ReadValue>>)>,
+}
+
+impl BatchReader for CachedReader<'_> {
+    fn read(&mut self, headers: &[RawHeader], bytes: &Bytes) -> Option<SchemaAndValue> {
+        let (id, body) = framing::split(self.is_key, headers, bytes.clone()).ok()?;
+        let (_, reader) = match &mut self.last {
+            Some(last) if last.0 == id => last,
+            other => other.insert((id.clone(), self.readers.get(&id, self.topic)?)),
+        };
+        reader.pick(body, &mut self.picker)
+    }
 }
 
 /// A converter that uses a schema registry.
@@ -265,6 +290,10 @@ impl<F: Format> Converter for SchemaConverter<F> {
         let Some(bytes) = bytes else { return Ok(SchemaAndValue::default()) };
         let (id, body) = framing::split(self.options.is_key, headers, bytes)?;
         self.reader(topic, id)?.read(body)
+    }
+
+    fn batch_reader<'a>(&'a self, topic: &'a str, picker: Picker<'a>) -> Option<Box<dyn BatchReader + 'a>> {
+        Some(Box::new(CachedReader { readers: &self.readers, topic, is_key: self.options.is_key, picker, last: None }))
     }
 
     fn header(

@@ -1,5 +1,7 @@
 //! The formats on schemas and values, without a registry.
 
+mod batch;
+
 use super::*;
 use crate::JsonConverter;
 use serde_json::{Value as Json, json};

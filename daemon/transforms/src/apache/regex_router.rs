@@ -1,7 +1,7 @@
 //! `RegexRouter`: renames topics whose whole name matches.
 
 use crate::{ConnectRecord, Part, Plugin, topics::Rename};
-use levada_connector_api::{ConnectorConfig, Result, config::KeyError};
+use levada_connector_api::{ConnectorConfig, Projection, Result, config::KeyError};
 use levada_java::regex::JavaRegex;
 
 #[derive(Debug, ConnectorConfig)]
@@ -25,6 +25,10 @@ impl Plugin for RegexRouter {
 
     fn new(_: Part, config: Config) -> Result<Self, KeyError> {
         Rename::new(("regex", &config.regex), ("replacement", &config.replacement)).map(Self)
+    }
+
+    fn projection(&self, later: &Projection) -> Projection {
+        later.clone()
     }
 
     fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {

@@ -1,14 +1,18 @@
 //! `ExtractNewRecordState`: flattens change events into rows.
 
-use super::{envelope::ENVELOPE, field_reference::FieldReference};
+use super::{
+    envelope::{ENVELOPE, struct_mut},
+    field_reference::FieldReference,
+};
 use crate::{
     ConnectRecord, Part, Plugin,
     apache::ReplaceField,
     schemas::{SchemaCache, add_field, basics},
-    values::{entry, put_struct},
+    values::entry,
 };
 use levada_connector_api::{
-    ConfigEnum, ConnectorConfig, ConnectorError, Header, Result, Schema, SchemaType, Struct, Value, config::KeyError,
+    ConfigEnum, ConnectorConfig, ConnectorError, Header, Projection, Result, Schema, SchemaType, Str, Struct, Value,
+    config::KeyError,
 };
 use std::sync::Arc;
 
@@ -169,6 +173,14 @@ impl Plugin for ExtractNewRecordState {
         Ok(Self { config, delete, keep_tombstones, fields, headers, schemas: SchemaCache::default() })
     }
 
+    fn projection(&self, later: &Projection) -> Projection {
+        let added = self.fields.iter().chain(&self.headers).flat_map(FieldReference::envelope_fields);
+        let own = Projection::ALL.with_event_fields(["before", "after", "op"].into_iter().chain(added));
+        let own = if later.has_key() || self.config.drop_from_key { own } else { own.without_key() };
+        // A truncation that is kept stays a change event.
+        if self.config.keeps_truncations { own.union(later) } else { own }
+    }
+
     fn apply<R: ConnectRecord>(&mut self, mut record: R) -> Result<Option<R>> {
         let (schema, value) = record.part_mut(Part::Value);
         if value.is_null() {
@@ -181,7 +193,7 @@ impl Plugin for ExtractNewRecordState {
             (Some(schema), Value::Struct(envelope))
                 if schema.name.as_deref().is_some_and(|name| name.ends_with(ENVELOPE)) =>
             {
-                self.with_schema(record, &envelope)
+                self.with_schema(record, envelope)
             }
             (None, Value::Map(envelope))
                 if entry(&envelope, "op").is_some() && entry(&envelope, "source").is_some() =>
@@ -218,62 +230,53 @@ impl ExtractNewRecordState {
         Some(record)
     }
 
-    fn with_schema<R: ConnectRecord>(&mut self, mut record: R, envelope: &Struct) -> Result<Option<R>> {
+    fn with_schema<R: ConnectRecord>(&mut self, mut record: R, mut envelope: Arc<Struct>) -> Result<Option<R>> {
         let part = |name: &str| {
             let (index, field) = envelope.schema.field(name)?;
-            Some((Arc::clone(&field.schema), envelope.values.get(index)?))
+            Some((index, &field.schema, envelope.values.get(index)?))
         };
-        let (after, before) = (part("after"), part("before"));
-        let row = |part: &Option<(Arc<Schema>, &Value)>| match part {
-            Some((_, Value::Struct(row))) => Some(row.clone()),
+        let row = |name: &str| match part(name)? {
+            (index, _, Value::Struct(row)) => Some((index, row)),
             _ => None,
         };
-        let (new, old) = (row(&after), row(&before));
-        if dropped(part("op").map(|(_, op)| op)) || (new.is_none() && old.is_none()) {
+        let found = row("after").map(|row| (State::After, row)).or_else(|| Some((State::Before, row("before")?)));
+        let is_dropped = dropped(part("op").map(|(.., op)| op));
+        let Some((state, (index, row))) = found.filter(|_| !is_dropped) else { return Ok(None) };
+        if (state, self.delete) == (State::Before, Delete::Drop) {
             return Ok(None);
         }
         for reference in &self.headers {
             if let Some(schema) = reference.schema(&envelope.schema) {
-                let (key, value) = (reference.name.as_str().into(), reference.value(envelope));
+                let (key, value) = (reference.name.as_str().into(), reference.value(&envelope));
                 record.headers_mut().push(Header { key, schema: Some(schema), value });
             }
         }
-        let (state, row) = match (new, self.delete) {
-            (Some(row), _) => (State::After, row),
-            (None, Delete::Drop) => return Ok(None),
-            (None, delete @ (Delete::Null | Delete::Tombstone)) => {
-                let topic = old.as_deref().map_or(Ok(None), |row| text_field(row, &self.config.route_by_field));
-                self.route(&mut record, topic)?;
-                let schema = after.map(|(schema, _)| schema).filter(|_| delete.keeps_schema());
-                record.set_part(Part::Value, schema, Value::Null);
-                return self.drop_fields(record);
-            }
-            (None, Delete::Rewrite) => match old {
-                Some(row) => (State::Before, row),
-                None => return Ok(None),
-            },
-        };
-        self.route(&mut record, text_field(&row, &self.config.route_by_field))?;
+        self.route(&mut record, text_field(row, &self.config.route_by_field))?;
+        if state == State::Before && self.delete != Delete::Rewrite {
+            let schema = part("after").filter(|_| self.delete.keeps_schema()).map(|(_, schema, _)| Arc::clone(schema));
+            record.set_part(Part::Value, schema, Value::Null);
+            return self.drop_fields(record);
+        }
         let (fields, delete) = (&self.fields, self.delete);
         let schema = self.schemas.get(&envelope.schema, state, |envelope| flat(envelope, state, fields, delete))?;
-        let mut values = row.values.clone();
-        if self.config.replace_null && self.delete == Delete::Rewrite {
-            for (field, value) in row.schema.fields.iter().zip(&mut values) {
-                if let (Some(default), Value::Null) = (&field.schema.default, &value) {
-                    *value = default.clone();
+        // Skip a field that the envelope lacks, because the flattened schema omits it too.
+        let added = fields.iter().filter(|reference| reference.find(&envelope.schema).is_some());
+        let added: Vec<_> = added.map(|reference| reference.value(&envelope)).collect();
+        // The row is moved out of the envelope and changed in place, unless another record shares it.
+        let mut value = std::mem::take(&mut Arc::make_mut(&mut envelope).values[index]);
+        if let Some(row) = struct_mut(&mut value) {
+            if delete == Delete::Rewrite {
+                if self.config.replace_null {
+                    fill_defaults(row);
                 }
+                row.values.reserve_exact(1 + added.len());
+                row.values.push(Value::String(Str::from_static(if state == State::Before { "true" } else { "false" })));
             }
+            row.values.reserve_exact(added.len());
+            row.values.extend(added);
+            row.schema = Arc::clone(&schema);
         }
-        if self.delete == Delete::Rewrite {
-            values.push(Value::string(if state == State::Before { "true" } else { "false" }));
-        }
-        for reference in &self.fields {
-            // Skip a field that the envelope lacks, because the flattened schema omits it too.
-            if reference.schema(&envelope.schema).is_some() {
-                values.push(reference.value(envelope));
-            }
-        }
-        put_struct(&mut record, Part::Value, schema, values);
+        record.set_part(Part::Value, Some(schema), value);
         self.drop_fields(record)
     }
 
@@ -363,6 +366,14 @@ impl ExtractNewRecordState {
     }
 }
 
+fn fill_defaults(row: &mut Struct) {
+    for (field, value) in row.schema.fields.iter().zip(&mut row.values) {
+        if let (Some(default), Value::Null) = (&field.schema.default, &value) {
+            *value = default.clone();
+        }
+    }
+}
+
 fn is_truncation(event: &Value) -> bool {
     let op = match event {
         Value::Struct(envelope) => envelope.schema.field("op").and_then(|(index, _)| envelope.values.get(index)),
@@ -439,6 +450,38 @@ mod tests {
         let header = Header { key: crate::mirror::ANNOUNCEMENT.into(), schema: None, value: Value::string("v1:{}") };
         tombstone.headers_mut().push(header);
         assert!(flatten.apply(tombstone).unwrap().is_some());
+    }
+
+    #[test]
+    fn the_fields_outside_its_projection_do_not_change_the_result() {
+        use crate::testing::{record, transform};
+        use serde_json::json;
+        let block = |field, member| json!({"field": field, "type": "struct", "optional": true, "fields": [{"field": member, "type": "int32"}]});
+        let fields = json!([block("before", "id"), block("after", "id"), block("source", "lsn"), block("transaction", "total_order"),
+            {"field": "op", "type": "string"}, {"field": "ts_ms", "type": "int64"}, {"field": "added", "type": "int64"}]);
+        let schema = json!({"type": "struct", "name": "a.Envelope", "fields": fields});
+        let rewrite = ("delete.tombstone.handling.mode", "rewrite");
+        let cases = [
+            (&[][..], 4),
+            (&[("add.fields", "lsn,ts_ms"), rewrite], 2),
+            (&[("add.fields", "added"), ("add.headers", "total_order")], 1),
+            (&[("keep.truncate.events", "true")], 0),
+        ];
+        for ((keys, unread), op) in cases.into_iter().flat_map(|case| ["u", "d", "t"].map(|op| (case, op))) {
+            let payload = json!({"before": {"id": 1}, "after": (op == "u").then(|| json!({"id": 2})), "source": {"lsn": 3},
+                "transaction": {"total_order": 4}, "op": op, "ts_ms": 5, "added": 6});
+            let whole = record(&json!({"schema": schema, "payload": payload}));
+            let mut flatten = transform("io.debezium.transforms.ExtractNewRecordState", keys).unwrap();
+            let (projection, mut projected) = (flatten.projection(&Projection::ALL), whole.clone());
+            let event = struct_mut(&mut projected.value).unwrap();
+            let fields = event.schema.fields.iter().zip(&mut event.values);
+            let skipped = fields.filter(|(field, _)| !projection.has_event_field(&field.name));
+            assert_eq!(skipped.map(|(_, value)| std::mem::take(value)).count(), unread, "{keys:?}");
+            let mut flat =
+                |record| flatten.apply(record).unwrap().map(|flat| (flat.value_schema, flat.value, flat.headers));
+            // The first shares its row with `whole`, which must not change.
+            assert_eq!(flat(projected), flat(whole), "{keys:?} {op}");
+        }
     }
 
     // Debezium 3.6 removed these keys, but deployed configurations still use them.

@@ -43,17 +43,25 @@ impl FieldReference {
         self.field == "op"
     }
 
-    /// The schema it gets in the flat record: the field's own, optional and without its default. `None` where the envelope
-    /// has no such field.
-    pub(super) fn schema(&self, envelope: &Schema) -> Option<Arc<Schema>> {
+    /// The fields of the envelope in which it is looked for.
+    pub(super) fn envelope_fields(&self) -> impl Iterator<Item = &str> {
+        self.parent.as_deref().into_iter().chain([self.field.as_str()])
+    }
+
+    /// Its schema in the envelope; `None` where the envelope has no such field.
+    pub(super) fn find<'a>(&self, envelope: &'a Schema) -> Option<&'a Schema> {
         let parent = match &self.parent {
             Some(parent) => envelope.field(parent).map(|(_, field)| &*field.schema),
             None => Some(envelope),
         };
         // Another transform may have put the field into the envelope itself.
         let found = parent.and_then(|parent| parent.field(&self.field)).or_else(|| envelope.field(&self.field));
-        let schema = &found?.1.schema;
-        Some(Arc::new(Schema { optional: true, default: None, ..(**schema).clone() }))
+        Some(&*found?.1.schema)
+    }
+
+    /// The schema it gets in the flat record: the field's own, optional and without its default.
+    pub(super) fn schema(&self, envelope: &Schema) -> Option<Arc<Schema>> {
+        Some(Arc::new(Schema { optional: true, default: None, ..self.find(envelope)?.clone() }))
     }
 
     /// Its value, or null if it is absent, as a transaction often is.

@@ -60,6 +60,40 @@ impl Cursor {
         self.bytes.len().saturating_sub(self.at)
     }
 
+    /// The position, and the values of the record so far.
+    #[inline]
+    pub(super) fn mark(&self) -> (usize, usize) {
+        (self.at, self.values)
+    }
+
+    /// The bytes that were read since a [`Self::mark`], and their values.
+    #[inline]
+    pub(super) fn since(&self, (at, values): (usize, usize)) -> (&[u8], usize) {
+        (self.bytes.get(at..self.at).unwrap_or_default(), self.values - values)
+    }
+
+    /// The bytes that have not been read.
+    #[inline]
+    pub(super) fn rest(&self) -> &[u8] {
+        self.bytes.get(self.at..).unwrap_or_default()
+    }
+
+    /// Skips bytes of [`Self::rest`] that are known to hold this many values. Returns `None` if the record then has so many
+    /// values that its validity depends on where they are.
+    #[inline]
+    pub(super) fn skip_known(&mut self, bytes: usize, values: usize) -> Option<()> {
+        (self.at, self.values) = (self.at + bytes, self.values + values);
+        (self.values <= FREE_VALUES).then_some(())
+    }
+
+    /// Validates and skips a length-prefixed string.
+    #[inline]
+    pub(super) fn skip_text(&mut self) -> Option<()> {
+        let length = usize::try_from(self.long().ok()?).ok()?;
+        let text = self.rest().get(..length)?;
+        (text.is_ascii() || str::from_utf8(text).is_ok()).then(|| self.at += length)
+    }
+
     /// The next byte.
     #[inline]
     fn byte(&mut self) -> Result<u8> {

@@ -1,7 +1,7 @@
 //! A parsed Avro schema: the Connect schema, with the tree that drives reading and writing values.
 
 use super::{AvroMapping, decode::Cursor, parse, recursive::Recursive, schemaless};
-use crate::{FormatError, Result, limits::STRUCT_VALUES, slot};
+use crate::{FormatError, Result, limits::STRUCT_VALUES, picker::Picker, slot};
 use levada_connector_api::{Bytes, Field, Schema, Str, Value};
 use levada_registry::avro;
 use std::sync::Arc;
@@ -89,6 +89,17 @@ impl AvroSchema {
         }
     }
 
+    /// As [`Self::read`], but builds only what `picker` reads. After `None`, [`Self::read`] has the value or the error.
+    pub fn pick(&self, bytes: Bytes, picker: &mut Picker<'_>) -> Option<Value> {
+        let cursor = &mut Cursor::new(bytes);
+        let value = match &*self.0.form {
+            _ if !picker.reads_any() => self.0.skip(cursor).map(|()| Value::Null)?,
+            Form::Record(fields) => self.0.picked(fields, cursor, picker)?,
+            _ => self.0.value(cursor).ok()?,
+        };
+        (cursor.left() == 0).then_some(value)
+    }
+
     /// The next value.
     pub(super) fn value(&self, cursor: &mut Cursor) -> Result<Value> {
         cursor.start_record();
@@ -121,6 +132,40 @@ impl Node {
             _ => slot::fill(slot, node.value(cursor)?),
         }
         Ok(())
+    }
+
+    /// The record with these fields, of which only those that `picker` reads are built.
+    fn picked(&self, fields: &[Arc<Self>], cursor: &mut Cursor, picker: &mut Picker<'_>) -> Option<Value> {
+        picker.bind(&self.schema);
+        let mut values = slot::nulls(fields.len());
+        for (index, (node, slot)) in fields.iter().zip(&mut values).enumerate() {
+            if let Some(known) = picker.repeated(index, cursor.rest()) {
+                cursor.skip_known(known.bytes.len(), known.values)?;
+                slot::fill(slot, known.value.clone());
+                continue;
+            }
+            let start = cursor.mark();
+            if picker.reads(index) { node.field(cursor, slot).ok() } else { node.skip(cursor) }?;
+            let (bytes, count) = cursor.since(start);
+            picker.decoded(index, bytes, count, slot);
+        }
+        cursor.count(fields.len() + STRUCT_VALUES).ok()?;
+        Some(Value::structure(Arc::clone(&self.schema), values))
+    }
+
+    /// Validates a value as [`Self::value`] does, without building records and strings.
+    fn skip(&self, cursor: &mut Cursor) -> Option<()> {
+        match &*self.form {
+            Form::Optional(null, _) if is_null(cursor, *null).ok()? => Some(()),
+            Form::Optional(_, other) => other.skip(cursor),
+            Form::Int64 => cursor.long().ok().map(drop),
+            Form::Text => cursor.skip_text(),
+            Form::Record(fields) => {
+                fields.iter().try_for_each(|field| field.skip(cursor))?;
+                cursor.count(fields.len() + STRUCT_VALUES).ok()
+            }
+            _ => self.value(cursor).ok().map(drop),
+        }
     }
 
     fn value(&self, cursor: &mut Cursor) -> Result<Value> {

@@ -1,5 +1,6 @@
 //! The strings or byte arrays of a column, in one buffer.
 
+use super::is_sample_distinct;
 use levada_connector_api::Bytes;
 use parquet::data_type::ByteArray;
 
@@ -12,6 +13,7 @@ pub struct ByteValues {
 
 impl ByteValues {
     /// Adds a value, and returns what it counts for in the size of a row group.
+    #[inline]
     pub fn push(&mut self, value: &[u8]) -> usize {
         self.data.extend_from_slice(value);
         self.ends.push(self.data.len());
@@ -28,6 +30,24 @@ impl ByteValues {
     pub fn values(&self) -> impl Iterator<Item = &[u8]> {
         let mut start = 0;
         self.ends.iter().map(move |end| &self.data[std::mem::replace(&mut start, *end)..*end])
+    }
+
+    /// See [`is_sample_distinct`].
+    pub fn is_distinct(&self) -> bool {
+        is_sample_distinct(self.values(), self.ends.len())
+    }
+
+    /// Adds the values of another column.
+    pub(super) fn append(&mut self, other: &Self) {
+        let start = self.data.len();
+        self.data.extend_from_slice(&other.data);
+        self.ends.extend(other.ends.iter().map(|end| start + end));
+    }
+
+    /// An empty column with the capacity for these values and some more.
+    pub(super) fn successor(&self) -> Self {
+        let data = Vec::with_capacity(self.data.len() + self.data.len() / 8);
+        Self { data, ends: Vec::with_capacity(self.ends.len()) }
     }
 
     /// Bytes of all values.

@@ -3,6 +3,7 @@
 use super::{
     byte_values::ByteValues,
     early::EarlyChunk,
+    is_sample_distinct,
     schema::{DECIMAL_BYTES, Kind, Leaf, Node},
 };
 use crate::{FormatError, Result};
@@ -17,6 +18,10 @@ use parquet::{
     errors::ParquetError,
     file::writer::SerializedFileWriter,
 };
+use std::sync::Arc;
+
+/// The rows that the library encodes at a time.
+pub(super) const BATCH_ROWS: usize = 1024;
 
 /// The columns of a row group.
 pub(super) struct Columns {
@@ -31,6 +36,7 @@ struct Column {
     leaf: Leaf,
     values: Values,
     definitions: Vec<i16>,
+    /// Empty outside of lists and maps.
     repetitions: Vec<i16>,
     /// Number of records that have started in this column.
     records: usize,
@@ -63,6 +69,7 @@ impl Values {
     }
 
     /// Adds a value, and returns the memory that it uses.
+    #[inline]
     fn push(&mut self, value: &Value) -> Result<usize> {
         match (self, value) {
             (Self::Boolean(values), Value::Boolean(yes)) => values.push(*yes),
@@ -79,6 +86,43 @@ impl Values {
             _ => return Err(FormatError::record("a value is not of its schema's type")),
         }
         Ok(8)
+    }
+
+    /// Adds the values of a column of the same type.
+    fn append(&mut self, other: &Self) {
+        match (self, other) {
+            (Self::Boolean(values), Self::Boolean(more)) => values.extend_from_slice(more),
+            (Self::Int32(values), Self::Int32(more)) => values.extend_from_slice(more),
+            (Self::Int64(values), Self::Int64(more)) => values.extend_from_slice(more),
+            (Self::Float(values), Self::Float(more)) => values.extend_from_slice(more),
+            (Self::Double(values), Self::Double(more)) => values.extend_from_slice(more),
+            (Self::Bytes(values), Self::Bytes(more)) | (Self::Fixed(values), Self::Fixed(more)) => values.append(more),
+            _ => debug_assert!(false, "the columns have different schemas"),
+        }
+    }
+
+    /// An empty column with the capacity for as many values.
+    fn successor(&self) -> Self {
+        match self {
+            Self::Boolean(values) => Self::Boolean(Vec::with_capacity(values.len())),
+            Self::Int32(values) => Self::Int32(Vec::with_capacity(values.len())),
+            Self::Int64(values) => Self::Int64(Vec::with_capacity(values.len())),
+            Self::Float(values) => Self::Float(Vec::with_capacity(values.len())),
+            Self::Double(values) => Self::Double(Vec::with_capacity(values.len())),
+            Self::Bytes(values) => Self::Bytes(values.successor()),
+            Self::Fixed(values) => Self::Fixed(values.successor()),
+        }
+    }
+
+    fn is_distinct(&self) -> bool {
+        match self {
+            Self::Boolean(_) => false,
+            Self::Int32(values) => is_sample_distinct(values.iter(), values.len()),
+            Self::Int64(values) => is_sample_distinct(values.iter(), values.len()),
+            Self::Float(values) => is_sample_distinct(values.iter().map(|number| number.to_bits()), values.len()),
+            Self::Double(values) => is_sample_distinct(values.iter().map(|number| number.to_bits()), values.len()),
+            Self::Bytes(values) | Self::Fixed(values) => values.is_distinct(),
+        }
     }
 
     fn pop(&mut self) {
@@ -132,6 +176,31 @@ impl Columns {
         Self { all: leaves.iter().map(column).collect(), rows: 0, bytes: 0 }
     }
 
+    /// Takes the buffered records. With `reserves`, the memory for as many is allocated at once.
+    pub(super) fn take(&mut self, reserves: bool) -> Self {
+        let column = |column: &Column| Column {
+            leaf: column.leaf,
+            values: if reserves { column.values.successor() } else { Values::new(column.leaf.physical) },
+            definitions: Vec::with_capacity(if reserves { column.definitions.len() } else { 0 }),
+            repetitions: Vec::new(),
+            records: 0,
+            early: None,
+        };
+        let empty = Self { all: self.all.iter().map(column).collect(), rows: 0, bytes: 0 };
+        std::mem::replace(self, empty)
+    }
+
+    /// Adds the records of columns that have the same schema, and of which none is encoded.
+    pub(super) fn append(&mut self, other: &Self) {
+        for (column, more) in self.all.iter_mut().zip(&other.all) {
+            column.values.append(&more.values);
+            column.definitions.extend_from_slice(&more.definitions);
+            column.repetitions.extend_from_slice(&more.repetitions);
+            column.records += more.records;
+        }
+        (self.rows, self.bytes) = (self.rows + other.rows, self.bytes + other.bytes);
+    }
+
     /// Adds a record, or nothing when it does not fit.
     pub(super) fn push(&mut self, root: &Node, schema: &Schema, value: &Value) -> Result<()> {
         let bytes = self.bytes;
@@ -165,16 +234,17 @@ impl Columns {
         }
         match (&node.kind, value) {
             (_, Value::Null) => return Err(FormatError::record("the value is null, but the schema is not optional")),
-            (Kind::Leaf(index), value) => {
-                if let Some(column) = self.all.get_mut(*index) {
-                    self.bytes += column.values.push(value)? + 4;
-                    column.level(definition, repetition);
-                }
-            }
+            (Kind::Leaf(index), value) => self.leaf(*index, value, definition, repetition)?,
             (Kind::Struct(nodes), Value::Struct(structure)) if structure.values.len() == nodes.len() => {
                 for (((name, node), value), field) in nodes.iter().zip(&structure.values).zip(&schema.fields) {
-                    self.value(node, &field.schema, value, definition, repetition)
-                        .map_err(|error| error.in_field(name))?;
+                    let pushed = match node.kind {
+                        // Most fields need no recursion.
+                        Kind::Leaf(index) if !value.is_null() => {
+                            self.leaf(index, value, definition + i16::from(node.optional), repetition)
+                        }
+                        _ => self.value(node, &field.schema, value, definition, repetition),
+                    };
+                    pushed.map_err(|error| error.in_field(name))?;
                 }
             }
             (Kind::Empty(node), Value::Struct(structure)) if structure.values.is_empty() => {
@@ -205,6 +275,15 @@ impl Columns {
         Ok(())
     }
 
+    #[inline]
+    fn leaf(&mut self, index: usize, value: &Value, definition: i16, repetition: i16) -> Result<()> {
+        if let Some(column) = self.all.get_mut(index) {
+            self.bytes += column.values.push(value)? + 4;
+            column.level(definition, repetition);
+        }
+        Ok(())
+    }
+
     /// Adds a null to all columns below `node`.
     fn null(&mut self, node: &Node, definition: i16, repetition: i16) {
         match &node.kind {
@@ -231,7 +310,7 @@ impl Columns {
                 if definition == column.leaf.definition {
                     column.values.pop();
                 }
-                if column.repetitions.pop() == Some(0) {
+                if column.repetitions.pop().unwrap_or(0) == 0 {
                     column.records -= 1;
                 }
             }
@@ -247,7 +326,7 @@ impl Columns {
         file: &SerializedFileWriter<Vec<u8>>,
         threshold_bytes: usize,
     ) -> Result<(), ParquetError> {
-        if !self.rows.is_multiple_of(file.properties().write_batch_size()) {
+        if !self.rows.is_multiple_of(BATCH_ROWS) {
             return Ok(());
         }
         for (index, column) in self.all.iter_mut().enumerate() {
@@ -256,12 +335,12 @@ impl Columns {
             if column.leaf.repetition > 0 || (column.early.is_none() && bytes < threshold_bytes) {
                 continue;
             }
-            let mut early = column.early.take().unwrap_or_else(|| Box::new(EarlyChunk::new(file, index)));
+            let mut early = column.early.take().unwrap_or_else(|| column.chunk(file, index));
             let rows = column.definitions.len();
             column.drain_into(&mut early.writer)?;
             column.early = Some(early);
             if let Values::Bytes(values) = &mut column.values {
-                values.reserve((bytes + bytes / 8) / rows.max(1) * file.properties().write_batch_size());
+                values.reserve((bytes + bytes / 8) / rows.max(1) * BATCH_ROWS);
             }
         }
         Ok(())
@@ -269,16 +348,16 @@ impl Columns {
 
     /// Writes the records as a row group, and starts the next one.
     pub(super) fn write(&mut self, file: &mut SerializedFileWriter<Vec<u8>>) -> Result<(), ParquetError> {
-        let mut group = file.next_row_group()?;
-        for column in &mut self.all {
-            if let Some(mut early) = column.early.take() {
-                column.drain_into(&mut early.writer)?;
-                early.append_to(&mut group)?;
-            } else if let Some(mut writer) = group.next_column()? {
-                column.drain_into(writer.untyped())?;
-                writer.close()?;
-            }
+        let mut chunks = Vec::with_capacity(self.all.len());
+        for (index, column) in self.all.iter_mut().enumerate() {
+            let mut chunk = column.early.take().unwrap_or_else(|| column.chunk(file, index));
+            column.drain_into(&mut chunk.writer)?;
             column.records = 0;
+            chunks.push(chunk.finish()?);
+        }
+        let mut group = file.next_row_group()?;
+        for (pages, closed) in chunks {
+            group.append_column(&pages, closed)?;
         }
         (self.rows, self.bytes) = (0, 0);
         group.close().map(drop)
@@ -286,6 +365,15 @@ impl Columns {
 }
 
 impl Column {
+    /// Starts the column's chunk of a row group, with a dictionary unless the buffered values rarely repeat.
+    fn chunk(&self, file: &SerializedFileWriter<Vec<u8>>, index: usize) -> Box<EarlyChunk> {
+        let mut properties = Arc::clone(file.properties());
+        if self.values.is_distinct() {
+            properties = Arc::new((*properties).clone().into_builder().set_dictionary_enabled(false).build());
+        }
+        Box::new(EarlyChunk::new(file.schema_descr().column(index), properties))
+    }
+
     /// Encodes the buffered values and frees them.
     fn drain_into(&mut self, writer: &mut ColumnWriter<'_>) -> Result<(), ParquetError> {
         let definitions = (self.leaf.definition > 0).then_some(self.definitions.as_slice());
@@ -310,9 +398,12 @@ impl Column {
         Ok(())
     }
 
+    #[inline]
     fn level(&mut self, definition: i16, repetition: i16) {
         self.definitions.push(definition);
-        self.repetitions.push(repetition);
+        if self.leaf.repetition > 0 {
+            self.repetitions.push(repetition);
+        }
         self.records += usize::from(repetition == 0);
     }
 }

@@ -1,13 +1,18 @@
-//! Encodes a large column while its row group is still being filled, so that memory holds its compressed pages only.
+//! Encodes a column apart from its file. So it can have its own settings, and a large one can be encoded while its row group is
+//! still being filled, after which memory holds its compressed pages only.
 
 use levada_connector_api::Bytes;
 use parquet::{
     column::{
         page::{CompressedPage, PageWriteSpec, PageWriter},
-        writer::{ColumnWriter, get_column_writer},
+        writer::{ColumnCloseResult, ColumnWriter, get_column_writer},
     },
     errors::Result,
-    file::writer::{SerializedFileWriter, SerializedPageWriter, SerializedRowGroupWriter, TrackedWrite},
+    file::{
+        properties::WriterProperties,
+        writer::{SerializedPageWriter, TrackedWrite},
+    },
+    schema::types::ColumnDescPtr,
 };
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -35,16 +40,15 @@ impl PageWriter for Pages {
 }
 
 impl EarlyChunk {
-    pub(super) fn new(file: &SerializedFileWriter<Vec<u8>>, column: usize) -> Self {
+    pub(super) fn new(descriptor: ColumnDescPtr, properties: Arc<WriterProperties>) -> Self {
         let pages = Pages(Arc::new(Mutex::new(TrackedWrite::new(Vec::new()))));
-        let (descriptor, properties) = (file.schema_descr().column(column), Arc::clone(file.properties()));
         Self { writer: get_column_writer(descriptor, properties, Box::new(pages.clone())), pages }
     }
 
-    /// Ends the chunk, as the next column of a row group.
-    pub(super) fn append_to(self, group: &mut SerializedRowGroupWriter<'_, Vec<u8>>) -> Result<()> {
+    /// Ends the chunk, and returns what a row group needs to append it.
+    pub(super) fn finish(self) -> Result<(Bytes, ColumnCloseResult)> {
         let closed = self.writer.close()?;
         let pages = std::mem::take(self.pages.0.lock().unwrap_or_else(PoisonError::into_inner).inner_mut());
-        group.append_column(&Bytes::from(pages), closed)
+        Ok((Bytes::from(pages), closed))
     }
 }

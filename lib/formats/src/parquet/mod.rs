@@ -8,11 +8,15 @@ mod early;
 mod footer;
 mod leaf;
 mod reader;
+mod rows;
+mod sample;
 mod schema;
 mod thrift;
 mod writer;
 
 pub use byte_values::ByteValues;
 pub use reader::{ParquetReader, Unsigned64, check_parquet_pages, parquet_footer, without_panic};
+pub use rows::{ParquetColumns, ParquetRows};
+pub use sample::is_sample_distinct;
 pub(crate) use writer::ParquetWriter;
 pub use writer::{ParquetCodec, ParquetOptions};

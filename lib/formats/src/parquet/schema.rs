@@ -62,6 +62,21 @@ pub(crate) fn parquet_schema(schema: &Schema) -> Result<(TypePtr, Node, Vec<Leaf
     Ok((Arc::new(root), Node { optional: false, kind }, builder.leaves))
 }
 
+/// Whether a record's schema is that of its file. An equal instance replaces `known`, so that the next record is compared by
+/// address.
+#[inline]
+pub(super) fn is_same_schema(known: &mut Arc<Schema>, schema: &Arc<Schema>) -> bool {
+    if Arc::ptr_eq(known, schema) {
+        return true;
+    }
+    // A default of NaN does not equal itself.
+    let is_same = known == schema || format!("{known:?}") == format!("{schema:?}");
+    if is_same {
+        *known = Arc::clone(schema);
+    }
+    is_same
+}
+
 fn library_error(cause: parquet::errors::ParquetError) -> FormatError {
     FormatError::record(format!("the schema can't be one of Parquet: {cause}"))
 }

@@ -1,8 +1,9 @@
 //! Writes Parquet files, a row group at a time.
 
 use super::{
-    columns::Columns,
-    schema::{Node, parquet_schema},
+    ParquetRows,
+    columns::{BATCH_ROWS, Columns},
+    schema::{Node, is_same_schema, parquet_schema},
 };
 use crate::{FormatError, FormatWriter, Result};
 use levada_connector_api::{ConfigEnum, Schema, Value};
@@ -108,11 +109,39 @@ impl ParquetWriter {
         let (kind, root, leaves) = parquet_schema(schema)?;
         let properties = WriterProperties::builder()
             .set_compression(self.options.codec.compression())
+            .set_write_batch_size(BATCH_ROWS)
             .set_statistics_enabled(EnabledStatistics::Chunk)
             .set_created_by(concat!("levada ", env!("CARGO_PKG_VERSION")).to_owned())
             .build();
         let file = SerializedFileWriter::new(Vec::new(), kind, Arc::new(properties)).map_err(failed)?;
         Ok(Begun { schema: Arc::clone(schema), root, columns: Columns::new(&leaves), file })
+    }
+
+    /// Adds rows of `schema` through `push`, and encodes what is due. Rejected rows do not define the file's schema.
+    fn add(
+        &mut self,
+        schema: &Arc<Schema>,
+        out: &mut Vec<u8>,
+        push: impl FnOnce(&mut Begun) -> Result<()>,
+    ) -> Result<()> {
+        let mut first = None;
+        let begun = match &mut self.begun {
+            Some(begun) => begun,
+            None => first.insert(self.begin(schema)?),
+        };
+        if !is_same_schema(&mut begun.schema, schema) {
+            return Err(FormatError::record("the record's schema is not that of its file"));
+        }
+        push(begun)?;
+        if begun.columns.bytes >= self.options.row_group_bytes {
+            begun.end_row_group(out).map_err(failed)?;
+        } else {
+            begun.columns.encode_large(&begun.file, self.early_bytes).map_err(failed)?;
+        }
+        if first.is_some() {
+            self.begun = first;
+        }
+        Ok(())
     }
 }
 
@@ -141,22 +170,14 @@ impl FormatWriter for ParquetWriter {
             return Err(FormatError::record(text));
         };
         let schema = schema.unwrap_or(&structure.schema);
-        let mut first = None;
-        let begun = match &mut self.begun {
-            Some(begun) if Arc::ptr_eq(&begun.schema, schema) || begun.schema == *schema => begun,
-            Some(_) => return Err(FormatError::record("the record's schema is not that of its file")),
-            None => first.insert(self.begin(schema)?),
-        };
-        begun.columns.push(&begun.root, schema, value)?;
-        if begun.columns.bytes >= self.options.row_group_bytes {
-            begun.end_row_group(out).map_err(failed)?;
-        } else {
-            begun.columns.encode_large(&begun.file, self.early_bytes).map_err(failed)?;
-        }
-        if first.is_some() {
-            self.begun = first;
-        }
-        Ok(())
+        self.add(schema, out, |begun| begun.columns.push(&begun.root, schema, value))
+    }
+
+    fn write_rows(&mut self, rows: &ParquetRows, out: &mut Vec<u8>) -> Result<()> {
+        self.add(&rows.schema, out, |begun| {
+            begun.columns.append(&rows.columns);
+            Ok(())
+        })
     }
 
     fn finish(&mut self, out: &mut Vec<u8>) -> Result<()> {
@@ -179,7 +200,7 @@ mod tests {
     fn file(early_bytes: usize) -> Vec<u8> {
         let text = Arc::new(Schema::new(SchemaType::String));
         let schema = Arc::new(Schema::structure([
-            ("unique", Arc::new(Schema::new(SchemaType::String).optional())),
+            ("long", Arc::new(Schema::new(SchemaType::String).optional())),
             ("id", Arc::new(Schema::new(SchemaType::Int64))),
             ("repeating", Arc::clone(&text)),
             ("list", Arc::new(Schema::array(text))),
@@ -187,9 +208,9 @@ mod tests {
         let options = ParquetOptions { codec: ParquetCodec::Zstd, row_group_bytes: 3 << 20 };
         let (mut writer, mut out) = (ParquetWriter { options, early_bytes, begun: None }, Vec::new());
         for number in 0..8000 {
-            let unique = if number % 7 == 0 { Value::Null } else { Value::string(format!("{number:<600}")) };
+            let long = if number % 7 == 0 { Value::Null } else { Value::string(format!("{:<600}", number / 2)) };
             let short = Value::string(format!("s{}", number % 5));
-            let mut values = vec![unique, Value::Int64(number), short.clone(), Value::Array(vec![short; 2])];
+            let mut values = vec![long, Value::Int64(number), short.clone(), Value::Array(vec![short; 2])];
             let row = Value::structure(Arc::clone(&schema), values.clone());
             writer.write(None, &row, &mut out).unwrap();
             if number % 1024 == 1023 {

@@ -4,7 +4,7 @@ use super::metrics::Statistics;
 use crate::{Field, Type, literal, properties::MetricsMode};
 use bytes::Bytes;
 use levada_connector_api::{Str, Value};
-use levada_formats::ByteValues;
+use levada_formats::{ByteValues, is_sample_distinct};
 use parquet::{
     basic::{LogicalType, Repetition, TimeUnit, Type as Physical},
     column::writer::{ColumnWriter, get_typed_column_writer_mut as typed},
@@ -16,8 +16,6 @@ use parquet::{
 };
 use std::{cmp::Ordering, ops::Range, sync::Arc};
 
-/// A column's values are sampled in this many evenly spaced runs of this length.
-const SAMPLE: (usize, usize) = (32, 64);
 /// The number of copies of a repeated value that exist at a time.
 const REPEATED_BATCH: usize = 1024;
 
@@ -194,19 +192,6 @@ fn extremes<T: Copy>(mut values: impl Iterator<Item = T>, order: impl Fn(&T, &T)
     }))
 }
 
-/// Whether there are enough values for a sample, and no two values in it are equal.
-fn is_sample_distinct<T: Ord>(mut values: impl Iterator<Item = T>, count: usize) -> bool {
-    let (runs, length) = SAMPLE;
-    let Some(gap) = (count / runs).checked_sub(length + 1) else { return false };
-    let mut sample = Vec::with_capacity(runs * length);
-    for _ in 0..runs {
-        sample.extend(values.by_ref().take(length));
-        values.nth(gap);
-    }
-    sample.sort_unstable();
-    sample.windows(2).all(|pair| pair[0] != pair[1])
-}
-
 impl Column {
     /// Adds a value to a required, top-level string column whose values are all the same. Returns the memory that it takes.
     pub(super) fn repeat(&mut self, value: &Str) -> usize {
@@ -225,9 +210,7 @@ impl Column {
             Values::Int64(values) => is_sample_distinct(values.iter(), values.len()),
             Values::Float(values) => is_sample_distinct(values.iter().map(|number| number.to_bits()), values.len()),
             Values::Double(values) => is_sample_distinct(values.iter().map(|number| number.to_bits()), values.len()),
-            Values::Bytes(values) | Values::Fixed(values, _) => {
-                is_sample_distinct(values.values(), values.values().count())
-            }
+            Values::Bytes(values) | Values::Fixed(values, _) => values.is_distinct(),
         }
     }
 

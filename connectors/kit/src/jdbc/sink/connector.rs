@@ -11,7 +11,7 @@ use super::{
 use crate::jdbc::selector::{Selector, VERSION, unavailable};
 use levada_connector_api::{
     Committed, Config, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, OffsetChange, PlannedWrite,
-    PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
+    PreviewLimits, Projection, Result, SinkConnector, SinkRecord, SinkTask, SinkTaskContext, TopicPartition,
     config::{KeyError, Rule},
     verify::TargetCheck,
 };
@@ -185,6 +185,10 @@ impl SinkTask for RoutedTask {
 
     fn idle_put_interval(&self) -> Option<Duration> {
         self.task.as_ref()?.idle_put_interval()
+    }
+
+    fn projection(&self) -> Projection {
+        self.task.as_ref().map_or(Projection::ALL, |task| task.projection())
     }
 
     fn is_movable(&self) -> bool {

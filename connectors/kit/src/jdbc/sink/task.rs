@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{jdbc::runtime::runtime, problems::Problems};
 use levada_connector_api::{
-    Committed, Config, ConnectorError, ErrorKind, Problem, Result, SinkRecord, SinkTask, SinkTaskContext,
+    Committed, Config, ConnectorError, ErrorKind, Problem, Projection, Result, SinkRecord, SinkTask, SinkTaskContext,
     TopicPartition,
 };
 use std::{
@@ -159,6 +159,11 @@ impl<D: Mirroring> SinkTask for Task<D> {
             self.report_tables();
         }
         Ok(())
+    }
+
+    fn projection(&self) -> Projection {
+        let source = self.database.settings().naming.by_record().then_some("source");
+        Projection::ALL.with_event_fields(["before", "after", "op"].into_iter().chain(source))
     }
 
     fn idle_put_interval(&self) -> Option<Duration> {

@@ -37,7 +37,7 @@ pub fn preview(
 
     let (now, mut indexes_by_file) = (now(), HashMap::<u64, Vec<usize>>::new());
     for (index, record) in records.iter().enumerate() {
-        if let Err(error) = running.take(record, now) {
+        if let Err(error) = running.take(std::slice::from_ref(record), now) {
             recorder.report(record, error)?;
         }
         let Some(partition) = running.partitions.get_mut(&partition_of(record)) else { continue };
