@@ -32,6 +32,8 @@ const MAX_MISSING_TABLES: usize = 1024;
 const SMALL_ROUND: usize = 10_000;
 const MAINTENANCE_WAIT: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 2 });
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// Within a topic, the clock is read only after this many rows, and for announcements.
+const RECORDS_PER_CLOCK_READ: usize = 64;
 
 /// A task that may not be started yet.
 #[derive(Default)]
@@ -271,7 +273,9 @@ impl Running {
         // A mirror creates and alters its tables here, which can take long with many of them.
         let mut reported_at = self.services.settings.keys.is_mirror().then(Instant::now);
         for (done, record) in records.iter().enumerate() {
-            if reported_at.is_some_and(|at| at.elapsed() >= PROGRESS_INTERVAL) {
+            let begins_topic = done > 0 && records[done - 1].original_topic() != record.original_topic();
+            let reads_clock = begins_topic || record.value.is_null() || done.is_multiple_of(RECORDS_PER_CLOCK_READ);
+            if reads_clock && reported_at.is_some_and(|at| at.elapsed() >= PROGRESS_INTERVAL) {
                 self.services.report_step("writing", done, records.len());
                 reported_at = Some(Instant::now());
             }

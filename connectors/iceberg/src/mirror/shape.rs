@@ -18,7 +18,10 @@ pub(crate) struct Shape {
 
 /// Remembers the last shape of a topic, so that equal ones are the same object.
 #[derive(Debug, Default)]
-pub(crate) struct Shapes(Option<Arc<Shape>>);
+pub(crate) struct Shapes {
+    /// The shape, and the latest instance of its row schema. That of an announcement differs from that of the events.
+    last: Option<(Arc<Shape>, Arc<Schema>)>,
+}
 
 impl Shapes {
     /// The shape of an announcement or a change event.
@@ -40,11 +43,18 @@ impl Shapes {
             let envelope = Event::plain(event.record).row.schema.filter(|_| event.is_envelope);
             &envelope.and_then(|envelope| envelope.field("after")).ok_or_else(undescribed)?.1.schema
         };
-        if let Some(last) = self.0.as_ref().filter(|last| Arc::ptr_eq(&last.row, row) || last.row == *row) {
-            return Ok(Arc::clone(last));
+        match &mut self.last {
+            Some((shape, known)) if Arc::ptr_eq(known, row) => return Ok(Arc::clone(shape)),
+            Some((shape, known)) if known == row => {
+                *known = Arc::clone(row);
+                return Ok(Arc::clone(shape));
+            }
+            _ => {}
         }
         let description = Description::of(row).ok_or_else(undescribed)?.map_err(invalid)?;
-        Ok(Arc::clone(self.0.insert(Arc::new(Shape { row: Arc::clone(row), description }))))
+        let shape = Arc::new(Shape { row: Arc::clone(row), description });
+        self.last = Some((Arc::clone(&shape), Arc::clone(row)));
+        Ok(shape)
     }
 }
 

@@ -121,6 +121,7 @@ pub(super) fn plan(operations: &[Operation], ready: usize, found: &Found) -> Pla
     // `last` has the last ready upsert or delete of each key. `ahead` has each key's row after the waiting operations,
     // or `None` if that row is deleted or unknown.
     let (mut last, mut ahead) = (KeyMap::<u32>::default(), KeyMap::<Option<Source>>::default());
+    last.reserve(operations[..ready].iter().filter(|operation| is_keyed(operation)).count());
     let (mut departures, mut arrivals) = (BTreeMap::<MoveId, (u32, Source)>::new(), HashMap::new());
     for (index, operation) in effective(operations, ready).filter(|(_, operation)| is_keyed(operation)) {
         let current = || match (ahead.get(&operation.key), last.get(&operation.key)) {

@@ -199,6 +199,28 @@ fn write_clock(nanos: i128, out: &mut String) {
 /// Parses a date or a timestamp, and reports whether it is a date. A timestamp without an offset is taken as UTC. Unlike
 /// `jiff`, this reads all of PostgreSQL's years, in the form that Java gives them.
 pub fn parse_iso(text: &str) -> Option<(Moment, bool)> {
+    parse_utc(text.as_bytes()).map(|nanos| (Moment::At(nanos), false)).or_else(|| parse_any(text))
+}
+
+/// The fast path of [`parse_iso`], for the form of Debezium's timestamps: `2024-02-29T12:30:45.5Z`.
+fn parse_utc(text: &[u8]) -> Option<i128> {
+    let (head, fraction) = text.strip_suffix(b"Z")?.split_first_chunk::<19>()?;
+    let fraction = if fraction.is_empty() { b"0" } else { fraction.strip_prefix(b".")? };
+    if [head[4], head[7], head[10], head[13], head[16]] != *b"--T::" || !(1..=9).contains(&fraction.len()) {
+        return None;
+    }
+    let number = |digits: &[u8]| {
+        digits
+            .iter()
+            .try_fold(0, |number: u32, digit| digit.is_ascii_digit().then(|| number * 10 + u32::from(digit - b'0')))
+    };
+    let two = |at: usize, largest: u32| number(&head[at..at + 2]).filter(|number| *number <= largest);
+    let day = days(number(&head[..4])?.into(), two(5, 12)?, two(8, 31)?)?;
+    let seconds = day * 86_400 + i64::from(two(11, 23)? * 3600 + two(14, 59)? * 60 + two(17, 59)?);
+    Some(i128::from(seconds) * SECOND + i128::from(number(fraction)? * 10_u32.pow(9 - fraction.len() as u32)))
+}
+
+fn parse_any(text: &str) -> Option<(Moment, bool)> {
     match text {
         "infinity" | "+infinity" => return Some((Moment::Infinity, false)),
         "-infinity" => return Some((Moment::MinusInfinity, false)),
@@ -283,4 +305,22 @@ fn read_structured(parts: &Struct, is_time: bool) -> Option<Moment> {
     }
     let day = days(number("year")?.into(), number("month")?.try_into().ok()?, number("day")?.try_into().ok()?)?;
     Some(Moment::At(i128::from(day) * DAY + clock - offset))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fast_parser_agrees_with_the_general_one_after_any_change_of_a_byte() {
+        for text in ["2024-02-29T23:59:59.123456789Z", "0001-12-31T00:00:00Z", "1969-10-10T19:10:10.5Z"] {
+            assert!(parse_utc(text.as_bytes()).is_some());
+            for (at, piece) in
+                (0..text.len()).flat_map(|at| ["", "0", "3", "4", "9", "11", ".", "-", ":", "Z"].map(|it| (at, it)))
+            {
+                let changed = [&text[..at], piece, &text[at + 1..]].concat();
+                assert_eq!(parse_iso(&changed), parse_any(&changed), "{changed}");
+            }
+        }
+    }
 }
