@@ -14,7 +14,7 @@ use crate::{
 use levada_env::{Instant, time};
 use levada_wire::{
     ErrorCode,
-    records::{Record, TimestampType},
+    records::{Record, StreamedRecord, TimestampType},
 };
 use std::{
     collections::HashMap,
@@ -269,6 +269,15 @@ impl Consumer {
         each: impl FnMut(&Arc<str>, i32, TimestampType, Record),
     ) -> Result<Vec<Taken>, ClientError> {
         self.fetcher.take(max, each)
+    }
+
+    /// As [`Consumer::take`], for a caller that does not need a handle of every key, value and header.
+    pub fn take_borrowed(
+        &mut self,
+        max: usize,
+        each: impl FnMut(&Arc<str>, i32, TimestampType, StreamedRecord<'_>),
+    ) -> Result<Vec<Taken>, ClientError> {
+        self.fetcher.take_borrowed(max, each)
     }
 
     /// Commits all offsets by one request, as the member of the current generation.

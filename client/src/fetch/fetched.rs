@@ -3,7 +3,7 @@
 use crate::{ClientError, TopicName};
 use levada_wire::{
     messages::fetch::{AbortedTransaction, PartitionData},
-    records::{Batch, BatchIter, Record, RecordError, RecordStream, TimestampType},
+    records::{Batch, BatchIter, RecordError, RecordRef, RecordStream, StreamedRecord, TimestampType},
 };
 use std::{
     collections::{HashSet, VecDeque},
@@ -29,10 +29,10 @@ impl Left {
         self.records == 0 || self.bytes == 0
     }
 
-    fn take(&mut self, record: &Record) {
-        let part = |part: &Option<bytes::Bytes>| part.as_ref().map_or(0, bytes::Bytes::len);
-        let headers: usize = record.headers.iter().map(|header| header.key.len() + part(&header.value)).sum();
-        let size = part(&record.key) + part(&record.value) + headers + RECORD_OVERHEAD;
+    #[inline]
+    fn take(&mut self, record: &RecordRef<'_>) {
+        let part = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
+        let size = part(record.key) + part(record.value) + record.header_bytes().len() + RECORD_OVERHEAD;
         self.records = self.records.saturating_sub(1);
         self.bytes = self.bytes.saturating_sub(size);
     }
@@ -81,7 +81,7 @@ impl Fetched {
     pub(crate) fn deliver(
         &mut self,
         left: &mut Left,
-        each: &mut impl FnMut(TimestampType, Record),
+        each: &mut impl FnMut(TimestampType, StreamedRecord<'_>),
     ) -> Result<bool, ClientError> {
         while !left.is_nothing() {
             let Some((records, timestamp_type, next)) = &mut self.current else {
@@ -90,11 +90,11 @@ impl Fetched {
                 }
                 continue;
             };
-            match records.next() {
-                Some(Ok(record)) if record.offset < self.position => {}
+            match records.next_borrowed() {
+                Some(Ok(record)) if record.offset() < self.position => {}
                 Some(Ok(record)) => {
-                    self.position = record.offset + 1;
-                    left.take(&record);
+                    self.position = record.offset() + 1;
+                    left.take(&record.parts);
                     each(*timestamp_type, record);
                 }
                 Some(Err(error)) => return Err(self.corrupt(&error)),
@@ -189,8 +189,8 @@ mod tests {
 
     fn take(fetched: &mut Fetched, max: usize) -> Vec<(i64, String)> {
         let mut got = Vec::new();
-        let mut each = |_, record: Record| {
-            got.push((record.offset, String::from_utf8(record.value.unwrap().to_vec()).unwrap()));
+        let mut each = |_, record: StreamedRecord<'_>| {
+            got.push((record.offset(), String::from_utf8(record.parts.value.unwrap().to_vec()).unwrap()));
         };
         fetched.deliver(&mut Left { records: max, bytes: usize::MAX }, &mut each).unwrap();
         got
@@ -244,7 +244,7 @@ mod tests {
         let (mut delivered, mut rounds, mut done) = (0, 0, false);
         while !done {
             let mut bytes = 0;
-            let mut each = |_, record: Record| bytes += record.value.unwrap().len();
+            let mut each = |_, record: StreamedRecord<'_>| bytes += record.parts.value.unwrap().len();
             done = fetched.deliver(&mut Left { records: usize::MAX, bytes: 1_000_000 }, &mut each).unwrap();
             assert!(bytes <= 1_100_000, "{bytes}");
             delivered += bytes;

@@ -16,7 +16,7 @@ use levada_env::{Instant, time};
 use levada_wire::{
     ErrorCode,
     messages::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData},
-    records::{Record, TimestampType},
+    records::{Record, StreamedRecord, TimestampType},
 };
 use parking_lot::Mutex;
 use std::{
@@ -324,6 +324,15 @@ impl Fetcher {
         &mut self,
         max: usize,
         mut each: impl FnMut(&Arc<str>, i32, TimestampType, Record),
+    ) -> Result<Vec<Taken>, ClientError> {
+        self.take_borrowed(max, |topic, partition, kind, record| each(topic, partition, kind, record.to_record()))
+    }
+
+    /// As [`Self::take`], for borrowed records.
+    pub(crate) fn take_borrowed(
+        &mut self,
+        max: usize,
+        mut each: impl FnMut(&Arc<str>, i32, TimestampType, StreamedRecord<'_>),
     ) -> Result<Vec<Taken>, ClientError> {
         let mut left = Left { records: max, bytes: self.max_bytes.max(1) };
         let mut taken = Vec::new();

@@ -254,8 +254,8 @@ pub struct ConsumedRecord {
     pub key: Option<Bytes>,
     /// Value.
     pub value: Option<Bytes>,
-    /// Headers; empty without an allocation for most records.
-    pub headers: Vec<RawHeader>,
+    /// Headers. Consecutive records with equal headers may share them.
+    pub headers: Arc<[RawHeader]>,
 }
 
 /// A record for [`super::Bus::write`].

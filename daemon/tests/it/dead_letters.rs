@@ -163,7 +163,7 @@ impl World {
         let mut consumer = self.bus.consumer(options, OwnerToken::new()).await.unwrap();
         loop {
             if let ConsumerEvent::Records(mut found) = consumer.poll(Duration::from_millis(100)).await.unwrap() {
-                return found.remove(0).records.remove(0).headers;
+                return found.remove(0).records.remove(0).headers.to_vec();
             }
         }
     }

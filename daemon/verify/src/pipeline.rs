@@ -77,7 +77,7 @@ impl Stages<SourceRecord> {
         let key = part(&*self.key, record.key_schema.as_ref(), &record.key)?;
         let value = part(&*self.value, record.value_schema.as_ref(), &record.value)?;
         let (timestamp, timestamp_type) = (record.timestamp.unwrap_or(0), TimestampType::CreateTime);
-        let raw = ConsumedRecord { offset: 0, timestamp, timestamp_type, key, value, headers };
+        let raw = ConsumedRecord { offset: 0, timestamp, timestamp_type, key, value, headers: headers.into() };
         Ok((TopicPartition { topic: record.topic, partition: 0 }, raw))
     }
 }
@@ -93,12 +93,12 @@ impl Stages<SinkRecord> {
         let topic = &from.topic;
         let key = self.key.to_connect_with(topic, &raw.headers, raw.key)?;
         let value = self.value.to_connect_with(topic, &raw.headers, raw.value)?;
-        if raw.headers != self.headers.1 {
+        if *raw.headers != *self.headers.1 {
             let typed = |RawHeader { key, value }: RawHeader| {
                 let SchemaAndValue { schema, value } = self.header.to_connect_header(topic, &key, value)?;
                 Ok(Header { key, schema, value })
             };
-            self.headers = (raw.headers.iter().cloned().map(typed).collect::<Result<_>>()?, raw.headers);
+            self.headers = (raw.headers.iter().cloned().map(typed).collect::<Result<_>>()?, raw.headers.to_vec());
         }
         let headers = self.headers.0.clone();
         self.transform(SinkRecord {

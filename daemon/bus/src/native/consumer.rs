@@ -5,12 +5,13 @@ use crate::{
     BoxFuture, BusConsumer, BusError, ConsumedRecord, ConsumerEvent, ConsumerOptions, LostRecords, OffsetReset,
     OwnerToken, PartitionRecords, Result,
 };
+use bytes::Bytes;
 use levada_client::{
     Transport,
     consumer::{self, Consumer, Event, Subscription},
 };
 use levada_connector_api::{Committed, RawHeader, Str, TimestampType, TopicPartition};
-use levada_wire::records::{Record, TimestampType as WireTimestampType};
+use levada_wire::records::{Record, StreamedRecord, TimestampType as WireTimestampType};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::Notify;
 
@@ -67,22 +68,31 @@ impl NativeConsumer {
     fn records(&mut self) -> Result<ConsumerEvent> {
         let mut groups: Vec<PartitionRecords> = Vec::new();
         let (mut left, guess) = (self.max_poll_records, self.last_count);
-        let each = |topic: &Arc<str>, partition: i32, kind: WireTimestampType, record: Record| {
+        let mut headers = LastHeaders::default();
+        let each = |topic: &Arc<str>, partition: i32, kind: WireTimestampType, record: StreamedRecord<'_>| {
+            let record = ConsumedRecord {
+                offset: record.offset(),
+                timestamp: record.timestamp(),
+                timestamp_type: timestamp_type(kind),
+                key: record.parts.key.map(|key| record.share(key)),
+                value: record.parts.value.map(|value| record.share(value)),
+                headers: headers.of(&record),
+            };
             left = left.saturating_sub(1);
             let same = |group: &&mut PartitionRecords| {
                 group.partition.partition == partition && Arc::ptr_eq(&group.partition.topic, topic)
             };
             match groups.last_mut().filter(same) {
-                Some(group) => group.records.push(consumed(kind, record)),
+                Some(group) => group.records.push(record),
                 None => {
                     let mut records = Vec::with_capacity(if groups.is_empty() { guess } else { 0 });
-                    records.push(consumed(kind, record));
+                    records.push(record);
                     let partition = TopicPartition { topic: topic.clone(), partition };
                     groups.push(PartitionRecords { partition, records, next_offset: 0 });
                 }
             }
         };
-        let taken = self.consumer.take(self.max_poll_records, each);
+        let taken = self.consumer.take_borrowed(self.max_poll_records, each);
         let taken = taken.map_err(|error| bus_error(format!("fetch of group {}", self.group), error))?;
         self.last_count = self.max_poll_records - left;
         for end in taken {
@@ -97,21 +107,50 @@ impl NativeConsumer {
     }
 }
 
+/// The headers of the previous record, which most records of a source repeat.
+#[derive(Default)]
+struct LastHeaders {
+    encoded: Bytes,
+    headers: Arc<[RawHeader]>,
+}
+
+impl LastHeaders {
+    fn of(&mut self, record: &StreamedRecord<'_>) -> Arc<[RawHeader]> {
+        let encoded = record.parts.header_bytes();
+        if *self.encoded != *encoded {
+            let share = |part| record.share(part);
+            let mut parts = record.parts.headers();
+            // The exact length saves an allocation.
+            let headers = (0..record.parts.header_count()).map(|_| parts.next().unwrap_or_default());
+            self.headers = headers.map(|(key, value)| raw_header(share(key), value.map(share))).collect();
+            self.encoded = share(encoded);
+        }
+        Arc::clone(&self.headers)
+    }
+}
+
+fn raw_header(key: Bytes, value: Option<Bytes>) -> RawHeader {
+    RawHeader {
+        key: Str::from_utf8(key).unwrap_or_else(|raw| String::from_utf8_lossy(&raw).into_owned().into()),
+        value,
+    }
+}
+
+fn timestamp_type(kind: WireTimestampType) -> TimestampType {
+    match kind {
+        WireTimestampType::CreateTime => TimestampType::CreateTime,
+        WireTimestampType::LogAppendTime => TimestampType::LogAppendTime,
+    }
+}
+
 pub(super) fn consumed(kind: WireTimestampType, record: Record) -> ConsumedRecord {
-    let headers = record.headers.into_iter().map(|header| RawHeader {
-        key: Str::from_utf8(header.key).unwrap_or_else(|raw| String::from_utf8_lossy(&raw).into_owned().into()),
-        value: header.value,
-    });
     ConsumedRecord {
         offset: record.offset,
         timestamp: record.timestamp,
-        timestamp_type: match kind {
-            WireTimestampType::CreateTime => TimestampType::CreateTime,
-            WireTimestampType::LogAppendTime => TimestampType::LogAppendTime,
-        },
+        timestamp_type: timestamp_type(kind),
         key: record.key,
         value: record.value,
-        headers: headers.collect(),
+        headers: record.headers.into_iter().map(|header| raw_header(header.key, header.value)).collect(),
     }
 }
 

@@ -255,7 +255,7 @@ impl Fetched<'_> {
                 timestamp_type: if is_append_time { TimestampType::LogAppendTime } else { TimestampType::CreateTime },
                 key: slice(message.key.cast::<u8>(), message.key_len).map(&mut copy),
                 value: slice(message.payload.cast::<u8>(), message.len).map(&mut copy),
-                headers,
+                headers: if headers.is_empty() { std::sync::Arc::default() } else { headers.into() },
             }
         }
     }

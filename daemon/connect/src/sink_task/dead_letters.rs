@@ -159,7 +159,7 @@ impl DeadLetters {
         record: &ConsumedRecord,
         failed: &Failed<'_>,
     ) -> Result<(), TaskFailure> {
-        let mut headers = record.headers.clone();
+        let mut headers = record.headers.to_vec();
         if self.headers {
             headers.extend(context(&shared.id, partition, record.offset, failed));
         }
@@ -314,7 +314,7 @@ mod tests {
             timestamp_type: TimestampType::CreateTime,
             key: None,
             value: Some(vec![0; bytes].into()),
-            headers: Vec::new(),
+            headers: Arc::default(),
         };
         let mut originals = Originals::default();
         for offset in [3, 5, 9] {

@@ -168,7 +168,7 @@ fn with_headers(
 ) -> Result<SinkRecord, Failed> {
     let topic = &partition.topic;
     let headers = reader
-        .read(&*spec.header_converter, topic, record.headers)
+        .read(&*spec.header_converter, topic, &record.headers)
         .map_err(|error| (Stage::HeaderConverter, spec.header_converter.class().to_owned(), error))?;
     Ok(SinkRecord {
         topic: topic.clone(),

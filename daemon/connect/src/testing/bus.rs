@@ -196,7 +196,7 @@ impl BusAdmin for MemoryBus {
             timestamp_type: TimestampType::CreateTime,
             key: record.key,
             value: record.value,
-            headers: Vec::new(),
+            headers: Arc::default(),
         });
         let fetched = PartitionRecords { partition: partition.clone(), records: records.collect(), next_offset };
         Box::pin(async move { Ok(fetched) })

@@ -47,5 +47,5 @@ pub use header::{
 };
 pub use record::{HeaderIter, Record, RecordHeader, RecordIter, RecordRef, RecordRefIter};
 pub use scan::{RecordMeta, RecordScan};
-pub use stream::RecordStream;
+pub use stream::{RecordStream, StreamedRecord};
 pub use walk::{WalkSummary, walk_batch, walk_records};

@@ -31,6 +31,12 @@ impl<'a> RecordRef<'a> {
         HeaderIter { left: self.header_count, bytes: self.headers }
     }
 
+    /// The headers as they are encoded. Equal bytes mean equal headers.
+    #[inline]
+    pub fn header_bytes(&self) -> &'a [u8] {
+        self.headers
+    }
+
     /// Takes the record at the front of `input`.
     pub(super) fn read(input: &mut &'a [u8]) -> Result<Self, &'static str> {
         let length = read32(input).ok_or("no length")?;
@@ -58,6 +64,7 @@ impl<'a> RecordRef<'a> {
 }
 
 #[expect(clippy::option_option, reason = "malformed, null, and a value are three things")]
+#[inline]
 fn read_nullable<'a>(input: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     let length = read32(input)?;
     if length < 0 {

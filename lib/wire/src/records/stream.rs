@@ -6,7 +6,7 @@ use std::io::Read;
 use bytes::Bytes;
 
 use super::decoder::{decoder, failed};
-use super::record::owned;
+use super::record::{owned, timestamp_of};
 use super::varint::read32;
 use super::{Batch, BatchHeader, Compression, Record, RecordError, RecordRef};
 
@@ -36,6 +36,40 @@ pub struct RecordStream {
     rest: Option<Box<dyn Read + Send + Sync>>,
     next: i32,
     record_limit: usize,
+}
+
+/// A record that is borrowed from its stream, so that a reader copies only the handles that it needs.
+#[derive(Clone, Copy, Debug)]
+pub struct StreamedRecord<'a> {
+    header: &'a BatchHeader,
+    piece: &'a Bytes,
+    /// The key, the value and the headers.
+    pub parts: RecordRef<'a>,
+}
+
+impl StreamedRecord<'_> {
+    /// The absolute offset.
+    #[inline]
+    pub fn offset(&self) -> i64 {
+        self.header.base_offset.saturating_add(i64::from(self.parts.offset_delta))
+    }
+
+    /// The absolute timestamp in milliseconds.
+    #[inline]
+    pub fn timestamp(&self) -> i64 {
+        timestamp_of(self.header, self.parts.timestamp_delta)
+    }
+
+    /// A handle of one of [`Self::parts`] that shares its memory. Panics for any other slice.
+    #[inline]
+    pub fn share(&self, part: &[u8]) -> Bytes {
+        self.piece.slice_ref(part)
+    }
+
+    /// The record with handles of all its parts.
+    pub fn to_record(self) -> Record {
+        owned(self.header, self.piece, &self.parts)
+    }
 }
 
 impl fmt::Debug for RecordStream {
@@ -105,15 +139,27 @@ impl RecordStream {
         Ok(())
     }
 
-    fn take(&mut self) -> Result<Record, RecordError> {
-        let length = self.prepare()?;
+    /// As [`Iterator::next`], for a borrowed record.
+    pub fn next_borrowed(&mut self) -> Option<Result<StreamedRecord<'_>, RecordError>> {
+        let index = self.next;
+        if index >= self.header.records_count {
+            return None;
+        }
+        let length = self.prepare();
+        // An error ends the stream.
+        self.next = i32::MAX;
+        let length = match length {
+            Ok(length) => length,
+            Err(error) => return Some(Err(error)),
+        };
         let mut bytes = self.piece.get(self.position..self.position + length).unwrap_or_default();
-        let record = RecordRef::read(&mut bytes);
-        let record = record.map_err(|reason| RecordError::InvalidRecord { index: self.next, reason })?;
-        let record = owned(&self.header, &self.piece, &record);
-        self.position += length;
-        self.next += 1;
-        Ok(record)
+        Some(match RecordRef::read(&mut bytes) {
+            Ok(parts) => {
+                (self.position, self.next) = (self.position + length, index + 1);
+                Ok(StreamedRecord { header: &self.header, piece: &self.piece, parts })
+            }
+            Err(reason) => Err(RecordError::InvalidRecord { index, reason }),
+        })
     }
 }
 
@@ -121,13 +167,6 @@ impl Iterator for RecordStream {
     type Item = Result<Record, RecordError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.next >= self.header.records_count {
-            return None;
-        }
-        let record = self.take();
-        if record.is_err() {
-            self.next = i32::MAX;
-        }
-        Some(record)
+        Some(self.next_borrowed()?.map(StreamedRecord::to_record))
     }
 }

@@ -40,6 +40,7 @@ pub(super) fn push32(value: i32, out: &mut Vec<u8>) {
     out.push(rest as u8);
 }
 
+#[inline]
 pub(super) fn read32(input: &mut &[u8]) -> Option<i32> {
     let raw = match input.split_first() {
         // Nearly every length and delta is below 64.

@@ -2,12 +2,13 @@
 
 use levada_connector_api::{Header, Headers, RawHeader};
 use levada_converters::{ConvertError, HeaderConverter, SchemaAndValue};
+use std::sync::Arc;
 
 /// Caches the headers of the previous record that had any. The cache retains that record's buffer, so use one reader
 /// for each fetch of a partition.
 #[derive(Default)]
 pub(super) struct HeaderReader {
-    raw: Vec<RawHeader>,
+    raw: Arc<[RawHeader]>,
     headers: Headers,
 }
 
@@ -16,13 +17,13 @@ impl HeaderReader {
         &mut self,
         converter: &dyn HeaderConverter,
         topic: &str,
-        raw: Vec<RawHeader>,
+        raw: &Arc<[RawHeader]>,
     ) -> Result<Headers, ConvertError> {
         if raw.is_empty() {
             return Ok(Headers::new());
         }
         // Compare from the last header backwards, because sources put the header that varies last.
-        if raw.len() == self.raw.len() && raw.iter().rev().eq(self.raw.iter().rev()) {
+        if Arc::ptr_eq(raw, &self.raw) || (raw.len() == self.raw.len() && raw.iter().rev().eq(self.raw.iter().rev())) {
             return Ok(self.headers.clone());
         }
         let mut headers = Vec::with_capacity(raw.len());
@@ -36,7 +37,7 @@ impl HeaderReader {
                 }
             });
         }
-        (self.raw, self.headers) = (raw, headers.into());
+        (self.raw, self.headers) = (Arc::clone(raw), headers.into());
         Ok(self.headers.clone())
     }
 }
@@ -52,7 +53,7 @@ mod tests {
         let mut reader = HeaderReader::default();
         let mut read = |pairs: &[(&'static str, &'static str)]| {
             let raw = pairs.iter().map(|&(key, value)| RawHeader { key: key.into(), value: Some(value.into()) });
-            reader.read(&*converter, "t", raw.collect()).unwrap()
+            reader.read(&*converter, "t", &raw.collect()).unwrap()
         };
         let first = read(&[("a", "x"), ("b", "1")]);
         assert!(read(&[]).is_empty());

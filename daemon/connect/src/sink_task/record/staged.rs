@@ -104,7 +104,7 @@ fn deserialize(
     }
     let mut reader = HeaderReader::default();
     batch.each(Stage::HeaderConverter, converter.class(), |record| {
-        let headers = reader.read(converter, &record.topic, raw_headers(&record.headers));
+        let headers = reader.read(converter, &record.topic, &raw_headers(&record.headers).into());
         Ok(headers.map(|headers| Some(SinkRecord { headers, ..record })).map_err(Into::into))
     })
 }
