@@ -41,7 +41,7 @@ mod update;
 
 pub use change::{Change, new_snapshot_id};
 pub use clock::now_ms;
-pub use data::{DataWriter, RowReader, check_row};
+pub use data::{Cell, DataWriter, RowReader, check_row};
 pub use data_file::{Content, DataFile, Metrics};
 pub use error::{Error, Result};
 pub use maintenance::{Maintained, Maintenance};

@@ -1,6 +1,7 @@
 //! A compact encoding of rows for buffers and spill files. It never outlives the process.
 
 use levada_connector_api::{Bytes, Schema, SchemaType, Str, Value};
+use levada_iceberg::Cell;
 use std::sync::{Arc, LazyLock};
 
 static UNTYPED: LazyLock<Arc<Schema>> = LazyLock::new(|| Arc::new(Schema::new(SchemaType::Struct)));
@@ -85,12 +86,19 @@ pub(crate) fn decode(bytes: &Bytes, start: usize) -> Option<Vec<Value>> {
     Decoder { bytes, at: start }.values()
 }
 
+/// As [`decode`], for a row of primitive values. It ends early if the bytes are damaged.
+pub(crate) fn cells(bytes: &Bytes, start: usize) -> Option<impl Iterator<Item = Cell<'_>>> {
+    let mut decoder = Decoder { bytes, at: start };
+    let length = decoder.length()?;
+    Some((0..length).map_while(move |_| decoder.cell()))
+}
+
 struct Decoder<'a> {
     bytes: &'a Bytes,
     at: usize,
 }
 
-impl Decoder<'_> {
+impl<'a> Decoder<'a> {
     fn byte(&mut self) -> Option<u8> {
         self.at += 1;
         self.bytes.get(self.at - 1).copied()
@@ -122,6 +130,25 @@ impl Decoder<'_> {
         let length = self.length()?;
         self.at += length;
         Some(self.bytes.slice(self.at - length..self.at))
+    }
+
+    #[inline]
+    fn cell(&mut self) -> Option<Cell<'a>> {
+        Some(match self.byte()? {
+            NULL => Cell::Null,
+            FALSE => Cell::Boolean(false),
+            TRUE => Cell::Boolean(true),
+            INT => Cell::Int32(self.signed()? as i32),
+            LONG => Cell::Int64(self.signed()?),
+            FLOAT => Cell::Float32(f32::from_bits(self.number()? as u32)),
+            DOUBLE => Cell::Float64(f64::from_bits(self.number()?)),
+            STRING | BYTES => {
+                let length = self.length()?;
+                self.at += length;
+                Cell::Bytes(self.bytes.get(self.at - length..self.at)?)
+            }
+            _ => return None,
+        })
     }
 
     fn values(&mut self) -> Option<Vec<Value>> {
@@ -169,6 +196,9 @@ mod tests {
             Value::string("ä".repeat(100)),
             Value::Bytes(Bytes::new()),
         ];
+        let mut flat = Vec::new();
+        encode(&scalars, &mut flat);
+        assert!(cells(&flat.into(), 0).unwrap().map(Some).eq(scalars.iter().map(Cell::of)));
         let map = Value::Map(vec![(Value::string("k"), Value::Array(scalars.clone()))]);
         let (row, mut bytes) = (vec![structure(scalars), map], vec![0xff]);
         encode(&row, &mut bytes);

@@ -10,6 +10,7 @@ use crate::{
     error::Rejection,
 };
 use levada_connector_api::{Schema, Value};
+use levada_formats::slot::fill;
 use levada_iceberg::{Field, Type};
 use std::{collections::HashMap, sync::Arc};
 use xxhash_rust::xxh3::xxh3_64;
@@ -113,7 +114,7 @@ impl Columns {
         let bindings = bound.map(|index| &self.bindings[index].1);
         let mut unavailable = Vec::new();
         row.clear();
-        row.resize(fields.len(), Value::Null);
+        row.resize_with(fields.len(), || Value::Null);
         for (index, (name, member)) in datum.members().enumerate() {
             let (column, logical) = match bindings {
                 Some(bindings) => bindings[index],
@@ -137,10 +138,18 @@ impl Columns {
             if is_unavailable.is_some_and(|is_unavailable| is_unavailable(name, member.value)) {
                 unavailable.push(field.id);
             } else if !member.value.is_null() {
-                if !row[column].is_null() {
+                let slot = &mut row[column];
+                if !slot.is_null() {
                     return Err(ColumnError::new(Misfit::Ambiguous, field));
                 }
-                row[column] = self.nodes[column].convert(field, member, logical, conversion)?;
+                // Most values need no conversion.
+                match (&field.kind, member.value) {
+                    (Type::Boolean, Value::Boolean(flag)) => fill(slot, Value::Boolean(*flag)),
+                    (Type::Int, Value::Int32(number)) => fill(slot, Value::Int32(*number)),
+                    (Type::Long, Value::Int64(number)) => fill(slot, Value::Int64(*number)),
+                    (Type::String, Value::String(text)) => fill(slot, Value::String(text.clone())),
+                    _ => fill(slot, self.nodes[column].convert(field, member, logical, conversion)?),
+                }
             }
         }
         for (column, default) in &self.defaults {

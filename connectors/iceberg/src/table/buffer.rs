@@ -6,7 +6,7 @@ use crate::{
 };
 use levada_connector_api::{Bytes, ConnectorError, Header, SinkRecord, Str, Value};
 use levada_formats::ValueSize;
-use levada_iceberg::Schema;
+use levada_iceberg::{Cell, Schema};
 use std::{
     ops::Range,
     sync::Arc,
@@ -131,6 +131,13 @@ impl Buffer {
                 None => self.push(operation),
             }
         }
+    }
+
+    /// The values of a sealed row of a flat table, if the row is complete and was checked against `schema`.
+    pub(super) fn cells(&self, index: u32, schema: &Arc<Schema>) -> Option<impl Iterator<Item = Cell<'_>>> {
+        let (chunk, start) = self.operations.get(index as usize).filter(|it| it.incomplete.is_none())?.row;
+        let (bytes, _) = self.chunks.get(chunk as usize).filter(|(_, own)| Arc::ptr_eq(own, schema))?;
+        codec::cells(bytes, start as usize)
     }
 
     /// The sealed row of an operation, with the columns of `schema`.

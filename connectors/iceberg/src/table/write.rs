@@ -165,8 +165,12 @@ impl RowWriter<'_> {
         while rows.peek().is_some() {
             let mut writer = self.table.data_writer(self.schema, spec_id, partition.clone())?;
             let (mut keys, mut departed) = (Vec::new(), Vec::new());
+            let is_flat = writer.is_flat();
             for &index in rows.by_ref() {
-                let position = writer.write(&self.row(index)?)?;
+                let position = match self.buffer.cells(index, self.schema).filter(|_| is_flat) {
+                    Some(cells) => writer.write_cells(cells)?,
+                    None => writer.write(&self.row(index)?)?,
+                };
                 if self.rows.departed.contains_key(&index) {
                     departed.push((index, position as u32));
                 }

@@ -1,6 +1,6 @@
 //! Splits rows into the columns of a row group, with the Parquet types and field ids of appendix A of the specification.
 
-use super::metrics::Statistics;
+use super::{Cell, metrics::Statistics};
 use crate::{Field, Type, literal, properties::MetricsMode};
 use bytes::Bytes;
 use levada_connector_api::{Str, Value};
@@ -164,7 +164,9 @@ impl Node {
             }
             _ => {
                 let column = &mut columns[self.columns.start];
-                column.push_levels(at) + column.push_value(value)
+                let bytes = Cell::of(value).and_then(|cell| column.push_value(cell));
+                debug_assert!(bytes.is_some(), "the row was not checked");
+                column.push_levels(at) + bytes.unwrap_or(0)
             }
         }
     }
@@ -223,25 +225,32 @@ impl Column {
         4
     }
 
+    /// Adds a value to a top-level column, and returns the memory that it takes. `None` if it has another type.
     #[inline]
-    fn push_value(&mut self, value: &Value) -> usize {
-        let unscaled = |bytes: &Bytes| literal::unscaled(bytes).unwrap_or_default();
-        match (&mut self.values, value) {
-            (Values::Boolean(values), Value::Boolean(flag)) => values.push(*flag),
-            (Values::Int32(values), Value::Int32(number)) => values.push(*number),
-            (Values::Int64(values), Value::Int64(number)) => values.push(*number),
-            (Values::Float(values), Value::Float32(number)) => values.push(*number),
-            (Values::Double(values), Value::Float64(number)) => values.push(*number),
-            (Values::Bytes(values), Value::String(text)) => return values.push(text.as_bytes()),
-            (Values::Int32(values), Value::Bytes(bytes)) => values.push(unscaled(bytes) as i32),
-            (Values::Int64(values), Value::Bytes(bytes)) => values.push(unscaled(bytes) as i64),
-            (Values::Fixed(values, length), Value::Bytes(bytes)) if matches!(self.kind, Type::Decimal { .. }) => {
-                return values.push(&unscaled(bytes).to_be_bytes()[16 - *length..]);
-            }
-            (Values::Bytes(values) | Values::Fixed(values, _), Value::Bytes(bytes)) => return values.push(bytes),
-            _ => debug_assert!(false, "the row was not checked"),
+    pub(super) fn push_cell(&mut self, cell: Cell<'_>) -> Option<usize> {
+        match cell {
+            Cell::Null if self.levels.definition > 0 => Some(self.push_levels(Levels::default())),
+            _ => Some(self.push_value(cell)? + self.push_levels(self.levels)),
         }
-        8
+    }
+
+    #[inline]
+    fn push_value(&mut self, cell: Cell<'_>) -> Option<usize> {
+        match (&mut self.values, cell) {
+            (Values::Boolean(values), Cell::Boolean(flag)) => values.push(flag),
+            (Values::Int32(values), Cell::Int32(number)) => values.push(number),
+            (Values::Int64(values), Cell::Int64(number)) => values.push(number),
+            (Values::Float(values), Cell::Float32(number)) => values.push(number),
+            (Values::Double(values), Cell::Float64(number)) => values.push(number),
+            (Values::Int32(values), Cell::Bytes(bytes)) => values.push(literal::unscaled(bytes)? as i32),
+            (Values::Int64(values), Cell::Bytes(bytes)) => values.push(literal::unscaled(bytes)? as i64),
+            (Values::Fixed(values, length), Cell::Bytes(bytes)) if matches!(self.kind, Type::Decimal { .. }) => {
+                return Some(values.push(&literal::unscaled(bytes)?.to_be_bytes()[16 - *length..]));
+            }
+            (Values::Bytes(values) | Values::Fixed(values, _), Cell::Bytes(bytes)) => return Some(values.push(bytes)),
+            _ => return None,
+        }
+        Some(8)
     }
 
     fn update_statistics(&mut self) {

@@ -1,5 +1,6 @@
 //! Parquet data files and position delete files.
 
+mod cell;
 mod check;
 mod columns;
 mod cursor;
@@ -8,6 +9,7 @@ mod projection;
 mod reader;
 mod writer;
 
+pub use cell::Cell;
 pub use check::check_row;
 pub use reader::RowReader;
 pub use writer::DataWriter;

@@ -1,7 +1,7 @@
 //! Writes one Parquet file, a row group at a time.
 
 use super::{
-    check_row,
+    Cell, check_row,
     columns::{self, Column, Levels, Node},
 };
 use crate::{
@@ -112,6 +112,25 @@ impl DataWriter {
         check_row(&self.fields, row)?;
         for (node, value) in self.nodes.iter().zip(row) {
             self.buffered_bytes += node.push(value, Levels::default(), &mut self.columns);
+        }
+        self.end_row()
+    }
+
+    /// Whether all fields are primitive.
+    pub fn is_flat(&self) -> bool {
+        self.fields.iter().all(|field| field.kind.is_primitive())
+    }
+
+    /// As [`Self::write`], for a [flat](Self::is_flat) schema and a row that [`check_row`] has accepted. After any error, the
+    /// file is lost.
+    pub fn write_cells<'a>(&mut self, mut cells: impl Iterator<Item = Cell<'a>>) -> Result<u64> {
+        self.check_usable()?;
+        for column in &mut self.columns {
+            let Some(bytes) = cells.next().and_then(|cell| column.push_cell(cell)) else {
+                self.failed = true;
+                return Err(Error::Invalid(format!("a row does not fit the column with the field id {}", column.id)));
+            };
+            self.buffered_bytes += bytes;
         }
         self.end_row()
     }

@@ -112,6 +112,27 @@ fn rows_of_every_type_are_read_back_from_any_position() {
 }
 
 #[test]
+fn cells_give_the_same_file_as_values() {
+    let mut fields = primitives();
+    fields.push(Field::new(50, "id", true, Type::Long));
+    let (schema, mut random) = (Schema::new(fields, Vec::new()), Random(4));
+    let rows: Vec<_> = (0..1000).map(|_| random_row(&schema.fields, &mut random)).collect();
+    let written = |by_cells: bool| {
+        let fixture = Fixture::new(schema.clone(), &[], &[("write.parquet.row-group-size-bytes", "50000")]);
+        let open = || fixture.table.data_writer(&schema, 0, Partition::default()).unwrap();
+        let mut damaged = open();
+        assert!(damaged.is_flat() && damaged.write_cells(std::iter::repeat(Cell::Null)).is_err());
+        assert!(damaged.finish().is_err(), "a required column has no value");
+        let mut writer = open();
+        for row in &rows {
+            if by_cells { writer.write_cells(row.iter().filter_map(Cell::of)) } else { writer.write(row) }.unwrap();
+        }
+        (writer.finish().unwrap().metrics, std::fs::read(&fixture.stored("data", "")[0]).unwrap())
+    };
+    assert!(written(true) == written(false));
+}
+
+#[test]
 fn manifests_keep_partitions_and_metrics_of_every_type() {
     let schema = Schema::new(primitives(), Vec::new());
     let mut transforms: Vec<_> = schema.fields.iter().map(|field| (field.id, Transform::Identity)).collect();
