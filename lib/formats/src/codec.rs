@@ -2,7 +2,7 @@
 
 use crate::{FormatError, Result};
 use levada_connector_api::{Schema, SchemaType, Value};
-use std::{io, sync::Arc};
+use std::{any::Any, io, sync::Arc};
 
 /// A value with its schema, if it has one.
 pub type Datum = (Option<Arc<Schema>>, Value);
@@ -19,15 +19,9 @@ pub trait RecordReader: Send {
 }
 
 /// Writes the values of one file. An error of [`FormatError::Record`] leaves the file as it was before that value.
-pub trait FormatWriter: Send {
+pub trait FormatWriter: Any + Send {
     /// Encodes the next value, and appends any finished output to `out`.
     fn write(&mut self, schema: Option<&Arc<Schema>>, value: &Value, out: &mut Vec<u8>) -> Result<()>;
-
-    /// As [`Self::write`], for values that are already split into columns.
-    #[cfg(feature = "parquet")]
-    fn write_rows(&mut self, _rows: &crate::ParquetRows, _out: &mut Vec<u8>) -> Result<()> {
-        Err(FormatError::file("only Parquet files are written from columns"))
-    }
 
     /// Appends the end of the file.
     fn finish(&mut self, out: &mut Vec<u8>) -> Result<()>;

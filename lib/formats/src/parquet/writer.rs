@@ -117,6 +117,14 @@ impl ParquetWriter {
         Ok(Begun { schema: Arc::clone(schema), root, columns: Columns::new(&leaves), file })
     }
 
+    /// As [`FormatWriter::write`], for values that are already split into columns.
+    pub(crate) fn write_rows(&mut self, rows: &ParquetRows, out: &mut Vec<u8>) -> Result<()> {
+        self.add(&rows.schema, out, |begun| {
+            begun.columns.append(&rows.columns);
+            Ok(())
+        })
+    }
+
     /// Adds rows of `schema` through `push`, and encodes what is due. Rejected rows do not define the file's schema.
     fn add(
         &mut self,
@@ -171,13 +179,6 @@ impl FormatWriter for ParquetWriter {
         };
         let schema = schema.unwrap_or(&structure.schema);
         self.add(schema, out, |begun| begun.columns.push(&begun.root, schema, value))
-    }
-
-    fn write_rows(&mut self, rows: &ParquetRows, out: &mut Vec<u8>) -> Result<()> {
-        self.add(&rows.schema, out, |begun| {
-            begun.columns.append(&rows.columns);
-            Ok(())
-        })
     }
 
     fn finish(&mut self, out: &mut Vec<u8>) -> Result<()> {
