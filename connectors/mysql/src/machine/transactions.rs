@@ -429,7 +429,7 @@ impl Transactions {
             None => Command::FindPrepared(xid.clone(), self.position.log.clone()),
         };
         let mut after = self.position.clone();
-        pass(&mut after, &commit, end);
+        pass(&mut after, &commit, end, self.flavor);
         self.detour = Some(after);
         self.steps.push_back(Step::Run(command));
     }
@@ -453,7 +453,7 @@ impl Transactions {
         let return_to = self.detour.as_ref().map(|after| Step::Run(Command::Connect(start_at(&after.log))));
         match self.detour.take() {
             Some(after) => self.position = after,
-            None => pass(&mut self.position, &open, end),
+            None => pass(&mut self.position, &open, end, self.flavor),
         }
         let Moment { micros, server_id, .. } = open.header.moment;
         self.steps.push_back(Step::End { position: self.position.clone(), micros, server_id });
@@ -468,10 +468,12 @@ pub(super) fn is_begin(query: &Query) -> bool {
 }
 
 /// Moves a position past a transaction that ends at `end`.
-fn pass(position: &mut Position, transaction: &Transaction, end: LogPosition) {
+fn pass(position: &mut Position, transaction: &Transaction, end: LogPosition, flavor: Flavor) {
     position.log = end;
     match (&mut position.gtids, &transaction.gtid) {
         (Some(gtids), Some(gtid)) => gtids.add(gtid),
-        (gtids, _) => *gtids = None,
+        // MariaDB logs only incidents without a GTID.
+        (gtids, None) if flavor == Flavor::MySql => *gtids = None,
+        _ => {}
     }
 }

@@ -7,6 +7,7 @@ use crate::{
 
 on_both_servers!(
     changes_without_full_rows_are_rejected,
+    an_incident_is_rejected,
     wrong_settings_are_named,
     a_second_reader_with_the_same_id_is_named,
     the_stream_continues_after_a_crash_of_the_server,
@@ -16,6 +17,8 @@ on_both_servers!(
 
 const TABLES: &str =
     "CREATE TABLE t (id INT PRIMARY KEY, n INT); CREATE TABLE other LIKE t; INSERT INTO t VALUES (1, 1)";
+const FOLLOW_MARIADB: &str = "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = PORT_NUMBER, MASTER_USER = 'root', \
+    MASTER_USE_GTID = slave_pos; START REPLICA";
 const ONLY_T: (&str, &str) = ("table.exclude.list", "d.other");
 
 fn changes_without_full_rows_are_rejected(server: &Server) {
@@ -35,6 +38,20 @@ fn changes_without_full_rows_are_rejected(server: &Server) {
         assert_eq!(run.sync(server), ["c t 2|2"]);
         assert!(run.has_warned(cause));
     }
+}
+
+fn an_incident_is_rejected(server: &Server) {
+    server.reset("CREATE TABLE m (text TEXT) ENGINE = MyISAM");
+    let mut run = Run::streaming(server, &[]);
+    // The rows stay in the table, but do not fit into the binlog.
+    server.sql("SET GLOBAL binlog_stmt_cache_size = 4096, GLOBAL max_binlog_stmt_cache_size = 4096");
+    assert!(server.fails("INSERT INTO d.m SELECT REPEAT('x', 1000) FROM d.numbers WHERE n <= 100"));
+    server.sql("SET GLOBAL max_binlog_stmt_cache_size = DEFAULT, GLOBAL binlog_stmt_cache_size = DEFAULT");
+    let error = run.error();
+    assert!(error.contains("its binlog lacks changes"), "{error}");
+    run.restart(&[("event.processing.failure.handling.mode", "warn")]);
+    run.sync(server);
+    assert!(run.has_warned("its binlog lacks changes") && run.offset()["gtids"].is_string(), "{}", run.offset());
 }
 
 fn wrong_settings_are_named(server: &Server) {
@@ -104,6 +121,17 @@ fn a_reset_binlog_is_a_gap(server: &Server) {
     assert!(error.contains("the binlog was reset"), "{error}");
 }
 
+#[test]
+fn a_server_that_keeps_changes_out_of_its_binlog_is_rejected() {
+    let (primary, replica) =
+        (Server::mariadb(&[]), Server::mariadb(&["--skip-log-slave-updates", "--binlog-ignore-db=d"]));
+    replica.reset("DO 0");
+    replica.sql(&FOLLOW_MARIADB.replace("PORT_NUMBER", &primary.port.to_string()));
+    wait_for("replication runs", || replica.sql("SHOW STATUS LIKE 'Slaves_running'") == ["Slaves_running|1"]);
+    let error = Run::start(&replica, &[]).error();
+    assert!(error.contains("log_slave_updates") && error.contains("keeps database d out"), "{error}");
+}
+
 /// `follow` makes a replica of the server at `PORT_NUMBER`.
 fn fails_over(mut primary: Server, replica: Server, follow: &str) {
     let port = replica.port.to_string();
@@ -129,9 +157,7 @@ fn fails_over(mut primary: Server, replica: Server, follow: &str) {
 
 #[test]
 fn mariadb_fails_over_by_gtid() {
-    let follow = "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = PORT_NUMBER, MASTER_USER = 'root', \
-        MASTER_USE_GTID = slave_pos; START REPLICA";
-    fails_over(Server::mariadb(&[]), Server::mariadb(&[]), follow);
+    fails_over(Server::mariadb(&[]), Server::mariadb(&[]), FOLLOW_MARIADB);
 }
 
 #[test]

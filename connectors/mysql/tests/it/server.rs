@@ -143,6 +143,11 @@ impl Server {
         String::from_utf8_lossy(&output.stdout).lines().map(|line| line.replace('\t', "|")).collect()
     }
 
+    /// Whether the server rejects a statement.
+    pub(crate) fn fails(&self, sql: &str) -> bool {
+        !self.client().args(["-e", sql]).output().unwrap().status.success()
+    }
+
     /// Runs statements in the database `d`.
     pub(crate) fn run(&self, sql: &str) -> Vec<String> {
         self.sql(&format!("USE d; {sql}"))

@@ -60,6 +60,9 @@ fn rolled_back_rows_are_not_emitted(server: &Server) {
          BEGIN; INSERT INTO t VALUES (6); INSERT INTO m VALUES (2); CREATE TEMPORARY TABLE x (n INT); ROLLBACK;
          BEGIN; SAVEPOINT a; INSERT INTO t VALUES (7); INSERT INTO m VALUES (3); ROLLBACK TO a; INSERT INTO t VALUES (8); COMMIT",
     );
+    let files = server.sql("SHOW BINARY LOGS");
+    let events = server.sql(&format!("SHOW BINLOG EVENTS IN '{}'", files.last().unwrap().split('|').next().unwrap()));
+    assert!(events.iter().any(|event| event.contains("ROLLBACK TO")), "{events:?}");
     assert_eq!(run.sync(server), ["c m 1", "c t 1", "c t 5", "c m 2", "c m 3", "c t 8"]);
     server.run(&format!(
         "BEGIN; INSERT INTO t VALUES (10); SAVEPOINT a; {LARGE}; INSERT INTO m VALUES (4); ROLLBACK TO a;
