@@ -11,7 +11,7 @@ use std::{borrow::Cow, mem};
 /// Records in order: those in columns, then those on disk, then those in memory.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
-    /// Takes the next records, until it rejects one.
+    /// Takes the next records, until it rejects one or is full.
     columnar: Option<Box<Columnar>>,
     columns: Vec<ParquetRows>,
     spilled: Vec<Extent>,
@@ -28,7 +28,8 @@ pub(super) enum Chunk {
 impl Batch {
     /// Adds a record and returns its memory use.
     pub(super) fn push(&mut self, record: Cow<'_, SinkRecord>) -> usize {
-        let bytes = self.columnar.as_mut().and_then(|columnar| columnar.push(&record)).unwrap_or_else(|| {
+        let columnar = self.columnar.as_mut().filter(|columnar| self.bytes < columnar.max_bytes);
+        let bytes = columnar.and_then(|columnar| columnar.push(&record)).unwrap_or_else(|| {
             // The writer thread reports a record that does not fit, so it gets the rest of the file as records.
             if let Some(mut columnar) = self.columnar.take() {
                 self.columns.extend(columnar.take());

@@ -15,6 +15,9 @@ pub(super) struct Columnar {
     rewriter: Option<Rewriter>,
     rows: Rows,
     columns: ParquetColumns,
+    /// The most that is buffered as columns. A null struct takes memory in each of its columns, so a small batch could
+    /// otherwise grow without bound (invariant 9).
+    pub max_bytes: usize,
 }
 
 impl Columnar {
@@ -28,6 +31,7 @@ impl Columnar {
             rewriter: settings.rewriter(kind),
             rows: Rows::default(),
             columns: ParquetColumns::new(options),
+            max_bytes: settings.memory / 4,
         })
     }
 

@@ -73,10 +73,15 @@ pub(super) fn convert(
         }
         // Its bytes are shared, not copied.
         let original = queued.then(|| record.clone());
-        if let Some(original) = &original
-            && let Some(queue) = &mut *dead_letters.lock()
-        {
-            queue.keep(&fetched.partition, original);
+        if let Some(original) = &original {
+            // Another thread holds the lock while it waits for the broker.
+            let mut locked = dead_letters.try_lock().unwrap_or_else(|| {
+                readers.call = None;
+                dead_letters.lock()
+            });
+            if let Some(queue) = &mut *locked {
+                queue.keep(&fetched.partition, original);
+            }
         }
         let position = Place {
             partition: &fetched.partition,
