@@ -76,6 +76,7 @@ fn os_rule_applies(path: &str) -> bool {
         "fuzz/",
         "lib/http/",
         "lib/iceberg/",
+        "lib/object-store/src/directory.rs",
         "lib/s3/",
     ];
     !free.iter().any(|prefix| path.starts_with(prefix))

@@ -1,0 +1,16 @@
+//! The interface through which the broker reaches an object store, so that tests can simulate one.
+//!
+//! [`DirectoryStore`] keeps objects in a directory, and [`SimStore`] in memory, with seeded faults. The binary adapts
+//! the S3 client with a [`BlockingPool`].
+
+mod directory;
+mod pool;
+mod sim;
+mod store;
+#[cfg(test)]
+mod tests;
+
+pub use directory::DirectoryStore;
+pub use pool::{Abandoned, BlockingPool};
+pub use sim::{SimStore, StoreFaults};
+pub use store::{Listing, ObjectStore, StoreError, StoreFuture};
