@@ -1749,7 +1749,7 @@ paths:
                       properties:
                         kind:
                           description: Later releases may add kinds
-                          enum: [no_quorum, starting, offline_partitions, under_min_isr, disk, lost_records, offline_nodes, under_replicated, rack]
+                          enum: [no_quorum, starting, offline_partitions, under_min_isr, disk, lost_records, tiered_storage, offline_nodes, under_replicated, rack]
                         critical: {type: boolean, description: whether clients are affected now}
                         message: {type: string}
                         advice: {type: string}

@@ -28,12 +28,14 @@ use levada_broker_log::{
 };
 use levada_broker_quorum::node_level;
 use levada_broker_quorum::raft::{RaftError, RaftOptions, RaftQuorum, Start};
+use levada_broker_quorum::tiering::tiered_topics;
 use levada_broker_quorum::{
     METADATA_TOPIC, METADATA_TOPIC_ID, MetadataImage, MetadataQuorum, ProducerIdAllocator, QuorumHandle,
     QuorumOpenError, QuorumOptions, SingleNodeQuorum, restore_metadata_log,
 };
-use levada_broker_replica::ReplicaManager;
+use levada_broker_replica::{ReplicaManager, tiering};
 use levada_broker_security::{QuotaManager, SaslAuthenticator, authorizer, node_tls, renew_node_tls};
+use levada_broker_tier::Tier;
 
 /// Why the broker cannot start. The message is for the operator.
 #[derive(Debug, thiserror::Error)]
@@ -158,6 +160,7 @@ impl Broker {
                 cluster.found_now().await.map_err(|error| StartError::Founding(Box::new(error)))?;
             }
             tokio::join!(cluster.ready(), cluster.report_catch_up(&progress));
+            check_tiered_storage(&broker.inner.services)?;
             if let Some(size) = initial_nodes {
                 progress.send_replace(format!("this node waits until {size} nodes have joined the new cluster"));
                 cluster.reach_size(size).await;
@@ -315,6 +318,9 @@ impl Broker {
         let services = &self.inner.services;
         services.transactions.stop();
         services.groups.stop();
+        if let Some(tier) = &services.tier {
+            tier.stop();
+        }
         services.replicas.close();
         services.cluster.close().await;
         services.logs.shutdown().await;
@@ -379,6 +385,7 @@ async fn open_as(
     // A standalone node has already registered.
     let registered = quorum.image().brokers.get(&config.node_id).map(|broker| broker.incarnation);
     let incarnation = if identity.is_some() { incarnation } else { registered.unwrap_or(incarnation) };
+    let tier = config.tiered_storage.clone().map(|settings| Tier::new(env.clone(), settings, logs.cluster_id()));
     let cluster = Cluster::new(ClusterOptions {
         env: env.clone(),
         config: config.clone(),
@@ -388,10 +395,13 @@ async fn open_as(
         advertised,
         incarnation,
         logs: logs.clone(),
+        tier: tier.clone(),
         former_nodes: identity.and_then(|identity| identity.former_nodes),
     });
-    let replicas = ReplicaManager::new(logs.clone(), quorum.clone(), config.clone(), cluster.replica_link());
+    let replicas =
+        ReplicaManager::new(logs.clone(), quorum.clone(), config.clone(), cluster.replica_link(), tier.clone());
     replicas.load_existing().await;
+    tiering::start(&replicas);
     let topics = TopicCreator::new(env.clone(), config.clone(), quorum.clone());
     let coordinator_topic = |name| CoordinatorTopic {
         name,
@@ -443,9 +453,20 @@ async fn open_as(
         cluster,
         replicas,
         logs: logs.clone(),
+        tier,
     };
     logs.start_background();
     Ok(Arc::new(services))
+}
+
+/// A node without the store could serve only the newest records of a tiered topic.
+fn check_tiered_storage(services: &Services) -> Result<(), StartError> {
+    let image = services.quorum.image();
+    let Some(topic) = tiered_topics(&image).next().filter(|_| services.tier.is_none()) else { return Ok(()) };
+    Err(StartError::Conflict(format!(
+        "topic {} has remote.storage.enable=true, and this node has no tiered storage: start it with the topic's object store",
+        topic.name
+    )))
 }
 
 fn open_groups(config: &BrokerConfig, offsets: CoordinatorTopic) -> GroupCoordinator {
@@ -468,6 +489,7 @@ fn check_memory(config: &BrokerConfig, options: &LogManagerOptions) {
         config.append_queue_bytes.saturating_add(config.append_queue_bytes / 4),
         options.decompression_bytes,
         options.idle_buffer_bytes,
+        config.tiered_storage.as_ref().map_or(0, |tiered| tiered.cache_bytes),
     ];
     let budgets = budgets.into_iter().fold(0, usize::saturating_add) as u64;
     let Some(memory) = levada_env::memory::limit_bytes().filter(|memory| *memory < budgets) else { return };

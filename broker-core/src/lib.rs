@@ -1,6 +1,6 @@
 //! The embedded log broker: the Kafka API handlers, the server, and the wiring of the crates below this directory.
 //!
-//! Each layer uses only those to its right: server -> api -> cluster -> {security, coordinator} -> replica -> quorum -> log -> config.
+//! Each layer uses only those to its right: server -> api -> cluster -> {security, coordinator} -> replica -> {quorum, tier} -> log -> config.
 //! A lower layer calls up only through a trait that it owns.
 
 mod api;
@@ -16,3 +16,5 @@ pub use levada_broker_config as config;
 pub use levada_broker_log as log;
 pub use levada_broker_quorum as quorum;
 pub use levada_broker_security as security;
+pub use levada_broker_tier as tier;
+pub use levada_object_store as object_store;

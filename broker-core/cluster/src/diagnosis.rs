@@ -50,6 +50,8 @@ pub enum ProblemKind {
     Disk,
     /// A replica cannot serve some of its records.
     LostRecords,
+    /// Uploads to the object store, or other work with it, keep failing.
+    TieredStorage,
     /// Nodes are fenced or do not respond.
     OfflineNodes,
     /// Partitions have replicas outside their ISR.

@@ -1,6 +1,6 @@
 //! Collects what [`super::diagnosis`] needs: this node's view of the metadata, and each node's storage problems.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_env::time::Duration;
@@ -13,7 +13,8 @@ use super::failure_detector::FailureDetector;
 use super::local_node::LocalNode;
 use super::reporter::StatusReporter;
 use levada_broker_log::{LogManager, Loss, LossKind};
-use levada_broker_quorum::MetadataQuorum;
+use levada_broker_quorum::{MetadataQuorum, tiering};
+use levada_broker_tier::{Stall, Tier, TierError};
 
 /// How long a node may take to report its storage problems.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,6 +26,7 @@ pub(super) struct HealthCheck {
     pub detector: Arc<FailureDetector>,
     pub disk: Arc<DiskMonitor>,
     pub logs: Arc<LogManager>,
+    pub tier: Option<Arc<Tier>>,
 }
 
 impl HealthCheck {
@@ -90,6 +92,34 @@ impl HealthCheck {
                 problems.push(ProblemKind::LostRecords.with(message, advice));
             }
         }
+        problems.extend(self.tier_problems());
         problems
+    }
+
+    /// One problem for each fix that stalled partitions need.
+    fn tier_problems(&self) -> Vec<Problem> {
+        let me = self.node.id();
+        let Some(tier) = &self.tier else {
+            let image = self.node.quorum.image();
+            let topics = listed(tiering::tiered_topics(&image).map(|topic| &topic.name));
+            let message = format!("Node {me} runs without tiered storage, which these topics need: {topics}.");
+            let problem = ProblemKind::TieredStorage.with(message, TierError::NoStore.advice());
+            return Vec::from_iter((!topics.is_empty()).then_some(problem));
+        };
+        let mut by_advice: BTreeMap<&str, Vec<Stall>> = BTreeMap::new();
+        for stall in tier.stalls() {
+            by_advice.entry(stall.error.advice()).or_default().push(stall);
+        }
+        let problem = |(advice, stalls): (&str, Vec<Stall>)| {
+            let oldest = stalls.iter().min_by_key(|stall| stall.since)?;
+            let (names, seconds) =
+                (listed(stalls.iter().map(|stall| &stall.partition)), oldest.since.elapsed().as_secs());
+            let message = format!(
+                "Tiered storage has stalled on node {me} for {names}. {} has failed for {seconds} s: {}.",
+                oldest.partition, oldest.error
+            );
+            Some(ProblemKind::TieredStorage.with(message, advice))
+        };
+        by_advice.into_iter().filter_map(problem).collect()
     }
 }

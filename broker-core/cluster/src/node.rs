@@ -48,6 +48,7 @@ use levada_broker_quorum::cluster::TopicRules;
 use levada_broker_quorum::raft::CatchUp;
 use levada_broker_quorum::{MetadataImage, MetadataQuorum, QuorumHandle, TopicImage};
 use levada_broker_replica::ClusterLink;
+use levada_broker_tier::Tier;
 
 /// The inputs of [`Cluster::new`].
 pub struct ClusterOptions {
@@ -67,6 +68,8 @@ pub struct ClusterOptions {
     pub incarnation: Uuid,
     /// This node's logs.
     pub logs: Arc<LogManager>,
+    /// This node's tiered storage, if it has that.
+    pub tier: Option<Arc<Tier>>,
     /// The nodes to fence, if this one was recovered.
     pub former_nodes: Option<FormerNodes>,
 }
@@ -99,7 +102,7 @@ struct Background {
 impl Cluster {
     /// Creates the components for a standalone node or a cluster member.
     pub fn new(options: ClusterOptions) -> Arc<Self> {
-        let ClusterOptions { env, config, quorum, links, secret, advertised, incarnation, logs, former_nodes } =
+        let ClusterOptions { env, config, quorum, links, secret, advertised, incarnation, logs, tier, former_nodes } =
             options;
         links.learn(&quorum.image());
         quorum.subscribe(Arc::new(links.clone()));
@@ -125,6 +128,7 @@ impl Cluster {
             detector: detector.clone(),
             disk: disk.clone(),
             logs: logs.clone(),
+            tier,
         };
         let controller = Controller::new(node.clone(), lifecycle.clone(), lease.clone(), liveness);
         Arc::new(Self {

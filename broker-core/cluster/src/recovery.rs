@@ -1,9 +1,10 @@
 //! Disaster recovery: makes a stopped node the only voter of a new [generation](super::generation) of its cluster.
 //!
 //! Invariants 1 and 4 do not hold for records that the node lacks. So recovery has two steps: [`Recovery::prepare`]
-//! reports the possible loss, and [`Recovery::commit`] performs the recovery. The node's logs are not rewritten.
+//! reports the possible loss, and [`Recovery::commit`] performs the recovery. The node's logs are not rewritten, except that a tiered
+//! one which lacks uploaded records continues after them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use levada_env::time::{Duration, timeout};
 use rustls::ClientConfig;
 use serde::Serialize;
 use tokio::task::JoinSet;
+use uuid::Uuid;
 
 use super::calls::{NodeRequest, NodeResponse, RejectionKind};
 use super::fencing::lift_fence;
@@ -21,11 +23,14 @@ use super::generation::FormerNodes;
 use super::identity::{Identity, IdentityError};
 use super::links::Links;
 use super::secret::{JoinSecret, node_credentials};
-use levada_broker_log::{LogManager, LogManagerOptions, OpenError, PartitionLog, RAFT_DIR, TopicPartition};
+use levada_broker_config::TieredStorage;
+use levada_broker_log::{LogConfig, LogManager, LogManagerOptions, OpenError, PartitionLog, RAFT_DIR, TopicPartition};
 use levada_broker_quorum::cluster::take_over_all;
 use levada_broker_quorum::raft::{Member, RaftError, Survivor};
+use levada_broker_quorum::tiering::tiered_topics;
 use levada_broker_quorum::{BoxFuture, METADATA_TOPIC, MetadataImage, TopicImage};
 use levada_broker_replica::incomplete_replicas;
+use levada_broker_tier::{Resumption, Tier, TierError};
 
 /// How long the other nodes have to respond.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -59,6 +64,14 @@ pub enum RecoveryError {
     /// Another node was recovered first.
     #[error("the cluster was already recovered. Move this data directory aside, and start with --join {0}")]
     AlreadyRecovered(String),
+    /// A topic is tiered, and the command has no store.
+    #[error(
+        "topic {0} is tiered: run the command with this node's tiered storage, so that the uploaded records are kept"
+    )]
+    NeedsStore(Arc<str>),
+    /// The uploaded records cannot be kept.
+    #[error("the uploaded records cannot be recovered: {0}")]
+    Tier(#[from] TierError),
     /// The logs cannot be opened.
     #[error(transparent)]
     Log(OpenError),
@@ -103,6 +116,9 @@ pub struct PartitionAtRisk {
     pub risk: Risk,
     /// Where the node's log ends.
     pub log_end_offset: i64,
+    /// Where the uploaded records end, if they reach further. The log then continues there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub uploaded_end_offset: Option<i64>,
 }
 
 /// Why a partition is incomplete, the worst first.
@@ -125,6 +141,8 @@ pub struct Recovery {
     logs: Arc<LogManager>,
     survivor: Survivor,
     unverified_addresses: BTreeSet<String>,
+    /// The partitions that continue after their uploaded records, by topic id and index.
+    resumptions: BTreeMap<(Uuid, i32), Resumption>,
 }
 
 impl Recovery {
@@ -139,14 +157,37 @@ impl Recovery {
             let identity = identity.ok_or_else(|| RecoveryError::NotAMember(log_dir.clone()))?;
             let logs = open_logs(&env, &log_dir, &identity).await?;
             match inspect(&env, &log_dir, &identity, tls).await {
-                Ok((survivor, unverified_addresses)) => {
-                    Ok(Self { env, log_dir, identity, logs, survivor, unverified_addresses })
-                }
+                Ok((survivor, unverified_addresses)) => Ok(Self {
+                    env,
+                    log_dir,
+                    identity,
+                    logs,
+                    survivor,
+                    unverified_addresses,
+                    resumptions: BTreeMap::new(),
+                }),
                 Err(error) => {
                     logs.shutdown().await;
                     Err(error)
                 }
             }
+        })
+    }
+
+    /// Reads the manifests of the tiered topics, so that their uploaded records are kept. Call it before [`Self::report`].
+    pub fn read_manifests(&mut self, storage: Option<TieredStorage>) -> BoxFuture<'_, Result<(), RecoveryError>> {
+        Box::pin(async move {
+            let image = self.survivor.image();
+            let tier = storage.map(|storage| Tier::new(self.env.clone(), storage, &self.identity.place.cluster_id));
+            for topic in tiered_topics(&image).collect::<Vec<_>>() {
+                let tier = tier.as_ref().ok_or_else(|| RecoveryError::NeedsStore(topic.name.clone()))?;
+                for index in 0..topic.partitions.len() as i32 {
+                    let log = self.log(topic, index);
+                    let found = Resumption::after_recovery(tier, (topic.id, index), log.as_ref()).await?;
+                    self.resumptions.extend(found.map(|found| ((topic.id, index), found)));
+                }
+            }
+            Ok(())
         })
     }
 
@@ -160,18 +201,25 @@ impl Recovery {
         for topic in image.topics() {
             for (state, partition) in topic.partitions.iter().zip(0..) {
                 let log_end_offset = self.log(topic, partition).map_or(0, |log| log.log_end_offset());
+                let uploaded_end_offset = self.resumptions.get(&(topic.id, partition)).map(Resumption::offset);
                 let risk = if !state.replicas.contains(&me) && log_end_offset == 0 {
                     Risk::NoReplica
                 } else if damaged.contains(&(topic.name.clone(), partition))
                     || self.logs.is_unreadable(&TopicPartition::new(topic.name.clone(), partition))
                 {
                     Risk::Damaged
-                } else if !state.is_candidate(me) {
+                } else if !state.is_candidate(me) || uploaded_end_offset.is_some() {
                     Risk::OutOfSync
                 } else {
                     continue;
                 };
-                at_risk.push(PartitionAtRisk { topic: topic.name.to_string(), partition, risk, log_end_offset });
+                at_risk.push(PartitionAtRisk {
+                    topic: topic.name.to_string(),
+                    partition,
+                    risk,
+                    log_end_offset,
+                    uploaded_end_offset,
+                });
             }
         }
         at_risk.sort_by_key(|partition| partition.risk);
@@ -201,7 +249,32 @@ impl Recovery {
         Box::pin(async move { self.logs.shutdown().await })
     }
 
+    /// Makes each log that lacks uploaded records continue after them.
+    async fn resume_logs(&mut self) -> Result<(), TierError> {
+        let image = self.survivor.image();
+        for ((topic_id, index), resumption) in std::mem::take(&mut self.resumptions) {
+            let Some(topic) = image.topic_by_id(topic_id) else { continue };
+            let name = TopicPartition::new(topic.name.clone(), index);
+            let log = match self.log(topic, index) {
+                Some(log) => log,
+                None => {
+                    if self.logs.get(&name).is_some() {
+                        // It belongs to an earlier topic of the same name.
+                        self.logs.set_aside(&name).await?;
+                    }
+                    self.logs.create(name, Some(topic_id), LogConfig::default()).await?
+                }
+            };
+            if !resumption.includes(&log) {
+                log.copy_tail_aside(0).await?;
+            }
+            resumption.apply(&log).await?;
+        }
+        Ok(())
+    }
+
     async fn write(&mut self) -> Result<(), RecoveryError> {
+        self.resume_logs().await?;
         let (image, place) = (self.survivor.image(), self.identity.place.clone());
         let last_epoch = |topic: &str, index| Some(self.log(image.topic(topic)?, index)?.latest_epoch()?.epoch);
         let recovered = image.apply(&take_over_all(&image, place.broker_id, last_epoch));

@@ -9,6 +9,7 @@ use super::broker_keys::{BROKER_KEYS, broker_key};
 use super::key::{KeyDef, ValueError, nearest, parse_bool, split_list};
 use super::listeners::{Endpoint, inter_broker_listener, parse_endpoints, parse_protocol_map};
 use super::security::{SecurityConfig, SecurityProtocol, bare_key};
+use super::tiered_storage::TieredStorage;
 
 /// Longer durations are capped to this, so that adding them to the clock cannot overflow.
 const FOREVER: Duration = Duration::from_secs(50 * 365 * 24 * 3600);
@@ -134,6 +135,8 @@ pub struct BrokerConfig {
     pub secondary_join_secret: Option<String>,
     /// Whether to fail at startup if there is no data. Not set by a broker key.
     pub require_data: bool,
+    /// The object store for tiered topics. Not set by a broker key.
+    pub tiered_storage: Option<TieredStorage>,
     values: BTreeMap<String, String>,
 }
 
@@ -231,6 +234,7 @@ impl BrokerConfig {
             join_secret: None,
             secondary_join_secret: None,
             require_data: false,
+            tiered_storage: None,
             values: values.clone(),
         }
     }

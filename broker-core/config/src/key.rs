@@ -205,7 +205,7 @@ impl KeyDef {
 }
 
 /// `true`/`false` in any case, as Kafka reads them.
-pub(crate) fn parse_bool(value: &str) -> Option<bool> {
+pub fn parse_bool(value: &str) -> Option<bool> {
     let value = value.trim();
     if value.eq_ignore_ascii_case("true") {
         Some(true)

@@ -10,9 +10,11 @@ pub mod listeners;
 mod principal_rules;
 pub mod security;
 mod security_keys;
+mod tiered_storage;
 mod topic_config;
 pub mod topic_keys;
 
 pub use broker_config::BrokerConfig;
 pub use principal_rules::PrincipalRules;
+pub use tiered_storage::{TieredStorage, TopicTiering};
 pub use topic_config::{AckDurability, ConfigLayers, TimestampType, TopicConfig, scale};

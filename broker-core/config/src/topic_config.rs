@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::BrokerConfig;
 use super::broker_keys::broker_key;
 use super::key::parse_bool;
+use super::tiered_storage::TopicTiering;
 use super::topic_keys::{broker_synonyms, topic_key};
 
 /// When a record counts as durable.
@@ -81,6 +82,8 @@ pub struct TopicConfig {
     pub segment_jitter_ms: i64,
     /// `segment.ms`.
     pub segment_ms: i64,
+    /// The keys of tiered storage.
+    pub tiering: TopicTiering,
 }
 
 /// The layers below a topic's own overrides.
@@ -135,6 +138,8 @@ impl TopicConfig {
         let text = |key: &str| overrides.get(key).cloned().unwrap_or_else(|| layers.topic_default(key));
         let long = |key: &str| text(key).trim().parse::<i64>().unwrap_or_default();
         let int = |key: &str| text(key).trim().parse::<i32>().unwrap_or_default();
+        let flag = |key: &str| parse_bool(&text(key)).unwrap_or_default();
+        let local = |key: &str, total: &str| Some(long(key)).filter(|own| *own != -2).unwrap_or_else(|| long(total));
         let policy = text("cleanup.policy");
         let has = |word: &str| policy.split(',').any(|given| given.trim() == word);
         Self {
@@ -162,13 +167,21 @@ impl TopicConfig {
             min_cleanable_dirty_ratio: text("min.cleanable.dirty.ratio").trim().parse().unwrap_or(0.5),
             min_compaction_lag_ms: long("min.compaction.lag.ms"),
             min_insync_replicas: int("min.insync.replicas"),
-            preallocate: parse_bool(&text("preallocate")).unwrap_or_default(),
+            preallocate: flag("preallocate"),
             retention_bytes: long("retention.bytes"),
             retention_ms: long("retention.ms"),
             segment_bytes: int("segment.bytes"),
             segment_index_bytes: int("segment.index.bytes"),
             segment_jitter_ms: long("segment.jitter.ms"),
             segment_ms: long("segment.ms"),
+            tiering: TopicTiering {
+                enabled: flag("remote.storage.enable"),
+                copy_disabled: flag("remote.log.copy.disable"),
+                delete_on_disable: flag("remote.log.delete.on.disable"),
+                local_retention_ms: local("local.retention.ms", "retention.ms"),
+                local_retention_bytes: local("local.retention.bytes", "retention.bytes"),
+                upload_interval_ms: long("remote.upload.interval.ms"),
+            },
         }
     }
 }

@@ -156,7 +156,7 @@ impl Appender {
             base_offset,
             last_offset,
             log_append_time_ms: request.batches.log_append_time_ms.unwrap_or(-1),
-            log_start_offset: self.offsets.start(),
+            log_start_offset: self.offsets.log_start(),
             duplicate: false,
         })
     }
@@ -207,7 +207,7 @@ impl Appender {
             base_offset: batch.first_offset(),
             last_offset: batch.last_offset,
             log_append_time_ms: -1,
-            log_start_offset: self.offsets.start(),
+            log_start_offset: self.offsets.log_start(),
             duplicate: true,
         }
     }

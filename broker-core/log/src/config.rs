@@ -2,6 +2,20 @@
 
 use levada_broker_config::{AckDurability, TimestampType, TopicConfig};
 
+/// What a log does about the object store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum TierMode {
+    /// The topic is not known to be tiered. If the log is, it keeps all records, because its settings are missing.
+    #[default]
+    Off,
+    /// Closed segments are uploaded.
+    Upload,
+    /// `remote.log.copy.disable`: nothing more is uploaded.
+    ReadOnly,
+    /// Tiered storage was disabled: the leader deletes the records that are only in the store.
+    Disabled,
+}
+
 /// Settings of one partition's log. Changed at run time by [`super::PartitionLog::update_config`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct LogConfig {
@@ -54,6 +68,14 @@ pub struct LogConfig {
     /// Whether the log may use all of the reserve. Deleting or reconfiguring a topic frees a full disk, and needs a
     /// metadata record first.
     pub metadata: bool,
+    /// The use of the object store.
+    pub tier_mode: TierMode,
+    /// `local.retention.ms`; negative means unlimited.
+    pub local_retention_ms: i64,
+    /// `local.retention.bytes`; negative means unlimited.
+    pub local_retention_bytes: i64,
+    /// `remote.upload.interval.ms`.
+    pub upload_interval_ms: i64,
 }
 
 impl Default for LogConfig {
@@ -83,6 +105,10 @@ impl Default for LogConfig {
             producer_expiration_ms: 86_400_000,
             internal: false,
             metadata: false,
+            tier_mode: TierMode::Off,
+            local_retention_ms: -1,
+            local_retention_bytes: -1,
+            upload_interval_ms: 3_600_000,
         }
     }
 }
@@ -102,7 +128,8 @@ impl LogConfig {
             retention_ms: topic.retention_ms,
             retention_bytes: topic.retention_bytes,
             delete: topic.delete,
-            compact: topic.compact,
+            // The policy may be the broker's default, which can change after the topic was validated.
+            compact: topic.compact && !topic.tiering.enabled,
             delete_retention_ms: topic.delete_retention_ms,
             min_compaction_lag_ms: topic.min_compaction_lag_ms,
             max_compaction_lag_ms: topic.max_compaction_lag_ms,
@@ -114,6 +141,14 @@ impl LogConfig {
             timestamp_type: topic.timestamp_type,
             timestamp_before_max_ms: topic.timestamp_before_max_ms,
             timestamp_after_max_ms: topic.timestamp_after_max_ms,
+            tier_mode: match (topic.tiering.enabled, topic.tiering.copy_disabled) {
+                (false, _) => TierMode::Off,
+                (true, false) => TierMode::Upload,
+                (true, true) => TierMode::ReadOnly,
+            },
+            local_retention_ms: topic.tiering.local_retention_ms,
+            local_retention_bytes: topic.tiering.local_retention_bytes,
+            upload_interval_ms: topic.tiering.upload_interval_ms,
             ..Self::default()
         }
     }

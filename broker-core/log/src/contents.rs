@@ -47,7 +47,7 @@ pub(super) struct ExpectedRange {
 pub(super) type Contents = BTreeMap<TopicPartition, ExpectedRange>;
 
 /// The lines of a file between its version and its checksum.
-fn read_lines(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<String>>> {
+pub(super) fn read_lines(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<String>>> {
     let bytes = match disk.read_file(path, LIMIT) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -67,7 +67,7 @@ fn read_lines(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<String>>> {
 }
 
 /// The content of a file with these lines.
-fn sealed(lines: impl Iterator<Item = String>) -> String {
+pub(super) fn sealed(lines: impl Iterator<Item = String>) -> String {
     let mut text = VERSION.to_owned();
     for line in lines {
         text.push('\n');

@@ -313,12 +313,12 @@ fn offset_for(file: &str, log: &PartitionLog) -> Option<i64> {
         CLEANER_FILE => Some(log.parts.cleaner.cleaned_to()).filter(|offset| *offset > 0),
         _ => {
             let first = log.parts.segments.all().first().map_or(0, |segment| segment.base_offset);
-            Some(log.log_start_offset()).filter(|start| *start > first)
+            Some(log.local_start_offset()).filter(|start| *start > first)
         }
     }
 }
 
 fn held_by(log: &PartitionLog) -> ExpectedRange {
     let end = log.recovery_point();
-    ExpectedRange { topic_id: log.topic_id(), start: log.log_start_offset().min(end), end }
+    ExpectedRange { topic_id: log.topic_id(), start: log.local_start_offset().min(end), end }
 }

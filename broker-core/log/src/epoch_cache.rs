@@ -31,6 +31,10 @@ impl EpochCache {
         self.epochs.lock().latest()
     }
 
+    pub(super) fn entries(&self) -> Vec<EpochEntry> {
+        self.epochs.lock().entries().to_vec()
+    }
+
     pub(super) fn epoch_of(&self, offset: i64) -> Option<i32> {
         self.epochs.lock().epoch_of(offset)
     }

@@ -15,6 +15,8 @@
 //!   [`PartitionLog::aborted_transactions`].
 //! - **Replication:** [`PartitionLog::begin_term`], [`PartitionLog::end_offset_for_epoch`],
 //!   [`PartitionLog::truncate_to`] and [`PartitionLog::set_high_watermark`].
+//! - **Tiered storage:** [`TieredLog`]. The records from [`PartitionLog::log_start_offset`] to
+//!   [`PartitionLog::local_start_offset`] are only in the object store, which this crate never calls.
 //!
 //! # The components of a partition's log
 //! `partition_log::components` builds them. Each refers only to components above it in this table.
@@ -22,7 +24,8 @@
 //! | Component | Owns |
 //! |---|---|
 //! | `PartitionContext` | location, topic id, settings, observer, the closed flag |
-//! | `LogOffsets` | log start and end, high watermark, checkpointed recovery point, truncation count |
+//! | `LogOffsets` | log start, local start and end, high watermark, checkpointed recovery point, truncation count |
+//! | `Tiering` | how far the log is uploaded, and `tier-checkpoint` |
 //! | `SegmentList` | the segments, and their list on disk |
 //! | `EpochCache` | leader epochs and the current term |
 //! | `Transactions` | open transactions and the last stable offset |
@@ -46,10 +49,10 @@
 //! 1. `LogManager::creating`, or `CleanerControl::busy` for a whole compaction pass.
 //! 2. A partition's writer lock, or its `SyncState::serial`, never both. The `syncfs` job holds the `serial` of many
 //!    partitions, and takes each with `try_lock`.
-//! 3. `Checkpointer::written` or `Checkpointer::contents`. Retention and truncation write checkpoints under the writer
-//!    lock, so checkpointing must never take a writer lock.
+//! 3. `Checkpointer::written`, `Checkpointer::contents` or `Tiering::stored`. Retention and truncation write checkpoints
+//!    under the writer lock, so checkpointing must never take a writer lock.
 //! 4. `Checkpointer::absent` or `Checkpointer::unreadable`, then the `PartitionTable`.
-//! 5. The `SegmentList`, which is locked only to clone or replace the list, and the `EpochCache`.
+//! 5. The `SegmentList`, which is locked only to clone or replace the list, the `EpochCache`, and `Tiering::ends`.
 //! 6. A segment's `indexes` or `aborted`, which are held across reads and writes of their files. Then its `holes`.
 //! 7. `OpenFiles::open` or a `FileSlot::file`. The holder of one takes the other only with `try_lock`.
 //! 8. `SyncState::inner`, then `LogDir::offline`. `SyncQueue::state`, then `Pace`. `LogDir::checked`, then the times
@@ -58,7 +61,6 @@
 //! No other lock of this crate is held while another is taken. The observer is called without its own lock: `on_append`
 //! under the writer lock, `on_durable` under the writer lock, `serial` or neither, and `on_offline` under whichever
 //! locks the failing thread holds. So an observer must not wait for an append or a sync.
-
 #![deny(clippy::unwrap_used, clippy::indexing_slicing)]
 
 mod aborted;
@@ -118,6 +120,8 @@ mod tail_copy;
 mod takeover_gaps;
 #[cfg(test)]
 mod tests;
+mod tiered_log;
+mod tiering;
 mod time_index;
 mod timestamps;
 mod topic_partition;
@@ -133,11 +137,9 @@ pub use aborted::AbortedTransaction;
 pub use append_request::{AppendInfo, AppendRequest, FrameReservation};
 pub use buf_pool::{BufPool, PooledBuf};
 pub use checkpoint::{decode_uuid, encode_uuid};
-pub use config::LogConfig;
+pub use config::{LogConfig, TierMode};
 pub use error::{LogError, OpenError};
-pub use leader_epochs::EpochEndOffset;
-#[cfg(test)]
-pub(crate) use leader_epochs::EpochEntry;
+pub use leader_epochs::{EpochEndOffset, EpochEntry};
 pub use log_dir::LogDir;
 #[cfg(test)]
 pub(crate) use log_dir::SyncCounts;
@@ -150,8 +152,11 @@ pub use partition_log::PartitionLog;
 pub use producer_state::KnownProducer;
 pub use read::{FileRange, LogRead, ReadData, ReadLimits};
 pub use rejected_batches::RejectedBatches;
+pub use tiered_log::{TieredLog, fingerprint};
+pub use timestamps::TimestampOffset;
 pub use topic_partition::TopicPartition;
 pub use transaction_guard::{TransactionGuard, TransactionGuards};
+pub use truncate::Offloaded;
 pub use validate::ValidationError;
 #[cfg(test)]
 pub(crate) use validate::validate_batches;

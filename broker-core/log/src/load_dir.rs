@@ -99,7 +99,7 @@ impl ManagedDir {
                 }
             };
             let known = checkpoints.of(log.topic_partition());
-            outdated |= known.is_past(log.log_end_offset()) || known.log_start_offset > log.log_start_offset();
+            outdated |= known.is_past(log.log_end_offset()) || known.log_start_offset > log.local_start_offset();
             self.partitions.insert(log);
         }
         if outdated {

@@ -27,6 +27,7 @@ use crate::producer_recovery::load_producers;
 use crate::recover::Recovery;
 use crate::segment::{LOG_SUFFIX, Segment, is_damage, parse_file_name};
 use crate::segment_list::list_of;
+use crate::tiering::read_checkpoint;
 use crate::topic_partition::TopicPartition;
 
 /// Opens the partition in `dir`, creating it if it does not exist.
@@ -155,7 +156,8 @@ impl Loader<'_> {
         // Indexes of aborted transactions are on the disk up to the recovery point.
         let (now, indexed) = (self.context.env.clock.now(), recovery.recovery_point());
         let producers = load_producers(&*self.context.env.disk, &self.context.dir, &segments, log_end, indexed, now)?;
-        Ok(Loaded { segments, log_end, epochs, producers, has_new_files: created_segment })
+        let tier = read_checkpoint(self.context)?;
+        Ok(Loaded { segments, log_end, epochs, producers, tier, has_new_files: created_segment })
     }
 
     /// Cleans up the directory. Returns the base offset and size of each log file, in ascending order.

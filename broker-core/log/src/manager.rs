@@ -258,7 +258,7 @@ impl LogManager {
             "rm '{aside}/partition.metadata'; [ ! -e '{place}' ] || mv '{place}' '{place}.before'; mv '{aside}' '{place}'"
         );
         tracing::warn!(
-            path = %to.display(), topic_id = %id, records = log.log_end_offset() - log.log_start_offset(), take_back,
+            path = %to.display(), topic_id = %id, records = log.log_end_offset() - log.local_start_offset(), take_back,
             "set aside a partition of a topic that the cluster's metadata does not know. Remove the directory when \
              its records are not needed. To give them to a topic of the same name: create the topic, stop Levada, \
              run the command in take_back, and start"

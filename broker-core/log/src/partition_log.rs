@@ -10,7 +10,7 @@ use std::sync::Arc;
 use levada_env::Env;
 use uuid::Uuid;
 
-use crate::config::LogConfig;
+use crate::config::{LogConfig, TierMode};
 use crate::full_disk;
 use crate::leader_epochs::{EpochEndOffset, EpochEntry};
 use crate::log_dir::LogDir;
@@ -65,10 +65,22 @@ impl PartitionLog {
         &self.parts.context.dir
     }
 
-    /// The log start offset.
+    /// The log start offset, over both tiers.
     #[inline]
     pub fn log_start_offset(&self) -> i64 {
+        self.parts.offsets.log_start()
+    }
+
+    /// The first offset on disk. It exceeds the log start offset only in a tiered log.
+    #[inline]
+    pub fn local_start_offset(&self) -> i64 {
         self.parts.offsets.start()
+    }
+
+    /// Whether the log is tiered, or ever was.
+    #[inline]
+    pub fn is_tiered(&self) -> bool {
+        self.parts.offsets.is_tiered()
     }
 
     /// Offset the next record gets.
@@ -145,6 +157,11 @@ impl PartitionLog {
 
     /// Changes the settings.
     pub fn update_config(&self, config: LogConfig) {
+        if config.tier_mode != TierMode::Off {
+            // Without a checkpoint the log start offset is unknown. The local one would delete the uploaded records
+            // (invariant 13), so the leader or the manifest must supply it.
+            self.parts.offsets.begin_tiering(0);
+        }
         let before = self.parts.context.swap_config(config);
         self.parts.syncer.after_policy_change(self.log_end_offset());
         full_disk::free_space(&self.parts.context, &self.parts.retention, &before);

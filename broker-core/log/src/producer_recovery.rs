@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use levada_env::{Disk, Instant};
+use levada_env::{Disk, Instant, OpenOptions};
 use levada_wire::records::control::EndTxnMarker;
 
 use crate::producer_snapshot;
@@ -60,6 +60,44 @@ pub(super) fn load_producers(
     replay(&mut producers, segments, from, log_end)?;
     producers.seen_at(now);
     Ok(producers)
+}
+
+/// The snapshot of the producer state at `offset`, where a segment begins. If its file is missing or damaged, the state
+/// is rebuilt from an earlier one. No file is changed.
+pub(super) fn snapshot_at(disk: &dyn Disk, dir: &Path, segments: &[Arc<Segment>], offset: i64) -> io::Result<Vec<u8>> {
+    let (mut producers, mut from) = (ProducerStates::default(), 0);
+    for base_offset in segments.iter().rev().map(|segment| segment.base_offset).filter(|base| *base <= offset) {
+        let content = match disk.read_file(&dir.join(file_name(base_offset, SNAPSHOT_SUFFIX)), 1 << 30) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            content => content?,
+        };
+        if let Ok(states) = producer_snapshot::decode(&content) {
+            (producers, from) = (states, base_offset);
+            break;
+        }
+    }
+    for segment in segments.iter().filter(|segment| (from..offset).contains(&segment.base_offset)) {
+        for found in segment.scan(0, segment.size())? {
+            let found = match found {
+                Err(error) if is_damage(&error) => break,
+                found => found?,
+            };
+            let marker = if found.header.is_control() { marker_at(segment, &found)? } else { None };
+            producers.update(&found.header, marker, None);
+        }
+    }
+    Ok(producer_snapshot::encode(&producers))
+}
+
+/// Makes the snapshot at `offset` durable, before the segments from which it could be rebuilt are offloaded (invariant 5).
+/// An intact one needs no space.
+pub(super) fn store_snapshot(disk: &dyn Disk, dir: &Path, segments: &[Arc<Segment>], offset: i64) -> io::Result<()> {
+    let path = dir.join(file_name(offset, SNAPSHOT_SUFFIX));
+    if disk.read_file(&path, 1 << 30).is_ok_and(|content| producer_snapshot::decode(&content).is_ok()) {
+        disk.open(&path, OpenOptions::WRITE)?.sync_all()?;
+        return disk.sync_dir(dir);
+    }
+    disk.write_file_atomic(&path, &snapshot_at(disk, dir, segments, offset)?)
 }
 
 fn replay(producers: &mut ProducerStates, segments: &[Arc<Segment>], from: i64, log_end: i64) -> io::Result<()> {

@@ -61,7 +61,7 @@ pub(super) fn restore(
         let _ = dir.shared.env.disk.rename(&to, &aside.path);
     })?;
     tracing::warn!(
-        %partition, from = %aside.path.display(), records = log.log_end_offset() - log.log_start_offset(),
+        %partition, from = %aside.path.display(), records = log.log_end_offset() - log.local_start_offset(),
         "restored a partition that had been set aside"
     );
 

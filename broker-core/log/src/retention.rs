@@ -1,15 +1,32 @@
 //! Removing old segments by age, size and log start offset, as Kafka does; runs on maintenance threads.
+//!
+//! A segment of a tiered log either expires, which moves the log start offset, or is offloaded, which moves only the local
+//! start offset and needs the segment in the object store (invariant 13).
 
 use std::io;
 use std::sync::Arc;
 
+use crate::config::TierMode;
 use crate::epoch_cache::EpochCache;
 use crate::error::LogError;
 use crate::log_offsets::LogOffsets;
 use crate::partition_context::PartitionContext;
+use crate::producer_recovery::store_snapshot;
 use crate::segment::{LOG_SUFFIX, Segment};
 use crate::segment_list::SegmentList;
+use crate::tiering::Tiering;
 use crate::writer::Writer;
+
+/// Which of the oldest segments are deleted. A negative limit is none.
+#[derive(Debug, Clone, Copy)]
+struct Limits {
+    age_ms: i64,
+    bytes: i64,
+    /// The segments below this offset, whatever the other limits.
+    start_offset: i64,
+    /// Only segments that end at or below this offset.
+    end_offset: i64,
+}
 
 /// Deletes the oldest records of one log.
 #[derive(Debug)]
@@ -17,6 +34,7 @@ pub(super) struct Retention {
     context: Arc<PartitionContext>,
     segments: Arc<SegmentList>,
     offsets: Arc<LogOffsets>,
+    tiering: Arc<Tiering>,
     epochs: Arc<EpochCache>,
     writer: Arc<Writer>,
 }
@@ -26,6 +44,7 @@ impl Retention {
         context: &Arc<PartitionContext>,
         segments: &Arc<SegmentList>,
         offsets: &Arc<LogOffsets>,
+        tiering: &Arc<Tiering>,
         epochs: &Arc<EpochCache>,
         writer: &Arc<Writer>,
     ) -> Self {
@@ -33,6 +52,7 @@ impl Retention {
             context: Arc::clone(context),
             segments: Arc::clone(segments),
             offsets: Arc::clone(offsets),
+            tiering: Arc::clone(tiering),
             epochs: Arc::clone(epochs),
             writer: Arc::clone(writer),
         }
@@ -44,10 +64,10 @@ impl Retention {
         let high_watermark = self.offsets.high_watermark();
         let offset = if offset == -1 { high_watermark } else { offset };
         if offset < 0 || offset > high_watermark {
-            let (log_start_offset, log_end_offset) = (self.offsets.start(), high_watermark);
+            let (log_start_offset, log_end_offset) = (self.offsets.log_start(), high_watermark);
             return Err(LogError::OffsetOutOfRange { offset, log_start_offset, log_end_offset });
         }
-        self.offsets.advance_start(offset);
+        self.offsets.advance_log_start(offset);
         self.epochs.truncate_from_start(offset);
         Ok(())
     }
@@ -55,6 +75,7 @@ impl Retention {
     /// Deletes the segments below the log start offset and makes that offset durable.
     pub(super) fn delete_below_start(&self) -> Result<(), LogError> {
         self.delete_old_segments()?;
+        self.tiering.store()?;
         // A log start offset inside a segment is stored only in the checkpoint, so write that now.
         if self.segments.all().first().is_some_and(|first| first.base_offset < self.offsets.start()) {
             self.context.log_dir.checkpoint_now();
@@ -66,7 +87,10 @@ impl Retention {
         self.context.check_usable()?;
         let mut writer = self.writer.lock();
         let segments = self.segments.all();
-        let mut count = self.deletable(&segments).map_err(LogError::io("retention"))?;
+        self.tiering.store()?;
+        let deletable = |limits| self.deletable(&segments, limits).map_err(LogError::io("retention"));
+        let expired = deletable(self.total_limits())?;
+        let mut count = if self.offsets.is_tiered() { deletable(self.local_limits())?.max(expired) } else { expired };
         let ends = |i: usize| segments.get(i + 1).map_or_else(|| self.offsets.end(), |next| next.base_offset);
         let covered = |count: usize| count == 0 || ends(count - 1) <= self.offsets.checkpointed();
         if !covered(count) {
@@ -91,44 +115,79 @@ impl Retention {
         }
         let segments = self.segments.all();
         let (gone, kept) = segments.split_at(count);
-        self.segments.replace(kept.to_vec());
         let new_start = kept.first().map_or(0, |segment| segment.base_offset);
+        if expired > 0 {
+            self.offsets.advance_log_start(segments.get(expired.min(count)).map_or(0, |first| first.base_offset));
+        }
+        if count > expired {
+            store_snapshot(&*self.context.env.disk, &self.context.dir, &segments, new_start)
+                .map_err(|error| self.context.write_failed("storing the producer state", &error))?;
+            self.tiering.set_offloaded_end(new_start.max(self.tiering.offloaded_end()));
+        }
+        self.tiering.store()?;
+        // Before the segments go, so that a reader that misses them finds the later start, and does not skip their records.
         self.offsets.advance_start(new_start);
-        self.epochs.truncate_from_start(self.offsets.start());
+        self.segments.replace(kept.to_vec());
+        self.epochs.truncate_from_start(self.offsets.log_start());
         drop(writer);
         // Stop at the first failure, so that the next start finds no hole.
         for segment in gone {
             self.segments.discard(segment).map_err(|error| self.context.write_failed("deleting a segment", &error))?;
         }
-        tracing::info!(partition = %self.context.name(), segments = count, log_start_offset = new_start, "deleted old segments");
+        tracing::info!(partition = %self.context.name(), segments = count, log_start_offset = self.offsets.log_start(), local_start_offset = new_start, "deleted old segments");
         Ok(count)
     }
 
-    /// How many of the oldest segments may be deleted. Only segments below the high watermark qualify.
-    fn deletable(&self, segments: &[Arc<Segment>]) -> io::Result<usize> {
+    /// The limits of `retention.*`, as far as the local segments can decide them.
+    fn total_limits(&self) -> Limits {
         let config = self.context.config();
-        let high_watermark = self.offsets.high_watermark();
-        let log_start = self.offsets.start();
+        let lacks_settings = self.offsets.is_tiered() && config.tier_mode == TierMode::Off;
+        let applies = config.delete && !lacks_settings;
+        // An offloaded record may have a later timestamp than a local segment, and would expire with it.
+        let is_all_local = self.offsets.start() <= self.offsets.log_start();
+        Limits {
+            age_ms: if applies && is_all_local { config.retention_ms } else { -1 },
+            bytes: if applies { config.retention_bytes } else { -1 },
+            start_offset: self.offsets.log_start(),
+            end_offset: self.offsets.high_watermark(),
+        }
+    }
+
+    /// The limits of `local.retention.*`. A full disk keeps no uploaded segment.
+    fn local_limits(&self) -> Limits {
+        let (config, start_offset) = (self.context.config(), self.offsets.start());
+        let may_offload = matches!(config.tier_mode, TierMode::Upload | TierMode::ReadOnly);
+        let uploaded_end = if may_offload { self.tiering.uploaded_end() } else { 0 };
+        Limits {
+            age_ms: config.local_retention_ms,
+            bytes: if self.context.log_dir.is_full() { 0 } else { config.local_retention_bytes },
+            start_offset,
+            end_offset: self.offsets.high_watermark().min(uploaded_end.max(start_offset)),
+        }
+    }
+
+    /// How many of the oldest segments may be deleted.
+    fn deletable(&self, segments: &[Arc<Segment>], limits: Limits) -> io::Result<usize> {
         let now_ms = self.context.env.clock.wall_ms();
-        let mut excess = if config.delete && config.retention_bytes >= 0 {
-            segments.iter().map(|segment| segment.size() as i64).sum::<i64>() - config.retention_bytes
+        let mut excess = if limits.bytes >= 0 {
+            segments.iter().map(|segment| segment.size() as i64).sum::<i64>() - limits.bytes
         } else {
             -1
         };
         for (i, segment) in segments.iter().enumerate() {
             let next = segments.get(i + 1).map(|next| next.base_offset);
-            if next.unwrap_or(self.offsets.end()) > high_watermark || (next.is_none() && segment.size() == 0) {
+            if next.unwrap_or(self.offsets.end()) > limits.end_offset || (next.is_none() && segment.size() == 0) {
                 return Ok(i);
             }
-            let below_start = next.is_some_and(|next| next <= log_start);
+            let below_start = next.is_some_and(|next| next <= limits.start_offset);
             // `retention.bytes` never deletes the active segment, which holds the newest records.
             let too_much = next.is_some() && excess >= segment.size() as i64;
-            let too_old = config.delete && config.retention_ms >= 0 && {
+            let too_old = limits.age_ms >= 0 && {
                 let newest = match segment.max_timestamp()? {
                     -1 => self.context.env.disk.metadata(&segment.path(LOG_SUFFIX))?.modified_ms,
                     newest => newest,
                 };
-                now_ms.saturating_sub(newest) > config.retention_ms
+                now_ms.saturating_sub(newest) > limits.age_ms
             };
             if !(below_start || too_much || too_old) {
                 return Ok(i);

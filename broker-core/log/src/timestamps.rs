@@ -83,22 +83,30 @@ impl TimestampSearch {
         self.record_at_least(candidate, timestamp, end).await
     }
 
-    /// Searches a batch, within the decompression budget.
     async fn record_at_least(
         self: &Arc<Self>,
-        candidate: Candidate,
+        Candidate { segment, batch }: Candidate,
         timestamp: i64,
         end: i64,
     ) -> Result<Option<TimestampOffset>, LogError> {
-        let memory = candidate.batch.walk_memory(DECOMPRESSED_LIMIT);
+        let found = self.search_batch(batch, timestamp, end).await?;
+        found.map_err(|error| read_failed(&segment, io::Error::new(io::ErrorKind::InvalidData, error)))
+    }
+
+    /// Searches a batch from the log start offset to `end`, within the decompression budget.
+    pub(super) async fn search_batch(
+        self: &Arc<Self>,
+        batch: Batch,
+        timestamp: i64,
+        end: i64,
+    ) -> Result<Result<Option<TimestampOffset>, RecordError>, LogError> {
+        let memory = batch.walk_memory(DECOMPRESSED_LIMIT);
         let permit = self.decompression.take(memory).await.map_err(|BudgetClosed| LogError::Closed)?;
         let walk = move |search: &Self| {
             let _permit = permit;
-            let Candidate { segment, batch } = candidate;
-            record_at_least(&batch, timestamp, search.offsets.start(), end)
-                .map_err(|error| read_failed(&segment, io::Error::new(io::ErrorKind::InvalidData, error)))
+            record_at_least(&batch, timestamp, search.offsets.log_start(), end)
         };
-        self.run(IoClass::Compute, walk).await?
+        self.run(IoClass::Compute, walk).await
     }
 
     async fn run<T: Send + 'static>(

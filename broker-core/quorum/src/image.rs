@@ -106,6 +106,8 @@ pub struct MetadataImage {
     /// Topics with an explicit replication factor. It does not grow automatically, except back to its value before a
     /// drain.
     chosen_replication: SharedMap<Uuid, Option<i16>>,
+    /// The topics that may have objects in the store of tiered storage, including deleted ones.
+    remote_prefixes: SharedMap<Uuid, ()>,
     scram: Arc<BTreeMap<String, BTreeMap<ScramMechanism, ScramCredential>>>,
     acls: Arc<AclSet>,
 }
@@ -143,6 +145,16 @@ impl MetadataImage {
     /// Whether the topic's replication factor was set explicitly. Otherwise it grows with the number of nodes.
     pub fn has_chosen_replication(&self, topic: Uuid) -> bool {
         self.chosen_replication.get(&topic).is_some()
+    }
+
+    /// Whether the topic is tiered, or ever was.
+    pub fn has_remote_prefix(&self, topic: Uuid) -> bool {
+        self.remote_prefixes.get(&topic).is_some()
+    }
+
+    /// The topics that may have objects in the store of tiered storage, including deleted ones.
+    pub fn remote_prefixes(&self) -> impl Iterator<Item = Uuid> {
+        self.remote_prefixes.into_iter().map(|(id, ())| *id)
     }
 
     /// The chosen replication factor of a topic, if a drain has lowered it since.
@@ -287,6 +299,12 @@ impl MetadataImage {
             MetadataRecord::ChosenReplication { topic_id, restore_to } => {
                 self.chosen_replication.insert_cow(*topic_id, *restore_to);
             }
+            MetadataRecord::RemotePrefix { topic_id, is_used: true } => {
+                self.remote_prefixes.insert_cow(*topic_id, ());
+            }
+            MetadataRecord::RemotePrefix { topic_id, is_used: false } => {
+                self.remote_prefixes.remove_cow(topic_id);
+            }
             MetadataRecord::ScramCredential { user, credential } => {
                 let own = Arc::make_mut(&mut self.scram).entry(user.clone()).or_default();
                 own.insert(credential.mechanism, credential.clone());
@@ -419,6 +437,7 @@ impl MetadataImage {
                 .into_iter()
                 .map(|(id, restore_to)| MetadataRecord::ChosenReplication { topic_id: *id, restore_to: *restore_to }),
         );
+        rest.extend(self.remote_prefixes().map(|topic_id| MetadataRecord::RemotePrefix { topic_id, is_used: true }));
         rest.extend(self.scram_credentials().map(|(user, credential)| MetadataRecord::ScramCredential {
             user: user.to_owned(),
             credential: credential.clone(),

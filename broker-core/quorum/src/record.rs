@@ -148,6 +148,14 @@ pub enum MetadataRecord {
         /// The ACL.
         binding: AclBinding,
     },
+    /// A topic may have objects in the store of tiered storage, or its objects are gone after its deletion. Earlier
+    /// releases reject this record, so they cannot serve a tiered topic.
+    RemotePrefix {
+        /// The topic. The record outlives it.
+        topic_id: Uuid,
+        /// Whether there may be objects.
+        is_used: bool,
+    },
 }
 
 const VERSION: i16 = 0;
@@ -173,6 +181,7 @@ impl MetadataRecord {
             Self::RemoveAcl { .. } => 16,
             Self::ClientQuota(_) => 17,
             Self::DrainBroker { .. } => 20,
+            Self::RemotePrefix { .. } => 21,
         }
     }
 
@@ -274,6 +283,10 @@ impl MetadataRecord {
                 out.put_i32(*broker_id);
                 out.put_u8(u8::from(*drain));
             }
+            Self::RemotePrefix { topic_id, is_used } => {
+                out.put_slice(topic_id.as_bytes());
+                out.put_u8(u8::from(*is_used));
+            }
         }
         out.freeze()
     }
@@ -340,6 +353,7 @@ impl MetadataRecord {
             16 => Ok(Self::RemoveAcl { binding: decode_acl(&mut input)? }),
             17 => QuotaChange::decode(&mut input).map(Self::ClientQuota),
             20 => Ok(Self::DrainBroker { broker_id: input.i32()?, drain: input.i8()? != 0 }),
+            21 => Ok(Self::RemotePrefix { topic_id: input.uuid()?, is_used: input.i8()? != 0 }),
             kind => Err(RecordError::Newer { kind, version }),
         }
     }
@@ -423,6 +437,7 @@ mod tests {
             MetadataRecord::BrokerState { broker_id: 2, epoch: 77, state: BrokerState::Stopping },
             MetadataRecord::RemoveBroker { broker_id: 2 },
             MetadataRecord::ChosenReplication { topic_id: id, restore_to: None },
+            MetadataRecord::RemotePrefix { topic_id: id, is_used: true },
             MetadataRecord::ScramCredential { user: "alice".to_owned(), credential },
             MetadataRecord::RemoveScramCredential { user: "alice".to_owned(), mechanism: ScramMechanism::Sha256 },
             MetadataRecord::Acl { binding: binding.clone() },

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use levada_broker_quorum::MetadataQuorum;
+use levada_broker_tier::Tier;
 use levada_env::{Clock, Instant};
 
 use crate::cluster::ClusterLink;
@@ -17,6 +18,8 @@ pub(crate) struct ReplicaContext {
     pub link: Arc<dyn ClusterLink>,
     /// Clock of this broker.
     pub clock: Arc<dyn Clock>,
+    /// Tiered storage, if this broker has it.
+    pub tier: Option<Arc<Tier>>,
 }
 
 impl ReplicaContext {

@@ -13,7 +13,8 @@ use super::Partition;
 use super::divergence::Resolution;
 use super::holes::trim_marker;
 use crate::ReplicaError;
-use levada_broker_log::{AppendOrigin, AppendRequest, LogError, ValidationRules};
+use levada_broker_log::{AppendOrigin, AppendRequest, LogError, TieredLog, ValidationRules};
+use levada_broker_tier::UploadedEnd;
 
 /// A partition that is replicated from the leader of one epoch.
 #[derive(Clone)]
@@ -77,6 +78,13 @@ impl FollowedPartition {
                 None => self.append(data).await,
             },
             ErrorCode::OffsetOutOfRange if data.log_start_offset >= 0 => self.restart_at(data.log_start_offset).await,
+            ErrorCode::OffsetMovedToTieredStorage => {
+                // That needs the object store, for which the other partitions of this fetch must not wait.
+                let EpochEndOffset { epoch: last_epoch, end_offset: offset } = data.diverging_epoch;
+                let end = UploadedEnd { log_start_offset: data.log_start_offset, offset, last_epoch };
+                self.partition.continue_at.send_replace(Some((self.leader_epoch, end)));
+                return Err(Retry::Leader);
+            }
             _ => return Err(Retry::Leader),
         };
         taken.map_err(|error| match error {
@@ -157,7 +165,10 @@ impl FollowedPartition {
                 return Err(ReplicaError::NotLeader);
             }
         }
-        let end = log.truncate_to(offset).await?;
+        // The leader sets diverging objects aside whole, and this replica may have offloaded their earlier records.
+        let may_lack_records = offset < log.high_watermark() && TieredLog(log).depends_on_store();
+        let is_lost = may_lack_records && response.diverging_epoch.end_offset < log.high_watermark();
+        let end = log.truncate_to(if is_lost { offset.min(log.log_start_offset()) } else { offset }).await?;
         tracing::info!(partition = %log.topic_partition(), from = before, to = end, "truncated the log to match its new leader");
         self.partition.roles.truncated(end);
         Ok(())
@@ -206,7 +217,7 @@ impl FollowedPartition {
             return Ok(());
         }
         let log = self.partition.log();
-        let (from, end) = (log.log_start_offset(), log.log_end_offset());
+        let (from, end) = (log.local_start_offset(), log.log_end_offset());
         tracing::warn!(partition = %log.topic_partition(), from, end, offset, "replicating the partition again from its leader's log start offset");
         if offset < end {
             self.set_aside(from).await?;

@@ -1,6 +1,7 @@
 //! The errors of partition operations.
 
 use levada_broker_log::{LogError, ValidationError};
+use levada_broker_tier::{TierError, UploadedEnd};
 
 /// An operation on a partition failed. Mapped to Kafka codes in `api::error_map`.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -41,6 +42,15 @@ pub enum ReplicaError {
     /// This new leader does not know the previous leader's high watermark yet.
     #[error("the new leader does not know the partition's high watermark yet")]
     OffsetNotAvailable,
+    /// The offset is not on this broker's disk, and must be read from the object store.
+    #[error("the offset is in tiered storage")]
+    Offloaded,
+    /// A follower must continue its log after the uploaded records.
+    #[error("the records below offset {} are in tiered storage", .0.offset)]
+    ContinueAfter(UploadedEnd),
+    /// The object store cannot serve the records at the moment.
+    #[error(transparent)]
+    Tier(#[from] TierError),
     /// The batches are invalid.
     #[error(transparent)]
     Invalid(#[from] ValidationError),

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_backoff::Backoff;
+use levada_broker_tier::Throttle;
 use levada_client::{Transport, TransportError};
 use levada_env::Instant;
 use levada_env::time::{Duration, sleep, sleep_until, timeout};
@@ -21,7 +22,6 @@ use uuid::Uuid;
 
 use super::copy::{FollowedPartition, Retry};
 use super::fetch_session::FetchSession;
-use super::throttle::Throttle;
 use super::{LinkError, Partition, ReplicaContext};
 
 /// How long the leader holds a fetch that finds no records.

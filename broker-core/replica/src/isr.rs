@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use levada_broker_log::TieredLog;
 use levada_broker_quorum::BrokerState;
 use levada_env::time::{Duration, sleep};
 
@@ -36,8 +37,10 @@ impl Roles {
     }
 
     pub(super) fn nearer_replica(&self, rack: &str, offset: i64, is_available: impl Fn(i32) -> bool) -> Option<i32> {
-        // A follower may still have records that this leader has deleted.
-        if rack.is_empty() || !self.has_followers() || !self.leads() || offset < self.log.log_start_offset() {
+        // A follower may still have records that this leader has deleted, and may lack those that are uploaded.
+        let is_on_followers =
+            || offset >= self.log.local_start_offset().max(TieredLog(&self.log).uploaded_end_offset());
+        if rack.is_empty() || !self.has_followers() || !self.leads() || !is_on_followers() {
             return None;
         }
         let image = self.context.quorum.image();

@@ -25,7 +25,7 @@ mod scrubber;
 pub mod state;
 #[cfg(test)]
 mod tests;
-mod throttle;
+pub mod tiering;
 mod topics;
 mod traffic;
 mod waiters;

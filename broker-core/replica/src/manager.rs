@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use levada_broker_config::{BrokerConfig, TopicConfig};
-use levada_broker_log::{LogConfig, LogError, LogManager, PartitionLog, TopicPartition};
+use levada_broker_log::{LogConfig, LogError, LogManager, PartitionLog, TierMode, TieredLog, TopicPartition};
 use levada_broker_quorum::{
     ConfigResource, ImageListener, METADATA_TOPIC, MetadataImage, MetadataQuorum, TopicImage, is_internal_topic,
 };
+use levada_broker_tier::Tier;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -33,7 +34,7 @@ pub struct ReplicaManager {
     pub(super) loading: tokio::sync::Mutex<()>,
     /// Topics removed since the start whose logs are not all gone yet.
     deleting: Mutex<HashSet<Uuid>>,
-    context: Arc<ReplicaContext>,
+    pub(super) context: Arc<ReplicaContext>,
     pub(super) fetchers: Fetchers,
     /// Whether the periodic maintenance runs. It starts with the first replicated partition.
     pub(super) is_maintained: AtomicBool,
@@ -47,9 +48,10 @@ impl ReplicaManager {
         quorum: Arc<dyn MetadataQuorum>,
         config: Arc<BrokerConfig>,
         link: Arc<dyn ClusterLink>,
+        tier: Option<Arc<Tier>>,
     ) -> Arc<Self> {
         let (me, clock) = (config.node_id, logs.env().clock.clone());
-        let context = Arc::new(ReplicaContext { me, quorum: quorum.clone(), link, clock });
+        let context = Arc::new(ReplicaContext { me, quorum: quorum.clone(), link, clock, tier });
         let manager = Arc::new(Self {
             logs,
             quorum: quorum.clone(),
@@ -249,13 +251,13 @@ impl ReplicaManager {
             Some(other) => {
                 // The existing log belongs to another topic of the same name.
                 self.remove_unknown_log(&other).await?;
-                self.logs.create(name, Some(topic_image.id), self.log_config(slot)).await?
+                self.logs.create(name, Some(topic_image.id), self.log_config(&image, slot)).await?
             }
-            None => self.logs.create(name, Some(topic_image.id), self.log_config(slot)).await?,
+            None => self.logs.create(name, Some(topic_image.id), self.log_config(&image, slot)).await?,
         };
         // Set this before the configuration enables compaction. From then on the partition manages the flag.
         log.retain_deletes(partition_image.replicas.len() > 1);
-        log.update_config(self.log_config(slot));
+        log.update_config(self.log_config(&image, slot));
         let limits = self.limits(slot);
         let name = (topic_image.name.clone(), topic_image.id, index);
         let partition = Partition::open(name, log, self.context.clone(), limits);
@@ -289,11 +291,16 @@ impl ReplicaManager {
         Limits { min_insync, lag_time: self.config.replica_lag_time }
     }
 
-    fn log_config(&self, topic: &Topic) -> LogConfig {
+    fn log_config(&self, image: &MetadataImage, topic: &Topic) -> LogConfig {
         let mut config = LogConfig::from_topic(&topic.config.load());
         if self.quorum.has_lost_records() {
             // Disable retention, because the lost metadata may have included the topic's retention settings.
             (config.retention_ms, config.retention_bytes) = (-1, -1);
+        } else if config.tier_mode == TierMode::Off
+            && image.has_remote_prefix(topic.id)
+            && !levada_broker_quorum::tiering::is_enabled(image, &topic.name)
+        {
+            config.tier_mode = TierMode::Disabled;
         }
         LogConfig {
             producer_expiration_ms: self.config.producer_id_expiration.as_millis() as i64,
@@ -310,8 +317,11 @@ impl ReplicaManager {
     fn reconfigure(&self, image: &MetadataImage, topic: &Topic) {
         let Some(topic_image) = image.topic_by_id(topic.id) else { return };
         topic.config.store(Arc::new(self.resolve(image, topic_image)));
-        let config = self.log_config(topic);
+        let config = self.log_config(image, topic);
         for partition in topic.partitions.read().iter().flatten() {
+            if config.tier_mode != TierMode::Off && partition.leads() {
+                TieredLog(partition.log()).begin();
+            }
             partition.log().update_config(config.clone());
             partition.roles.set_limits(self.limits(topic));
             partition.roles.consider_isr();

@@ -8,7 +8,9 @@ use levada_broker_log::{
     AppendInfo, AppendOrigin, AppendRequest, FrameReservation, LogError, LogRead, PartitionLog, ReadLimits,
     TransactionGuard, ValidationRules,
 };
+use levada_broker_tier::{Pending, RemoteLog, RemoteRead, TierError, UploadedEnd};
 use levada_env::time::{Duration, timeout};
+use tokio::sync::watch;
 use uuid::Uuid;
 
 use crate::context::ReplicaContext;
@@ -28,6 +30,10 @@ pub struct Partition {
     topic: Arc<str>,
     pub(super) roles: Arc<Roles>,
     pub(super) follower_reads: FollowerReads,
+    /// Set if this broker has tiered storage, whether or not the topic uses it.
+    remote: Option<Arc<RemoteLog>>,
+    /// Where the leader of an epoch has asked this follower to continue its log: see `tiering`.
+    pub(super) continue_at: watch::Sender<Option<(i32, UploadedEnd)>>,
 }
 
 /// The kind of reader, which determines how far it may read.
@@ -118,8 +124,16 @@ impl Partition {
         context: Arc<ReplicaContext>,
         limits: Limits,
     ) -> Arc<Self> {
+        let remote = context.tier.as_ref().map(|tier| Arc::new(RemoteLog::new(tier, topic_id, log.clone())));
         let roles = Roles::open(topic_id, index, log, context, limits);
-        Arc::new(Self { topic, roles, follower_reads: FollowerReads::default() })
+        let continue_at = watch::Sender::new(None);
+        Arc::new(Self { topic, roles, follower_reads: FollowerReads::default(), remote, continue_at })
+    }
+
+    /// The uploaded part of a tiered log, if this broker has tiered storage.
+    #[inline]
+    pub fn remote(&self) -> Option<&Arc<RemoteLog>> {
+        self.remote.as_ref().filter(|_| self.log().is_tiered())
     }
 
     /// The topic's name.
@@ -336,8 +350,64 @@ impl Partition {
         self.read_as(Reader::Consumer, offset, options).await
     }
 
-    /// Like [`Self::read`], as far as `reader` may see.
+    /// Like [`Self::read`], as far as `reader` may see. After [`ReplicaError::Offloaded`], use [`Self::read_remote`].
     pub async fn read_as(
+        &self,
+        reader: Reader,
+        offset: i64,
+        options: ReadOptions,
+    ) -> Result<Option<LogRead>, ReplicaError> {
+        self.check_local(reader, offset)?;
+        let read = self.read_local(reader, offset, options).await;
+        // The segment may have been offloaded meanwhile, and the read would then begin at a later one.
+        self.check_local(reader, offset).and(read)
+    }
+
+    /// Fails if `offset` is in the log, and must be read from the object store (invariant 13). A consumer also gets the
+    /// records from there that the local files have lost.
+    pub fn check_local(&self, reader: Reader, offset: i64) -> Result<(), ReplicaError> {
+        let log = self.log();
+        if !log.is_tiered() {
+            return Ok(());
+        }
+        let is_lost =
+            || reader != Reader::Follower && log.first_hole_after(offset).is_some_and(|it| it.start <= offset);
+        let may_be_uploaded = |remote: &Arc<RemoteLog>| remote.uploaded_end_offset().is_none_or(|end| offset < end);
+        let is_remote = offset < log.local_start_offset() || (is_lost() && self.remote().is_some_and(may_be_uploaded));
+        if is_remote && offset >= log.log_start_offset() { Err(ReplicaError::Offloaded) } else { Ok(()) }
+    }
+
+    /// Reads uploaded batches for a consumer, without waiting for the store. Only the leader does, because its view of
+    /// the store is current.
+    pub fn read_remote(
+        &self,
+        reader: Reader,
+        offset: i64,
+        options: ReadOptions,
+    ) -> Result<Result<RemoteRead, Pending>, ReplicaError> {
+        if !self.leads() {
+            return Err(ReplicaError::NotLeader);
+        }
+        let Some(remote) = self.remote() else { return Ok(Err(Pending::later(Some(TierError::NoStore)))) };
+        let position = self.position();
+        let end_offset = if reader == Reader::Stable { position.last_stable_offset } else { position.high_watermark };
+        Ok(remote
+            .read(offset, ReadLimits { max_bytes: options.max_bytes, end_offset, at_least_one: options.at_least_one }))
+    }
+
+    /// Fails if a follower whose log has the offsets `log_start..offset` must skip the uploaded records. An empty one
+    /// should, unless it would have to wait for the store.
+    pub fn check_follower_start(&self, log_start: i64, offset: i64) -> Result<(), ReplicaError> {
+        let Some(remote) = self.remote() else { return Ok(()) };
+        let should_skip = || log_start == offset && remote.tier().config.followers_skip_uploaded && remote.is_healthy();
+        let skips = offset < self.log().local_start_offset() || should_skip();
+        match skips.then(|| remote.uploaded_end()).flatten() {
+            Some(end) if (end.log_start_offset..end.offset).contains(&offset) => Err(ReplicaError::ContinueAfter(end)),
+            _ => Ok(()),
+        }
+    }
+
+    async fn read_local(
         &self,
         reader: Reader,
         offset: i64,
@@ -407,7 +477,7 @@ impl Partition {
         if self.leads() {
             return Ok(());
         }
-        let is_in_range = (self.log().log_start_offset()..=self.log().log_end_offset()).contains(&offset);
+        let is_in_range = (self.log().local_start_offset()..=self.log().log_end_offset()).contains(&offset);
         if !is_in_range || !self.in_sync().contains(&self.roles.context.me) {
             return Err(ReplicaError::NotLeader);
         }

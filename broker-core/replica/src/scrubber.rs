@@ -37,7 +37,7 @@ pub(super) async fn run(manager: Weak<ReplicaManager>) {
 /// Verifies the partition's log up to the high watermark at the start of the pass.
 async fn scrub(partition: &Partition) {
     let log = partition.log();
-    let (mut offset, end) = (log.log_start_offset(), partition.high_watermark());
+    let (mut offset, end) = (log.local_start_offset(), partition.high_watermark());
     while offset < end && !partition.roles.is_gone() {
         match log.scrub(offset, STEP_BYTES).await {
             Ok(Some((next, bytes))) if next > offset => {

@@ -31,7 +31,7 @@ const ID: Uuid = Uuid::from_u128(0x70);
 
 async fn open(sim: &SimEnv) -> (Arc<LogManager>, Arc<SingleNodeQuorum>, Arc<ReplicaManager>) {
     let (logs, quorum) = open_quorum(sim).await;
-    let replicas = ReplicaManager::new(logs.clone(), quorum.clone(), config(), Arc::new(Alone));
+    let replicas = ReplicaManager::new(logs.clone(), quorum.clone(), config(), Arc::new(Alone), None);
     (logs, quorum, replicas)
 }
 
@@ -245,7 +245,7 @@ async fn misses_no_change_while_the_manager_is_created() {
     let (logs, quorum) = open_quorum(&sim).await;
     let newer = Arc::new(quorum.image().apply(&topic("late", Uuid::from_u128(0x71))));
     let racing = Racing { inner: quorum, listeners: parking_lot::Mutex::default(), newer, raced: false.into() };
-    let replicas = ReplicaManager::new(logs, Arc::new(racing), config(), Arc::new(Alone));
+    let replicas = ReplicaManager::new(logs, Arc::new(racing), config(), Arc::new(Alone), None);
     assert!(replicas.topic_config(TopicRef::Name("late")).is_some());
     assert!(replicas.partition(TopicRef::Name("late"), 1).await.is_ok());
 }

@@ -12,7 +12,7 @@ use levada_broker_config::broker_keys::{BROKER_KEYS, broker_key};
 use levada_broker_config::key::{KeyType, MAX_VALUE, Update, ValueError, nearest, split_list};
 use levada_broker_config::topic_keys::{IGNORED_TOPIC_KEYS, topic_key};
 use levada_broker_quorum::topics::check_topic_config;
-use levada_broker_quorum::{ConfigResource, MetadataImage, MetadataRecord, QuorumError, change};
+use levada_broker_quorum::{ConfigResource, MetadataImage, MetadataRecord, QuorumError, change, tiering};
 use levada_broker_security::{Operation, Resource};
 
 /// The resource type of consumer groups in Kafka's configuration APIs. Levada has no per-group configuration.
@@ -158,7 +158,13 @@ fn decide(
             None => wanted.remove(key),
         };
     }
-    Ok(difference(resource, &current, &wanted))
+    let mut records = difference(resource, &current, &wanted);
+    if let ConfigResource::Topic(name) = resource
+        && let Some(topic) = image.topic(name)
+    {
+        records.extend(tiering::check(&services.config, image, (name, topic.id), &wanted)?);
+    }
+    Ok(records)
 }
 
 fn difference(

@@ -16,7 +16,7 @@ use super::services::Services;
 use super::throttle;
 use levada_broker_config::topic_keys::IGNORED_TOPIC_KEYS;
 use levada_broker_quorum::topics::{self, NewTopic, TopicChangeError};
-use levada_broker_quorum::{ConfigResource, MetadataImage, MetadataRecord, change, is_internal_topic};
+use levada_broker_quorum::{ConfigResource, MetadataImage, MetadataRecord, change, is_internal_topic, tiering};
 use levada_broker_security::{Operation, QuotaKind, Resource};
 
 /// The message for topics that would take one request past [`topics::MAX_NEW_PARTITIONS`].
@@ -164,10 +164,11 @@ async fn decide_all(
         for requested in entries {
             let outcome = match requested {
                 Ok(_) if working.partition_count() >= limit => Err(TopicChangeError::Policy(TOO_MANY.to_owned())),
-                Ok(new) => topics::create(&working, new).map(|made| {
+                Ok(new) => topics::create(&working, new).and_then(|mut made| {
+                    made.extend(tiering::check(&services.config, &working, (&new.name, new.id), &new.configs)?);
                     working.apply_all(&made);
                     records.extend(made);
-                    new.id
+                    Ok(new.id)
                 }),
                 Err((_, error)) => Err(error.clone()),
             };

@@ -123,6 +123,9 @@ impl ToErrorCode for ReplicaError {
             Self::Invalid(error) => error.error_code(),
             Self::Log(error) => error.error_code(),
             Self::Policy(_) => ErrorCode::PolicyViolation,
+            Self::ContinueAfter(_) => ErrorCode::OffsetMovedToTieredStorage,
+            // Retriable. OFFSET_OUT_OF_RANGE would make a consumer skip the records.
+            Self::Offloaded | Self::Tier(_) => ErrorCode::KafkaStorageError,
         }
     }
 }

@@ -3,6 +3,8 @@
 
 use std::collections::HashSet;
 
+use levada_env::Instant;
+use levada_env::time::{Duration, timeout_at};
 use levada_wire::ErrorCode;
 use levada_wire::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
@@ -12,8 +14,10 @@ use levada_wire::messages::list_offsets::{
 use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
+use levada_broker_log::{TierMode, TimestampOffset};
 use levada_broker_replica::{Partition, ReplicaError, TopicRef};
 use levada_broker_security::{Operation, Resource};
+use levada_broker_tier::TierError;
 
 /// Special timestamps.
 const LATEST: i64 = -1;
@@ -22,6 +26,9 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
+
+/// The time that each tiered partition gets, even after the request's timeout for the store.
+const LOCAL_SEARCH_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The `isolation_level` of `read_committed` consumers.
 const COMMITTED: i8 = 1;
@@ -40,6 +47,7 @@ pub(super) async fn handle(
     request: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
     let duplicates = duplicates(&request);
+    let began = Instant::now();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let allowed = services.authorizer.allows(&ctx.principal, Operation::Describe, Resource::topic(&topic.name));
@@ -51,7 +59,14 @@ pub(super) async fn handle(
                 failure(&wanted, ErrorCode::InvalidRequest)
             } else {
                 let found = ctx
-                    .before_deadline(one(services, ctx, &topic.name, &wanted, request.isolation_level == COMMITTED))
+                    .before_deadline(one(
+                        services,
+                        ctx,
+                        &topic.name,
+                        &wanted,
+                        request.isolation_level == COMMITTED,
+                        began,
+                    ))
                     .await;
                 found.unwrap_or_else(|| failure(&wanted, ErrorCode::RequestTimedOut))
             });
@@ -85,6 +100,7 @@ async fn one(
     topic: &str,
     wanted: &ListOffsetsPartition,
     committed: bool,
+    began: Instant,
 ) -> ListOffsetsPartitionResponse {
     if !timestamp_is_known(wanted.timestamp, ctx.api_version) {
         return failure(wanted, ErrorCode::UnsupportedVersion);
@@ -92,7 +108,7 @@ async fn one(
     let found = async {
         let partition = services.replicas.partition(TopicRef::Name(topic), wanted.partition_index).await?;
         partition.check_epoch(wanted.current_leader_epoch)?;
-        let found = find(&partition, wanted.timestamp, committed).await?;
+        let found = find(&partition, wanted.timestamp, committed, began).await?;
         Ok::<_, ReplicaError>((partition, found))
     };
     match found.await {
@@ -126,7 +142,7 @@ fn timestamp_is_known(timestamp: i64, version: i16) -> bool {
 }
 
 /// Searches the records that the caller may read. With `committed` they end at the last stable offset.
-async fn find(partition: &Partition, timestamp: i64, committed: bool) -> Result<Found, ReplicaError> {
+async fn find(partition: &Partition, timestamp: i64, committed: bool, began: Instant) -> Result<Found, ReplicaError> {
     if matches!(timestamp, LATEST | MAX_TIMESTAMP | 0..) {
         partition.check_end_is_current().await?;
     }
@@ -134,21 +150,53 @@ async fn find(partition: &Partition, timestamp: i64, committed: bool) -> Result<
     let end = if committed { position.last_stable_offset } else { position.high_watermark };
     let found = match timestamp {
         LATEST => Found { timestamp: -1, offset: end },
-        EARLIEST | EARLIEST_LOCAL => Found { timestamp: -1, offset: position.log_start_offset },
-        MAX_TIMESTAMP => partition
-            .log()
-            .max_timestamp(position.high_watermark)
+        EARLIEST => Found { timestamp: -1, offset: position.log_start_offset },
+        EARLIEST_LOCAL => Found { timestamp: -1, offset: partition.log().local_start_offset() },
+        MAX_TIMESTAMP => search(partition, None, position.high_watermark, began)
             .await?
             .map_or(NOTHING, |at| Found { timestamp: at.timestamp, offset: at.offset }),
-        // Nothing is tiered.
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => NOTHING,
+        LATEST_TIERED => uploaded_end(partition)
+            .filter(|end| *end > position.log_start_offset)
+            .map_or(NOTHING, |end| Found { timestamp: -1, offset: end - 1 }),
+        EARLIEST_PENDING_UPLOAD => uploaded_end(partition)
+            .map_or(NOTHING, |end| Found { timestamp: -1, offset: end.max(position.log_start_offset) }),
         timestamp => {
-            let found = partition.log().offset_for_timestamp(timestamp, end).await?;
+            let found = search(partition, Some(timestamp), end, began).await?;
             partition.check_skippable(position.log_start_offset, found.as_ref().map_or(end, |at| at.offset) - 1)?;
             found.map_or(NOTHING, |at| Found { timestamp: at.timestamp, offset: at.offset })
         }
     };
     Ok(found)
+}
+
+/// The offset after the last uploaded record of a tiered topic, if the leader knows it.
+fn uploaded_end(partition: &Partition) -> Option<i64> {
+    let remote = partition.remote().filter(|_| partition.log().config().tier_mode != TierMode::Disabled)?;
+    remote.uploaded_end_offset()
+}
+
+/// The first record below `end` with at least `timestamp`, or else with the largest one, in both tiers. All partitions of a
+/// request that `began` at that time share one timeout for the store.
+async fn search(
+    partition: &Partition,
+    timestamp: Option<i64>,
+    end: i64,
+    began: Instant,
+) -> Result<Option<TimestampOffset>, ReplicaError> {
+    let log = partition.log();
+    if let Some(remote) = partition.remote() {
+        let limit = remote.tier().config.list_offsets_timeout;
+        let deadline = (began + limit).max(Instant::now() + LOCAL_SEARCH_TIMEOUT);
+        let found = timeout_at(deadline, Box::pin(remote.search(timestamp, end))).await;
+        return Ok(found.unwrap_or(Err(TierError::TimedOut { seconds: limit.as_secs() }))?);
+    }
+    if log.log_start_offset() < log.local_start_offset() && log.is_tiered() {
+        return Err(TierError::NoStore.into());
+    }
+    Ok(match timestamp {
+        Some(timestamp) => log.offset_for_timestamp(timestamp, end).await?,
+        None => log.max_timestamp(end).await?,
+    })
 }
 
 /// The epoch in which the record at `offset` was (or will be) written.

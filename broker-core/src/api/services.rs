@@ -21,6 +21,7 @@ use levada_broker_log::{LogManager, RejectedBatches};
 use levada_broker_quorum::{MetadataQuorum, ProducerIdAllocator};
 use levada_broker_replica::{Counter, ReplicaManager, TopicRef, Traffic};
 use levada_broker_security::{Authorizer, Operation, Principal, QuotaManager, Resource, SaslAuthenticator};
+use levada_broker_tier::Tier;
 
 /// The broker components that the API handlers use.
 pub(crate) struct Services {
@@ -40,6 +41,8 @@ pub(crate) struct Services {
     pub replicas: Arc<ReplicaManager>,
     /// The log manager.
     pub logs: Arc<LogManager>,
+    /// Tiered storage, if the node has it.
+    pub tier: Option<Arc<Tier>>,
     /// Groups and their offsets.
     pub groups: GroupCoordinator,
     /// Transactional producers.

@@ -6,4 +6,5 @@ mod snapshot;
 pub use crate::api::RequestMetrics;
 pub use group_lag::{GroupLag, GroupLags, PartitionLag};
 pub use levada_broker_replica::Traffic;
+pub use levada_broker_tier::{RemoteSizes, TierMetrics, Transfers};
 pub use snapshot::{BrokerMetrics, LogDirMetrics, LogHealth, PartitionMetrics, TopicMetrics};

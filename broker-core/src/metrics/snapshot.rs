@@ -8,6 +8,7 @@ use levada_broker_config::AckDurability;
 use levada_broker_log::{LogDir, Loss};
 use levada_broker_quorum::TopicImage;
 use levada_broker_replica::{TopicRef, Traffic};
+use levada_broker_tier::{RemoteSizes, TierMetrics};
 
 /// A topic's metadata, and its traffic on this broker.
 #[derive(Debug, Clone)]
@@ -48,6 +49,8 @@ pub struct PartitionMetrics {
     pub partition: i32,
     /// The first available offset.
     pub log_start_offset: i64,
+    /// The first offset on disk.
+    pub local_start_offset: i64,
     /// The log end offset (exclusive).
     pub log_end_offset: i64,
     /// The durable end offset (exclusive). For fsync topics, the records below it are on disk.
@@ -58,6 +61,8 @@ pub struct PartitionMetrics {
     pub is_leader: bool,
     /// Bytes on disk.
     pub size: u64,
+    /// Set if the partition is tiered. A follower learns of uploads late.
+    pub remote: Option<RemoteSizes>,
     /// The epoch this broker leads it in.
     pub leader_epoch: i32,
     /// Whether acknowledged records survive a power loss.
@@ -139,6 +144,8 @@ pub struct BrokerMetrics {
     pub losses: Vec<Loss>,
     /// Replication and the metadata quorum.
     pub cluster: ClusterMetrics,
+    /// Set if the node has tiered storage.
+    pub tier: Option<TierMetrics>,
     /// The log directories.
     pub log_dirs: Vec<LogDirMetrics>,
     /// Partitions that have been used since the start, by topic and number.
@@ -155,11 +162,13 @@ impl BrokerMetrics {
                 topic: partition.topic().clone(),
                 partition: partition.index(),
                 log_start_offset: log.log_start_offset(),
+                local_start_offset: log.local_start_offset(),
                 log_end_offset: log.log_end_offset(),
                 durable_end_offset: log.durable_end_offset(),
                 high_watermark: partition.high_watermark(),
                 is_leader: partition.leads(),
                 size: log.size(),
+                remote: partition.remote().map(|remote| remote.sizes()),
                 leader_epoch: partition.leader_epoch(),
                 ack_durability: log.config().ack_durability,
             }
@@ -182,6 +191,7 @@ impl BrokerMetrics {
             open_log_files: services.logs.open_files(),
             new_cluster: services.logs.is_new_cluster(),
             cluster: services.cluster.metrics(),
+            tier: services.tier.as_ref().map(|tier| tier.metrics()),
             losses: services.logs.losses(),
             log_dirs: services.logs.log_dirs().iter().map(|(dir, _)| log_dir_metrics(dir)).collect(),
             partitions: services.replicas.all_loaded().into_iter().map(partition).collect(),

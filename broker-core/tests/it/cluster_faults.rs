@@ -141,7 +141,7 @@ async fn records_committed_after_a_loss_survive_a_crash_and_the_return_of_the_ol
 }
 
 /// Asks for unclean elections until the topic has a leader.
-async fn elect_uncleanly(nodes: &Machines, topic: Uuid) {
+pub(crate) async fn elect_uncleanly(nodes: &Machines, topic: Uuid) {
     eventually("an unclean election succeeds", async || {
         let request = ElectLeadersRequest { election_type: 1, topic_partitions: None, timeout_ms: 30_000 };
         nodes[1].ask(request).await;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use levada_broker::config::TieredStorage;
 use levada_broker::quorum::{MetadataImage, PartitionImage};
 use levada_broker::{Broker, BrokerConfig, StartError};
 use levada_env::disk::FileKind;
@@ -60,6 +61,7 @@ pub(crate) struct Machine {
     pub node_id: Option<i32>,
     /// `broker.rack`.
     pub rack: Option<&'static str>,
+    pub tiered_storage: Option<TieredStorage>,
     runtime: Option<Runtime>,
     starting: Option<JoinHandle<Result<Broker, StartError>>>,
     broker: Option<Broker>,
@@ -83,6 +85,7 @@ impl Machine {
             initial_nodes: Vec::new(),
             node_id: None,
             rack: None,
+            tiered_storage: None,
             runtime: None,
             starting: None,
             broker: None,
@@ -99,6 +102,7 @@ impl Machine {
         pairs.extend(node_id.as_deref().map(|id| ("node.id", id)));
         let mut config = config(Path::new("/data"), &pairs);
         config.rack = self.rack.map(str::to_owned);
+        config.tiered_storage.clone_from(&self.tiered_storage);
         config.join = self.join.map(|address| address.to_string());
         if !self.initial_nodes.is_empty() {
             config.join = Some(self.initial_nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(","));
@@ -230,10 +234,15 @@ impl Machines {
 
     /// Running nodes that have joined the first one.
     pub(crate) async fn joined(count: i32) -> Self {
+        Self::joined_with(count, None).await
+    }
+
+    pub(crate) async fn joined_with(count: i32, tiered_storage: Option<TieredStorage>) -> Self {
         let mut machines = Self(BTreeMap::new());
         for id in 1..=count {
             let join = machines.0.get(&1).map(|first| first.address);
             machines.0.insert(id, Machine::new(join));
+            machines[id].tiered_storage.clone_from(&tiered_storage);
             machines.start(&[id]).await;
         }
         machines

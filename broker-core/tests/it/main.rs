@@ -25,6 +25,8 @@ mod restarts;
 mod simulation;
 mod socket;
 mod support;
+mod tiered_cluster;
+mod tiered_storage;
 mod transactional_client;
 mod transparent_compression;
 mod two_nodes;

@@ -37,11 +37,13 @@ pub(crate) struct Entry {
 pub(crate) struct Reader {
     topic: &'static str,
     position: i64,
+    /// The last stable offset of the latest response.
+    stable_end: i64,
 }
 
 impl Reader {
     pub(crate) fn new(topic: &'static str, position: i64) -> Self {
-        Self { topic, position }
+        Self { topic, position, stable_end: 0 }
     }
 
     /// The next committed records.
@@ -50,6 +52,7 @@ impl Reader {
         if data.error_code != 0 {
             return Err(Mismatch::OutOfRange(self.topic, self.position));
         }
+        self.stable_end = data.last_stable_offset;
         let mut aborted = data.aborted_transactions.unwrap_or_default();
         let mut entries = Vec::new();
         for batch in BatchIter::new(data.records.as_ref().and_then(RecordSet::to_bytes).unwrap_or_default()) {
@@ -80,7 +83,8 @@ impl Reader {
         loop {
             let before = self.position;
             entries.extend(self.poll(router, Target::Node(node)).await?);
-            if self.position == before {
+            // A fetch returns no records while they are downloaded.
+            if self.position == before && (!router.is_tiered || self.position >= self.stable_end) {
                 return Ok(entries);
             }
         }

@@ -12,6 +12,7 @@ use levada_env::time::Duration;
 use crate::audit::audit;
 use crate::machine::{Backup, Machine};
 use crate::schedule::{Disturbance, Episode, Fault, Schedule};
+use crate::tiered;
 use crate::workload::{self, EVENTS, JOURNAL, Pace};
 use crate::world::World;
 
@@ -23,19 +24,25 @@ const LONG_ABSENCE: Duration = Duration::from_secs(50);
 
 pub(crate) fn simulate(schedule: &Schedule) {
     tracing::info!("{schedule}");
-    if schedule.seed >= racks::FIRST_SEED {
+    if (racks::FIRST_SEED..tiered::FIRST_SEED).contains(&schedule.seed) {
         return racks::simulate(schedule);
     }
     let mut world = World::new(schedule.seed, schedule.nodes);
+    if schedule.seed >= tiered::FIRST_SEED {
+        world.add_bucket();
+    }
     world.form_cluster(if schedule.restores_old_data() { "86400000" } else { "1000" });
     for episode in &schedule.episodes {
         tracing::info!("==== {episode:?}");
         world.expect_service();
+        world.disturb_bucket();
         world.inject(*episode);
         tracing::info!("==== the fault is over");
+        world.heal_bucket();
         world.heal();
         world.audit();
     }
+    world.audit_bucket();
     let disks: Vec<_> = world.machines.values().map(|machine| machine.disk.trace_digest()).collect();
     let ledger = world.ledger.lock().clone();
     world.machines.values_mut().for_each(Machine::power_off);
@@ -50,6 +57,12 @@ impl World {
         for id in self.ids() {
             self.node(id).join = (id > 1).then_some(first);
             self.start_and_wait(id);
+        }
+        if self.bucket.is_some() {
+            let has_store =
+                |world: &Self, id: &i32| world.image().features.contains_key(&format!("levada.tiered.{id}"));
+            self.run_until("all nodes announce their store", |world| world.ids().iter().all(|id| has_store(world, id)));
+            self.run_for(Duration::from_millis(500));
         }
         self.complete("the topics exist", workload::create_topics(self.router(), delete_retention_ms));
         self.heal();
@@ -80,7 +93,7 @@ impl World {
         self.run_until("all replicas are in sync", Self::is_healthy);
     }
 
-    fn audit(&mut self) {
+    pub(crate) fn audit(&mut self) {
         self.set_pace(Pace::Paused);
         self.run_until("the producers are idle", |world| world.ledger.lock().busy_producers == 0);
         let ledger = self.ledger.lock().clone();
@@ -184,6 +197,10 @@ impl World {
                 self.flip_bit(victim);
                 self.node(victim).start();
                 self.endure(disturbance);
+            }
+            // The first segment may be offloaded.
+            Fault::DamagedLeader if self.bucket.is_some() => {
+                self.inject(Episode { fault: Fault::BitFlip, victim, disturbance });
             }
             Fault::DamagedLeader => self.damaged_leader(disturbance),
             Fault::LongAbsence => {

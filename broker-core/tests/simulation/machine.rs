@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use levada_broker::config::TieredStorage;
 use levada_broker::{Broker, BrokerConfig};
 use levada_env::disk::FileKind;
 use levada_env::sim::{SimClock, SimDisk, SimHost, SimNetwork};
@@ -99,6 +100,7 @@ pub(crate) struct Machine {
     pub sync_time: Arc<Mutex<Duration>>,
     /// `broker.rack`.
     pub rack: Option<&'static str>,
+    pub tiered_storage: Option<TieredStorage>,
     network: SimNetwork,
     rng: SeededRng,
     running: Option<BrokerProcess>,
@@ -118,6 +120,7 @@ impl Machine {
             is_frozen: false,
             sync_time: Arc::default(),
             rack: None,
+            tiered_storage: None,
             network,
             rng,
             running: None,
@@ -138,6 +141,7 @@ impl Machine {
         let values = pairs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
         let mut config = BrokerConfig::from_map(Path::new(DATA_DIR), &values).unwrap();
         config.rack = self.rack.map(str::to_owned);
+        config.tiered_storage.clone_from(&self.tiered_storage);
         config.join = self.join.map(|address| address.to_string());
         config.join_secret = Some("the-join-secret-of-the-simulated-cluster".to_owned());
         config

@@ -1,7 +1,7 @@
 //! Three to five real brokers and their clients on simulated disks, clocks and sockets, under seeded schedules of faults.
 //!
 //! Only `levada-env` is simulated: the listeners, Raft, the controller, the coordinators and the cleaner are the product's. A run checks
-//! invariants 1 to 6, that nothing panics, and that the cluster serves whenever a majority is healthy.
+//! invariants 1 to 6 and 13, that nothing panics, and that the cluster serves whenever a majority is healthy.
 //!
 //! Each seed runs in a process of its own (see [`entropy`]), on one thread and in simulated time. So for one build a seed always gives the
 //! same run, whatever the machine's load. To replay a seed with its whole log (`LEVADA_SIM_LOG=levada_broker=debug` shows more):
@@ -19,6 +19,7 @@ mod monitor;
 mod router;
 mod schedule;
 mod slow_disk;
+mod tiered;
 mod workload;
 mod world;
 
@@ -112,6 +113,29 @@ fn seed_with_racks() {
     run((faults::racks::FIRST_SEED..u64::MAX).find(has_bit_flip).unwrap());
 }
 
+/// Declares a test with tiered topics for each first fault.
+macro_rules! tiered_seeds {
+    ($($name:ident = $fault:ident),* $(,)?) => {
+        $(#[test]
+        fn $name() {
+            run((tiered::FIRST_SEED..u64::MAX).find(|seed| Schedule::new(*seed).episodes[0].fault == Fault::$fault).unwrap());
+        })*
+    };
+}
+
+tiered_seeds! {
+    tiered_seed_with_a_restored_backup = RestoredBackup,
+    tiered_seed_with_a_replaced_node = ReplacedNode,
+}
+
+#[test]
+#[ignore = "runs one seed with tiered topics for each fault"]
+fn tiered_seeds_with_every_fault() {
+    for seed in (tiered::FIRST_SEED..).take(Fault::ALL.len()) {
+        run(seed);
+    }
+}
+
 #[test]
 fn the_fixed_seeds_cover_every_fault_and_cluster_size() {
     let schedules: Vec<Schedule> = SEEDS.iter().chain([&REPLAYED_SEED]).map(|seed| Schedule::new(*seed)).collect();
@@ -125,7 +149,8 @@ fn the_fixed_seeds_cover_every_fault_and_cluster_size() {
 fn random_seeds() {
     let end = Instant::now() + Duration::from_secs(variable("LEVADA_SIM_SECONDS").unwrap_or(600));
     while Instant::now() < end {
-        // One run in five has racks.
-        run(SystemRng.below(faults::racks::FIRST_SEED / 4 * 5));
+        // One run in four has tiered topics, and one in five of the others has racks.
+        let first = if SystemRng.below(4) == 0 { tiered::FIRST_SEED } else { 0 };
+        run(first + SystemRng.below(faults::racks::FIRST_SEED / 4 * 5));
     }
 }

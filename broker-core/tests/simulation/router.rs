@@ -34,6 +34,8 @@ pub(crate) enum Target {
 
 pub(crate) struct Router {
     pub rng: SeededRng,
+    /// Whether the topics are tiered, so that a follower may send a consumer back to the leader.
+    pub is_tiered: bool,
     directory: Arc<Mutex<Directory>>,
     /// A client stays with a broker until a request fails, so it also meets leaders that have been deposed.
     connections: BTreeMap<Target, TcpTransport>,
@@ -42,7 +44,13 @@ pub(crate) struct Router {
 
 impl Router {
     pub(crate) fn new(directory: Arc<Mutex<Directory>>, seed: u64) -> Self {
-        Self { rng: SeededRng::new(seed), directory, connections: BTreeMap::new(), topic_ids: BTreeMap::new() }
+        Self {
+            rng: SeededRng::new(seed),
+            is_tiered: false,
+            directory,
+            connections: BTreeMap::new(),
+            topic_ids: BTreeMap::new(),
+        }
     }
 
     /// The metadata of a random broker.
@@ -127,12 +135,19 @@ impl Router {
             topics: vec![FetchTopic { topic_id: self.topic_id(topic).await, partitions, ..Default::default() }],
             ..Default::default()
         };
+        let (not_leader, may_return) =
+            (ErrorCode::NotLeaderOrFollower.code(), self.is_tiered && matches!(target, Target::Node(_)));
         let error_code =
             |response: &FetchResponse| match response.responses.first().map(|it| it.partitions[0].error_code) {
                 // The caller decides whether the offset should exist.
-                Some(code) if code == ErrorCode::OffsetOutOfRange.code() => 0,
+                Some(code) if code == ErrorCode::OffsetOutOfRange.code() || (may_return && code == not_leader) => 0,
                 code => code.unwrap_or(response.error_code),
             };
-        self.send(target, request, error_code).await.responses.remove(0).partitions.remove(0)
+        let data = self.send(target, request, error_code).await.responses.remove(0).partitions.remove(0);
+        if data.error_code == not_leader {
+            Box::pin(self.fetch(Target::Leader(topic), topic, fetch_offset)).await
+        } else {
+            data
+        }
     }
 }

@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use crate::audit::Reader;
 use crate::machine::wall_ms;
 use crate::router::{BROKER_TIMEOUT_MS, Router, Target};
+use crate::tiered;
 
 pub(crate) const EVENTS: &str = "events";
 pub(crate) const JOURNAL: &str = "journal";
@@ -73,11 +74,12 @@ pub(crate) async fn create_topics(mut router: Router, delete_retention_ms: &'sta
     for (name, configs) in [(EVENTS, &[("segment.ms", "10000")][..]), (JOURNAL, &[]), (STATE, &compacted)] {
         let config =
             |(key, value): &(&str, &str)| CreatableTopicConfig { name: (*key).into(), value: Some((*value).into()) };
+        let tiering = if router.is_tiered && name != STATE { &tiered::TOPIC_CONFIGS[..] } else { &[] };
         let topic = CreatableTopic {
             name: name.to_owned(),
             num_partitions: 1,
             replication_factor: 3,
-            configs: configs.iter().map(config).collect(),
+            configs: configs.iter().chain(tiering).map(config).collect(),
             ..Default::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: BROKER_TIMEOUT_MS, ..Default::default() };

@@ -14,6 +14,7 @@ use crate::logging;
 use crate::machine::{Machine, Process};
 use crate::monitor::Monitor;
 use crate::router::{Directory, Router};
+use crate::tiered::Bucket;
 use crate::workload::Ledger;
 
 /// Packets arrive between steps. A step is short after one has arrived, because a response is likely.
@@ -33,6 +34,8 @@ pub(crate) struct World {
     pub ledger: Arc<Mutex<Ledger>>,
     pub clients: Process,
     pub now: Duration,
+    /// Set if the topics are tiered.
+    pub bucket: Option<Bucket>,
     directory: Arc<Mutex<Directory>>,
     monitor: Monitor,
     next_sample: Duration,
@@ -52,6 +55,7 @@ impl World {
             machines: BTreeMap::new(),
             ledger: Arc::default(),
             now: Duration::ZERO,
+            bucket: None,
             directory: Arc::default(),
             monitor: Monitor::default(),
             next_sample: Duration::ZERO,
@@ -79,7 +83,9 @@ impl World {
     }
 
     pub(crate) fn router(&self) -> Router {
-        Router::new(self.directory.clone(), self.rng.next_u64())
+        let mut router = Router::new(self.directory.clone(), self.rng.next_u64());
+        router.is_tiered = self.bucket.is_some();
+        router
     }
 
     fn step(&mut self) {
@@ -96,6 +102,9 @@ impl World {
             *self.directory.lock() = self.images().collect();
             for machine in self.machines.values() {
                 machine.inspect(|broker| self.monitor.check(broker));
+                if let Some(bucket) = &mut self.bucket {
+                    machine.inspect(|broker| bucket.check(broker, &self.ledger.lock()));
+                }
             }
         }
     }

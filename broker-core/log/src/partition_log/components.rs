@@ -29,6 +29,7 @@ use crate::segment_list::SegmentList;
 use crate::sync::{SyncQueue, Syncer};
 use crate::tail_cache::{PartitionTail, TailCache};
 use crate::tail_copy::TailCopier;
+use crate::tiering::{TierCheckpoint, Tiering};
 use crate::timestamps::TimestampSearch;
 use crate::transactions::Transactions;
 use crate::truncate::Truncator;
@@ -54,6 +55,7 @@ pub(crate) struct Loaded {
     pub(crate) log_end: i64,
     pub(crate) epochs: LeaderEpochs,
     pub(crate) producers: ProducerStates,
+    pub(crate) tier: Option<TierCheckpoint>,
     /// The directory or a segment was just created, and its entry is not durable yet.
     pub(crate) has_new_files: bool,
 }
@@ -63,6 +65,7 @@ pub(crate) struct Components {
     pub(crate) context: Arc<PartitionContext>,
     pub(crate) segments: Arc<SegmentList>,
     pub(crate) offsets: Arc<LogOffsets>,
+    pub(crate) tiering: Arc<Tiering>,
     pub(crate) epochs: Arc<EpochCache>,
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) tail: Arc<PartitionTail>,
@@ -83,8 +86,10 @@ pub(crate) struct Components {
 impl Components {
     pub(crate) fn new(shared: &DirResources, context: PartitionContext, known: Checkpointed, loaded: Loaded) -> Self {
         let end = loaded.log_end;
-        let start =
-            known.log_start_offset.max(loaded.segments.first().map_or(0, |segment| segment.base_offset)).min(end);
+        // A power loss can bring back some files of offloaded segments. They may have gaps, or lack their aborted transactions.
+        let deleted_end =
+            known.log_start_offset.max(loaded.tier.map_or(0, |tier| tier.log_start.max(tier.offloaded_end)));
+        let start = deleted_end.max(loaded.segments.first().map_or(0, |segment| segment.base_offset)).min(end);
         let context = Arc::new(context);
         let segments = Arc::new(SegmentList::new(&context, loaded.segments));
         let offsets = Arc::new(LogOffsets::new(
@@ -93,8 +98,9 @@ impl Components {
             known.high_watermark.clamp(start, end),
             known.recovery_point.min(end),
         ));
+        let tiering = Arc::new(Tiering::new(&context, &offsets, loaded.tier));
         let epochs = Arc::new(EpochCache::new(&context, loaded.epochs));
-        epochs.truncate_from_start(start);
+        epochs.truncate_from_start(offsets.log_start());
         let transactions = Arc::new(Transactions::of(&loaded.producers));
         let tail = Arc::new(PartitionTail::default());
         let syncer = Arc::new(Syncer::new(&context, &segments, &offsets, &shared.syncs, loaded.has_new_files));
@@ -119,12 +125,15 @@ impl Components {
             reader: Reader::new(&context, &segments, &offsets, &tail, &shared.pool),
             timestamps: Arc::new(TimestampSearch::new(&context, &segments, &offsets, shared.decompression.clone())),
             scrubber: Scrubber::new(&context, &segments, &offsets),
-            retention: Arc::new(Retention::new(&context, &segments, &offsets, &epochs, &writer)),
-            truncator: Truncator::new(&context, &segments, &offsets, &epochs, &writer, &syncer, &tail, &cleaner),
+            retention: Arc::new(Retention::new(&context, &segments, &offsets, &tiering, &epochs, &writer)),
+            truncator: Truncator::new(
+                &context, &segments, &offsets, &tiering, &epochs, &writer, &syncer, &tail, &cleaner,
+            ),
             tail_copier: TailCopier::new(&context, &segments),
             context,
             segments,
             offsets,
+            tiering,
             epochs,
             transactions,
             tail,

@@ -125,7 +125,7 @@ impl PartitionLog {
     /// Durably copies the batches from the one that holds `offset` on. Returns their directory, or `None` if there is no such batch.
     /// The caller must keep the log from being appended to or truncated meanwhile.
     pub async fn copy_tail_aside(&self, offset: i64) -> Result<Option<PathBuf>, LogError> {
-        if offset.max(self.log_start_offset()) >= self.log_end_offset() {
+        if offset.max(self.local_start_offset()) >= self.log_end_offset() {
             return Ok(None);
         }
         self.run(IoClass::Maintenance, move |parts| parts.tail_copier.copy_aside(offset)).await?

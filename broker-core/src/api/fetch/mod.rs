@@ -8,12 +8,16 @@
 //!
 //! Batches with transparent compression are decompressed for external consumers, unless the topic opts out. Followers and
 //! the cluster's own workers get them as stored.
+//!
+//! A scan never waits for the object store. It starts the downloads that it lacks, and the fetch then waits for them as for
+//! new records. A failed download becomes an error only after `max_wait_ms`, so that consumers do not spin.
 
 mod decompress;
 mod response;
 mod scan;
 
 use std::sync::Arc;
+use std::task::Poll;
 
 use levada_wire::ErrorCode;
 use levada_wire::messages::fetch::{FetchRequest, FetchResponse, NodeEndpoint};
@@ -113,6 +117,9 @@ impl Fetch {
                 break;
             }
         }
+        if scanned.counted == 0 {
+            scanned.report_failed_downloads();
+        }
         self.finish(scanned)
     }
 
@@ -124,6 +131,15 @@ impl Fetch {
     /// Waits until the partitions have grown by the missing bytes. The records read so far are released meanwhile.
     async fn wait(&self, scanned: ScanResult) -> Result<(), super::context::WaitEnded> {
         let signal = FetchSignal::after((self.min_bytes - scanned.counted) as u64);
+        let pending = scanned.partitions.iter().filter_map(|at| at.watched.as_ref()?.pending.clone());
+        let mut downloads: Vec<_> = pending.map(|pending| Box::pin(pending.ready())).collect();
+        let downloaded = std::future::poll_fn(|cx| {
+            if downloads.iter_mut().any(|ready| ready.as_mut().poll(cx).is_ready()) {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        });
         let _watches: Vec<Watch> = scanned
             .partitions
             .into_iter()
@@ -135,7 +151,14 @@ impl Fetch {
             .flatten()
             .collect();
         drop(scanned.memory);
-        self.ctx.wait(signal.woken()).await
+        let woken = async {
+            tokio::select! {
+                biased;
+                () = signal.woken() => {}
+                () = downloaded => {}
+            }
+        };
+        self.ctx.wait(woken).await
     }
 
     /// Counts the final scan, once for each topic.

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use levada_wire::messages::fetch::{AbortedTransaction, LeaderIdAndEpoch, PartitionData};
-use levada_wire::{External, RecordSet};
+use bytes::Bytes;
+use levada_wire::messages::fetch::{AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, PartitionData};
+use levada_wire::records::BatchHeader;
+use levada_wire::{ErrorCode, External, RecordSet};
 
 use super::decompress::decompress;
 use super::response::{diverging, empty, gap};
@@ -15,6 +17,7 @@ use crate::api::response_memory::{HeldMemory, SLICE_OVERHEAD};
 use levada_broker_log::{LogError, LogRead, PartitionLog, ReadData};
 use levada_broker_replica::{GrowthMark, Partition, ReadOptions, Reader, ReplicaError, TopicRef};
 use levada_broker_security::Operation;
+use levada_broker_tier::Pending;
 
 /// The result of a scan.
 pub(super) struct ScanResult {
@@ -40,6 +43,8 @@ pub(super) struct Watched {
     pub committed_since: Option<GrowthMark>,
     /// How many more bytes the response can take.
     pub capacity: u64,
+    /// Set if the records must first be downloaded.
+    pub pending: Option<Pending>,
 }
 
 /// The remaining read budget.
@@ -61,6 +66,9 @@ struct Reading {
     first_offset: i64,
     /// An exclusive upper bound of the offsets that were read.
     end_bound: i64,
+    /// The aborted transactions of records from the object store. Those of the local log may be incomplete for them.
+    remote_aborted: Option<Vec<levada_broker_log::AbortedTransaction>>,
+    pending: Option<Pending>,
 }
 
 impl ScanResult {
@@ -70,6 +78,15 @@ impl ScanResult {
             data.error_code != 0 || data.diverging_epoch.epoch >= 0 || data.preferred_read_replica >= 0
         };
         self.partitions.iter().any(|at| is_urgent(&at.data))
+    }
+
+    /// Gives a retriable error to each partition whose records cannot be downloaded.
+    pub(super) fn report_failed_downloads(&mut self) {
+        for at in &mut self.partitions {
+            if at.watched.as_ref().and_then(|watched| watched.pending.as_ref()).is_some_and(|it| it.failure.is_some()) {
+                at.data.error_code = ErrorCode::KafkaStorageError.code();
+            }
+        }
     }
 }
 
@@ -137,7 +154,16 @@ impl Fetch {
         {
             data.preferred_read_replica = nearer;
         } else {
-            reading = self.read(&partition, wanted, left, memory).await.inspect_err(|_| partition.read_failed())?;
+            if self.follower.is_some() {
+                partition.check_follower_start(wanted.log_start_offset, wanted.fetch_offset)?;
+            }
+            let read = match self.read(&partition, wanted, left, memory).await {
+                Err(ReplicaError::Offloaded) if self.follower.is_none() => {
+                    Box::pin(self.read_remote(&partition, wanted, left, memory)).await
+                }
+                read => read,
+            };
+            reading = read.inspect_err(|_| partition.read_failed())?;
             if let Some(follower) = self.follower {
                 // The leader may have changed during the read (invariant 3).
                 partition.check_epoch(wanted.leader_epoch)?;
@@ -161,8 +187,12 @@ impl Fetch {
             let start = wanted.fetch_offset.max(reading.first_offset);
             let aborted = if reading.records.is_empty() {
                 Vec::new()
+            } else if let Some(aborted) = reading.remote_aborted.take() {
+                aborted
             } else {
                 let aborted = partition.log().aborted_transactions(start, reading.end_bound).await;
+                // The list lacks the transactions of a segment that was offloaded since the read (invariant 6).
+                partition.check_local(reader, wanted.fetch_offset)?;
                 aborted.inspect_err(|_| partition.read_failed())?
             };
             data.aborted_transactions = Some(aborted.into_iter().map(wire_aborted).collect());
@@ -181,7 +211,8 @@ impl Fetch {
             // The follower's consumers are waiting for records that it has already, so respond now.
             reading.counted = reading.counted.max(self.min_bytes);
         }
-        Ok((data, reading.counted, Some(Watched { partition, since, committed_since, capacity: reading.capacity })))
+        let Reading { counted, capacity, pending, .. } = reading;
+        Ok((data, counted, Some(Watched { partition, since, committed_since, capacity, pending })))
     }
 
     async fn read(
@@ -226,12 +257,56 @@ impl Fetch {
             first_offset: read.first_offset,
             end_bound: read.end_bound,
             records: records(read, partition.log()),
+            ..Reading::default()
         })
     }
 
+    /// Like [`Self::read`], for uploaded records.
+    async fn read_remote(
+        &self,
+        partition: &Partition,
+        wanted: &PartitionFetch,
+        left: &Left,
+        memory: &mut HeldMemory,
+    ) -> Result<Reading, ReplicaError> {
+        let max_bytes = usize::try_from(wanted.max_bytes).unwrap_or(0).min(left.bytes);
+        let options = ReadOptions { max_bytes, at_least_one: left.at_least_one, from_files: false };
+        let waiting =
+            |pending| Reading { capacity: max_bytes.max(1) as u64, pending: Some(pending), ..Reading::default() };
+        let read = match partition.read_remote(self.reader(), wanted.fetch_offset, options)? {
+            Ok(read) => read,
+            Err(pending) => return Ok(waiting(pending)),
+        };
+        let slices = if read.has_transparent && self.decompresses(wanted) {
+            decompress(&self.services.env, ReadData::Slices(vec![read.batches]), options, memory).await?.slices
+        } else {
+            // There is no file to fall back on, so a response without memory holds one batch, from the reserve.
+            let first_batch = BatchHeader::parse(&read.batches).map_or(0, |header| header.size());
+            let bytes = if memory.try_add(read.batches.len() + SLICE_OVERHEAD) {
+                read.batches.len()
+            } else if left.at_least_one && memory.try_add_from_reserve(first_batch + SLICE_OVERHEAD) {
+                first_batch
+            } else {
+                0
+            };
+            Vec::from_iter((bytes > 0).then(|| Bytes::copy_from_slice(&read.batches.slice(..bytes))))
+        };
+        if slices.is_empty() {
+            return Ok(waiting(Pending::later(None)));
+        }
+        let records = RecordSet::Chunks(slices);
+        // More records follow the uploaded ones, so the limit counts as reached.
+        let counted = records.len().max(max_bytes);
+        Ok(Reading { records, counted, capacity: 1, remote_aborted: Some(read.aborted), ..Reading::default() })
+    }
+
     fn must_decompress(&self, read: &LogRead, wanted: &PartitionFetch) -> bool {
+        read.may_be_transparent && self.decompresses(wanted)
+    }
+
+    fn decompresses(&self, wanted: &PartitionFetch) -> bool {
         let config = || self.services.replicas.topic_config(wanted.key.0.as_topic_ref());
-        read.may_be_transparent && !self.ctx.is_node() && config().is_none_or(|config| config.fetch_decompression)
+        !self.ctx.is_node() && config().is_none_or(|config| config.fetch_decompression)
     }
 
     /// Whether this node is cut off from the controller, so that new records may go to another leader. Only an error
@@ -248,6 +323,11 @@ impl Fetch {
         {
             // The fetcher restarts from this offset.
             data.log_start_offset = *log_start_offset;
+        }
+        if let ReplicaError::ContinueAfter(end) = error {
+            // Only Levada's followers get this error, and they read the end of the uploaded records from this field.
+            data.diverging_epoch = EpochEndOffset { epoch: end.last_epoch, end_offset: end.offset };
+            data.log_start_offset = end.log_start_offset;
         }
         if self.ctx.api_version >= 12
             && let Some((leader_id, leader_epoch)) =

@@ -1,24 +1,25 @@
-//! Limits the rate at which replicas catch up, so that a reassignment does not crowd out the clients.
+//! Limits the rate of uploads, downloads or catching up, so that they do not crowd out the clients.
 
 use levada_env::Instant;
 use levada_env::time::Duration;
 use parking_lot::Mutex;
 
-/// Converts replicated bytes into pauses.
+/// Converts transferred bytes into pauses.
 #[derive(Debug)]
-pub(super) struct Throttle {
+pub struct Throttle {
     bytes_per_second: u64,
     /// The time at which the bytes counted so far no longer exceed the rate.
     paid_at: Mutex<Option<Instant>>,
 }
 
 impl Throttle {
-    pub(super) fn new(bytes_per_second: u64) -> Self {
+    /// A throttle to this rate.
+    pub fn new(bytes_per_second: u64) -> Self {
         Self { bytes_per_second: bytes_per_second.max(1), paid_at: Mutex::default() }
     }
 
-    /// Counts `bytes` received, and returns how long to pause before the next fetch.
-    pub(super) fn take(&self, bytes: u64, now: Instant) -> Duration {
+    /// Counts `bytes`, and returns how long to pause.
+    pub fn take(&self, bytes: u64, now: Instant) -> Duration {
         let cost = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
         let mut paid_at = self.paid_at.lock();
         let until = paid_at.filter(|at| *at > now).unwrap_or(now) + cost;

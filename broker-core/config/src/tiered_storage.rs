@@ -1,0 +1,57 @@
+//! The settings of tiered storage: the node's, and those of one topic.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_object_store::ObjectStore;
+
+/// A node's object store, and how the node uses it.
+#[derive(Debug, Clone)]
+pub struct TieredStorage {
+    /// The store. The node uses only the keys below its cluster's id.
+    pub store: Arc<dyn ObjectStore>,
+    /// The time between two checks of a partition for segments to upload or to delete.
+    pub task_interval: Duration,
+    /// The memory for downloaded records.
+    pub cache_bytes: usize,
+    /// The maximum rate of all uploads, in bytes per second.
+    pub copy_rate: u64,
+    /// The maximum rate of all downloads of records, in bytes per second.
+    pub fetch_rate: u64,
+    /// How long a ListOffsets request may wait for the store.
+    pub list_offsets_timeout: Duration,
+    /// Whether an empty follower skips the uploaded records even if its leader has them on disk.
+    pub followers_skip_uploaded: bool,
+}
+
+impl TieredStorage {
+    /// The default settings for `store`.
+    pub fn new(store: Arc<dyn ObjectStore>) -> Self {
+        Self {
+            store,
+            task_interval: Duration::from_secs(30),
+            cache_bytes: 128 << 20,
+            copy_rate: u64::MAX,
+            fetch_rate: u64::MAX,
+            list_offsets_timeout: Duration::from_secs(30),
+            followers_skip_uploaded: true,
+        }
+    }
+}
+
+/// The keys of a topic that concern tiered storage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TopicTiering {
+    /// `remote.storage.enable`.
+    pub enabled: bool,
+    /// `remote.log.copy.disable`.
+    pub copy_disabled: bool,
+    /// `remote.log.delete.on.disable`.
+    pub delete_on_disable: bool,
+    /// `local.retention.ms`, with -2 replaced by `retention.ms`.
+    pub local_retention_ms: i64,
+    /// `local.retention.bytes`, with -2 replaced by `retention.bytes`.
+    pub local_retention_bytes: i64,
+    /// `remote.upload.interval.ms`.
+    pub upload_interval_ms: i64,
+}

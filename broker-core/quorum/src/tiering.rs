@@ -1,0 +1,98 @@
+//! Decides whether a topic may be tiered.
+//!
+//! A node with an object store records that as a feature of its own, like its [level](super::node_level). The first
+//! tiered topic then adds a record that earlier releases reject.
+
+use std::collections::BTreeMap;
+
+use levada_broker_config::BrokerConfig;
+use levada_broker_config::key::{ValueError, parse_bool};
+use uuid::Uuid;
+
+use super::entities::ConfigResource;
+use super::image::{MetadataImage, TopicImage, is_internal_topic};
+use super::record::MetadataRecord;
+use super::topic_config;
+
+fn feature(broker: i32) -> String {
+    format!("levada.tiered.{broker}")
+}
+
+fn has_store(image: &MetadataImage, broker: i32) -> bool {
+    image.features.get(&feature(broker)).is_some_and(|level| *level > 0)
+}
+
+/// The record that announces a node's object store to its cluster, unless it is known.
+pub fn announce_store(image: &MetadataImage, broker: i32) -> Option<MetadataRecord> {
+    (image.is_cluster() && !has_store(image, broker))
+        .then(|| MetadataRecord::FeatureLevel { name: feature(broker), level: 1 })
+}
+
+/// Whether the topic has `remote.storage.enable=true`.
+pub fn is_enabled(image: &MetadataImage, topic: &str) -> bool {
+    let overrides = image.config(&ConfigResource::Topic(topic.into()));
+    overrides.and_then(|overrides| parse_bool(overrides.get("remote.storage.enable")?)).unwrap_or(false)
+}
+
+/// The topics with `remote.storage.enable=true`.
+pub fn tiered_topics(image: &MetadataImage) -> impl Iterator<Item = &TopicImage> {
+    let topics = image.remote_prefixes().filter_map(|id| image.topic_by_id(id));
+    topics.map(|topic| &**topic).filter(|topic| is_enabled(image, &topic.name))
+}
+
+/// Checks the configuration that `overrides` would give a new or existing topic. Returns the record that must be
+/// committed with it, if any.
+pub fn check(
+    broker: &BrokerConfig,
+    image: &MetadataImage,
+    (name, topic_id): (&str, Uuid),
+    overrides: &BTreeMap<String, String>,
+) -> Result<Option<MetadataRecord>, ValueError> {
+    let was_enabled = is_enabled(image, name);
+    if !was_enabled && !overrides.contains_key("remote.storage.enable") {
+        return Ok(None);
+    }
+    let (config, conflict) =
+        (topic_config(broker, image, overrides), |text: String| Err(ValueError::Conflict { text }));
+    if !config.tiering.enabled {
+        if was_enabled && !config.tiering.delete_on_disable {
+            return conflict(
+                "remote.storage.enable=false deletes the records that are only in the object store. Set \
+                 remote.log.delete.on.disable=true to accept that, or remote.log.copy.disable=true to stop uploads only"
+                    .to_owned(),
+            );
+        }
+        return Ok(None);
+    }
+    let lacks_store = |id: &i32| {
+        if *id == broker.node_id {
+            broker.tiered_storage.is_none()
+        } else {
+            image.is_cluster() && !has_store(image, *id)
+        }
+    };
+    if !was_enabled && let Some(node) = [broker.node_id].iter().chain(image.brokers.keys()).find(|id| lacks_store(id)) {
+        return conflict(format!(
+            "remote.storage.enable=true needs tiered storage on every node, and node {node} has none"
+        ));
+    }
+    if config.compact || is_internal_topic(name) || broker.worker_topics.contains(name) {
+        return conflict(
+            "remote.storage.enable=true is not possible for a compacted topic; use cleanup.policy=delete".to_owned(),
+        );
+    }
+    let tiering = config.tiering;
+    for (unit, local, total) in [
+        ("ms", tiering.local_retention_ms, config.retention_ms),
+        ("bytes", tiering.local_retention_bytes, config.retention_bytes),
+    ] {
+        let values = format!("local.retention.{unit} is {local} and retention.{unit} is {total}");
+        if total >= 0 && !(0..=total).contains(&local) {
+            return conflict(format!("{values}; the local retention must not exceed the total"));
+        }
+        if tiering.copy_disabled && local != total {
+            return conflict(format!("{values}; with remote.log.copy.disable=true, set local.retention.{unit}=-2"));
+        }
+    }
+    Ok((!image.has_remote_prefix(topic_id)).then_some(MetadataRecord::RemotePrefix { topic_id, is_used: true }))
+}

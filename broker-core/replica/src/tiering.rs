@@ -1,0 +1,257 @@
+//! The background work of tiered storage: a task for each tiered partition, which is replaced when its role changes, and
+//! the cleanup after deleted topics.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use levada_backoff::Backoff;
+use levada_broker_log::{LogError, TierMode, TieredLog};
+use levada_broker_quorum::{BoxFuture, MetadataImage, MetadataRecord, QuorumError, change, tiering};
+use levada_broker_tier::{Leader, Publisher, RemoteLog, Tier, TierError, UploadedEnd};
+use levada_env::Instant;
+use levada_env::time::{Duration, sleep, timeout};
+use tokio::task::AbortHandle;
+use uuid::Uuid;
+
+use crate::context::ReplicaContext;
+use crate::error::ReplicaError;
+use crate::manager::ReplicaManager;
+use crate::partition::{Partition, ReadOptions};
+
+/// How often roles and metadata are checked.
+const TICK: Duration = Duration::from_millis(500);
+/// The pause after a first failure.
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
+/// How long a deleted topic's prefix must stay empty before it is forgotten. Until then a late write may still arrive.
+const PURGE_GRACE: Duration = Duration::from_secs(600);
+
+/// Starts the work, if the broker has tiered storage. It ends with [`Tier::stop`].
+pub fn start(manager: &Arc<ReplicaManager>) {
+    let Some(tier) = manager.context.tier.clone() else { return };
+    let (context, manager) = (Arc::clone(&manager.context), Arc::downgrade(manager));
+    tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            () = tier.stopped() => {}
+            () = supervise(&tier, manager) => {}
+            () = announce(&context) => {}
+            () = purge_deleted(&tier, &context) => {}
+        }
+    });
+}
+
+/// The task of a partition in one role. Dropping it ends the task.
+struct Worker {
+    partition: Arc<Partition>,
+    role: (i32, i32),
+    task: AbortHandle,
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        self.task.abort();
+        if let Some(remote) = self.partition.remote() {
+            remote.tier().report(self.partition.log().topic_partition(), None);
+        }
+    }
+}
+
+/// The newest leader epoch, and the one in which this broker leads or -1.
+fn role_of(partition: &Partition) -> (i32, i32) {
+    (partition.leader_epoch(), partition.roles.leads_in())
+}
+
+async fn supervise(tier: &Tier, manager: Weak<ReplicaManager>) {
+    let mut workers: BTreeMap<(Uuid, i32), Worker> = BTreeMap::new();
+    while let Some(loaded) = manager.upgrade().map(|manager| manager.all_loaded()) {
+        workers.retain(|_, worker| !worker.partition.roles.is_gone() && role_of(&worker.partition) == worker.role);
+        for partition in loaded {
+            if let Some(remote) = partition.remote().filter(|_| !partition.roles.is_gone()).cloned() {
+                workers.entry((partition.topic_id(), partition.index())).or_insert_with(|| {
+                    let role = role_of(&partition);
+                    let task = tokio::spawn(work(Arc::clone(&partition), remote, role.1)).abort_handle();
+                    Worker { partition, role, task }
+                });
+            }
+        }
+        tier.release_idle_memory();
+        sleep(TICK).await;
+    }
+}
+
+async fn work(partition: Arc<Partition>, remote: Arc<RemoteLog>, leads_in: i32) {
+    let with_store = async {
+        if leads_in >= 0 {
+            let leader = Leadership { partition: Arc::clone(&partition), epoch: leads_in };
+            Box::pin(lead(&partition, &remote, leader)).await;
+        } else {
+            Box::pin(follow(&partition, &remote)).await;
+        }
+    };
+    tokio::join!(maintain(&partition, &remote), with_store);
+}
+
+/// The work that needs no store, and so continues during an outage.
+async fn maintain(partition: &Partition, remote: &RemoteLog) {
+    let log = TieredLog(partition.log());
+    loop {
+        sleep(remote.tier().config.task_interval).await;
+        let expired = if partition.leads() { remote.expire().await } else { Ok(()) };
+        let deleted = log.delete_old_segments().await;
+        let rolled = if log.0.config().tier_mode == TierMode::Upload { log.roll_if_due().await } else { Ok(()) };
+        match expired.and(deleted.and(rolled).map_err(TierError::from)) {
+            Ok(())
+            | Err(TierError::Log(LogError::Closed | LogError::LogDirOffline { .. } | LogError::StorageFull { .. })) => {
+            }
+            Err(error) => tracing::warn!(partition = %log.0.topic_partition(), %error, "retention failed"),
+        }
+    }
+}
+
+/// Reports the outcome of each attempt, and pauses after failures.
+struct Attempts<'a> {
+    partition: &'a Partition,
+    tier: &'a Tier,
+    failures: u32,
+}
+
+impl Attempts<'_> {
+    async fn ended<T>(&mut self, result: Result<T, TierError>) -> Option<T> {
+        self.tier.report(self.partition.log().topic_partition(), result.as_ref().err());
+        if result.is_ok() {
+            self.failures = 0;
+        } else {
+            sleep(Backoff::new(FIRST_PAUSE, self.tier.config.task_interval.max(FIRST_PAUSE)).delay(self.failures))
+                .await;
+            self.failures = self.failures.saturating_add(1);
+        }
+        result.ok()
+    }
+}
+
+async fn lead(partition: &Partition, remote: &Arc<RemoteLog>, leader: Leadership) {
+    let mut publisher = Publisher::new(Arc::clone(remote), leader);
+    let mut attempts = Attempts { partition, tier: remote.tier(), failures: 0 };
+    loop {
+        if attempts.ended(publisher.step().await).await == Some(false) {
+            sleep(remote.tier().config.task_interval).await;
+        }
+    }
+}
+
+async fn follow(partition: &Arc<Partition>, remote: &RemoteLog) {
+    let (log, mut requests) = (TieredLog(partition.log()), partition.continue_at.subscribe());
+    let mut attempts = Attempts { partition, tier: remote.tier(), failures: 0 };
+    loop {
+        let request = *requests.borrow_and_update();
+        let is_due = |(epoch, end): &(i32, UploadedEnd)| {
+            partition.roles.follows_in(*epoch) && log.0.log_end_offset() < end.offset
+        };
+        let may_be_outdated = remote.uploaded_end_offset().is_none() || log.0.config().tier_mode == TierMode::Upload;
+        let result = match request.filter(is_due) {
+            Some((epoch, end)) => continue_after(partition, remote, epoch, end).await,
+            // A request costs money, so a follower sends none while it has no segment that it could delete.
+            None if may_be_outdated && !log.closed_segments_after(log.uploaded_end_offset()).is_empty() => {
+                remote.refresh().await
+            }
+            None => Ok(()),
+        };
+        if attempts.ended(result).await.is_some() {
+            let _ = timeout(remote.tier().config.task_interval, requests.changed()).await;
+        }
+    }
+}
+
+/// Replaces the log of a follower with an empty one that continues after the uploaded records.
+async fn continue_after(
+    partition: &Arc<Partition>,
+    remote: &RemoteLog,
+    epoch: i32,
+    end: UploadedEnd,
+) -> Result<(), TierError> {
+    let (resumption, roles) = (remote.resumption(end).await?, Arc::clone(&partition.roles));
+    // A task of its own, because this one may be aborted between the change of the log and that of the replica.
+    let replace = tokio::spawn(async move {
+        let _role_change = roles.role_change.lock().await;
+        if roles.follows_in(epoch) && resumption.apply(&roles.log).await? {
+            tracing::info!(partition = %roles.log.topic_partition(), offset = end.offset, "replicating the partition from the end of its uploaded records");
+            roles.truncated(end.offset);
+            roles.update_high_watermark_from_leader(epoch, end.offset);
+        }
+        Ok(())
+    });
+    replace.await.unwrap_or(Err(LogError::Closed.into()))
+}
+
+struct Leadership {
+    partition: Arc<Partition>,
+    epoch: i32,
+}
+
+impl Leader for Leadership {
+    fn epoch(&self) -> i32 {
+        self.epoch
+    }
+
+    fn is_current(&self) -> bool {
+        self.partition.roles.leads_in() == self.epoch && self.partition.roles.context.link.holds_lease()
+    }
+
+    fn read(&self, offset: i64, max_bytes: usize) -> BoxFuture<'_, Result<Vec<Bytes>, TierError>> {
+        Box::pin(async move {
+            let (partition, log) = (&self.partition, self.partition.log());
+            let read = partition.read(offset, ReadOptions { max_bytes, at_least_one: true, from_files: false }).await;
+            // Even a replica that is offline may have the records, and would delete them if a loss marker were uploaded.
+            if partition.is_replicated() && log.first_hole_after(offset).is_some() {
+                return Err(TierError::Incomplete);
+            }
+            match read {
+                // No batch with more to come means that no file could be opened, and not that the log has a gap.
+                Ok(Some(read)) if read.data.is_empty() && read.more => Err(TierError::Busy),
+                Ok(Some(read)) => Ok(log.materialise(read.data).await?),
+                Err(ReplicaError::Log(error)) => Err(error.into()),
+                Ok(None) | Err(_) => Err(TierError::NotLeader),
+            }
+        })
+    }
+}
+
+/// Records in the metadata that this node has a store, whenever that is missing.
+async fn announce(context: &ReplicaContext) {
+    loop {
+        if context.link.is_registered() {
+            let decide = |image: &MetadataImage| {
+                Ok::<_, QuorumError>((Vec::from_iter(tiering::announce_store(image, context.me)), ()))
+            };
+            // The next round repeats a change that fails.
+            let _ = change(&*context.quorum, decide).await;
+        }
+        sleep(TICK).await;
+    }
+}
+
+/// Empties the prefixes of deleted topics, on the controller. Only a record in the metadata makes it delete anything.
+async fn purge_deleted(tier: &Tier, context: &ReplicaContext) {
+    let mut empty_since: BTreeMap<Uuid, Instant> = BTreeMap::new();
+    loop {
+        sleep(tier.config.task_interval).await;
+        let (image, is_controller) = (context.quorum.image(), context.quorum.controller_id() == context.me);
+        let is_deleted = |id: &Uuid| is_controller && image.topic_by_id(*id).is_none();
+        let deleted: Vec<Uuid> = image.remote_prefixes().filter(is_deleted).collect();
+        empty_since.retain(|id, _| deleted.contains(id));
+        for topic_id in deleted {
+            match tier.purge(topic_id).await {
+                Ok(false) if empty_since.entry(topic_id).or_insert_with(Instant::now).elapsed() >= PURGE_GRACE => {
+                    let record = MetadataRecord::RemotePrefix { topic_id, is_used: false };
+                    let _ = change(&*context.quorum, |_| Ok::<_, QuorumError>((vec![record.clone()], ()))).await;
+                }
+                Ok(false) => {}
+                Ok(true) => _ = empty_since.remove(&topic_id),
+                Err(error) => {
+                    tracing::warn!(%topic_id, %error, "cannot delete the objects of a deleted topic; retrying");
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Tiered storage on real nodes: new replicas, an unclean election, and the recovery from a lost majority.
+
+use std::sync::Arc;
+
+use levada_broker::cluster::{Recovery, RecoveryError, Risk};
+use levada_broker::config::TieredStorage;
+use levada_broker::object_store::SimStore;
+use levada_broker::tier::stored_offsets;
+use levada_env::Env;
+use levada_env::time::Duration;
+use levada_wire::ErrorCode;
+use levada_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use uuid::Uuid;
+
+use crate::cluster_faults::elect_uncleanly;
+use crate::machines::{Backup, Machines, eventually};
+use crate::support::{fetch_request, one_partition, produce_request, producer_batch, records_of};
+
+const TIERED: [(&str, &str); 4] = [
+    ("remote.storage.enable", "true"),
+    ("remote.upload.interval.ms", "1"),
+    ("local.retention.ms", "0"),
+    ("min.insync.replicas", "1"),
+];
+
+fn settings(store: &SimStore) -> TieredStorage {
+    TieredStorage { task_interval: Duration::from_millis(100), ..TieredStorage::new(Arc::new(store.clone())) }
+}
+
+async fn three(store: &SimStore) -> Machines {
+    let nodes = Machines::joined_with(3, Some(settings(store))).await;
+    eventually("three nodes vote", async || (nodes.quorum(1).await[0].len() == 3).then_some(())).await;
+    nodes
+}
+
+/// The log start offset, the local start offset and the log end offset of a node's replica of `t`.
+fn offsets(nodes: &Machines, id: i32) -> Option<(i64, i64, i64)> {
+    let replica = nodes[id].broker().metrics().partitions.into_iter().find(|replica| &*replica.topic == "t")?;
+    Some((replica.log_start_offset, replica.local_start_offset, replica.log_end_offset))
+}
+
+async fn offloaded(nodes: &Machines, id: i32) -> i64 {
+    let is_empty = |(start, local_start, end): &(i64, i64, i64)| *start == 0 && local_start == end && *end > 0;
+    eventually("the replica is offloaded", async || offsets(nodes, id).filter(is_empty)).await.2
+}
+
+/// The values that the leader serves, without the duplicates of retries.
+async fn values(nodes: &Machines, topic: Uuid) -> Vec<String> {
+    let (mut values, mut offset) = (Vec::new(), 0);
+    eventually("the leader serves its whole log", async || {
+        let data = one_partition(nodes[nodes.leader(topic).await].ask(fetch_request(topic, &[(0, offset)], 100)).await);
+        assert_ne!(data.error_code, ErrorCode::OffsetOutOfRange.code());
+        for record in records_of(&data) {
+            offset = record.offset + 1;
+            values.push(String::from_utf8(record.value.unwrap().to_vec()).unwrap());
+        }
+        (data.error_code == 0 && offset >= data.high_watermark).then_some(())
+    })
+    .await;
+    values.dedup();
+    values
+}
+
+#[tokio::test]
+async fn a_topic_is_tiered_only_if_every_node_has_a_store() {
+    let mut nodes = Machines::joined(2).await;
+    nodes[1].stop().await;
+    nodes[1].tiered_storage = Some(settings(&SimStore::new(1)));
+    nodes.start(&[1]).await;
+    let configs = vec![CreatableTopicConfig { name: TIERED[0].0.into(), value: Some(TIERED[0].1.into()) }];
+    let topic =
+        CreatableTopic { name: "t".into(), num_partitions: 1, replication_factor: 1, configs, ..Default::default() };
+    let response =
+        nodes[1].ask(CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() }).await;
+    assert!(response.topics[0].error_message.as_ref().unwrap().contains("node 2 has none"), "{response:?}");
+}
+
+#[tokio::test]
+async fn a_new_replica_skips_the_uploaded_records_and_knows_their_producers() {
+    let store = SimStore::new(1);
+    let mut nodes = three(&store).await;
+    // The leader keeps its records on disk.
+    let topic = nodes.create("t", &[2, 3], &[TIERED[0], TIERED[1], TIERED[3]]).await;
+    let send = async |nodes: &Machines| {
+        eventually("the batch is acknowledged", async || {
+            let request = produce_request(topic, 0, -1, producer_batch(&["a", "b"], 7, 0, 0));
+            let response =
+                nodes[nodes.leader(topic).await].ask(request).await.responses.remove(0).partition_responses.remove(0);
+            (response.error_code == 0).then_some(response.base_offset)
+        })
+        .await
+    };
+    assert_eq!(send(&nodes).await, 0);
+    nodes.in_sync(topic).await;
+    nodes[3].stop().await;
+    let is_uploaded = || {
+        let replica = nodes[2].broker().metrics().partitions.into_iter().find(|replica| &*replica.topic == "t")?;
+        (replica.is_leader && replica.remote?.uploaded_end_offset == 2).then_some(())
+    };
+    eventually("the records are uploaded", async || is_uploaded()).await;
+    nodes[3].restore(&Backup::new());
+    nodes[3].node_id = Some(3);
+    nodes.start(&[3]).await;
+    nodes.in_sync(topic).await;
+    assert_eq!((offsets(&nodes, 2), offsets(&nodes, 3)), (Some((0, 0, 2)), Some((0, 2, 2))));
+    nodes[3].kill().await;
+    nodes.start(&[3]).await;
+    nodes.in_sync(topic).await;
+    nodes[2].stop().await;
+    assert_eq!(send(&nodes).await, 0, "invariant 5: the duplicate is not appended");
+    assert_eq!(values(&nodes, topic).await, ["a", "b"]);
+}
+
+#[tokio::test]
+async fn after_an_unclean_election_both_tiers_have_the_new_history_and_the_old_objects_are_kept() {
+    let store = SimStore::new(1);
+    let mut nodes = three(&store).await;
+    let topic = nodes.create("t", &[3, 2], &TIERED).await;
+    nodes.write(topic, 0..2).await;
+    nodes.in_sync(topic).await;
+    offloaded(&nodes, 3).await;
+    nodes[2].stop().await;
+    nodes.write(topic, 2..6).await;
+    offloaded(&nodes, 3).await;
+    nodes[3].stop().await;
+    let data_keys = || {
+        store.with_objects(|objects| objects.keys().filter(|key| key.contains("/data/")).cloned().collect::<Vec<_>>())
+    };
+    let before = data_keys();
+    nodes.start(&[2]).await;
+    elect_uncleanly(&nodes, topic).await;
+    nodes.write(topic, 10..11).await;
+    let end = offloaded(&nodes, 2).await;
+    let cluster_id = nodes[2].broker().cluster_id();
+    assert_eq!(store.with_objects(|objects| stored_offsets(objects, &cluster_id, topic, 0)).unwrap(), 0..end);
+    assert!(before.iter().all(|key| data_keys().contains(key)));
+    nodes.start(&[3]).await;
+    eventually("the former leader has the new history", async || {
+        (offsets(&nodes, 3) == Some((0, end, end))).then_some(())
+    })
+    .await;
+    nodes.in_sync(topic).await;
+    nodes[2].stop().await;
+    assert_eq!(values(&nodes, topic).await, ["0", "1", "10"]);
+}
+
+#[tokio::test]
+async fn a_recovery_keeps_the_uploaded_records_of_a_partition_without_a_replica() {
+    let store = SimStore::new(1);
+    let mut nodes = three(&store).await;
+    let topic = nodes.create("t", &[2], &TIERED).await;
+    nodes.write(topic, 0..3).await;
+    let end = offloaded(&nodes, 2).await;
+    nodes.power_cut().await;
+    let env = Env { disk: nodes[1].disk.clone(), ..Env::real() };
+    let mut recovery = Recovery::prepare(env, "/data".into(), None).await.unwrap();
+    assert!(matches!(recovery.read_manifests(None).await, Err(RecoveryError::NeedsStore(_))));
+    recovery.read_manifests(Some(settings(&store))).await.unwrap();
+    let at_risk = recovery.report().at_risk.remove(0);
+    assert_eq!((at_risk.risk, at_risk.uploaded_end_offset), (Risk::NoReplica, Some(end)));
+    recovery.commit().await.unwrap();
+    nodes[1].kill().await;
+    nodes.start(&[1]).await;
+    nodes.write(topic, 3..4).await;
+    offloaded(&nodes, 1).await;
+    assert_eq!(values(&nodes, topic).await, ["0", "1", "2", "3"]);
+}

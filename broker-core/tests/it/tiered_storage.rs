@@ -1,0 +1,592 @@
+//! Tiered storage on one node, in simulated time: what clients see, outages, retention, and damaged or restored disks.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use levada_broker::cluster::ProblemKind;
+use levada_broker::config::TieredStorage;
+use levada_broker::metrics::PartitionMetrics;
+use levada_broker::object_store::{DirectoryStore, SimStore, StoreFaults};
+use levada_broker::tier::stored_offsets;
+use levada_broker::{Broker, BrokerConfig};
+use levada_client::Transport;
+use levada_env::disk::FileKind;
+use levada_env::sim::{SimDisk, SimEnv};
+use levada_env::time::{Duration, Instant, sleep};
+use levada_env::{Clock, Disk, Env, Rng, SeededRng};
+use levada_wire::ErrorCode;
+use levada_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use levada_wire::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
+use levada_wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
+use levada_wire::messages::fetch::PartitionData;
+use levada_wire::messages::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use levada_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use levada_wire::records::{BatchIter, HEADER_LEN, RecordBatchBuilder};
+use uuid::Uuid;
+
+use crate::machines::eventually;
+use crate::support::{Client, ask, config, create, fetch_request, one_partition, produce, records_of};
+
+const TIERED: (&str, &str) = ("remote.storage.enable", "true");
+const ROLLS: (&str, &str) = ("remote.upload.interval.ms", "2000");
+const OFFLOADS: (&str, &str) = ("local.retention.ms", "0");
+const DOWN: StoreFaults = StoreFaults {
+    max_delay: Duration::ZERO,
+    fail_percent: 100,
+    hang_percent: 0,
+    lost_response_percent: 0,
+    late_percent: 0,
+    overwrites: false,
+};
+
+/// A node with the topic `t`.
+struct Node {
+    sim: SimEnv,
+    store: SimStore,
+    broker: Broker,
+    transport: Arc<dyn Transport>,
+    topic: Uuid,
+}
+
+fn node_config(store: &SimStore) -> BrokerConfig {
+    let mut config = config(Path::new("/data"), &[]);
+    let defaults = TieredStorage::new(Arc::new(store.clone()));
+    config.tiered_storage = Some(TieredStorage { task_interval: Duration::from_secs(1), ..defaults });
+    config
+}
+
+/// Long enough for a roll, an upload and a local deletion.
+async fn settle() {
+    sleep(Duration::from_secs(8)).await;
+}
+
+fn values(offsets: Range<i64>, tag: &str) -> Vec<(i64, String)> {
+    offsets.map(|offset| (offset, format!("{tag}{offset}"))).collect()
+}
+
+impl Node {
+    async fn start(seed: u64, configs: &[(&str, &str)]) -> Self {
+        let (sim, store) = (SimEnv::new(seed), SimStore::new(seed));
+        let broker = Broker::start_in_process(sim.env(), node_config(&store)).await.unwrap();
+        let transport = broker.transport("test");
+        let topic = create(&*transport, "t", 2, configs).await;
+        Self { sim, store, broker, transport, topic }
+    }
+
+    async fn reopen(&mut self) {
+        self.broker = Broker::start_in_process(self.sim.env(), node_config(&self.store)).await.unwrap();
+        self.transport = self.broker.transport("test");
+    }
+
+    async fn stop(&mut self) {
+        self.broker.shutdown().await;
+        self.sim = self.sim.crash();
+    }
+
+    async fn lose_power(&mut self) {
+        self.sim = self.sim.crash();
+        // Ends the tasks of the former process, whose disk fails every operation.
+        self.broker.shutdown().await;
+        self.reopen().await;
+    }
+
+    async fn write_at(&self, partition: i32, timestamp: i64, values: &[String]) {
+        let mut builder = RecordBatchBuilder::new(Vec::new());
+        for value in values {
+            builder.append(timestamp, None, Some(value.as_bytes()), []).unwrap();
+        }
+        assert_eq!(produce(&*self.transport, self.topic, partition, builder.finish().into()).await.error_code, 0);
+    }
+
+    /// Writes one batch for each offset.
+    async fn write(&self, offsets: Range<i64>, tag: &str) {
+        for (_, value) in values(offsets, tag) {
+            self.write_at(0, self.sim.clock.wall_ms(), &[value]).await;
+        }
+    }
+
+    async fn fetch(&self, offset: i64) -> PartitionData {
+        one_partition(ask(&*self.transport, fetch_request(self.topic, &[(0, offset)], 500)).await)
+    }
+
+    /// The records from `offset` to the high watermark, with retries as a consumer makes them.
+    async fn read_from(&self, mut offset: i64) -> Vec<(i64, String)> {
+        let (mut all, deadline) = (Vec::new(), Instant::now() + Duration::from_secs(3600));
+        while offset < self.replica().high_watermark {
+            let data = self.fetch(offset).await;
+            assert!([0, ErrorCode::KafkaStorageError.code()].contains(&data.error_code), "{data:?}");
+            assert!(Instant::now() < deadline, "offset {offset} is not served");
+            let fresh = records_of(&data).into_iter().filter(|record| record.offset >= offset);
+            all.extend(fresh.map(|it| (it.offset, String::from_utf8(it.value.unwrap().to_vec()).unwrap())));
+            let chunks = data.records.as_ref().and_then(|records| records.chunks()).unwrap_or_default();
+            offset = BatchIter::of_chunks(chunks.to_vec()).last().map_or(offset, |it| it.unwrap().header.next_offset());
+        }
+        all
+    }
+
+    async fn offset(&self, timestamp: i64) -> Result<i64, i16> {
+        let partitions = vec![ListOffsetsPartition { timestamp, ..Default::default() }];
+        let request = ListOffsetsRequest {
+            topics: vec![ListOffsetsTopic { name: "t".to_owned(), partitions }],
+            timeout_ms: 60_000,
+            ..Default::default()
+        };
+        let found = ask(&*self.transport, request).await.topics.remove(0).partitions.remove(0);
+        if found.error_code == 0 { Ok(found.offset) } else { Err(found.error_code) }
+    }
+
+    async fn delete_records(&self, offset: i64) {
+        let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
+        let topics = vec![DeleteRecordsTopic { name: "t".to_owned(), partitions }];
+        let response = ask(&*self.transport, DeleteRecordsRequest { topics, timeout_ms: 1000 }).await;
+        assert_eq!(response.topics[0].partitions[0].low_watermark, offset);
+    }
+
+    /// Returns the message of a rejection.
+    async fn alter(&self, pairs: &[(&str, &str)]) -> Option<String> {
+        let set = |(name, value): &(&str, &str)| AlterableConfig {
+            name: (*name).to_owned(),
+            config_operation: 0,
+            value: Some((*value).to_owned()),
+        };
+        let configs = pairs.iter().map(set).collect();
+        let resources = vec![AlterConfigsResource { resource_type: 2, resource_name: "t".to_owned(), configs }];
+        let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+        let response = ask(&*self.transport, request).await.responses.remove(0);
+        assert!([0, ErrorCode::InvalidConfig.code()].contains(&response.error_code));
+        response.error_message.filter(|_| response.error_code != 0)
+    }
+
+    fn replica(&self) -> PartitionMetrics {
+        let is_first = |replica: &PartitionMetrics| &*replica.topic == "t" && replica.partition == 0;
+        self.broker.metrics().partitions.into_iter().find(is_first).unwrap()
+    }
+
+    /// The log start offset and the local one.
+    fn starts(&self) -> (i64, i64) {
+        (self.replica().log_start_offset, self.replica().local_start_offset)
+    }
+
+    fn stored(&self) -> Range<i64> {
+        self.store.with_objects(|objects| stored_offsets(objects, &self.broker.cluster_id(), self.topic, 0)).unwrap()
+    }
+
+    fn count_keys(&self, part: &str) -> usize {
+        self.store.with_objects(|objects| objects.keys().filter(|key| key.contains(part)).count())
+    }
+
+    async fn problem(&self) -> Option<String> {
+        let problems = self.broker.cluster_health().await.problems.into_iter();
+        problems.filter(|problem| problem.kind == ProblemKind::TieredStorage).map(|problem| problem.message).next_back()
+    }
+
+    fn files(&self) -> BTreeMap<PathBuf, Vec<u8>> {
+        let (mut files, mut dirs) = (BTreeMap::new(), vec![PathBuf::from("/data")]);
+        while let Some(dir) = dirs.pop() {
+            for entry in self.sim.disk.read_dir(&dir).unwrap() {
+                let path = dir.join(&entry.name);
+                match entry.kind {
+                    FileKind::Dir => dirs.push(path),
+                    _ => drop(files.insert(path.clone(), self.sim.disk.read_file(&path, u64::MAX).unwrap())),
+                }
+            }
+        }
+        files
+    }
+
+    fn restore(&mut self, files: &BTreeMap<PathBuf, Vec<u8>>) {
+        self.sim.disk = Arc::new(SimDisk::new(1));
+        for (path, bytes) in files {
+            self.sim.disk.create_dir_all(path.parent().unwrap()).unwrap();
+            self.sim.disk.write_file_atomic(path, bytes).unwrap();
+            path.ancestors().skip(1).for_each(|dir| self.sim.disk.sync_dir(dir).unwrap());
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_topic_leaves_the_disk_and_is_served_by_offset_and_by_time() {
+    let mut node = Node::start(1, &[TIERED, ROLLS, OFFLOADS]).await;
+    let base = node.sim.clock.wall_ms() - 1000;
+    // Offsets 0 to 9, in two objects. The largest timestamp is at offset 2.
+    for (number, age) in [10, 90, 30, 40, 50].into_iter().enumerate() {
+        let first = 2 * number as i64;
+        node.write_at(0, base + age, &[format!("v{first}"), format!("v{}", first + 1)]).await;
+        if number == 2 {
+            settle().await;
+        }
+    }
+    settle().await;
+    assert_eq!((node.starts(), node.stored(), node.replica().size), ((0, 10), 0..10, 0));
+    node.write_at(0, base + 60, &["v10".to_owned()]).await;
+    assert_eq!(node.alter(&[("remote.upload.interval.ms", "3600000")]).await, None);
+    node.lose_power().await;
+    assert_eq!(node.read_from(0).await, values(0..11, "v"));
+    for (timestamp, offset) in
+        [(-1, 11), (-2, 0), (-3, 2), (-4, 10), (-5, 9), (-6, 10), (0, 0), (base + 11, 2), (base + 91, -1)]
+    {
+        assert_eq!(node.offset(timestamp).await, Ok(offset), "{timestamp}");
+    }
+    node.delete_records(5).await;
+    for (timestamp, offset) in [(-2, 5), (-3, 10), (0, 5), (base + 31, 6), (base + 50, 8), (base + 51, 10)] {
+        assert_eq!(node.offset(timestamp).await, Ok(offset), "{timestamp} after DeleteRecords");
+    }
+    assert_eq!(node.fetch(4).await.error_code, ErrorCode::OffsetOutOfRange.code());
+    assert_eq!(node.read_from(5).await, values(5..11, "v"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_affects_only_remote_reads_and_is_reported() {
+    for faults in [DOWN, StoreFaults { fail_percent: 0, hang_percent: 100, ..DOWN }] {
+        let mut node = Node::start(2, &[TIERED, ROLLS, OFFLOADS]).await;
+        node.write(0..5, "v").await;
+        settle().await;
+        node.store.set_faults(faults);
+        for restarts in [false, true] {
+            if restarts {
+                node.lose_power().await;
+            }
+            let end = node.replica().high_watermark;
+            node.write(end..end + 5, "v").await;
+            node.fetch(0).await;
+            sleep(Duration::from_secs(60)).await;
+            assert_eq!(node.starts(), (0, 5), "records that are not uploaded stay");
+            assert_eq!(node.read_from(5).await, values(5..end + 5, "v"));
+            assert!(node.problem().await.unwrap().contains("t-0"));
+            assert!(node.replica().remote.unwrap().copy_lag_bytes > 0);
+            let (mut fetches, mut data, began) = (0, PartitionData::default(), Instant::now());
+            while data.error_code == 0 {
+                (fetches, data) = (fetches + 1, node.fetch(0).await);
+            }
+            assert_eq!(data.error_code, ErrorCode::KafkaStorageError.code());
+            assert!(began.elapsed() >= Duration::from_millis(500) * fetches, "in simulated time, each fetch waits");
+            assert_eq!(node.offset(0).await, Err(ErrorCode::KafkaStorageError.code()));
+            let mixed = ask(&*node.transport, fetch_request(node.topic, &[(0, 0), (1, 0)], 0)).await;
+            assert_eq!(mixed.responses[0].partitions[1].error_code, 0);
+        }
+        node.store.set_faults(StoreFaults::default());
+        sleep(Duration::from_secs(60)).await;
+        assert_eq!((node.starts(), node.problem().await), ((0, 15), None));
+        assert_eq!(node.read_from(0).await, values(0..15, "v"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_expire_and_are_deleted_during_an_outage_and_their_objects_go_later() {
+    let mut node = Node::start(3, &[TIERED, ROLLS, OFFLOADS, ("retention.ms", "100000")]).await;
+    for offsets in [0..5, 5..10] {
+        node.write(offsets, "v").await;
+        settle().await;
+    }
+    node.store.set_faults(DOWN);
+    node.delete_records(7).await;
+    node.lose_power().await;
+    assert_eq!((node.starts(), node.stored()), ((7, 10), 0..10));
+    node.store.set_faults(StoreFaults::default());
+    settle().await;
+    assert_eq!((node.stored(), node.count_keys("/0/data/")), (7..10, 2), "objects stay for file.delete.delay.ms");
+    node.store.set_faults(DOWN);
+    node.write(10..15, "v").await;
+    sleep(Duration::from_secs(120)).await;
+    assert_eq!((node.starts(), node.replica().size), ((15, 15), 0));
+    node.store.set_faults(StoreFaults::default());
+    sleep(Duration::from_secs(120)).await;
+    assert_eq!((node.stored(), node.count_keys("/0/data/"), node.count_keys("/0/manifest/")), (15..15, 0, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn size_retention_counts_a_record_in_both_tiers_once() {
+    let mut node = Node::start(4, &[TIERED, ROLLS]).await;
+    for first in [10, 20, 30, 40] {
+        node.write(first..first + 10, "v").await;
+        settle().await;
+    }
+    let size = node.replica().size;
+    assert_eq!((node.starts(), node.replica().remote.unwrap().remote_bytes), ((0, 0), size));
+    assert_eq!(node.alter(&[("retention.bytes", &size.to_string())]).await, None);
+    node.lose_power().await;
+    settle().await;
+    assert_eq!(node.starts(), (0, 0));
+    let (half, quarter) = ((size / 2).to_string(), (size / 4).to_string());
+    assert_eq!(node.alter(&[("retention.bytes", &half), ("local.retention.bytes", &quarter)]).await, None);
+    settle().await;
+    assert_eq!((node.starts(), node.stored()), ((20, 30), 20..40));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_record_is_lost_and_no_object_leaks_with_an_unreliable_store_and_power_cuts() {
+    for seed in 0..6 {
+        let mut node = Node::start(seed, &[TIERED, ROLLS, OFFLOADS, ("file.delete.delay.ms", "0")]).await;
+        let (rng, mut start, mut end) = (SeededRng::new(seed), 0, 0);
+        let faults =
+            StoreFaults { fail_percent: 5, hang_percent: 2, lost_response_percent: 10, late_percent: 15, ..DOWN };
+        node.store.set_faults(StoreFaults { max_delay: Duration::from_millis(300), ..faults });
+        for _ in 0..30 {
+            node.write(end..end + 3, "v").await;
+            end += 3;
+            sleep(Duration::from_millis(rng.below(6000))).await;
+            match rng.below(8) {
+                0 | 1 => node.lose_power().await,
+                2 => {
+                    start += rng.below((end - start) as u64 / 2) as i64;
+                    node.delete_records(start).await;
+                }
+                _ => {}
+            }
+            let ((log_start, local_start), stored) = (node.starts(), node.stored());
+            let is_whole = local_start == start || (stored.start <= start && local_start <= stored.end);
+            assert!(log_start == start && is_whole, "invariant 13, seed {seed}: {stored:?}, {:?}", node.replica());
+        }
+        assert_eq!(node.read_from(start).await, values(start..end, "v"), "seed {seed}");
+        node.store.set_faults(StoreFaults::default());
+        node.delete_records(end).await;
+        sleep(Duration::from_secs(30)).await;
+        node.store.settle();
+        // A new leadership lists the objects, as a running one does every few hours.
+        node.lose_power().await;
+        sleep(Duration::from_secs(40)).await;
+        assert_eq!((node.count_keys("/0/data/"), node.count_keys("/0/manifest/")), (0, 1), "seed {seed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_segment_becomes_several_objects_and_a_fetch_serves_all_partitions_within_its_limit() {
+    let node = Node::start(5, &[TIERED, OFFLOADS]).await;
+    let value = ["x".repeat(1_000_000)];
+    for partition in [0; 34].into_iter().chain([1, 1]) {
+        node.write_at(partition, node.sim.clock.wall_ms(), &value).await;
+    }
+    assert_eq!(node.alter(&[ROLLS]).await, None);
+    settle().await;
+    assert_eq!((node.starts(), node.count_keys("/0/data/")), ((0, 34), 2));
+    assert!(node.read_from(0).await.into_iter().eq((0..34).map(|offset| (offset, value[0].clone()))));
+    let mut request = fetch_request(node.topic, &[(0, 0), (1, 0)], 500);
+    request.topics[0].partitions.iter_mut().for_each(|partition| partition.partition_max_bytes = 2_500_000);
+    request.min_bytes = 3_500_000;
+    for (max_bytes, records) in [(3_500_000, [2, 1]), (10, [1, 0])] {
+        request.max_bytes = max_bytes;
+        let response = ask(&*node.transport, request.clone()).await;
+        assert_eq!(response.responses[0].partitions.iter().map(|it| records_of(it).len()).collect::<Vec<_>>(), records);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_open_transaction_delays_the_upload_and_its_abort_is_served_from_the_store() {
+    use levada_client::{Producer, ProducerOptions, ProducerRecord};
+    let node = Node::start(6, &[TIERED, ROLLS, OFFLOADS]).await;
+    let options = ProducerOptions { transactional_id: Some("id".to_owned()), ..Default::default() };
+    let mut producer = Producer::new(node.transport.clone(), options).await.unwrap();
+    let record = ProducerRecord { topic: "t", partition: Some(0), value: Some(b"aborted"), ..Default::default() };
+    producer.send(ProducerRecord { timestamp: Some(node.sim.clock.wall_ms()), ..record }).await.unwrap();
+    producer.finish().await.unwrap();
+    settle().await;
+    assert_eq!((node.stored(), node.replica().remote.unwrap().copy_lag_segments), (0..0, 1));
+    // The marker stays in the active segment.
+    assert_eq!(node.alter(&[("remote.upload.interval.ms", "3600000")]).await, None);
+    producer.abort_transaction().await.unwrap();
+    settle().await;
+    assert_eq!(node.starts(), (0, 1));
+    let mut request = fetch_request(node.topic, &[(0, 0)], 500);
+    request.isolation_level = 1;
+    let data = one_partition(ask(&*node.transport, request).await);
+    assert_eq!(records_of(&data).len(), 1);
+    assert_eq!(data.aborted_transactions.unwrap().iter().map(|it| it.first_offset).collect::<Vec<_>>(), [0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_existing_topic_is_tiered_from_its_log_start_and_can_be_untiered() {
+    let node = Node::start(7, &[ROLLS]).await;
+    node.write(0..10, "v").await;
+    node.delete_records(3).await;
+    assert_eq!(node.store.requests(), 0);
+    assert_eq!(node.alter(&[TIERED, OFFLOADS]).await, None);
+    assert_eq!(node.starts(), (3, 3));
+    settle().await;
+    assert_eq!((node.starts(), node.stored()), ((3, 10), 3..10));
+    assert_eq!(node.alter(&[("remote.log.copy.disable", "true"), ("local.retention.ms", "-2")]).await, None);
+    node.write(10..15, "v").await;
+    settle().await;
+    assert_eq!((node.stored(), node.read_from(3).await), (3..10, values(3..15, "v")));
+    let disable = ("remote.storage.enable", "false");
+    assert!(node.alter(&[disable]).await.unwrap().contains("remote.log.delete.on.disable"));
+    assert_eq!(node.alter(&[disable, ("remote.log.delete.on.disable", "true")]).await, None);
+    sleep(Duration::from_secs(70)).await;
+    assert_eq!((node.starts(), node.count_keys("/0/data/"), node.offset(-5).await), ((10, 10), 0, Ok(-1)));
+    assert_eq!(node.alter(&[TIERED, OFFLOADS, ("remote.log.copy.disable", "false")]).await, None);
+    settle().await;
+    assert_eq!((node.starts(), node.read_from(10).await), ((10, 15), values(10..15, "v")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_disk_gives_up_its_uploaded_segments_and_no_others() {
+    let node = Node::start(13, &[TIERED, ROLLS]).await;
+    node.write(0..5, "v").await;
+    settle().await;
+    node.store.set_faults(DOWN);
+    node.write(5..10, "v").await;
+    settle().await;
+    assert_eq!(node.starts(), (0, 0));
+    node.sim.disk.faults(|faults| faults.capacity = Some(8 << 20));
+    settle().await;
+    assert_eq!(node.starts(), (0, 5));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_duplicate_is_recognized_after_its_batch_is_offloaded_and_the_power_is_cut() {
+    for seed in 0..8 {
+        let mut node = Node::start(seed, &[TIERED, ROLLS, OFFLOADS]).await;
+        let mut builder = RecordBatchBuilder::new(Vec::new());
+        builder.set_producer(7, 0, 0);
+        builder.append(node.sim.clock.wall_ms(), None, Some(b"v0"), []).unwrap();
+        let batch = bytes::Bytes::from(builder.finish());
+        for _ in 0..2 {
+            assert_eq!(produce(&*node.transport, node.topic, 0, batch.clone()).await.base_offset, 0, "seed {seed}");
+            settle().await;
+            assert_eq!(node.starts(), (0, 1));
+            node.lose_power().await;
+            assert_eq!(node.starts(), (0, 1), "files that a power loss brings back are not served");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn conflicting_keys_are_rejected() {
+    let node = Node::start(8, &[TIERED]).await;
+    for (pairs, key) in [
+        (&[("cleanup.policy", "compact,delete")][..], "cleanup.policy"),
+        (&[("local.retention.ms", "2"), ("retention.ms", "1")], "local.retention.ms"),
+        (&[("local.retention.bytes", "-1"), ("retention.bytes", "1")], "local.retention.bytes"),
+        (&[("remote.log.copy.disable", "true"), OFFLOADS], "remote.log.copy.disable"),
+    ] {
+        assert!(node.alter(pairs).await.unwrap().contains(key), "{pairs:?}");
+    }
+    let plain = Broker::start_in_process(SimEnv::new(1).env(), config(Path::new("/data"), &[])).await.unwrap();
+    let configs = vec![CreatableTopicConfig { name: TIERED.0.into(), value: Some(TIERED.1.into()) }];
+    let topic =
+        CreatableTopic { name: "t".into(), num_partitions: 1, replication_factor: 1, configs, ..Default::default() };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 1000, ..Default::default() };
+    assert_eq!(ask(&*plain.transport("test"), request).await.topics[0].error_code, ErrorCode::InvalidConfig.code());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_topic_is_remembered_until_its_prefix_is_empty() {
+    let mut node = Node::start(9, &[TIERED, ROLLS, OFFLOADS]).await;
+    node.write(0..5, "v").await;
+    settle().await;
+    let unknown = format!("{}/AAAAAAAAAAAAAAAAAAAABw/0/data/x", node.broker.cluster_id());
+    node.store.with_objects(|objects| objects.insert(unknown.clone(), "of another topic".into()));
+    node.store.set_faults(DOWN);
+    let topics = vec![DeleteTopicState { name: None, topic_id: node.topic }];
+    let request = DeleteTopicsRequest { topics, timeout_ms: 1000, ..Default::default() };
+    assert_eq!(ask(&*node.transport, request).await.responses[0].error_code, 0);
+    node.lose_power().await;
+    settle().await;
+    node.store.set_faults(StoreFaults::default());
+    settle().await;
+    assert_eq!((node.count_keys("/0/"), node.count_keys(&unknown)), (1, 1));
+    assert!(node.broker.image().has_remote_prefix(node.topic));
+    sleep(Duration::from_secs(610)).await;
+    assert!(!node.broker.image().has_remote_prefix(node.topic));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wrong_bucket_or_a_lost_checkpoint_deletes_nothing() {
+    let mut node = Node::start(10, &[TIERED, ROLLS, OFFLOADS, ("file.delete.delay.ms", "0")]).await;
+    node.write(0..5, "v").await;
+    settle().await;
+    node.stop().await;
+    let right = std::mem::replace(&mut node.store, SimStore::new(1));
+    node.reopen().await;
+    node.write(5..10, "v").await;
+    sleep(Duration::from_secs(20)).await;
+    assert_eq!((node.starts(), node.count_keys("")), ((0, 5), 0));
+    assert_eq!(node.fetch(0).await.error_code, ErrorCode::KafkaStorageError.code());
+    assert!(node.problem().await.unwrap().contains("offsets 0 to 4"));
+    node.stop().await;
+    node.store = right;
+    node.sim.disk.remove_file(Path::new("/data/t-0/tier-checkpoint")).unwrap();
+    node.reopen().await;
+    settle().await;
+    assert_eq!((node.starts(), node.read_from(0).await), ((0, 10), values(0..10, "v")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_node_never_takes_the_objects_of_another_history_for_its_own() {
+    let mut node = Node::start(11, &[TIERED, ROLLS, OFFLOADS]).await;
+    node.write(0..5, "v").await;
+    settle().await;
+    node.stop().await;
+    let backup = node.files();
+    node.reopen().await;
+    node.write(5..10, "lost").await;
+    settle().await;
+    node.stop().await;
+    node.restore(&backup);
+    // The node leads in the same epoch again, and writes other records at the same offsets.
+    node.reopen().await;
+    node.write(5..10, "v").await;
+    sleep(Duration::from_secs(20)).await;
+    assert!(node.problem().await.unwrap().contains("another node has written the manifest"));
+    assert_eq!((node.starts(), node.read_from(0).await), ((0, 5), values(0..10, "v")));
+    node.lose_power().await;
+    sleep(Duration::from_secs(120)).await;
+    assert_eq!((node.starts(), node.read_from(0).await), ((0, 10), values(0..10, "v")));
+    assert_eq!((node.count_keys("/0/data/"), node.problem().await), (3, None), "the other object is set aside");
+}
+
+#[tokio::test(start_paused = true)]
+async fn damage_in_one_tier_is_never_served() {
+    let mut node = Node::start(12, &[TIERED, ROLLS]).await;
+    node.write(0..5, "v").await;
+    settle().await;
+    node.stop().await;
+    node.sim.disk.edit(Path::new("/data/t-0/00000000000000000000.log"), |bytes| bytes[HEADER_LEN + 5] ^= 1).unwrap();
+    node.reopen().await;
+    assert_eq!(node.read_from(0).await, values(0..5, "v"), "the store has the record that the disk has lost");
+    assert_eq!(node.alter(&[OFFLOADS]).await, None);
+    settle().await;
+    node.store.with_objects(|objects| {
+        let object = objects.iter_mut().find(|(key, _)| key.contains("/0/data/")).unwrap().1;
+        // The base offset, which a batch's own checksum does not cover.
+        *object = [&[1], &object[1..]].concat().into();
+    });
+    node.lose_power().await;
+    settle().await;
+    let data = node.fetch(0).await;
+    assert_eq!((data.error_code, records_of(&data).len()), (ErrorCode::KafkaStorageError.code(), 0));
+}
+
+#[tokio::test]
+async fn a_directory_serves_transparent_batches_decompressed_and_is_needed_for_a_start() {
+    let (data, bucket) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    // Without memory, a response holds one batch.
+    let mut tiered = config(data.path(), &[("fetch.memory.bytes", "0")]);
+    let defaults = TieredStorage::new(Arc::new(DirectoryStore::new(bucket.path())));
+    tiered.tiered_storage = Some(TieredStorage { task_interval: Duration::from_millis(50), ..defaults });
+    let broker = Broker::start(Env::real(), tiered).await.unwrap();
+    let transport = broker.transport("test");
+    let topic = create(&*transport, "t", 1, &[TIERED, OFFLOADS, ("remote.upload.interval.ms", "1")]).await;
+    let mut builder = RecordBatchBuilder::new(Vec::new());
+    builder.append(Env::real().clock.wall_ms(), None, Some(&vec![b'x'; 100_000]), []).unwrap();
+    assert_eq!(
+        produce(&*transport, topic, 0, builder.finish_transparent(&mut Vec::new()).unwrap().into()).await.error_code,
+        0
+    );
+    let is_offloaded =
+        || broker.metrics().partitions.iter().any(|it| (it.log_start_offset, it.local_start_offset) == (0, 1));
+    eventually("the record is offloaded", async || is_offloaded().then_some(())).await;
+    let request = fetch_request(topic, &[(0, 0)], 60_000);
+    let external = one_partition(Client::connect(broker.listeners()[0].port).await.ask(request.clone(), 16).await);
+    let internal = one_partition(ask(&*transport, request).await);
+    let size = |data: &PartitionData| data.records.as_ref().unwrap().len();
+    assert!(size(&external) > 100_000 && size(&internal) < 1000);
+    assert!(records_of(&external) == records_of(&internal));
+    broker.shutdown().await;
+    drop((broker, transport));
+    let error = Broker::start(Env::real(), config(data.path(), &[])).await.err().unwrap();
+    assert!(error.to_string().contains("topic t has remote.storage.enable=true"), "{error}");
+}

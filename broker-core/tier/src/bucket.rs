@@ -1,0 +1,153 @@
+//! Requests to the store, with timeouts, limits on their number and rate, and counters.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use levada_broker_config::TieredStorage;
+use levada_env::Instant;
+use levada_env::time::{Duration, sleep, timeout};
+use levada_object_store::{Listing, ObjectStore, StoreError, StoreFuture};
+use parking_lot::Mutex;
+use tokio::sync::{OnceCell, Semaphore};
+
+use crate::error::TierError;
+use crate::throttle::Throttle;
+
+/// A request fails after this time, and a second more for each [`MIN_BYTES_PER_SECOND`] of its content.
+const TIMEOUT: Duration = Duration::from_secs(20);
+const MIN_BYTES_PER_SECOND: u64 = 256 << 10;
+
+/// The requests in flight for consumers, and for all other work. Neither kind can starve the other.
+const DOWNLOADS: usize = 32;
+const OTHER_REQUESTS: usize = 16;
+
+/// The counters of one kind of request.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Transfers {
+    /// Requests that have ended.
+    pub requests: u64,
+    /// Those of them that failed.
+    pub errors: u64,
+    /// The bytes of the others.
+    pub bytes: u64,
+}
+
+#[derive(Debug)]
+struct Lane {
+    slots: Semaphore,
+    throttle: Throttle,
+    transfers: Mutex<Transfers>,
+}
+
+impl Lane {
+    fn new(slots: usize, bytes_per_second: u64) -> Self {
+        Self { slots: Semaphore::new(slots), throttle: Throttle::new(bytes_per_second), transfers: Mutex::default() }
+    }
+
+    async fn send<T>(&self, bytes: u64, request: impl FnOnce() -> StoreFuture<T>) -> Result<T, TierError> {
+        let pause = if bytes > 0 { self.throttle.take(bytes, Instant::now()) } else { Duration::ZERO };
+        if pause >= Duration::from_millis(1) {
+            sleep(pause).await;
+        }
+        let _slot = self.slots.acquire().await;
+        let limit = TIMEOUT + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND);
+        let result = match timeout(limit, request()).await {
+            Ok(result) => result.map_err(TierError::from),
+            Err(_) => Err(TierError::TimedOut { seconds: limit.as_secs() }),
+        };
+        let mut transfers = self.transfers.lock();
+        transfers.requests += 1;
+        match &result {
+            Ok(_) | Err(TierError::Store(StoreError::Exists(_))) => transfers.bytes += bytes,
+            Err(_) => transfers.errors += 1,
+        }
+        result
+    }
+}
+
+/// A node's store.
+#[derive(Debug)]
+pub(crate) struct Bucket {
+    store: Arc<dyn ObjectStore>,
+    downloads: Lane,
+    other: Lane,
+    probe_key: String,
+    /// Set once the store has rejected a write to an existing key.
+    is_create_only: OnceCell<()>,
+}
+
+impl Bucket {
+    pub(crate) fn new(config: &TieredStorage, cluster_id: &str) -> Self {
+        Self {
+            store: Arc::clone(&config.store),
+            downloads: Lane::new(DOWNLOADS, config.fetch_rate),
+            other: Lane::new(OTHER_REQUESTS, config.copy_rate),
+            probe_key: format!("{cluster_id}/create-only-probe"),
+            is_create_only: OnceCell::new(),
+        }
+    }
+
+    /// The counters of the downloads for consumers, and of all other requests.
+    pub(crate) fn transfers(&self) -> (Transfers, Transfers) {
+        (*self.downloads.transfers.lock(), *self.other.transfers.lock())
+    }
+
+    /// Creates an object. Returns false if the key is taken, perhaps by an earlier attempt of this request.
+    pub(crate) async fn create(&self, key: &str, content: Bytes) -> Result<bool, TierError> {
+        self.is_create_only.get_or_try_init(|| self.probe()).await?;
+        self.create_unchecked(key, content).await
+    }
+
+    async fn create_unchecked(&self, key: &str, content: Bytes) -> Result<bool, TierError> {
+        match self.other.send(content.len() as u64, || self.store.create(key, content)).await {
+            Err(TierError::Store(StoreError::Exists(_))) => Ok(false),
+            created => created.map(|()| true),
+        }
+    }
+
+    async fn probe(&self) -> Result<(), TierError> {
+        for _ in 0..2 {
+            if !self.create_unchecked(&self.probe_key, Bytes::from_static(b"levada\n")).await? {
+                return Ok(());
+            }
+        }
+        Err(TierError::Overwrites)
+    }
+
+    /// Reads a part of an object for a consumer.
+    pub(crate) async fn download(&self, key: &str, range: Range<u64>) -> Result<Bytes, TierError> {
+        self.downloads.send(range.end - range.start, || self.store.read(key, range)).await
+    }
+
+    /// Reads a manifest, a page or a producer snapshot.
+    pub(crate) async fn read(&self, key: &str, range: Range<u64>) -> Result<Bytes, TierError> {
+        self.other.send(0, || self.store.read(key, range)).await
+    }
+
+    /// Shows `visit` all keys that begin with `prefix`.
+    pub(crate) async fn list(&self, prefix: &str, mut visit: impl FnMut(String)) -> Result<(), TierError> {
+        let mut after = String::new();
+        loop {
+            let page = self.list_page(prefix, &after).await?;
+            let next = page.keys.last().filter(|_| page.is_truncated).cloned();
+            page.keys.into_iter().for_each(&mut visit);
+            let Some(next) = next else { return Ok(()) };
+            after = next;
+        }
+    }
+
+    pub(crate) async fn list_page(&self, prefix: &str, after: &str) -> Result<Listing, TierError> {
+        let page = self.other.send(0, || self.store.list(prefix, after)).await?;
+        // Listed keys get deleted, and an incomplete listing would hide the newest manifest.
+        let stalls = page.is_truncated && page.keys.last().is_none_or(|last| last.as_str() <= after);
+        if stalls || page.keys.iter().any(|key| !key.starts_with(prefix)) {
+            return Err(StoreError::failed(format!("the store's listing of {prefix} is invalid")).into());
+        }
+        Ok(page)
+    }
+
+    pub(crate) async fn delete(&self, key: &str) -> Result<(), TierError> {
+        self.other.send(0, || self.store.delete(key)).await
+    }
+}

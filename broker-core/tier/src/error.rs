@@ -1,0 +1,130 @@
+//! The errors of tiered storage.
+
+use std::sync::Arc;
+
+use levada_broker_log::LogError;
+use levada_object_store::StoreError;
+
+/// Why an upload or a remote read has failed. Clients get a retriable error for each.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum TierError {
+    /// The partition is tiered, and this node has no store.
+    #[error("this node runs without tiered storage")]
+    NoStore,
+    /// The store has failed a request.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The store has not completed a request in time.
+    #[error("the object store has not responded within {seconds} s")]
+    TimedOut {
+        /// The timeout.
+        seconds: u64,
+    },
+    /// The store cannot fence a former leader.
+    #[error("the object store overwrites an object although the request forbids it (If-None-Match)")]
+    Overwrites,
+    /// An object is not what was written.
+    #[error("the object {key} cannot be used: {source}")]
+    Format {
+        /// Its key.
+        key: String,
+        /// What is wrong with it.
+        source: FormatError,
+    },
+    /// Another writer has a later leader epoch, or the same one.
+    #[error("another node has written the manifest in leader epoch {theirs}, and this node leads in epoch {ours}")]
+    Fenced {
+        /// The manifest's epoch.
+        theirs: i32,
+        /// This leader's epoch.
+        ours: i32,
+    },
+    /// Another manifest has taken the number of this leader's.
+    #[error("another manifest was written at the same time")]
+    Conflict,
+    /// The leader lacks uploaded records, and has committed none in their place yet.
+    #[error(
+        "the store has records up to offset {last_offset} that the leader lacks; they are set aside once it commits others"
+    )]
+    Ahead {
+        /// The last uploaded offset.
+        last_offset: i64,
+    },
+    /// Records of the log are in neither tier.
+    #[error("the offsets {from} to {} are neither on this node's disk nor in the manifest", to - 1)]
+    Missing {
+        /// The first offset.
+        from: i64,
+        /// The exclusive end offset.
+        to: i64,
+    },
+    /// This replica has a hole, and another replica may have the records.
+    #[error("the leader's replica is incomplete")]
+    Incomplete,
+    /// Responses keep all the files open that the node may open.
+    #[error("no file can be opened for the upload")]
+    Busy,
+    /// This node may have been replaced as the leader.
+    #[error("this node is not certain to lead the partition")]
+    NotLeader,
+    /// A batch on the local disk is damaged.
+    #[error("the local batch at offset {offset} cannot be uploaded: {source}")]
+    Damaged {
+        /// The expected offset of the batch.
+        offset: i64,
+        /// What is wrong with it.
+        source: Arc<levada_wire::records::RecordError>,
+    },
+    /// The local log has failed.
+    #[error(transparent)]
+    Log(#[from] LogError),
+}
+
+impl TierError {
+    /// What the operator should do if the error lasts.
+    pub fn advice(&self) -> &'static str {
+        match self {
+            Self::NoStore => "Start the node with the same tiered storage as the other nodes.",
+            Self::Store(_) | Self::TimedOut { .. } => {
+                "Check that the node reaches the object store, and may list, read, write and delete its objects. Records stay on the \
+                 local disk meanwhile."
+            }
+            Self::Overwrites => "Use a store that supports conditional writes.",
+            Self::Format { .. } => "Restore the object from a backup, or run the release that wrote it.",
+            Self::Fenced { .. } | Self::Conflict => {
+                "A copy of a data directory needs a prefix of its own. If this node was restored from a backup and the original is \
+                 gone, restart it until its leader epoch is the later one."
+            }
+            Self::Ahead { .. } => {
+                "If another replica or a backup has these records, let it lead before producers write."
+            }
+            Self::Missing { .. } => {
+                "Check that the node has the right bucket and prefix, or let another replica lead. If the records are lost, delete \
+                 them with kafka-delete-records.sh."
+            }
+            Self::Incomplete | Self::Busy | Self::NotLeader | Self::Damaged { .. } | Self::Log(_) => {
+                "Fix the other problems of the node first."
+            }
+        }
+    }
+}
+
+/// Why the bytes of an object cannot be decoded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum FormatError {
+    /// The object is truncated, or its checksum does not match.
+    #[error("it is truncated or damaged")]
+    Damaged,
+    /// The object is intact, but is not what its key says.
+    #[error("it has the content of another object")]
+    Unexpected,
+    /// The format has a later version.
+    #[error("it was written by a newer release")]
+    Newer,
+}
+
+impl FormatError {
+    pub(crate) fn of(self, key: &str) -> TierError {
+        TierError::Format { key: key.to_owned(), source: self }
+    }
+}

@@ -1,0 +1,70 @@
+//! The keys of a partition's objects.
+//!
+//! ```text
+//! CLUSTER_ID/TOPIC_ID/PARTITION/manifest/NUMBER
+//!                               data/START-END-EPOCH-NUMBER-ID
+//!                               data/page-NUMBER-ID
+//! ```
+//! An object or a page has the number of the only manifest that can add it. Once that manifest exists, an object that the
+//! newest manifest does not list is garbage for good, whatever requests are still in flight.
+
+use levada_broker_log::encode_uuid;
+use uuid::Uuid;
+
+/// The part of a key that makes it unique.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Name {
+    /// The number of the manifest that adds the object.
+    pub manifest: i64,
+    /// Random.
+    pub id: i64,
+}
+
+impl Name {
+    /// The name in the key of an object or a page.
+    pub(crate) fn in_key(key: &str) -> Option<Self> {
+        let mut parts = key.rsplit('-');
+        let id = u64::from_str_radix(parts.next()?, 16).ok()? as i64;
+        Some(Self { manifest: parts.next()?.parse().ok()?, id })
+    }
+}
+
+/// The prefix of all objects of a topic.
+pub(crate) fn topic_prefix(cluster_id: &str, topic_id: Uuid) -> String {
+    format!("{cluster_id}/{}/", encode_uuid(topic_id))
+}
+
+/// The prefix of one partition.
+#[derive(Debug, Clone)]
+pub(crate) struct Keys(String);
+
+impl Keys {
+    pub(crate) fn new(cluster_id: &str, topic_id: Uuid, partition: i32) -> Self {
+        Self(format!("{}{partition}/", topic_prefix(cluster_id, topic_id)))
+    }
+
+    pub(crate) fn manifests(&self) -> String {
+        format!("{}manifest/", self.0)
+    }
+
+    pub(crate) fn manifest(&self, number: i64) -> String {
+        format!("{}{number:020}", self.manifests())
+    }
+
+    pub(crate) fn manifest_number(&self, key: &str) -> Option<i64> {
+        let number = key.rsplit('/').next()?.parse().ok().filter(|number| (1..i64::MAX).contains(number))?;
+        (self.manifest(number) == key).then_some(number)
+    }
+
+    pub(crate) fn data(&self) -> String {
+        format!("{}data/", self.0)
+    }
+
+    pub(crate) fn object(&self, start_offset: i64, end_offset: i64, leader_epoch: i32, name: Name) -> String {
+        format!("{}{start_offset:020}-{end_offset:020}-{leader_epoch}-{}-{:016x}", self.data(), name.manifest, name.id)
+    }
+
+    pub(crate) fn page(&self, name: Name) -> String {
+        format!("{}page-{}-{:016x}", self.data(), name.manifest, name.id)
+    }
+}

@@ -1,0 +1,45 @@
+//! Tiered storage: the closed segments of a partition, as objects in a store (`docs/adr/0022-tiered-storage.md`). It
+//! enforces invariant 13.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `keys`, `codec`, `object`, `manifest` | the formats, without I/O |
+//! | `bucket` | requests with timeouts and limits |
+//! | `archive` | reads and commits the manifests of one partition |
+//! | `cache`, `reader`, `search` | reads of uploaded records, by offset and by time |
+//! | `tier` | what the partitions of a node share |
+//! | `remote_log` | a replica's view of its manifest, after a comparison with its log |
+//! | `upload`, `garbage`, `publisher` | the leader's work |
+//!
+//! No start, election, append or local read waits for this crate.
+#![deny(clippy::unwrap_used, clippy::indexing_slicing)]
+
+mod archive;
+mod bucket;
+mod cache;
+mod codec;
+mod error;
+mod garbage;
+mod keys;
+mod manifest;
+mod object;
+mod publisher;
+mod reader;
+mod remote_log;
+mod search;
+#[cfg(test)]
+mod tests;
+mod throttle;
+mod tier;
+mod upload;
+
+pub use archive::stored_offsets;
+pub use bucket::Transfers;
+pub use cache::Pending;
+pub use error::TierError;
+pub use publisher::Publisher;
+pub use reader::RemoteRead;
+pub use remote_log::{RemoteLog, RemoteSizes, Resumption, UploadedEnd};
+pub use throttle::Throttle;
+pub use tier::{Stall, Tier, TierMetrics};
+pub use upload::Leader;

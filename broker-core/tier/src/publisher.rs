@@ -1,0 +1,149 @@
+//! The leader's work on a partition's manifest: it fences its predecessors, sets diverging objects aside, uploads closed
+//! segments, and drops the records below the log start offset.
+//!
+//! Any step may fail or be cancelled at any point. The next one then begins with the newest manifest.
+
+use std::sync::Arc;
+
+use levada_broker_log::{TierMode, TieredLog};
+use levada_env::time::Duration;
+
+use crate::error::TierError;
+use crate::garbage::Garbage;
+use crate::manifest::{Manifest, Writer};
+use crate::object::ObjectEntry;
+use crate::remote_log::{RemoteLog, View};
+use crate::upload::{Leader, upload_end, upload_object};
+
+/// A longer `file.delete.delay.ms` would overflow the clock.
+const MAX_DELAY: Duration = Duration::from_secs(3650 * 24 * 3600);
+
+/// Publishes a partition's log for one leadership.
+pub struct Publisher<L> {
+    remote: Arc<RemoteLog>,
+    leader: L,
+    /// The newest manifest, while it is known to be this leader's.
+    own: Option<View>,
+    /// The objects that are uploaded for the next manifest, so that a failure does not repeat a whole segment.
+    uploaded: Vec<ObjectEntry>,
+    garbage: Garbage,
+}
+
+impl<L: Leader> Publisher<L> {
+    /// Sends no request before the first step.
+    pub fn new(remote: Arc<RemoteLog>, leader: L) -> Self {
+        Self { remote, leader, own: None, uploaded: Vec::new(), garbage: Garbage::new() }
+    }
+
+    /// Commits at most one manifest, and deletes garbage. Returns whether the next step has work to do.
+    pub async fn step(&mut self) -> Result<bool, TierError> {
+        let view = match self.own.take() {
+            Some(view) => self.remote.adopt(&view).await.map(|()| view)?,
+            None => {
+                self.garbage.suspect();
+                self.remote.load().await?
+            }
+        };
+        let mut next = self.successor(&view).await?;
+        let current = &view.manifest;
+        let must_claim = next.writer != current.writer || next.set_aside().len() != current.set_aside().len();
+        let uploaded = if must_claim { Ok(true) } else { self.upload(&mut next).await };
+        // Expired records must leave the store even while the local log cannot be uploaded.
+        let has_expired = !current.is_empty() && next.log_start_offset() != current.log_start_offset();
+        let view = match uploaded {
+            Ok(true) => self.commit(view, next).await?,
+            Ok(false) | Err(TierError::Incomplete | TierError::Damaged { .. } | TierError::Log(_)) if has_expired => {
+                self.commit(view, next).await?
+            }
+            _ => view,
+        };
+        let collected = match &uploaded {
+            Err(TierError::Store(_) | TierError::TimedOut { .. } | TierError::NotLeader) => Ok(false),
+            _ => self.garbage.collect(self.remote.archive(), &view.manifest, self.delete_delay()).await,
+        };
+        self.own = Some(view);
+        // A store that rejects deletions must not slow the uploads down.
+        if uploaded? { Ok(true) } else { collected }
+    }
+
+    fn delete_delay(&self) -> Duration {
+        Duration::from_millis(self.remote.log.config().file_delete_delay_ms.max(0) as u64).min(MAX_DELAY)
+    }
+
+    /// The next manifest without new objects, if this leader may write it. The log continues at its end.
+    async fn successor(&self, view: &View) -> Result<Manifest, TierError> {
+        let (log, current) = (&self.remote.log, &view.manifest);
+        let writer = Writer { leader_epoch: self.leader.epoch(), process: self.remote.tier.process };
+        if current.fences(writer) {
+            return Err(TierError::Fenced { theirs: current.writer.leader_epoch, ours: writer.leader_epoch });
+        }
+        let mut next = current.successor(writer);
+        if let Some(diverging) = current.objects_from(view.end_offset).find(|object| object.has_snapshot()) {
+            // Until then, a follower that has the records may still take over, and need their objects (invariant 1).
+            let (committed_end, last) = (log.high_watermark(), log.high_watermark() - 1);
+            let differs = log.epoch_of(last).zip(current.epoch_of(last)).is_some_and(|(own, theirs)| own != theirs);
+            if committed_end < diverging.end_offset && !differs {
+                return Err(TierError::Ahead { last_offset: current.end_offset() - 1 });
+            }
+            next.cut(view.end_offset);
+        }
+        // In this order, because retention raises the log start offset first.
+        let (local_start, start) = (log.local_start_offset(), log.log_start_offset());
+        next.advance_start(start);
+        if next.is_empty() && (start >= local_start || !TieredLog(log).depends_on_store()) {
+            // The earlier records had expired before the topic was tiered.
+            self.remote.delete_before(local_start).await?;
+            next.restart_at(start.max(local_start));
+        } else if next.is_empty() || next.end_offset() < local_start {
+            return Err(TierError::Missing {
+                from: if next.is_empty() { start } else { next.end_offset() },
+                to: local_start,
+            });
+        }
+        Ok(next)
+    }
+
+    /// Uploads the next closed segments, and adds them to `next`. Returns whether there were any.
+    async fn upload(&mut self, next: &mut Manifest) -> Result<bool, TierError> {
+        let (log, start) = (&self.remote.log, next.end_offset());
+        if self.uploaded.first().is_some_and(|it| (it.name.manifest, it.start_offset) != (next.number, start)) {
+            self.uploaded.clear();
+            self.garbage.suspect();
+        }
+        if log.config().tier_mode != TierMode::Upload {
+            return Ok(false);
+        }
+        while !self.uploaded.last().is_some_and(ObjectEntry::has_snapshot) {
+            let from = self.uploaded.last().map_or(start, |last| last.end_offset);
+            let Some(end) = upload_end(log, from) else { return Ok(false) };
+            let uploaded = upload_object(&self.remote, &self.leader, from..end, next.number).await;
+            self.uploaded.push(uploaded.inspect_err(|_| self.garbage.suspect())?);
+        }
+        next.append(&self.uploaded, &TieredLog(log).epochs());
+        Ok(true)
+    }
+
+    async fn commit(&mut self, view: View, next: Manifest) -> Result<View, TierError> {
+        assert!(next.is_contiguous(), "invariant 13: a manifest would have a gap");
+        // A former leader must not refill the prefix of a deleted topic.
+        if !self.leader.is_current() {
+            return Err(TierError::NotLeader);
+        }
+        let (archive, delay) = (self.remote.archive(), self.delete_delay());
+        let manifest = archive.commit(next, self.remote.tier.random_id()).await?;
+        if self.uploaded.last().is_some_and(|last| last.end_offset == manifest.end_offset()) {
+            self.uploaded.clear();
+        }
+        self.garbage.superseded(archive, &view.manifest, &manifest, delay);
+        for object in manifest.set_aside().iter().skip(view.manifest.set_aside().len()) {
+            tracing::error!(
+                partition = %self.remote.log.topic_partition(), from = object.start_offset, to = object.end_offset,
+                key = object.key(&archive.keys),
+                "the leader lacks uploaded records; their object is no longer read, and is kept until the topic is deleted"
+            );
+        }
+        let end_offset = if manifest.is_empty() { 0 } else { manifest.end_offset() };
+        let view = View { manifest, end_offset, truncations: view.truncations };
+        self.remote.adopt(&view).await.map(|()| view)
+    }
+}

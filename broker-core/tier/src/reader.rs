@@ -1,0 +1,154 @@
+//! Reads uploaded batches through the cache, and downloads the next ones ahead of the consumer.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use levada_broker_log::{AbortedTransaction, LogError, ReadLimits};
+use levada_env::{Env, IoClass};
+use levada_wire::records::BatchHeader;
+
+use crate::archive::Archive;
+use crate::cache::{Cache, Download, Item, Need, Pending};
+use crate::error::{FormatError, TierError};
+use crate::object::{Chunk, Footer, ObjectEntry};
+
+/// The number of chunks and footers that are downloaded ahead of a consumer.
+const READ_AHEAD: usize = 8;
+
+/// Uploaded batches.
+#[derive(Debug)]
+pub struct RemoteRead {
+    /// The batches. They keep a whole chunk in memory, so a response must copy them.
+    pub batches: Bytes,
+    /// The base offset of the first batch.
+    pub first_offset: i64,
+    /// The offset after the last batch.
+    pub end_offset: i64,
+    /// Whether a batch has transparent compression.
+    pub has_transparent: bool,
+    /// The aborted transactions that overlap the batches, from the same object.
+    pub aborted: Vec<AbortedTransaction>,
+}
+
+/// Reads the objects of one partition.
+#[derive(Debug)]
+pub(crate) struct ObjectReader {
+    pub env: Env,
+    pub archive: Archive,
+    pub cache: Arc<Cache>,
+}
+
+impl ObjectReader {
+    /// Downloads a part of an object, and decodes it off the runtime's threads.
+    fn download(
+        &self,
+        object: &ObjectEntry,
+        range: std::ops::Range<u64>,
+        decode: impl FnOnce(Bytes) -> Result<Item, FormatError> + Send + 'static,
+    ) -> Download {
+        let (bucket, disk) = (Arc::clone(&self.archive.bucket), Arc::clone(&self.env.disk));
+        let key = object.key(&self.archive.keys);
+        Box::pin(async move {
+            let downloaded = async {
+                let content = bucket.download(&key, range).await?;
+                let decoded = levada_env::disk::run(&*disk, IoClass::Compute, move || decode(content)).await;
+                decoded.map_err(|_| LogError::Closed)?.map_err(|error| error.of(&key))
+            };
+            downloaded
+                .await
+                .inspect_err(|error: &TierError| tracing::warn!(key, %error, "cannot read uploaded records"))
+        })
+    }
+
+    fn damaged(&self, object: &ObjectEntry) -> Pending {
+        Pending::later(Some(FormatError::Unexpected.of(&object.key(&self.archive.keys))))
+    }
+
+    pub(crate) fn footer(&self, object: &ObjectEntry, need: Need) -> Result<Arc<Footer>, Pending> {
+        let (entry, range) = (*object, object.footer_range());
+        let decode = move |content: Bytes| Footer::decode(&entry, &content).map(Arc::new).map(Item::Footer);
+        let key = (object.name.id, range.start);
+        match self.cache.get(key, object.footer_bytes, need, || self.download(object, range, decode))? {
+            Item::Footer(footer) => Ok(footer),
+            Item::Chunk(_) => Err(self.damaged(object)),
+        }
+    }
+
+    pub(crate) fn chunk(&self, object: &ObjectEntry, chunk: Chunk, need: Need) -> Result<Bytes, Pending> {
+        let verify = move |content: Bytes| chunk.verify(&content).map(|()| Item::Chunk(content));
+        let key = (object.name.id, chunk.position);
+        match self.cache.get(key, chunk.bytes, need, || self.download(object, chunk.range(), verify))? {
+            Item::Chunk(content) => Ok(content),
+            Item::Footer(_) => Err(self.damaged(object)),
+        }
+    }
+
+    /// Reads from the batch of `object` that holds `offset` on, within one chunk. `later` are the next objects to read.
+    pub(crate) fn read<'a>(
+        &self,
+        object: &ObjectEntry,
+        later: impl Iterator<Item = &'a ObjectEntry>,
+        offset: i64,
+        limits: ReadLimits,
+    ) -> Result<RemoteRead, Pending> {
+        let footer = self.footer(object, Need::Now)?;
+        let mut chunks = footer.chunks.iter().skip_while(|chunk| chunk.end_offset <= offset);
+        let content = self.chunk(object, *chunks.next().ok_or_else(|| self.damaged(object))?, Need::Now);
+        if !content.as_ref().is_err_and(|pending| pending.failure.is_some()) {
+            self.read_ahead(object, chunks, later);
+        }
+        let mut read = select(&content?, offset, limits).ok_or_else(|| self.damaged(object))?;
+        let overlaps = |it: &&AbortedTransaction| it.last_offset >= offset && it.first_offset < read.end_offset;
+        read.aborted = footer.aborted.iter().filter(overlaps).copied().collect();
+        Ok(read)
+    }
+
+    fn read_ahead<'a, 'b>(
+        &self,
+        object: &ObjectEntry,
+        chunks: impl Iterator<Item = &'a Chunk>,
+        mut later: impl Iterator<Item = &'b ObjectEntry>,
+    ) {
+        let request = |object: &ObjectEntry, chunk: &Chunk| drop(self.chunk(object, *chunk, Need::Soon));
+        let mut left = READ_AHEAD;
+        for chunk in chunks.take(left) {
+            request(object, chunk);
+            left -= 1;
+        }
+        while left > 0
+            && let Some(object) = later.next()
+        {
+            let Ok(footer) = self.footer(object, Need::Soon) else {
+                // Small objects have one chunk each, so their footers are downloaded together.
+                left = left.saturating_sub(1 + (object.batch_bytes >> 22) as usize);
+                continue;
+            };
+            for chunk in footer.chunks.iter().take(left) {
+                request(object, chunk);
+                left -= 1;
+            }
+        }
+    }
+}
+
+/// The batches of a chunk from the one that holds `offset` on, as far as `limits` allow. `None` if it has no batches there.
+pub(crate) fn select(chunk: &Bytes, offset: i64, limits: ReadLimits) -> Option<RemoteRead> {
+    let header_at = |position: usize| {
+        BatchHeader::parse(chunk.get(position..)?).ok().filter(|header| position + header.size() <= chunk.len())
+    };
+    let (mut start, mut first) = (0, header_at(0)?);
+    while first.next_offset() <= offset {
+        start += first.size();
+        first = header_at(start)?;
+    }
+    let (mut end, mut end_offset, mut has_transparent) = (start, offset, false);
+    while let Some(header) = header_at(end)
+        && header.next_offset() <= limits.end_offset
+        && (end + header.size() - start <= limits.max_bytes || (limits.at_least_one && end == start))
+    {
+        (end, end_offset) = (end + header.size(), header.next_offset());
+        has_transparent |= header.is_transparent();
+    }
+    let batches = chunk.slice(start..end);
+    Some(RemoteRead { batches, first_offset: first.base_offset, end_offset, has_transparent, aborted: Vec::new() })
+}

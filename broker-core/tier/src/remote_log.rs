@@ -1,0 +1,303 @@
+//! A replica's view of its partition's objects: the part of a manifest that it has compared with its own log.
+//!
+//! Only this comparison permits the deletion of local segments (invariant 13). Nothing is taken on the leader's word.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use levada_broker_log::{Offloaded, PartitionLog, ReadLimits, TierMode, TieredLog, TimestampOffset};
+use parking_lot::Mutex;
+use uuid::Uuid;
+
+use crate::archive::Archive;
+use crate::cache::Pending;
+use crate::error::TierError;
+use crate::manifest::{Manifest, Retention};
+use crate::object::ObjectEntry;
+use crate::reader::{ObjectReader, RemoteRead};
+use crate::search::{Search, complete};
+use crate::tier::Tier;
+
+/// A manifest, and how much of it belongs to the log's history.
+#[derive(Debug, Clone)]
+pub(crate) struct View {
+    pub manifest: Arc<Manifest>,
+    /// The end of the last object that the log continues, or 0.
+    pub end_offset: i64,
+    /// The log's truncations before the comparison. Another one invalidates the view.
+    pub truncations: u64,
+}
+
+impl View {
+    fn objects_from(&self, offset: i64) -> impl Iterator<Item = &ObjectEntry> {
+        self.manifest.objects_from(offset).take_while(|object| object.end_offset <= self.end_offset)
+    }
+}
+
+/// Where the uploaded records of a leader's log end, and so where an empty follower can continue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct UploadedEnd {
+    /// The leader's log start offset.
+    pub log_start_offset: i64,
+    /// The offset after the last uploaded record.
+    pub offset: i64,
+    /// The leader epoch of that record.
+    pub last_epoch: i32,
+}
+
+/// What a log needs to continue at an [`UploadedEnd`].
+#[derive(Debug)]
+pub struct Resumption {
+    offloaded: Offloaded,
+    offset: i64,
+    snapshot: Bytes,
+}
+
+impl Resumption {
+    /// Downloads the producer state at the end of `object`.
+    async fn at(
+        archive: &Archive,
+        manifest: &Manifest,
+        object: &ObjectEntry,
+        log_start: i64,
+    ) -> Result<Self, TierError> {
+        let snapshot = archive.bucket.read(&object.key(&archive.keys), object.snapshot_range()).await?;
+        let log_start_offset = log_start.max(manifest.log_start_offset());
+        let offloaded = Offloaded { log_start_offset, epochs: manifest.epochs().to_vec() };
+        Ok(Self { offloaded, offset: object.end_offset, snapshot })
+    }
+
+    /// How the last node of a cluster can keep the uploaded records of a partition that its `log` lacks. `None` if there
+    /// are none, or if the log has a later history.
+    pub async fn after_recovery(
+        tier: &Tier,
+        (topic_id, partition): (Uuid, i32),
+        log: Option<&PartitionLog>,
+    ) -> Result<Option<Self>, TierError> {
+        let archive = tier.archive(topic_id, partition);
+        let manifest = archive.newest(None).await?;
+        let (start, end) = log.map_or((0, 0), |log| (log.log_start_offset(), log.log_end_offset()));
+        let own_epoch = log.and_then(|log| log.epoch_of(end - 1)).unwrap_or(-1);
+        let last = manifest.objects().next_back().copied();
+        let Some(last) = last.filter(|last| end < last.end_offset && own_epoch <= last.last_epoch) else {
+            return Ok(None);
+        };
+        Self::at(&archive, &manifest, &last, start).await.map(Some)
+    }
+
+    /// The offset at which the log continues.
+    pub fn offset(&self) -> i64 {
+        self.offset
+    }
+
+    /// Whether the uploaded records include all those of `log`.
+    pub fn includes(&self, log: &PartitionLog) -> bool {
+        let last = log.log_end_offset() - 1;
+        let uploaded = self.offloaded.epochs.iter().rfind(|entry| entry.start_offset <= last);
+        last < self.offloaded.log_start_offset || uploaded.map(|entry| entry.epoch) == log.epoch_of(last)
+    }
+
+    /// Replaces the content of `log`, unless it has reached the offset. Returns whether it did.
+    pub async fn apply(self, log: &PartitionLog) -> Result<bool, TierError> {
+        Ok(TieredLog(log).continue_after(self.offloaded, self.offset, self.snapshot).await?)
+    }
+}
+
+/// The sizes of a tiered partition.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RemoteSizes {
+    /// The offset after the last uploaded record, or 0.
+    pub uploaded_end_offset: i64,
+    /// The bytes of the uploaded batches from the log start offset on.
+    pub remote_bytes: u64,
+    /// The bytes of the uploaded batches below the log start offset that the manifest still lists.
+    pub delete_lag_bytes: u64,
+    /// The closed segments that are not uploaded yet.
+    pub copy_lag_segments: usize,
+    /// Their bytes.
+    pub copy_lag_bytes: u64,
+}
+
+/// The uploaded part of one replica's log.
+#[derive(Debug)]
+pub struct RemoteLog {
+    pub(crate) tier: Arc<Tier>,
+    pub(crate) log: PartitionLog,
+    reader: ObjectReader,
+    view: Mutex<Option<View>>,
+}
+
+impl RemoteLog {
+    /// Knows no object before [`Self::refresh`].
+    pub fn new(tier: &Arc<Tier>, topic_id: Uuid, log: PartitionLog) -> Self {
+        let archive = tier.archive(topic_id, log.topic_partition().partition());
+        let reader = ObjectReader { env: tier.env.clone(), archive, cache: Arc::clone(&tier.cache) };
+        Self { tier: Arc::clone(tier), log, reader, view: Mutex::default() }
+    }
+
+    /// The node's tiered storage.
+    pub fn tier(&self) -> &Arc<Tier> {
+        &self.tier
+    }
+
+    pub(crate) fn archive(&self) -> &Archive {
+        &self.reader.archive
+    }
+
+    fn view(&self) -> Option<View> {
+        self.view.lock().clone().filter(|view| view.truncations == TieredLog(&self.log).truncations())
+    }
+
+    fn current_view(&self) -> Result<View, Pending> {
+        self.view().ok_or_else(|| Pending::later(self.tier.failure(self.log.topic_partition())))
+    }
+
+    async fn newest_manifest(&self) -> Result<Arc<Manifest>, TierError> {
+        let known = self.view.lock().as_ref().map(|view| Arc::clone(&view.manifest));
+        self.archive().newest(known).await
+    }
+
+    /// Reads the newest manifest, and compares it with the log.
+    pub async fn refresh(&self) -> Result<(), TierError> {
+        self.load().await.map(drop)
+    }
+
+    pub(crate) async fn load(&self) -> Result<View, TierError> {
+        let (manifest, log) = (self.newest_manifest().await?, TieredLog(&self.log));
+        let truncations = log.truncations();
+        let mut last = manifest.last_snapshot_up_to(self.log.log_end_offset());
+        while let Some(object) = last
+            && !log.continues(object.end_offset, object.last_epoch, object.last_fingerprint).await?
+        {
+            last = manifest.last_snapshot_up_to(object.start_offset);
+        }
+        let end_offset = last.map_or(0, |object| object.end_offset);
+        let view = View { manifest, end_offset, truncations };
+        self.adopt(&view).await.map(|()| view)
+    }
+
+    /// Takes over the view's log start offset, and permits the deletion of the local segments that it covers.
+    pub(crate) async fn adopt(&self, view: &View) -> Result<(), TierError> {
+        let start = view.manifest.log_start_offset();
+        // The start of another history must not delete local records.
+        self.delete_before(start.min(view.end_offset.max(self.log.local_start_offset()))).await?;
+        let covered_end = if self.log.log_start_offset() >= start { view.end_offset } else { 0 };
+        TieredLog(&self.log).set_uploaded_end_offset(covered_end, view.truncations);
+        *self.view.lock() = Some(view.clone());
+        Ok(())
+    }
+
+    /// Raises the log start offset, at most to the high watermark.
+    pub(crate) async fn delete_before(&self, offset: i64) -> Result<(), TierError> {
+        let offset = offset.min(self.log.high_watermark());
+        if offset > self.log.log_start_offset() {
+            self.log.delete_records_before(offset).await?;
+        }
+        Ok(())
+    }
+
+    /// Applies the total retention to the uploaded records, on the leader. It sends no request, so records also expire
+    /// during an outage. Their objects are deleted after the next manifest.
+    pub async fn expire(&self) -> Result<(), TierError> {
+        let config = self.log.config();
+        if config.tier_mode == TierMode::Disabled {
+            return self.delete_before(self.log.local_start_offset()).await;
+        }
+        let is_limited = config.delete && config.tier_mode != TierMode::Off;
+        let Some(view) = self.view().filter(|view| is_limited && view.end_offset > 0) else { return Ok(()) };
+        let local_bytes =
+            if config.retention_bytes < 0 { 0 } else { TieredLog(&self.log).bytes_from(view.end_offset).await? };
+        let now_ms = self.tier.env.clock.wall_ms();
+        let retention = Retention { age_ms: config.retention_ms, bytes: config.retention_bytes, now_ms };
+        let start = view.manifest.retained_start(self.log.log_start_offset(), view.end_offset, local_bytes, retention);
+        self.delete_before(start).await
+    }
+
+    /// The offset after the last uploaded record, or 0. `None` until a manifest has been read.
+    pub fn uploaded_end_offset(&self) -> Option<i64> {
+        self.view().map(|view| view.end_offset)
+    }
+
+    /// Where a follower can continue the log without the uploaded records.
+    pub fn uploaded_end(&self) -> Option<UploadedEnd> {
+        let view = self.view().filter(|view| view.end_offset >= self.log.local_start_offset())?;
+        let last_epoch = view.objects_from(view.end_offset - 1).next()?.last_epoch;
+        Some(UploadedEnd { log_start_offset: self.log.log_start_offset(), offset: view.end_offset, last_epoch })
+    }
+
+    /// Whether the latest work with the store has succeeded.
+    pub fn is_healthy(&self) -> bool {
+        self.tier.failure(self.log.topic_partition()).is_none()
+    }
+
+    /// Downloads what a follower needs to continue at `end`.
+    pub async fn resumption(&self, end: UploadedEnd) -> Result<Resumption, TierError> {
+        let manifest = self.newest_manifest().await?;
+        let is_last = |it: &&ObjectEntry| (it.end_offset, it.last_epoch) == (end.offset, end.last_epoch);
+        let object = manifest.objects_from(end.offset - 1).next().filter(is_last).copied();
+        let missing = TierError::Missing { from: end.log_start_offset, to: end.offset };
+        let object = object.filter(ObjectEntry::has_snapshot).ok_or(missing)?;
+        Resumption::at(self.archive(), &manifest, &object, end.log_start_offset).await
+    }
+
+    /// Reads whole batches from the one that holds `offset` on. It never waits, and starts the downloads that it lacks.
+    pub fn read(&self, offset: i64, limits: ReadLimits) -> Result<RemoteRead, Pending> {
+        let (view, local_start) = (self.current_view()?, self.log.local_start_offset());
+        let mut objects = view.objects_from(offset);
+        let Some(object) = objects.next().filter(|object| object.start_offset <= offset) else {
+            // A new leader's view may be older than a manifest that it is about to read.
+            return Err(Pending::later(Some(TierError::Missing { from: offset, to: local_start.max(offset + 1) })));
+        };
+        self.reader.read(object, objects.take_while(|later| later.start_offset < local_start), offset, limits)
+    }
+
+    /// The objects with the records below `local_start`.
+    async fn offloaded(&self, local_start: i64) -> Result<Vec<ObjectEntry>, TierError> {
+        let view = complete(|| self.current_view()).await?;
+        let start = self.log.log_start_offset();
+        if view.end_offset.max(start) < local_start {
+            return Err(TierError::Missing { from: view.end_offset.max(start), to: local_start });
+        }
+        Ok(view.objects_from(start).take_while(|object| object.start_offset < local_start).copied().collect())
+    }
+
+    /// The first record of both tiers with at least `timestamp`, below offset `end_offset`. Without a timestamp, the
+    /// first one with the largest timestamp.
+    pub async fn search(&self, timestamp: Option<i64>, end_offset: i64) -> Result<Option<TimestampOffset>, TierError> {
+        let search = Search { reader: &self.reader, log: TieredLog(&self.log), end_offset };
+        let local = match timestamp {
+            Some(timestamp) => self.log.offset_for_timestamp(timestamp, end_offset).await?,
+            None => self.log.max_timestamp(end_offset).await?,
+        };
+        // After the local search, so that a segment which was offloaded during it is searched below.
+        let local_start = self.log.local_start_offset();
+        if self.log.log_start_offset() >= local_start {
+            return Ok(local);
+        }
+        let objects = self.offloaded(local_start).await?;
+        let remote = match timestamp {
+            Some(timestamp) => search.at_least(objects, timestamp).await?,
+            None => search.newest(objects, local.map_or(0, |local| local.timestamp)).await?,
+        };
+        Ok(remote.or(local))
+    }
+
+    /// The sizes at this moment.
+    pub fn sizes(&self) -> RemoteSizes {
+        let (view, start) = (self.view(), self.log.log_start_offset());
+        let uploaded_end_offset = view.as_ref().map_or(0, |view| view.end_offset);
+        let bytes_from = |offset| view.iter().flat_map(|view| view.objects_from(offset)).map(|it| it.batch_bytes).sum();
+        let (remote_bytes, listed_bytes): (u64, u64) = (bytes_from(start), bytes_from(0));
+        let mut waiting = TieredLog(&self.log).closed_segments_after(uploaded_end_offset.max(start));
+        if self.log.config().tier_mode != TierMode::Upload {
+            waiting.clear();
+        }
+        RemoteSizes {
+            uploaded_end_offset,
+            remote_bytes,
+            delete_lag_bytes: listed_bytes - remote_bytes,
+            copy_lag_segments: waiting.len(),
+            copy_lag_bytes: waiting.iter().map(|(_, bytes)| bytes).sum(),
+        }
+    }
+}
