@@ -162,6 +162,20 @@ tests:
             exp_annotations:
               summary: "a cannot serve damaged records of t."
               runbook_url: file:///usr/share/doc/levada/docs/guides/monitoring.md#records-lost
+  - name: LevadaTieredStorageStalled
+    interval: 1m
+    input_series:
+      - series: 'levada_tiered_stalled_partitions{job="levada", instance="a"}'
+        values: 0x30 2x60
+    alert_rule_test:
+      - {eval_time: 39m, alertname: LevadaTieredStorageStalled, exp_alerts: []}
+      - eval_time: 42m
+        alertname: LevadaTieredStorageStalled
+        exp_alerts:
+          - exp_labels: {severity: warning, job: levada, instance: a}
+            exp_annotations:
+              summary: "Tiered storage has stalled on a."
+              runbook_url: file:///usr/share/doc/levada/docs/guides/monitoring.md#tiered-storage-stalled
   - name: LevadaLogDirectoryOffline
     interval: 1m
     input_series:

@@ -78,6 +78,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot serve {{ $labels.kind }} records of {{ $labels.topic }}."
           runbook_url: file:///usr/share/doc/levada/docs/guides/monitoring.md#records-lost
+      - alert: LevadaTieredStorageStalled
+        expr: levada_tiered_stalled_partitions{job="levada"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Tiered storage has stalled on {{ $labels.instance }}."
+          runbook_url: file:///usr/share/doc/levada/docs/guides/monitoring.md#tiered-storage-stalled
       - alert: LevadaLogDirectoryOffline
         expr: kafka_log_logmanager_logdirectoryoffline{job="levada"} == 1
         labels: {severity: critical}

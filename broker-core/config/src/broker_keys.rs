@@ -2,6 +2,7 @@
 
 use super::key::{Allowed, KeyDef, KeyType, Update, fixed};
 use super::security_keys::{SECURITY_KEYS, merge};
+use super::tiered_keys::TIERED_KEYS;
 
 /// The only `replica.selector.class` that Kafka ships, and the one that Levada implements.
 pub(super) const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
@@ -22,9 +23,11 @@ const fn dynamic(
 }
 
 /// Every broker key, in alphabetical order.
-pub static BROKER_KEYS: &[KeyDef] = &merge::<{ LOG_KEYS.len() + SECURITY_KEYS.len() }>(LOG_KEYS, SECURITY_KEYS);
+pub static BROKER_KEYS: &[KeyDef] = &merge::<{ LOG_KEYS.len() + OTHER_KEYS.len() }>(LOG_KEYS, OTHER_KEYS);
 
-/// The keys that are not about security, in alphabetical order.
+const OTHER_KEYS: &[KeyDef] = &merge::<{ SECURITY_KEYS.len() + TIERED_KEYS.len() }>(SECURITY_KEYS, TIERED_KEYS);
+
+/// The keys that are not about security or tiered storage, in alphabetical order.
 const LOG_KEYS: &[KeyDef] = &[
     dynamic(
         "ack.durability",

@@ -10,6 +10,7 @@ pub mod listeners;
 mod principal_rules;
 pub mod security;
 mod security_keys;
+mod tiered_keys;
 mod tiered_storage;
 mod topic_config;
 pub mod topic_keys;

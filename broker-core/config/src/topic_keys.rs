@@ -268,6 +268,8 @@ pub fn broker_synonyms(topic_key: &str) -> &'static [(&'static str, i64)] {
         "flush.messages" => &[("log.flush.interval.messages", 1)],
         "flush.ms" => &[("log.flush.interval.ms", 1)],
         "index.interval.bytes" => &[("log.index.interval.bytes", 1)],
+        "local.retention.bytes" => &[("log.local.retention.bytes", 1)],
+        "local.retention.ms" => &[("log.local.retention.ms", 1)],
         "max.compaction.lag.ms" => &[("log.cleaner.max.compaction.lag.ms", 1)],
         "max.message.bytes" => &[("message.max.bytes", 1)],
         "message.timestamp.after.max.ms" => &[("log.message.timestamp.after.max.ms", 1)],

@@ -258,6 +258,10 @@ pub(super) struct Inputs {
     #[arg(long, value_name = "DIR")]
     pub connectors: Option<String>,
 
+    /// Object store for topics with remote.storage.enable=true: s3://BUCKET/PREFIX or file://DIRECTORY
+    #[arg(long, value_name = "URL")]
+    pub tiered_storage: Option<String>,
+
     /// The cluster's join secret, from `levada cluster secret`; prefer LEVADA_NODE_JOIN_SECRET, which the process list does not show
     #[arg(long, value_name = "SECRET", allow_hyphen_values = true)]
     pub join_secret: Option<String>,

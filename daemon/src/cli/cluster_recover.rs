@@ -5,7 +5,10 @@ use super::{
     output::{Format, Output, say},
     remote::block_on,
 };
-use crate::{config::Settings, node::own_tls};
+use crate::{
+    config::Settings,
+    node::{own_tls, tiered_storage},
+};
 use levada_broker::cluster::{Recovery, RecoveryError, RecoveryReport, Risk};
 use levada_env::Env;
 use std::{
@@ -20,9 +23,14 @@ const LISTED: usize = 50;
 pub(super) fn run(settings: &Settings, log_dir: PathBuf, is_confirmed: bool, format: Format) -> Result<(), CliError> {
     let env = Env::real();
     let tls = own_tls(&env, settings).map_err(|error| CliError::config(error.to_string()))?;
+    let storage = tiered_storage(settings).map_err(|error| CliError::config(error.to_string()))?;
     let failed = |error: RecoveryError| CliError::runtime(error.to_string());
     block_on(async {
-        let recovery = Recovery::prepare(env, log_dir, tls).await.map_err(failed)?;
+        let mut recovery = Recovery::prepare(env, log_dir, tls).await.map_err(failed)?;
+        if let Err(error) = recovery.read_manifests(storage).await {
+            recovery.cancel().await;
+            return Err(failed(error));
+        }
         let report = recovery.report();
         let names = report.at_risk.iter().map(|at| format!("{}-{}", at.topic, at.partition)).collect();
         let output = Output { data: serde_json::json!(report), names, text: render(&report) };
@@ -75,10 +83,13 @@ fn render(report: &RecoveryReport) -> String {
          records, consumer and connector offsets, topics, connectors, schemas, users and ACLs\n",
     );
     for at in at_risk.iter().take(LISTED) {
-        let loss = match at.risk {
-            Risk::NoReplica => "all records; this node has no replica".to_owned(),
-            Risk::Damaged => "the records that are missing or damaged in this replica".to_owned(),
-            Risk::OutOfSync => format!("records from offset {} on; this replica was not in sync", at.log_end_offset),
+        let loss = match (at.uploaded_end_offset, at.risk) {
+            (Some(end), _) => format!("records from offset {end} on, which were not uploaded"),
+            (None, Risk::NoReplica) => "all records; this node has no replica".to_owned(),
+            (None, Risk::Damaged) => "the records that are missing or damaged in this replica".to_owned(),
+            (None, Risk::OutOfSync) => {
+                format!("records from offset {} on; this replica was not in sync", at.log_end_offset)
+            }
         };
         let _ = writeln!(text, "  {}-{}: {loss}", at.topic, at.partition);
     }

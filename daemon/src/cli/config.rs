@@ -81,6 +81,7 @@ fn flag_values(flags: &Flags) -> Result<Vec<(String, String, String)>, CliError>
     own("--join", "node.join", flags.join.as_ref());
     own("--initial-nodes", "node.initial.nodes", flags.initial_nodes.as_ref());
     own("--connectors", "node.connectors.dir", flags.connectors.as_ref());
+    own("--tiered-storage", "node.tiered.storage", flags.tiered_storage.as_ref());
     own("--join-secret", "node.join.secret", flags.join_secret.as_ref());
     let plugin_path = (!flags.plugin_path.is_empty()).then(|| flags.plugin_path.join(","));
     own("--plugin-path", "worker.plugin.path", plugin_path.as_ref());

@@ -61,12 +61,6 @@ const GUARDED: &[(Table, &str, Harmless, &str)] = &[
         "is not supported: a Levada node is always a broker, and its own controller",
     ),
     (
-        Table::Broker,
-        "remote.log.storage.system.enable",
-        Harmless::Values(&["false"]),
-        "is not supported: Levada has no remote storage, so all records stay on this disk until log.retention.* removes them. Set it to false to accept that",
-    ),
-    (
         Table::Worker,
         "admin.listeners",
         Harmless::Values(&[]),

@@ -7,6 +7,7 @@ use super::{
     keys, listener_keys, protections,
     settings::{Setting, Settings, Source},
     suggest::{nearest, nearest_within},
+    tiered_storage::StoreLocation,
 };
 use levada_java::properties;
 use levada_telemetry::secrets::is_secret_key;
@@ -69,6 +70,7 @@ impl Settings {
         resolver.check_unused();
         resolver.check_extension();
         resolver.check_replicas();
+        resolver.errors.extend(StoreLocation::of(&resolver.settings).err().map(|error| error.to_string()));
         kafka_addresses::check_bootstrap_servers(&mut resolver.settings, &mut resolver.errors);
         listener_keys::check(&mut resolver.settings, &mut resolver.errors);
         if resolver.errors.is_empty() { Ok(resolver.settings) } else { Err(ConfigError(resolver.errors)) }

@@ -1,7 +1,7 @@
 //! The node's own files, and the keys of built-in connectors and converters that could name one (invariant 12).
 
 use super::{crash_loop, group, jaas_file::file_of_connect, plugins, security};
-use crate::config::{Key, List, Settings, USUAL_FILE, keys};
+use crate::config::{Key, List, Settings, StoreLocation, USUAL_FILE, keys};
 use levada_connect::{
     config_provider::{Reader, SystemReader},
     plugin::{Plugin, host_files},
@@ -63,6 +63,9 @@ impl NodeFiles {
         // there.
         protected.extend(settings.get(keys::node::CONNECTORS_DIR).map(PathBuf::from));
         protected.extend(security::jaas_file(settings).map(PathBuf::from));
+        if let Ok(Some(StoreLocation::Directory(objects))) = StoreLocation::of(settings) {
+            protected.push(objects);
+        }
         let java = plugins::java_settings(settings);
         if let Ok(program) = levada_env::process::current_program() {
             protected.extend(host_files(&java, &program));

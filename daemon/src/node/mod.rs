@@ -18,9 +18,12 @@ mod local_files;
 mod log;
 mod metrics;
 mod plugins;
+#[cfg(feature = "s3")]
+mod s3_store;
 mod security;
 mod startup_connectors;
 mod status;
+mod tiering;
 mod worker;
 
 use crate::config::{Key, Settings, Table, keys};
@@ -47,6 +50,7 @@ use log::Log;
 pub(crate) use plugins::builtin;
 pub(crate) use security::{client_tls, offline_broker, own_address, own_tls};
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
+pub(crate) use tiering::tiered_storage;
 use tokio::{sync::watch, task::JoinSet};
 
 /// The version of Kafka Connect whose interface this is; tools read it from `GET /`.
@@ -288,6 +292,7 @@ async fn start_broker(
     }
     data_dir::warn_if_open(&log_dir);
     config.require_data = require_data;
+    config.tiered_storage = tiered_storage(settings)?;
     config.join = settings.get(keys::node::JOIN).map(str::to_owned);
     config.initial_nodes = settings.get(keys::node::INITIAL_NODES).and_then(|count| usize::try_from(count).ok());
     config.join_secret = settings.get(keys::node::JOIN_SECRET).map(str::to_owned);

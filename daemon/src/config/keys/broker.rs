@@ -29,4 +29,27 @@ broker_keys! {
     DEFAULT_REPLICATION_FACTOR: i64 = "default.replication.factor";
     MIN_INSYNC_REPLICAS: i64 = "min.insync.replicas";
     TRANSACTIONAL_ID_EXPIRATION_MS: Option<Duration> = "transactional.id.expiration.ms";
+    FOLLOWERS_SKIP_UPLOADED: bool = "follower.fetch.last.tiered.offset.enable";
+    REMOTE_LIST_OFFSETS_TIMEOUT_MS: Duration = "remote.list.offsets.request.timeout.ms";
+    REMOTE_COPY_RATE: i64 = "remote.log.manager.copy.max.bytes.per.second";
+    REMOTE_FETCH_RATE: i64 = "remote.log.manager.fetch.max.bytes.per.second";
+    REMOTE_TASK_INTERVAL_MS: Duration = "remote.log.manager.task.interval.ms";
+    REMOTE_STORAGE_ENABLE: bool = "remote.log.storage.system.enable";
+    REMOTE_CACHE_BYTES: i64 = "rsm.config.fetch.chunk.cache.size";
+    REMOTE_KEY_PREFIX: Option<Text> = "rsm.config.key.prefix";
+    S3_BUCKET: Option<Text> = "rsm.config.storage.s3.bucket.name";
+}
+
+/// The keys that only the S3 client needs.
+#[cfg(feature = "s3")]
+pub(crate) mod s3 {
+    use super::{Key, Table, Text};
+
+    broker_keys! {
+        ACCESS_KEY_ID: Option<Text> = "rsm.config.storage.aws.access.key.id";
+        SECRET_ACCESS_KEY: Option<Text> = "rsm.config.storage.aws.secret.access.key";
+        ENDPOINT_URL: Option<Text> = "rsm.config.storage.s3.endpoint.url";
+        PATH_STYLE: bool = "rsm.config.storage.s3.path.style.access.enabled";
+        REGION: Option<Text> = "rsm.config.storage.s3.region";
+    }
 }

@@ -49,6 +49,10 @@ keys! {
     /// Another join secret that this node accepts from others, for a rotation without downtime.
     JOIN_SECONDARY_SECRET: Option<Text> = "join.secondary.secret", Kind::Text;
 
+    /// Object store for topics with remote.storage.enable=true, as s3://BUCKET/PREFIX or file://DIRECTORY. All nodes of a
+    /// cluster need the same one.
+    TIERED_STORAGE: Option<Text> = "tiered.storage", Kind::Text;
+
     /// Timeout of a graceful shutdown, after which the process exits.
     SHUTDOWN_TIMEOUT_MS: Duration = "shutdown.timeout.ms", MILLIS, default "30000";
     /// Number of consecutive crashes after which the node starts with the connectors suspected of causing them kept in

@@ -7,6 +7,7 @@ mod page;
 mod requests;
 #[cfg(test)]
 mod tests;
+mod tiering;
 mod topics;
 
 pub(super) use page::{WorkerSources, page};

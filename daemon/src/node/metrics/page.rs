@@ -1,6 +1,6 @@
 //! Collects the metrics of all parts of a node for one scrape.
 
-use super::{cluster, groups, log, requests, topics};
+use super::{cluster, groups, log, requests, tiering, topics};
 use crate::config::{Key, Settings, keys};
 use levada_broker::{Broker, metrics::GroupLags};
 use levada_connect::{herder::HerderHandle, task::AbandonedThreads};
@@ -81,6 +81,7 @@ impl Sources {
             let metrics = broker.metrics();
             requests::write(&metrics, &mut page);
             log::write(&metrics, &*self.env.disk, &mut page);
+            tiering::write(&metrics, &mut page);
             cluster::write(&metrics.cluster, &broker.image(), broker.node_id(), &mut page);
             topics::write(&metrics, &broker.topic_metrics(), broker.node_id(), &mut page);
             groups::write(lags, &mut page);

@@ -1,6 +1,6 @@
 //! Checks that the metrics reference matches the declarations, and regenerates it.
 
-use super::{cluster, groups, log, page, requests, topics};
+use super::{cluster, groups, log, page, requests, tiering, topics};
 use levada_connect::metrics as connect;
 use levada_telemetry::{
     process::PROCESS_METRICS,
@@ -18,6 +18,7 @@ fn sections() -> [(&'static str, Vec<Descriptor>); 11] {
         ("topics", topics::METRICS.to_vec()),
         ("groups", groups::METRICS.to_vec()),
         ("log", log::METRICS.to_vec()),
+        ("tiering", tiering::METRICS.to_vec()),
         ("cluster", cluster::METRICS.to_vec()),
         ("connectors", connect::CONNECTOR_METRICS.to_vec()),
         ("tasks", [connect::TASK_METRICS, connect::PROGRESS_METRICS].concat()),

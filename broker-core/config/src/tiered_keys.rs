@@ -1,0 +1,127 @@
+//! The broker keys of tiered storage: Kafka's, and those of Aiven's plugin for the bucket.
+
+use super::key::{Allowed, KeyDef, KeyType, Update, fixed};
+
+const MAX: i64 = i64::MAX;
+
+/// In alphabetical order.
+pub(super) const TIERED_KEYS: &[KeyDef] = &[
+    fixed(
+        "follower.fetch.last.tiered.offset.enable",
+        KeyType::Boolean,
+        Some("true"),
+        Allowed::Any,
+        "Let a new replica of a tiered topic skip the uploaded records, even if the leader still has them on disk.",
+    ),
+    KeyDef {
+        update: Update::Dynamic,
+        ..fixed(
+            "log.local.retention.bytes",
+            KeyType::Long,
+            Some("-2"),
+            Allowed::Range(-2, MAX),
+            "Size that a partition of a tiered topic keeps on the local disk; -2 follows its total retention.",
+        )
+    },
+    KeyDef {
+        update: Update::Dynamic,
+        ..fixed(
+            "log.local.retention.ms",
+            KeyType::Long,
+            Some("-2"),
+            Allowed::Range(-2, MAX),
+            "Age up to which a tiered topic keeps records on the local disk; -2 follows its total retention.",
+        )
+    },
+    fixed(
+        "remote.list.offsets.request.timeout.ms",
+        KeyType::Long,
+        Some("30000"),
+        Allowed::Range(1, MAX),
+        "How long a search by timestamp may wait for the object store.",
+    ),
+    fixed(
+        "remote.log.manager.copy.max.bytes.per.second",
+        KeyType::Long,
+        Some("9223372036854775807"),
+        Allowed::Range(1, MAX),
+        "Maximum rate of this node's uploads.",
+    ),
+    fixed(
+        "remote.log.manager.fetch.max.bytes.per.second",
+        KeyType::Long,
+        Some("9223372036854775807"),
+        Allowed::Range(1, MAX),
+        "Maximum rate of this node's downloads for consumers.",
+    ),
+    fixed(
+        "remote.log.manager.task.interval.ms",
+        KeyType::Long,
+        Some("30000"),
+        Allowed::Range(1, MAX),
+        "Time between two checks of a tiered partition for segments to upload or to delete.",
+    ),
+    fixed(
+        "remote.log.storage.system.enable",
+        KeyType::Boolean,
+        Some("false"),
+        Allowed::Any,
+        "Use tiered storage in the bucket that rsm.config.storage.s3.bucket.name names. Not needed with node.tiered.storage.",
+    ),
+    fixed(
+        "rsm.config.fetch.chunk.cache.size",
+        KeyType::Long,
+        Some("134217728"),
+        Allowed::Range(-1, MAX),
+        "Memory for records that were downloaded from the object store, between 8 MiB and 1 GiB; -1 is the default.",
+    ),
+    fixed(
+        "rsm.config.key.prefix",
+        KeyType::String,
+        None,
+        Allowed::Any,
+        "Prefix of all keys in the bucket that rsm.config.storage.s3.bucket.name names.",
+    ),
+    fixed(
+        "rsm.config.storage.aws.access.key.id",
+        KeyType::Password,
+        None,
+        Allowed::Any,
+        "Access key id for tiered storage; unset: AWS's environment variables, profiles and roles.",
+    ),
+    fixed(
+        "rsm.config.storage.aws.secret.access.key",
+        KeyType::Password,
+        None,
+        Allowed::Any,
+        "Secret access key for tiered storage.",
+    ),
+    fixed(
+        "rsm.config.storage.s3.bucket.name",
+        KeyType::String,
+        None,
+        Allowed::Any,
+        "Bucket for remote.log.storage.system.enable=true.",
+    ),
+    fixed(
+        "rsm.config.storage.s3.endpoint.url",
+        KeyType::String,
+        None,
+        Allowed::Any,
+        "Address of an object store other than AWS's; unset: AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL.",
+    ),
+    fixed(
+        "rsm.config.storage.s3.path.style.access.enabled",
+        KeyType::Boolean,
+        Some("true"),
+        Allowed::Any,
+        "Name the bucket in the path of requests to such a store, and not in their host.",
+    ),
+    fixed(
+        "rsm.config.storage.s3.region",
+        KeyType::String,
+        None,
+        Allowed::Any,
+        "The bucket's region; unset: AWS_REGION, AWS_DEFAULT_REGION or us-east-1.",
+    ),
+];

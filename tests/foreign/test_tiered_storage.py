@@ -1,0 +1,114 @@
+"""Tiered storage with real clients, on moto and SeaweedFS: records leave the disk, and are served through a kill and an outage."""
+import subprocess
+import threading
+
+import pytest
+from confluent_kafka import Consumer, Producer, TopicPartition
+
+import admin
+import iceberg_servers
+import levada
+from iceberg_readers import S3_KEY, S3_REGION, S3_SECRET
+from prometheus import Page
+
+TIERED = {"remote.storage.enable": "true", "remote.upload.interval.ms": "200", "local.retention.ms": "0", "retention.ms": "-1"}
+FAST = ["remote.log.manager.task.interval.ms=100"]
+FIRST_TIMESTAMP = 1_700_000_000_000
+
+
+def write_transactions(bootstrap, numbers):
+    """Writes ten records for each number, and aborts every third transaction. Returns the committed values."""
+    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": "writer"})
+    producer.init_transactions(60)
+    committed = []
+    for number in numbers:
+        values = [f"{number}-{index}".encode() for index in range(10)]
+        producer.begin_transaction()
+        for value in values:
+            producer.produce("orders", value, partition=0, timestamp=FIRST_TIMESTAMP + number)
+        assert producer.flush(60) == 0
+        if number % 3 == 1:
+            producer.abort_transaction(60)
+        else:
+            producer.commit_transaction(60)
+            committed += values
+    return committed
+
+
+def consumer_at(bootstrap, offset):
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "reader", "enable.auto.commit": False, "auto.offset.reset": "error"})
+    consumer.assign([TopicPartition("orders", 0, offset)])
+    return consumer
+
+
+def take(consumer, count):
+    values = []
+
+    def has_all():
+        messages = consumer.consume(count - len(values), 0.2)
+        assert [message.error() for message in messages if message.error()] == []
+        values.extend(message.value() for message in messages)
+        return len(values) == count
+
+    levada.wait_for(has_all, 120, lambda: f"{count} records are read, not {len(values)}")
+    return values
+
+
+def wait_until_offloaded(node, end):
+    levada.wait_for(lambda: Page(node.rest_url).values("levada_log_local_start_offset", topic="orders") == [end], 120,
+                    lambda: f"the records have left the disk\n{node.log_tail()}")
+
+
+def why(node):
+    command = [str(levada.BINARY), "why", "--cluster", "--url", node.rest_url]
+    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False).stdout
+
+
+@pytest.mark.parametrize("server", [iceberg_servers.moto, pytest.param(iceberg_servers.seaweedfs, marks=pytest.mark.long)])
+def test_a_topic_is_served_from_a_bucket_through_a_kill_and_an_outage(daemons, tmp_path, server):
+    is_down = threading.Event()
+    with server(tmp_path) as url, iceberg_servers.proxy(url, lambda request: None if is_down.is_set() else request.forward()) as proxy:
+        store = {"s3.endpoint.url": proxy, "s3.region": S3_REGION, "aws.access.key.id": S3_KEY, "aws.secret.access.key": S3_SECRET}
+        node = daemons([*FAST, *(f"rsm.config.storage.{key}={value}" for key, value in store.items())],
+                       options=["--tiered-storage", f"s3://{iceberg_servers.BUCKET}/tier"])
+        admin.create_topic(node.bootstrap, "orders", 1, **TIERED)
+        uploaded = write_transactions(node.bootstrap, range(6))
+        wait_until_offloaded(node, 66)
+        assert Page(node.rest_url).values("kafka_server_brokertopicmetrics_remotelogsizebytes", topic="orders")[0] > 0
+
+        is_down.set()
+        node.kill9()
+        node.start()
+        local = write_transactions(node.bootstrap, range(6, 9))
+        tail, replay = consumer_at(node.bootstrap, 66), consumer_at(node.bootstrap, 0)
+        assert take(tail, len(local)) == local
+        levada.wait_for(lambda: "for orders-0. orders-0 has failed" in why(node), 120, lambda: why(node))
+        assert replay.consume(1, 0.1) == []
+
+        is_down.clear()
+        assert take(replay, len(uploaded + local)) == uploaded + local
+        wait_until_offloaded(node, 99)
+        assert replay.offsets_for_times([TopicPartition("orders", 0, FIRST_TIMESTAMP)], 60)[0].offset == 0
+        assert "Tiered storage" not in why(node)
+        tail.close()
+        replay.close()
+
+        def keys():
+            listed = iceberg_servers.s3_client(url).list_objects_v2(Bucket=iceberg_servers.BUCKET)["Contents"]
+            return sorted(entry["Key"].rsplit("/", 1)[-1] for entry in listed if not entry["Key"].endswith("/"))
+
+        client = admin.client(node.bootstrap)
+        client.delete_topics(["orders"])["orders"].result(60)
+        levada.wait_for(lambda: keys() == ["create-only-probe", "ready"], 120, lambda: f"the prefix is empty: {keys()}")
+
+
+@pytest.mark.long
+def test_kafkas_tools_see_both_tiers_of_a_directory(daemons, tmp_path):
+    node = daemons(FAST, options=["--tiered-storage", f"file://{tmp_path}"])
+    admin.create_topic(node.bootstrap, "orders", 1, **TIERED)
+    write_transactions(node.bootstrap, range(2))
+    wait_until_offloaded(node, 22)
+    for time, offset in [("earliest", 0), ("earliest-local", 22), ("latest-tiered", 21), ("earliest-pending-upload", 22)]:
+        command = ["java", "-cp", f"{levada.TOOLS}/kafka/libs/*", "org.apache.kafka.tools.GetOffsetShell",
+                   "--bootstrap-server", node.bootstrap, "--topic", "orders", "--time", time]
+        assert subprocess.run(command, capture_output=True, text=True, timeout=120, check=True).stdout.strip() == f"orders:0:{offset}"
