@@ -11,7 +11,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 /// Set to write the tables instead of comparing them.
 const WRITE: &str = "LEVADA_WRITE_README";
 
-fn sections() -> [(&'static str, Vec<Descriptor>); 11] {
+fn sections() -> [(&'static str, Vec<Descriptor>); 12] {
     [
         ("process", [page::METRICS, PAGE_METRICS, PROCESS_METRICS].concat()),
         ("requests", requests::METRICS.to_vec()),
