@@ -33,6 +33,9 @@ pub(crate) struct Change {
     /// Whether only a user's resynchronization may fix it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub needs_confirmation: bool,
+    /// Whether it affects few rows, so that a repair corrects a mirror's copies without sending all rows again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_sparse: bool,
     /// The relation that must have rows for the change to matter.
     #[serde(skip)]
     pub needs_rows_in: Option<u64>,
@@ -47,6 +50,7 @@ impl Change {
             text: text.into(),
             removes_rows: false,
             needs_confirmation: false,
+            is_sparse: false,
             needs_rows_in: None,
         }
     }
@@ -69,4 +73,33 @@ pub enum StreamEvent {
     SkippedTruncation,
     /// An update has changed a row's key.
     KeyUpdated,
+    /// Rows may have changed without events.
+    Unlogged(Unlogged),
+}
+
+/// A way in which a database changes rows without logging them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unlogged {
+    /// The action of a foreign key.
+    Cascade,
+    /// A statement that adds or removes rows in bulk, such as the exchange of a partition.
+    MovedRows,
+    /// A change that the log does not have in a readable form.
+    Skipped,
+}
+
+impl Unlogged {
+    pub(crate) fn change(self) -> Change {
+        let change = match self {
+            Self::Cascade => {
+                let text = "a foreign key may have deleted or updated rows";
+                Change { is_sparse: true, ..Change::new(Certainty::Possible, "cascade", text) }
+            }
+            Self::MovedRows => Change::new(Certainty::Likely, "moved", "an ALTER TABLE has added or removed rows"),
+            Self::Skipped => {
+                Change::new(Certainty::Likely, "skipped", "some of its changes could not be read from the log")
+            }
+        };
+        change.removing_rows()
+    }
 }

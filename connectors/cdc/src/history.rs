@@ -194,6 +194,10 @@ impl Histories {
                 false
             }
             StreamEvent::KeyUpdated => return false,
+            StreamEvent::Unlogged(cause) => {
+                history.add(cause.change(), now_ms);
+                false
+            }
         };
         self.unstored.insert(name.to_owned());
         is_announcement

@@ -12,6 +12,6 @@ pub mod mirror;
 #[cfg(test)]
 mod tests;
 
-pub use change::StreamEvent;
+pub use change::{StreamEvent, Unlogged};
 pub use history::{Continuity, Histories, Scan, TABLE_KEY};
 pub use identity::{Column, Table};

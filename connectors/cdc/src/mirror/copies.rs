@@ -7,7 +7,7 @@ use super::{Announced, Layout, Phase, ReadPoint, SeenTable, TableCopy};
 use crate::{
     change::{
         Certainty::{Certain, Notice, Possible},
-        Change,
+        Change, Unlogged,
     },
     history::{GONE, History},
 };
@@ -176,6 +176,23 @@ impl Copies {
                     copy.layout.key.clear();
                 }
             }
+        });
+    }
+
+    /// Like [`Self::announced`], for a stream whose own statements have numbered the columns.
+    pub fn numbered(&mut self, table_id: u64, layout: Layout) {
+        self.update(table_id, |copy| {
+            if copy.layout.is_continued_by(&layout) { copy.take_announced(layout) } else { copy.doubt() }
+        });
+    }
+
+    /// Notes that a table's rows may have changed without events. A table without a key is reloaded.
+    pub fn unlogged(&mut self, table_id: u64, cause: Unlogged, now_ms: i64) {
+        self.update(table_id, |copy| match copy.phase {
+            Phase::Following if !copy.layout.key.is_empty() => copy.history.add(cause.change(), now_ms),
+            Phase::Following => copy.doubt(),
+            Phase::Reloading => copy.is_limited = copy.is_after_gap,
+            _ => {}
         });
     }
 

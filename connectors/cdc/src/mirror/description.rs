@@ -41,8 +41,8 @@ pub struct ColumnDescription {
     /// The name of its field, if that had to be adjusted.
     #[serde(skip_serializing_if = "is_default")]
     pub field: Option<String>,
-    /// Its built-in type in the source's SQL, such as `numeric(10,2)[]`. A domain has its base type, and any other
-    /// user-defined type is `text`.
+    /// The built-in type of PostgreSQL that holds its values, such as `numeric(10,2)[]`. With `text`, the field's schema
+    /// decides.
     #[serde(rename = "type")]
     pub sql_type: String,
 }

@@ -73,6 +73,13 @@ impl Layout {
         self.key == other.key && self.key.iter().all(|number| type_in(self, *number) == type_in(other, *number))
     }
 
+    /// Whether events with the `later` layout can be applied to the rows that were written with this one. Without a key, a row
+    /// is found by all its values.
+    pub(super) fn is_continued_by(&self, later: &Self) -> bool {
+        let is_retyped = |new: &LayoutColumn| self.column(new.number).is_some_and(|old| old.kind() != new.kind());
+        self.has_key_of(later) && !(self.key.is_empty() && later.columns.iter().any(is_retyped))
+    }
+
     /// The layout of an announcement that lies between this layout and the catalog's `present` one, which a dropped table
     /// lacks. `None` if several histories are possible, or if the announced rows cannot be applied to the earlier ones.
     pub(super) fn at(&self, announced: &Announced, present: Option<&Self>) -> Option<Self> {
@@ -111,12 +118,7 @@ impl Layout {
         let layout = Self { columns, highest, dropped: dropped.collect(), ..self.clone() };
 
         let names: BTreeSet<_> = layout.columns.iter().map(|column| &column.name).collect();
-        // Without a key, a row is found by all its values.
-        let is_retyped = |new: &LayoutColumn| self.column(new.number).is_some_and(|old| old.kind() != new.kind());
-        let is_applicable = has_same_key
-            && self.has_key_of(present)
-            && self.has_key_of(&layout)
-            && !(self.key.is_empty() && layout.columns.iter().any(is_retyped));
+        let is_applicable = has_same_key && self.has_key_of(present) && self.is_continued_by(&layout);
         (is_applicable && names.len() == layout.columns.len()).then_some(layout)
     }
 

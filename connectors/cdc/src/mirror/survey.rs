@@ -3,14 +3,17 @@
 /// The tables in which a JDBC sink keeps its state.
 pub const JDBC_STATE_TABLES: [&str; 2] = ["connect_offsets", "levada_tables"];
 
-/// Identifies a PostgreSQL database, whatever address it is reached by.
+/// An SQL expression that distinguishes a MySQL or MariaDB server. MariaDB has no UUID.
+pub const MYSQL_INSTANCE: &str = "MD5(CONCAT_WS(':', @@hostname, @@port, @@datadir, @@server_id))";
+
+/// Identifies a database, whatever address it is reached by.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DatabaseIdentity {
     /// The system identifier, which standbys and restored backups share. It is `None` if the role may not read it.
     pub system: Option<String>,
-    /// When the server was started, to the microsecond.
+    /// What distinguishes the running server: when PostgreSQL was started, or the result of [`MYSQL_INSTANCE`].
     pub started: String,
-    /// The database's OID.
+    /// The database's OID in PostgreSQL, and its name in MySQL.
     pub database: String,
     /// Whether the server is a standby.
     pub is_standby: bool,

@@ -35,7 +35,9 @@ pub(super) fn assess(record: &TableRecord, own: &Review, sinks: &[KeyedSink]) ->
         sinks.iter().any(|sink| differs(&sink.review))
     };
     let is_unsent = |change: &&TableChange| {
-        change.at_ms > own.sent_ms && (change.certainty != Certainty::Possible || has_differed(change))
+        !change.is_sparse
+            && change.at_ms > own.sent_ms
+            && (change.certainty != Certainty::Possible || has_differed(change))
     };
     if !held.is_empty() {
         (report.causes, report.needs_confirmation) = (texts(&held), true);
@@ -67,12 +69,13 @@ fn assess_copies(
     steps: &mut Vec<Step>,
 ) -> bool {
     let (mut is_settled, mut named_since_ms) = (true, i64::MAX);
+    let is_repairable = |change: &TableChange| change.is_sparse || change.at_ms <= sent_ms;
     for (index, KeyedSink { name, is_direct, compares, review }) in sinks.iter().enumerate() {
-        let pending = || open.iter().map(|change| change.at_ms).filter(|at_ms| *at_ms > review.settled_ms);
-        let Some((first_ms, last_ms)) = pending().min().zip(pending().max()) else { continue };
+        let pending = || open.iter().filter(|change| change.at_ms > review.settled_ms);
+        let Some(last_ms) = pending().map(|change| change.at_ms).max() else { continue };
         let undecided = since(review.undecided.as_ref(), last_ms);
         let can_compare = *compares && !undecided.is_some_and(|undecided| undecided.is_final);
-        let needs_repair = first_ms <= sent_ms;
+        let needs_repair = pending().any(|change| is_repairable(change));
         if !(can_compare || (needs_repair && *is_direct)) {
             continue;
         }
@@ -95,7 +98,7 @@ fn assess_copies(
             report.remarks.push(format!("the copy in sink {name} is being repaired{}", attempt.unwrap_or_default()));
         }
     }
-    let is_named = |change: &&&TableChange| change.at_ms > named_since_ms && change.at_ms <= sent_ms;
+    let is_named = |change: &&&TableChange| change.at_ms > named_since_ms && is_repairable(change);
     report.causes = open.iter().filter(is_named).map(|change| change.text.clone()).collect();
     report.is_automatic = !report.causes.is_empty() && report.outdated_sinks.is_empty();
     is_settled
@@ -111,8 +114,9 @@ mod tests {
     use Certainty::{Likely, Possible};
 
     fn record(certainty: Certainty, needs_confirmation: bool) -> TableRecord {
+        let text = "it moved".to_owned();
         let change =
-            TableChange { certainty, at_ms: 10, text: "it moved".to_owned(), removes_rows: false, needs_confirmation };
+            TableChange { certainty, at_ms: 10, text, removes_rows: false, needs_confirmation, is_sparse: false };
         TableRecord { table: "public.a".to_owned(), changes: vec![change], ..TableRecord::default() }
     }
 
@@ -168,6 +172,15 @@ mod tests {
         assert_eq!(outcome(&possible, &none(), &sink(none())), "- [Compare(0)]");
         assert_eq!(outcome(&possible, &none(), &differed), "f [Send]");
         assert_eq!(outcome(&possible, &Review { sent_ms: 10, ..none() }, &differed), "f [Repair(0)]");
+    }
+
+    #[test]
+    fn a_sparse_change_is_repaired_without_sending_the_rows() {
+        let (none, mut cascade) = (Review::default, record(Possible, false));
+        cascade.changes[0].is_sparse = true;
+        assert_eq!(outcome(&cascade, &none(), &sink(none())), "f [Repair(0)]");
+        assert_eq!(outcome(&cascade, &none(), &sink(Review { differed_ms: 11, ..none() })), "f [Repair(0)]");
+        assert_eq!(outcome(&cascade, &none(), &sink(Review { settled_ms: 11, ..none() })), "- [] settled");
     }
 
     #[test]

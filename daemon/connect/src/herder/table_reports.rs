@@ -181,6 +181,7 @@ mod tests {
             text: "it moved".to_owned(),
             removes_rows: false,
             needs_confirmation: false,
+            is_sparse: false,
         };
         TableRecord { table: "public.a b".to_owned(), changes: vec![change], ..TableRecord::default() }
     }

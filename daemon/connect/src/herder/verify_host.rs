@@ -49,7 +49,7 @@ fn unusable(error: impl std::fmt::Display) -> ConnectorError {
 impl Connector {
     fn not_verifiable(&self) -> ConnectorError {
         unusable(format!(
-            "connector {} ({}) does not support verification in its placement. The built-in PostgreSQL CDC source and the built-in \
+            "connector {} ({}) does not support verification in its placement. The built-in CDC sources and the built-in \
              JDBC and Iceberg sinks do, with plugin.placement=static",
             self.name, self.plugin.info.class
         ))

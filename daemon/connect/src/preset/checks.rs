@@ -26,7 +26,7 @@ pub(crate) fn errors(plugin: &Plugin, stored: &Config, config: &Config) -> Vec<K
     if plugin.info.config_def.key(KEY).is_none() {
         return vec![invalid(
             KEY,
-            "only the PostgreSQL CDC source and the JDBC and Iceberg sinks have it; remove the key",
+            "only the built-in CDC sources and the JDBC and Iceberg sinks have it; remove the key",
         )];
     }
     let mut errors = Vec::new();

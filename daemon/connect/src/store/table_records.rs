@@ -38,6 +38,9 @@ pub(crate) struct TableChange {
     /// Whether the source holds the table until a user resynchronizes it.
     #[serde(default)]
     pub needs_confirmation: bool,
+    /// Whether it affects few rows, so that a mirror repairs its copies without sending all rows again.
+    #[serde(default)]
+    pub is_sparse: bool,
 }
 
 /// What a source's offset says about one table.

@@ -12,11 +12,6 @@ use std::{
     sync::Arc,
 };
 
-/// How the ids of the signals of `levada resync` begin.
-const RESYNC_PREFIX: &str = "levada-resync-";
-/// The skipped tables that an offset names: as many as one resynchronization may request (invariant 9).
-const MAX_UNREAD: usize = 1000;
-
 /// The WAL position, and the state of each table.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
@@ -92,13 +87,7 @@ impl Ledger {
 
     /// Notes that a signal's tables were requested. Returns false if it repeats the signal of the latest resynchronization.
     pub(crate) fn accept_request(&mut self, id: &str) -> bool {
-        if self.resync.as_ref().is_some_and(|resync| resync.id == id) {
-            return false;
-        }
-        if id.starts_with(RESYNC_PREFIX) && id.len() <= 2 * RESYNC_PREFIX.len() + 16 {
-            self.resync = Some(Resync { id: id.to_owned(), unread: Vec::new() });
-        }
-        true
+        Resync::accept(&mut self.resync, id)
     }
 
     /// Withdraws the confirmation of a signal that could not be executed.
@@ -108,11 +97,8 @@ impl Ledger {
 
     /// Notes that an incremental snapshot has skipped a table.
     pub(crate) fn note_unread(&mut self, table: String) {
-        if let Some(Resync { unread, .. }) = &mut self.resync
-            && unread.len() < MAX_UNREAD
-            && !unread.contains(&table)
-        {
-            unread.push(table);
+        if let Some(resync) = &mut self.resync {
+            resync.note_unread(table);
         }
     }
 

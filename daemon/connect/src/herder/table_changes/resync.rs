@@ -223,9 +223,7 @@ impl HerderHandle {
         let mut captured: BTreeMap<_, _> = records.map(|record| (record.table.clone(), record)).collect();
         let invalid = |text: String| HerderError::BadRequest(format!("Connector {source} {text}"));
         if captured.is_empty() {
-            return Err(invalid(
-                "has stored no tables. Only the built-in PostgreSQL CDC source does, once it streams".to_owned(),
-            ));
+            return Err(invalid("has stored no tables. Only the built-in CDC sources do, once they stream".to_owned()));
         }
         if wanted.len() > MAX_TABLES {
             return Err(invalid(format!("can resynchronize at most {MAX_TABLES} tables at a time")));
