@@ -1261,7 +1261,7 @@ paths:
           content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Mirror"}}}}
     post:
       operationId: createMirror
-      summary: Check a PostgreSQL database and a target, and create the two connectors that mirror it
+      summary: Check a PostgreSQL, MySQL or MariaDB database and a target, and create the two connectors that mirror it
       description: Repeating a request changes nothing. After an error, neither connector exists.
       requestBody:
         required: true
@@ -1271,7 +1271,7 @@ paths:
               type: object
               required: [source, target]
               properties:
-                source: {type: string, examples: ["postgres://app@db/shop"]}
+                source: {type: string, examples: ["postgres://app@db/shop", "mysql://app@db/shop"]}
                 target: {type: string, examples: ["mysql://copy@my/shop", "sqlite:/srv/shop.db", "iceberg:s3://lake/shop"]}
                 name: {type: [string, "null"], description: The source's database without it}
                 tables: {type: [string, "null"], description: "The source's table.include.list; all tables without it"}
@@ -2011,7 +2011,7 @@ components:
         causes: {type: array, items: {type: string}}
         phase: {type: string, description: What the source is doing, examples: [snapshot, streaming]}
         lag: {type: [integer, "null"], description: The records that the sink has yet to write}
-        slot_bytes: {type: [integer, "null"], description: The WAL that the slot retains; null unless the source runs}
+        slot_bytes: {type: [integer, "null"], description: The WAL that the slot retains; null unless a PostgreSQL source runs}
         verification:
           type: [object, "null"]
           properties:

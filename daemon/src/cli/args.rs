@@ -46,7 +46,7 @@ pub(super) struct Cli {
 pub(super) enum Command {
     /// Run the node until SIGTERM or SIGINT
     Serve(ServeArgs),
-    /// Copy a PostgreSQL database to another database or to Iceberg, and keep the copy equal
+    /// Copy a PostgreSQL, MySQL or MariaDB database to another database or to Iceberg, and keep the copy equal
     Mirror(Box<super::mirror::MirrorArgs>),
     /// Manage connectors, and keep them in files
     #[command(alias = "connector")]

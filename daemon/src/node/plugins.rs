@@ -140,7 +140,8 @@ pub(super) fn mirrors() -> Mirrors {
     let mirrors = Mirrors::new(levada_rest::router);
     #[cfg(feature = "postgres")]
     let mirrors = mirrors
-        .with_source(levada_connector_postgres::survey_source, levada_connector_postgres::release_source)
+        .with_source(levada_rest::mirrors::SourceKind::Postgres, levada_connector_postgres::survey_source)
+        .with_release(levada_connector_postgres::release_source)
         .with_target(TargetKind::Postgres, levada_connector_postgres::survey_target);
     #[cfg(feature = "sql")]
     let mirrors = mirrors.with_target(TargetKind::Sql, levada_connector_sql::survey_target);

@@ -8,10 +8,12 @@ use crate::{
 };
 use levada_connector_api::{self as api, Config};
 use levada_connector_kit::{
-    debezium::mirror::survey::{JDBC_STATE_TABLES, SourceTable, TargetSurvey, TargetTable},
+    debezium::mirror::survey::{
+        DatabaseIdentity, JDBC_STATE_TABLES, MYSQL_INSTANCE, SourceTable, TargetSurvey, TargetTable,
+    },
     jdbc::{
-        Backend, CHECK_TIMEOUT, run_check,
-        sink::{Dialect, check::Checks, database::Database, route::mirrored_name},
+        CHECK_TIMEOUT, run_check,
+        sink::{Dialect, Settings, check::Checks, database::Database, route::target_name},
     },
 };
 
@@ -22,7 +24,7 @@ pub fn survey_target(config: &Config, tables: &[SourceTable]) -> api::Result<Tar
     let target = Target::new(Dialect::Debezium, config)?;
     let survey = run_check(async {
         let mut connection = target.connect_for_check().await?;
-        let survey = describe(target.settings.url.backend, connection.as_mut(), tables).await;
+        let survey = describe(&target.settings, connection.as_mut(), tables).await;
         if let Some(connection) = connection {
             connection.close().await;
         }
@@ -33,19 +35,25 @@ pub fn survey_target(config: &Config, tables: &[SourceTable]) -> api::Result<Tar
 
 /// `connection` is `None` for an SQLite file that does not exist yet.
 async fn describe(
-    backend: Backend,
+    settings: &Settings,
     mut connection: Option<&mut Connection>,
     tables: &[SourceTable],
 ) -> Result<TargetSurvey> {
     let reserved = JDBC_STATE_TABLES.map(str::to_owned).into();
     let mut survey = TargetSurvey { reserved, ignores_case: true, ..TargetSurvey::default() };
     if let Some(connection) = connection.as_deref_mut().filter(|connection| !connection.is_sqlite()) {
-        let settings = connection.rows(ACTION, "SELECT @@lower_case_table_names").await?;
-        survey.ignores_case = settings.first().is_some_and(|row| row.text(0) != "0");
+        let server =
+            connection.rows(ACTION, format!("SELECT @@lower_case_table_names, {MYSQL_INSTANCE}, DATABASE()")).await?;
+        survey.ignores_case = server.first().is_some_and(|row| row.text(0) != "0");
+        survey.identity = server.first().map(|row| DatabaseIdentity {
+            started: row.text(1),
+            database: row.text(2),
+            ..DatabaseIdentity::default()
+        });
         survey.obstacles.extend(missing_privileges(connection).await?);
     }
     for SourceTable { schema, name, .. } in tables {
-        let name = mirrored_name(backend, schema, name);
+        let name = target_name(settings, "", schema, name).map_err(Error::Record)?;
         let mut has_rows = false;
         if let Some(connection) = connection.as_deref_mut().filter(|_| survey.obstacles.is_empty())
             && let Some(table) = catalog::load(connection, &name, crate::error::URL_KEY).await?

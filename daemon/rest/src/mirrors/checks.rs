@@ -2,6 +2,7 @@
 
 use super::{
     definition::{Definition, TABLES_KEY, differing_keys, has_preset},
+    endpoint::SourceKind,
     name::MirrorName,
 };
 use crate::{
@@ -17,8 +18,8 @@ type Result<T, E = RestError> = std::result::Result<T, E>;
 
 const SOURCE: &str = "source";
 const TARGET: &str = "target";
-/// How the PostgreSQL client says that it has no password to send.
-const NO_PASSWORD: &str = "password missing";
+/// How the PostgreSQL client says that it has no password to send, and how MySQL says that it got none.
+const NO_PASSWORD: [&str; 2] = ["password missing", "(using password: NO)"];
 /// The tables that a message names.
 const NAMED_TABLES: usize = 20;
 
@@ -33,19 +34,24 @@ pub(super) fn planned(table: &SourceTable) -> PlannedTable {
 
 /// Runs all checks, and changes nothing.
 pub(super) async fn examine(rest: &RestState, definition: &Definition) -> Result<MirrorPlan> {
-    let (survey_source, survey_target) = (rest.mirrors.source()?.0, rest.mirrors.target(definition.kind)?);
+    let kind = SourceKind::of(&definition.source);
+    let (survey_source, survey_target) = (rest.mirrors.source(kind)?, rest.mirrors.target(definition.kind)?);
     let (name, mut plan) = (&definition.name, definition.plan());
     let (source_name, sink_name) = (name.source(), name.sink());
     plan.findings = conflicts(rest, definition);
     let source = rest.herder.inspect(&definition.source, survey_source).await;
     plan.tables = source.iter().flat_map(|source| &source.tables).map(planned).collect();
-    // A creation or removal that was interrupted leaves a sink alone, or a stopped source without a slot.
-    let (view, has_no_slot) = (rest.herder.view(), source.as_ref().is_ok_and(|source| source.slot_bytes.is_none()));
+    // A creation or removal that was interrupted leaves a sink alone, or a stopped source without a position.
+    let has_no_position = match kind {
+        SourceKind::Postgres => source.as_ref().is_ok_and(|source| source.slot_bytes.is_none()),
+        SourceKind::MySql => rest.herder.offsets(&source_name).await.is_ok_and(|offsets| offsets.is_empty()),
+    };
+    let view = rest.herder.view();
     let is_stopped = view.target_state(&source_name) == Some(levada_connect::store::TargetState::Stopped);
     if !plan.findings.is_empty() {
         return Ok(plan);
     }
-    if view.contains(&source_name) && !(is_stopped && has_no_slot) {
+    if view.contains(&source_name) && !(is_stopped && has_no_position) {
         plan.exists = view.contains(&sink_name);
         let text =
             format!("connector {source_name} exists without its sink; first run `levada mirror --remove {name}`");
@@ -82,8 +88,8 @@ pub(super) async fn examine(rest: &RestState, definition: &Definition) -> Result
         }
     }
     plan.findings = [of_source, of_sink, topic_errors(rest, name).await?].concat();
-    for MirrorFinding { side, message, .. } in plan.findings.iter_mut().filter(|one| one.message.ends_with(NO_PASSWORD))
-    {
+    let lacks_password = |one: &&mut MirrorFinding| NO_PASSWORD.iter().any(|text| one.message.contains(text));
+    for MirrorFinding { side, message, .. } in plan.findings.iter_mut().filter(lacks_password) {
         *message = format!(
             "the server asks for a password; give it in the URL, in LEVADA_{}_PASSWORD, or with --{side}-password-file",
             side.to_ascii_uppercase()
@@ -166,7 +172,14 @@ fn source_errors(definition: &Definition, source: &SourceSurvey) -> Vec<MirrorFi
     }
     if source.tables.is_empty() {
         let text = if definition.source.contains_key(TABLES_KEY) {
-            "no table is selected; a pattern must match the whole of schema.table, as 'public\\.(orders|items)' does"
+            match SourceKind::of(&definition.source) {
+                SourceKind::Postgres => {
+                    "no table is selected; a pattern must match the whole of schema.table, as 'public\\.(orders|items)' does"
+                }
+                SourceKind::MySql => {
+                    "no table is selected; a pattern must match the whole of database.table, as 'shop\\.(orders|items)' does"
+                }
+            }
         } else {
             "the database has no table; name another database, or create a table first"
         };

@@ -1,7 +1,7 @@
 //! The two configurations of a mirror. Pure.
 
 use super::{
-    endpoint::{self, TargetKind},
+    endpoint::{self, SourceKind, TargetKind},
     name::MirrorName,
     url::{InvalidMirror, Parser},
 };
@@ -38,20 +38,26 @@ impl Definition {
             endpoint::target(parser("target"), &request.target, given(request.target_password.as_ref()))?;
         let name = match &request.name {
             Some(name) => MirrorName::new(name)?,
-            None => MirrorName::of_database(source.get("database.dbname").map_or("", String::as_str))?,
+            None => MirrorName::of_database(&endpoint::database(&source))?,
         };
         if request.tables.as_deref().is_some_and(|tables| tables.trim().is_empty()) {
             return Err(InvalidMirror::new("tables", "it is empty; omit it to select all tables"));
         }
+        let is_postgres = SourceKind::of(&source) == SourceKind::Postgres;
         let own = [
             ("topic.prefix", Some(name.topic_prefix())),
-            ("slot.name", Some(name.slot())),
-            ("publication.name", Some(name.slot())),
+            ("slot.name", is_postgres.then(|| name.slot())),
+            ("publication.name", is_postgres.then(|| name.slot())),
+            ("database.server.id", (!is_postgres).then(|| server_id(&name, &endpoint::address(&sink)).to_string())),
             (TABLES_KEY, request.tables.clone()),
             (ADOPT_KEY, request.adopt.then(|| "true".to_owned())),
         ];
         source.extend(own.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
         sink.insert("topics.regex".to_owned(), format!("{}\\..+", name.topic_prefix()));
+        if !is_postgres && kind == TargetKind::Sql {
+            // The target's database stands for the source's.
+            sink.insert("collection.name.format".to_owned(), "${source.table}".to_owned());
+        }
         if request.adopt {
             let key = if kind == TargetKind::Iceberg { TAKEOVER_KEY } else { ADOPT_TABLES_KEY };
             sink.insert(key.to_owned(), "true".to_owned());
@@ -85,6 +91,14 @@ impl Definition {
     }
 }
 
+/// The id under which a mirror replicates from MySQL. It has to be unique among the server's replicas and the same in every
+/// run of the command, so it is the FNV-1a hash of the name and the target, above the ids that people choose.
+fn server_id(name: &MirrorName, target: &str) -> u32 {
+    let text = format!("{name} {target}");
+    let hash = text.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+    (hash >> 2) | (1 << 30)
+}
+
 /// A placeholder such as `${env:LEVADA_SOURCE_PASSWORD}`.
 fn placeholder(side: &str, key: &str) -> String {
     let key =
@@ -98,7 +112,7 @@ pub(super) fn differing_keys(wanted: &Config, stored: &Config) -> Vec<String> {
     let is_placeholder =
         |key: &str| stored.get(key).is_some_and(|value| endpoint::is_secret(key) && !is_literal(value));
     let differs = |key: &&str| {
-        ![ADOPT_KEY, TAKEOVER_KEY, ADOPT_TABLES_KEY].contains(key)
+        ![ADOPT_KEY, TAKEOVER_KEY, ADOPT_TABLES_KEY, "database.server.id"].contains(key)
             && !is_placeholder(key)
             && wanted.get(*key) != stored.get(*key)
     };

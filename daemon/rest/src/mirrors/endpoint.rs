@@ -7,7 +7,12 @@ use super::url::{
 use levada_connector_api::Config;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-const CDC_SOURCE: &str = "io.debezium.connector.postgresql.PostgresConnector";
+const POSTGRES_SOURCE: &str = "io.debezium.connector.postgresql.PostgresConnector";
+/// Debezium's names for these may stand for its jars.
+const MYSQL_SOURCE: &str = "levada.MySqlSource";
+const MARIADB_SOURCE: &str = "levada.MariaDbSource";
+/// The key with the pattern of a MySQL source's database.
+const DATABASES: &str = "database.include.list";
 const JDBC_SINK: &str = "io.debezium.connector.jdbc.JdbcSinkConnector";
 const ICEBERG_SINK: &str = "org.apache.iceberg.connect.IcebergSinkConnector";
 const CATALOG: &str = "iceberg.catalog.";
@@ -30,6 +35,14 @@ const MYSQL: &[Parameter] = &[
     (&["sslrootcert", "ssl-ca"], File),
     (&["sslcert", "ssl-cert"], File),
     (&["sslkey", "ssl-key"], File),
+    (&["user"], Text),
+    (&["password"], Text),
+];
+/// The source reads a client's certificate and its key from one file.
+const MYSQL_CDC: &[Parameter] = &[
+    (&["ssl-mode", "sslMode", "sslmode"], Text),
+    (&["ssl-ca", "sslrootcert"], File),
+    (&["ssl-cert", "sslcert"], File),
     (&["user"], Text),
     (&["password"], Text),
 ];
@@ -60,6 +73,35 @@ const REST_CATALOG: &[Parameter] = &[
     (&["ssl.keystore.location"], File),
     (&["ssl.keystore.password"], Text),
 ];
+
+/// The connector that reads a source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SourceKind {
+    /// The CDC source for PostgreSQL.
+    Postgres,
+    /// The CDC source for MySQL and MariaDB.
+    MySql,
+}
+
+impl SourceKind {
+    pub(super) fn of(config: &Config) -> Self {
+        if mysql_scheme(config).is_some() { Self::MySql } else { Self::Postgres }
+    }
+}
+
+/// The URL scheme of a MySQL or MariaDB source, under any of its class names.
+fn mysql_scheme(config: &Config) -> Option<&'static str> {
+    let class = config.get("connector.class")?.to_ascii_lowercase();
+    ["mysql", "mariadb"].into_iter().find(|scheme| class.contains(scheme))
+}
+
+/// The name of a source's database.
+pub(super) fn database(config: &Config) -> String {
+    match config.get("database.dbname").filter(|_| SourceKind::of(config) == SourceKind::Postgres) {
+        Some(name) => name.trim().to_owned(),
+        None => config.get(DATABASES).map(|pattern| pattern.trim().replace('\\', "")).unwrap_or_default(),
+    }
+}
 
 /// The connector that writes a target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,13 +160,20 @@ fn server(parser: Parser<'_>, text: &str, known: &[Parameter], password: Option<
 
 /// The keys of the CDC source that a URL describes. `password` applies if the URL has none.
 pub(super) fn source(parser: Parser<'_>, text: &str, password: Option<&str>) -> Result<Config> {
-    let text = after(text.trim(), &["postgres://", "postgresql://"])
-        .ok_or_else(|| parser.invalid("write postgres://USER@HOST:PORT/DATABASE"))?;
+    let text = text.trim();
+    for (scheme, class) in [("mysql://", MYSQL_SOURCE), ("mariadb://", MARIADB_SOURCE)] {
+        if let Some(rest) = text.strip_prefix(scheme) {
+            return mysql_source(parser, class, server(parser, rest, MYSQL_CDC, password)?);
+        }
+    }
+    let text = after(text, &["postgres://", "postgresql://"]).ok_or_else(|| {
+        parser.invalid("write postgres://USER@HOST:PORT/DATABASE, or the same with mysql:// or mariadb://")
+    })?;
     let url = server(parser, text, POSTGRES, password)?;
     // The key takes a list of hosts with their ports.
     let (host, port) = if url.hosts.contains([',', '[']) { (&*url.hosts, None) } else { split_port(&url.hosts) };
     let mut config = keys(
-        CDC_SOURCE,
+        POSTGRES_SOURCE,
         [
             ("database.hostname", Some(host.to_owned())),
             ("database.port", port.map(str::to_owned)),
@@ -135,6 +184,32 @@ pub(super) fn source(parser: Parser<'_>, text: &str, password: Option<&str>) -> 
     );
     config.extend(url.parameters.into_iter().map(|(name, value)| (format!("database.{name}"), value)));
     Ok(config)
+}
+
+fn mysql_source(parser: Parser<'_>, class: &str, mut url: Url) -> Result<Config> {
+    if url.hosts.contains([',', '/']) {
+        return Err(parser.invalid("name one host, and no Unix socket"));
+    }
+    // As in MySQL's client, TLS is used if the server offers it, and naming a CA asks for verification.
+    let mode =
+        url.take("ssl-mode").unwrap_or_else(|| if url.has("ssl-ca") { "verify_ca" } else { "preferred" }.to_owned());
+    let (roots, certificate) = (url.take("ssl-ca"), url.take("ssl-cert"));
+    let (host, port) = split_port(&url.hosts);
+    let literal =
+        |c: char| (c.is_ascii() && !c.is_ascii_alphanumeric() && c != '_').then_some('\\').into_iter().chain([c]);
+    Ok(keys(
+        class,
+        [
+            ("database.hostname", Some(host.to_owned())),
+            ("database.port", port.map(str::to_owned)),
+            (DATABASES, Some(url.path.chars().flat_map(literal).collect())),
+            ("database.user", url.user),
+            ("database.password", url.password),
+            ("database.ssl.mode", Some(mode.to_ascii_lowercase())),
+            ("database.ssl.truststore", roots),
+            ("database.ssl.keystore", certificate),
+        ],
+    ))
 }
 
 /// The keys of the sink that a URL describes. `password` applies if the URL has none.
@@ -256,7 +331,7 @@ pub(super) fn address(config: &Config) -> String {
     let get = |key: &str| config.get(key).map(|value| value.trim());
     if let Some(host) = get("database.hostname") {
         let port = get("database.port").map(|port| format!(":{port}")).unwrap_or_default();
-        return format!("postgres://{host}{port}/{}", get("database.dbname").unwrap_or_default());
+        return format!("{}://{host}{port}/{}", mysql_scheme(config).unwrap_or("postgres"), database(config));
     }
     let bare = |url: &str| {
         let (scheme, rest) = url.split_once("://").map_or(("", url), |(scheme, rest)| (scheme, rest));

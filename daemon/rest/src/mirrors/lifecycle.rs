@@ -4,6 +4,7 @@ use super::{
     api::Api,
     checks,
     definition::{Definition, has_preset},
+    endpoint::SourceKind,
     name::MirrorName,
 };
 use crate::{RestState, error::RestError, v1::MirrorRemoval};
@@ -81,10 +82,11 @@ pub(super) async fn remove(rest: &RestState, api: &Api, name: &MirrorName) -> Re
         api.change(Method::PUT, &format!("/connectors/{connector}/stop"), None).await?;
     }
     let mut leftovers = match &source {
+        Some(config) if SourceKind::of(config) == SourceKind::MySql => Vec::new(),
         Some(config) => release(rest, name, config).await?,
         None => vec![format!(
-            "connector {} was already deleted, so its database is not known. If they still exist there, run: SELECT \
-             pg_drop_replication_slot('{slot}'); DROP PUBLICATION {slot};",
+            "connector {} was already deleted, so its database is not known. If it is PostgreSQL and they still exist there, run: \
+             SELECT pg_drop_replication_slot('{slot}'); DROP PUBLICATION {slot};",
             name.source(),
             slot = name.slot()
         )],
@@ -112,7 +114,7 @@ pub(super) async fn remove(rest: &RestState, api: &Api, name: &MirrorName) -> Re
 
 /// Drops the slot, and the publication if it is the mirror's own.
 async fn release(rest: &RestState, name: &MirrorName, config: &Config) -> Result<Vec<String>> {
-    let (release, view, own) = (rest.mirrors.source()?.1, rest.herder.view(), name.slot());
+    let (release, view, own) = (rest.mirrors.release()?, rest.herder.view(), name.slot());
     let publishes =
         |connector: &str| view.setting(connector, "publication.name").is_some_and(|name| name.trim() == own);
     let is_beside = |other: &str| view.setting(other, "database.dbname").as_ref() == config.get("database.dbname");

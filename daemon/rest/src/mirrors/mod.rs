@@ -21,6 +21,6 @@ mod url;
 
 pub use databases::Mirrors;
 pub use definition::Definition;
-pub use endpoint::TargetKind;
+pub use endpoint::{SourceKind, TargetKind};
 pub use name::MirrorName;
 pub use url::InvalidMirror;

@@ -1,6 +1,9 @@
 //! The handlers of `/v1/mirrors`.
 
-use super::{api::Api, checks, definition::Definition, lifecycle, name::MirrorName, status, url::InvalidMirror};
+use super::{
+    api::Api, checks, definition::Definition, endpoint::SourceKind, lifecycle, name::MirrorName, status,
+    url::InvalidMirror,
+};
 use crate::{
     RestState, body,
     error::RestError,
@@ -88,7 +91,7 @@ pub(crate) async fn get(State(rest): State<RestState>, params: Params, headers: 
 pub(crate) async fn source(State(rest): State<RestState>, params: Params) -> Result<Json<MirrorSource>> {
     let name = name(&params)?;
     let config = lifecycle::stored(&rest, &name)?.0.ok_or_else(|| crate::connectors::not_found(&name.source()))?;
-    let survey = rest.herder.inspect(&config, rest.mirrors.source()?.0).await?;
+    let survey = rest.herder.inspect(&config, rest.mirrors.source(SourceKind::of(&config))?).await?;
     Ok(Json(MirrorSource {
         slot_bytes: survey.slot_bytes,
         tables: survey.tables.iter().map(checks::planned).collect(),

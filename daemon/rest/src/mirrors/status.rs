@@ -1,6 +1,11 @@
 //! Describes a mirror and its tables, from what its connectors report.
 
-use super::{api::Api, endpoint, lifecycle, name::MirrorName};
+use super::{
+    api::Api,
+    endpoint::{self, SourceKind},
+    lifecycle,
+    name::MirrorName,
+};
 use crate::{
     RestState,
     error::RestError,
@@ -27,6 +32,8 @@ const SLOT_GAUGE: &str = "postgres_slot_retained_bytes";
 #[derive(Default)]
 pub(super) struct Reports {
     pub is_running: bool,
+    /// Whether the first part of a table's name is the source's only database.
+    pub is_one_database: bool,
     pub offsets: Offsets,
     pub progress: Progress,
     pub changes: Vec<ChangedTable>,
@@ -54,6 +61,7 @@ pub(super) async fn describe(rest: &RestState, api: &Api, name: &MirrorName) -> 
     let verdicts = verification.iter().flat_map(|report| &report.tables);
     let reports = Reports {
         is_running: worst >= NOT_RUNNING,
+        is_one_database: source_config.as_ref().is_some_and(|config| SourceKind::of(config) == SourceKind::MySql),
         offsets,
         progress: progress
             .and_then(|body| body["tasks"][0]["progress"].as_object().map(Progress::from_json))
@@ -103,8 +111,9 @@ fn mentions(message: &str, name: &str) -> bool {
 }
 
 /// The names that a target can give the copy of a table.
-fn target_names(table: &str) -> [String; 2] {
-    [table.to_owned(), table.strip_prefix("public.").map_or_else(|| table.replacen('.', "_", 1), str::to_owned)]
+fn target_names(table: &str, is_one_database: bool) -> [String; 2] {
+    let bare = table.split_once('.').filter(|(schema, _)| *schema == "public" || is_one_database);
+    [table.to_owned(), bare.map_or_else(|| table.replacen('.', "_", 1), |(_, name)| name.to_owned())]
 }
 
 pub(super) fn tables(reports: &Reports) -> Vec<MirrorTable> {
@@ -118,7 +127,10 @@ pub(super) fn tables(reports: &Reports) -> Vec<MirrorTable> {
     }
     let describe = |(table, copy): (&&str, &TableCopy)| {
         let topic = Some(copy.topic()).filter(|topic| !topic.is_empty());
-        let (names, change) = (target_names(table), reports.changes.iter().find(|change| change.table == *table));
+        let (names, change) = (
+            target_names(table, reports.is_one_database),
+            reports.changes.iter().find(|change| change.table == *table),
+        );
         let is_about = |cause: &&String| {
             topic.is_some_and(|topic| mentions(cause, topic))
                 || names.iter().any(|name| mentions(cause, &format!("table {name}")))

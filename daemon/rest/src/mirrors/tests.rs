@@ -40,6 +40,22 @@ fn a_source_url_becomes_keys() {
 }
 
 #[test]
+fn a_mysql_url_selects_one_database() {
+    let mirror = define("mariadb://app:secret@db:3307/my.shop?ssl-ca=ca.pem", "sqlite:a.db");
+    let expected = json!({
+        "connector.class": "levada.MariaDbSource", "preset": "mirror", "database.hostname": "db", "database.port": "3307",
+        "database.include.list": "my\\.shop", "database.user": "app", "database.password": "secret",
+        "database.ssl.mode": "verify_ca", "database.ssl.truststore": "/home/me/ca.pem", "topic.prefix": "mirror-my_shop",
+        "database.server.id": mirror.source["database.server.id"],
+    });
+    assert_eq!(json!(mirror.source), expected);
+    assert_eq!(mirror.plan().source, "mariadb://db:3307/my.shop");
+    assert_eq!(mirror.sink["collection.name.format"], "${source.table}");
+    let id = |target| define("mysql://app@db/shop", target).source["database.server.id"].parse::<i32>().unwrap();
+    assert!(id("sqlite:a.db") == id("sqlite:a.db") && id("sqlite:a.db") != id("sqlite:b.db"));
+}
+
+#[test]
 fn a_target_url_becomes_keys() {
     for (url, key, value) in [
         ("postgres://u@h/a%26b?sslkey=k+1", "connection.url", "jdbc:postgresql://h/a%26b?sslkey=/home/me/k%2B1"),

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct MirrorRequest {
-    /// The `postgres://` URL of the source.
+    /// The `postgres://`, `mysql://` or `mariadb://` URL of the source.
     pub source: String,
     /// The URL of the target.
     pub target: String,

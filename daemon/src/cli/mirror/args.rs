@@ -15,12 +15,13 @@ use std::path::{Path, PathBuf};
   levada mirror postgres://app@db/shop --to sqlite:shop.db --wait
   levada mirror postgres://app@db/shop --to 'mysql://copy@my/shop?sslMode=VERIFY_IDENTITY' --tables 'public\.(orders|items)'
   levada mirror postgres://app@db/shop --to iceberg:s3://lake/shop --name lake --print
+  levada mirror mysql://app@db/shop --to postgres://copy@pg/shop
   levada mirror --remove shop
 
 A password that a URL lacks comes from its file, from LEVADA_SOURCE_PASSWORD or LEVADA_TARGET_PASSWORD, or from PGPASSWORD or MYSQL_PWD.
 The exit code is 2 if a check fails. With --wait it is 0 if all tables are equal, 4 if rows differ, and 1 otherwise.")]
 pub(in crate::cli) struct MirrorArgs {
-    /// Database to copy: `postgres://USER@HOST:PORT/DATABASE`
+    /// Database to copy: `postgres://USER@HOST:PORT/DATABASE`, `mysql://...` or `mariadb://...`
     #[arg(required_unless_present = "remove")]
     pub source: Option<String>,
     /// Takes a misplaced URL, which clap's own error would print with its password.
@@ -32,7 +33,7 @@ pub(in crate::cli) struct MirrorArgs {
     /// Name of the mirror; its connectors are NAME-source and NAME-sink [default: the source's database]
     #[arg(long)]
     pub name: Option<String>,
-    /// Regular expression that matches the whole of schema.table; repeatable [default: all tables, including future ones]
+    /// Regular expression that matches the whole of schema.table, or database.table in MySQL; repeatable [default: all tables, including future ones]
     #[arg(long, value_name = "REGEX")]
     pub tables: Vec<String>,
     /// Accept target tables that already have rows, and replace these rows with the source's

@@ -29,7 +29,7 @@ impl Translation {
     pub(super) fn of(settings: &Settings, topic: &str, row: &Schema) -> Result<Option<Self>, String> {
         let Some(source) = Description::of(row) else { return Ok(None) };
         let source = source.map_err(|error| format!("the table's description in the record is invalid: {error}"))?;
-        let table = target_name(settings, topic, &source)?;
+        let table = target_name(settings, topic, &source.schema, &source.name)?;
         let (mut columns, mut fields) = (Vec::new(), Vec::new());
         for (at, field) in row.fields.iter().enumerate() {
             let column = source.column_of(&field.name);
@@ -121,22 +121,23 @@ fn typed(settings: &Settings, schema: &Arc<Schema>, column: Option<&ColumnDescri
     Arc::new(schema)
 }
 
-fn target_name(settings: &Settings, topic: &str, source: &Description) -> Result<TableName, String> {
+/// The name of the copy of the source table `schema`.`name`.
+pub fn target_name(settings: &Settings, topic: &str, schema: &str, name: &str) -> Result<TableName, String> {
     if settings.mirror.is_some_and(|mirror| mirror.has_naming_key) || settings.naming.maps(topic) {
         let text = settings.naming.fill(topic, |field| match field {
-            "schema" => Some(source.schema.clone()),
-            "table" => Some(source.name.clone()),
+            "schema" => Some(schema.to_owned()),
+            "table" => Some(name.to_owned()),
             _ => None,
         })?;
         return settings.table_name(&text, settings.keys.table);
     }
     let checked = |name: &str| identifier(name, settings.names, "the name");
-    let TableName { schema, name } = mirrored_name(settings.url.backend, &source.schema, &source.name);
+    let TableName { schema, name } = mirrored_name(settings.url.backend, schema, name);
     Ok(TableName { schema: schema.as_deref().map(checked).transpose()?, name: checked(&name)? })
 }
 
 /// The name of a source table's copy, if no key names it. Only PostgreSQL has schemas within a database.
-pub fn mirrored_name(backend: Backend, schema: &str, name: &str) -> TableName {
+fn mirrored_name(backend: Backend, schema: &str, name: &str) -> TableName {
     match (backend, schema) {
         (Backend::Postgres, _) => TableName { schema: Some(schema.to_owned()), name: name.to_owned() },
         (_, "public") => TableName { schema: None, name: name.to_owned() },

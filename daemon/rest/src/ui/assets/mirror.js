@@ -21,7 +21,7 @@ const row = estimates => ({ table: name }) => {
 };
 
 async function confirmRemoval(name) {
-  const text = "Its connectors, replication slot, publication and topics are deleted. The target keeps its tables.";
+  const text = "Its connectors and topics are deleted, and in PostgreSQL its replication slot and publication. The target keeps its tables.";
   let removal = null;
   const send = async () => { removal = await remove(path`/v1/mirrors/${name}`); };
   if (!await ask(`Remove mirror ${name}?`, h("p", {}, text), "Remove", send, { danger: true })) return;
@@ -51,7 +51,7 @@ export function show({ main, life, parts: [name] }) {
     fill(health, badge(mirror.health));
     say(lead, `${mirror.source} → ${mirror.target}`);
     fill(figures, figure("Tables", count(mirror.tables.length)), figure("Lag in records", short(mirror.lag)),
-      figure("WAL in the slot", bytes(mirror.slot_bytes ?? database?.slot_bytes)),
+      mirror.source.startsWith("postgres:") && figure("WAL in the slot", bytes(mirror.slot_bytes ?? database?.slot_bytes)),
       figure("Last verification", verification ? [verification.verdict.replace("_", " "), h("small", {}, ` ${ago(verification.finished_ms)} ago`)] : "never"));
     const details = mirror.tables.flatMap(one => one.details), isOfTable = cause => details.some(text => cause.endsWith(text));
     fill(causes, mirror.causes.filter(cause => !isOfTable(cause)).map(cause => h("p.finding.error", {}, cause)));

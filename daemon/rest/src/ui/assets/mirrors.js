@@ -24,7 +24,7 @@ export function show({ main, life }) {
   fill(main, h("div.head", {}, h("div.grow", {}, h("h1", {}, "Mirrors"), lead), h("a.button.admin", { href: "#/new-mirror" }, "New mirror")), list);
   life.watch(async signal => {
     const all = await get("/v1/mirrors", signal);
-    say(lead, all.length ? counted(all.length, "mirror") : "No mirrors yet. A mirror copies a PostgreSQL database, and keeps the copy equal through migrations.");
+    say(lead, all.length ? counted(all.length, "mirror") : "No mirrors yet. A mirror copies a PostgreSQL, MySQL or MariaDB database, and keeps the copy equal through migrations.");
     list.hidden = !all.length;
     rows(body, all, mirror => mirror.name, row);
   });

@@ -3,6 +3,7 @@ import { count, field, fill, h, table } from "./dom.js";
 import { post } from "./api.js";
 
 const TITLE = "New mirror";
+const SOURCES = "postgres://…, mysql://… or mariadb://…, with a user, a host and a database.";
 const TARGETS = "postgres://…, mysql://…, sqlite:/PATH/FILE, or iceberg: and a directory, an s3:// location or a catalog's URL. Paths are on the node.";
 
 /** A pattern for exactly this name. An unescaped comma would separate two patterns, and patterns ignore case by default. */
@@ -47,7 +48,7 @@ export function show({ main }) {
   const side = (title, ...children) => h("section.card", {}, h("header", {}, h("h2", {}, title)), h("div.pad.detail", {}, children));
   const form = h("form", {},
     h("div.cards", {},
-      side("Source", field("Source URL", source), field("Source password", sourcePassword), field("Name of the mirror", name)),
+      side("Source", field("Source URL", source), h("p.soft.small", {}, SOURCES), field("Source password", sourcePassword), field("Name of the mirror", name)),
       side("Target", field("Target URL", target), h("p.soft.small", {}, TARGETS), field("Target password", targetPassword),
         option(adopt, "Adopt tables that already have rows, and replace these rows"))),
     h("div.row", {}, check, create), findings, picker.element);
