@@ -16,6 +16,8 @@ import connect
 import levada
 
 SOURCE, SINK, PREFIX = "source", "sink", "shop"
+# The number of random migrations.
+STEPS = 30
 # The role that owns the source's tables. It is not a superuser.
 OWNER = "app"
 TABLES = """SELECT n.nspname, c.relname FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -39,6 +41,8 @@ class Table:
 class Database:
     """A database on a `postgres.Server`, owned by a role without superuser rights."""
 
+    default_schema = "public"
+
     def __init__(self, server, name, owner=OWNER):
         self.server, self.name, self.owner = server, name, owner
         if not server.sql(f"SELECT 1 FROM pg_roles WHERE rolname = '{owner}'"):
@@ -53,6 +57,9 @@ class Database:
         """Runs each text as one transaction, and returns the rows of the last."""
         with self.connect() as connection:
             return [connection.run(text) for text in transactions][-1]
+
+    def tables(self):
+        return self.sql(TABLES)
 
     def read(self, schema, name):
         """A table with its values as text, and the types of its columns; (None, None) if it does not exist."""
@@ -186,7 +193,7 @@ class Mirror:
 
     def differences(self, names=None):
         """The differences of the tables with these names, or of all tables of the source."""
-        tables = [(schema, name) for schema, name in self.source.sql(TABLES) if names is None or name in names]
+        tables = [(schema, name) for schema, name in self.source.tables() if names is None or name in names]
         return {name: found for schema, name in tables if (found := self.difference(schema, name))}
 
     def describe(self, found):
@@ -307,11 +314,27 @@ def follow_all(mirror, migrations=MIGRATIONS, backlog=None, source=None, sink=No
     with mirror.stopped(backlog) if backlog else contextlib.nullcontext():
         migrate(mirror, migrations)
     mirror.wait_until_equal()
-    names = {one.table for one in migrations}
+    names, schema = {one.table for one in migrations}, mirror.source.default_schema
     if "rename_table" in names:
-        assert mirror.target.read("public", "rename_table") is None
+        assert mirror.target.read(schema, "rename_table") is None
     if "drop_table" in names:
-        assert len(mirror.target.read("public", "drop_table").rows) == 8
-        levada.wait_for(lambda: "public.drop_table" in mirror.reports(), 60, "the dropped table is reported")
+        assert len(mirror.target.read(schema, "drop_table").rows) == 8
+        levada.wait_for(lambda: f"{schema}.drop_table" in mirror.reports(), 60, "the dropped table is reported")
     mirror.wait_until_settled()
     mirror.verify()
+
+
+def disturb(pipe, dice, apply_migration):
+    """Calls `apply_migration` with each step's number. Each connector is stopped for a time, and the node is killed twice."""
+    stops = dict(zip(dice.sample(range(STEPS - 6), 2), (SOURCE, SINK), strict=True))
+    crashes = dice.sample(range(STEPS), 2)
+    for step in range(STEPS):
+        for at, verb in [(step, "stop"), (step - 6, "resume")]:
+            if at in stops:
+                print(verb, stops[at])
+                assert pipe.rest.put(f"/connectors/{stops[at]}/{verb}").status < 300
+        print(apply_migration(step))
+        time.sleep(dice.choice([0, 0, 0.1, 0.8]))
+        if step in crashes:
+            print("kill -9")
+            pipe.crash()

@@ -3,7 +3,6 @@ import contextlib
 import itertools
 import random
 import threading
-import time
 
 import pg8000.native
 import pytest
@@ -16,10 +15,8 @@ import mirror
 import mirror_iceberg
 import mirror_targets
 import postgres
-from mirror import SINK, SOURCE
 
 AVRO = "io.confluent.connect.avro.AvroConverter"
-STEPS = 30
 # The first column of every table holds numbers, and is never dropped. `{n}` is a random number.
 VALUES = {"integer": "{n}", "bigint": "{n}", "numeric": "{n} / 4.0", "text": "'v{n}'", "boolean": "{n} % 2 = 0",
           "timestamp with time zone": "'2024-01-01Z'::timestamptz + interval '{n}.000001 s'"}
@@ -121,23 +118,6 @@ def migrate(connection, dice, new):
             return text
 
 
-def disturb(pipe, dice):
-    """Migrates while each connector is stopped for a time, and kills the node twice."""
-    stops = dict(zip(dice.sample(range(STEPS - 6), 2), (SOURCE, SINK), strict=True))
-    crashes = dice.sample(range(STEPS), 2)
-    with pipe.source.connect() as connection:
-        for step in range(STEPS):
-            for at, verb in [(step, "stop"), (step - 6, "resume")]:
-                if at in stops:
-                    print(verb, stops[at])
-                    assert pipe.rest.put(f"/connectors/{stops[at]}/{verb}").status < 300
-            print(migrate(connection, dice, f"n{step}"))
-            time.sleep(dice.choice([0, 0, 0.1, 0.8]))
-            if step in crashes:
-                print("kill -9")
-                pipe.crash()
-
-
 def count_valid_events(node):
     """Reads all topics with Confluent's client, and checks that each record is a change event or a tombstone."""
     read = AvroDeserializer(SchemaRegistryClient({"url": f"{node.rest_url}/registry"}))
@@ -169,8 +149,9 @@ def test_a_mirror_ends_up_equal(server, daemons, tmp_path, kind, seed):
         pipe.create("ordinary", {"connector.class": "FileStreamSink", "file": str(tmp_path / "events"), "topics.regex": r"shop\..*",
                                  "key.converter": AVRO, "value.converter": AVRO})
         pipe.wait_until_equal()
-        with writes(pipe.source, seed):
-            disturb(pipe, random.Random(seed))
+        with writes(pipe.source, seed), pipe.source.connect() as connection:
+            dice = random.Random(seed)
+            mirror.disturb(pipe, dice, lambda step: migrate(connection, dice, f"n{step}"))
         pipe.wait_until_equal()
         pipe.wait_until_settled()
         pipe.verify()

@@ -1,14 +1,16 @@
 //! The CDC source connector, which has exactly one task.
 
 use crate::{
-    config::{RULES, SourceConfig},
+    config::{RULES, SourceConfig, preset_defaults},
+    doctor,
     flavor::Flavor,
     offset::Offset,
     task::MySqlSourceTask,
+    verify::Verifier,
 };
 use levada_connector_api::{
     Config, ConnectorConfig, ConnectorContext, ConnectorError, ConnectorInfo, ConnectorKind, ExactlyOnceSupport,
-    OffsetChange, PreviewLimits, Result, SourceConnector, SourceRecord, SourceTask, config::Rule,
+    OffsetChange, PreviewLimits, Result, SourceConnector, SourceRecord, SourceTask, config::Rule, verify::SourceCheck,
 };
 use levada_connector_kit::preview::poll_task;
 use std::time::Duration;
@@ -46,6 +48,10 @@ impl SourceConnector for MySqlSource {
     fn info(&self) -> ConnectorInfo {
         let mut config_def = SourceConfig::config_def();
         config_def.rules.push(Rule::new(|config| RULES.rejected_when_changed(config)));
+        // Only validation contacts the server. The definition that tasks parse with does not have these rules.
+        let flavor = self.class;
+        config_def.rules.push(Rule::new(move |config| doctor::check(config, flavor)));
+        config_def.advice.push(Rule::new(move |config| doctor::advice(config, flavor)));
         let (class, aliases) = match self.class {
             Flavor::MySql => {
                 ("io.debezium.connector.mysql.MySqlConnector", ["MySqlSource", "mysql-source", "levada.MySqlSource"])
@@ -82,10 +88,19 @@ impl SourceConnector for MySqlSource {
     fn preview(&self, config: &Config, limits: &PreviewLimits) -> Result<Option<Vec<SourceRecord>>> {
         SourceConfig::parse(config)?;
         let mut config = config.clone();
+        config.shift_remove("preset");
         config.extend(PREVIEW.map(|(key, value)| (key.to_owned(), value.to_owned())));
         let statements = config.entry("database.initial.statements".to_owned()).or_default();
         *statements = format!("SET SESSION TRANSACTION READ ONLY; {statements}");
         poll_task(self.task(), &config, limits, Duration::ZERO).map(Some)
+    }
+
+    fn verifier(&self, config: &Config) -> Result<Option<Box<dyn SourceCheck>>> {
+        Ok(Some(Box::new(Verifier::new(config, self.class)?)))
+    }
+
+    fn preset_defaults(&self, config: &Config) -> Config {
+        preset_defaults(config)
     }
 
     fn exactly_once_support(&self, _config: &Config) -> ExactlyOnceSupport {
@@ -103,6 +118,10 @@ impl SourceConnector for MySqlSource {
                 != config.get("topic.prefix").map(|it| it.trim())
             {
                 return Err(rejected("its partition has no `server` that is topic.prefix"));
+            }
+            // The next scan replaces a table's identity or history that cannot be parsed.
+            if partition.len() > 1 {
+                continue;
             }
             let parsed =
                 Offset::from_stored(offset, Flavor::MySql).or_else(|_| Offset::from_stored(offset, Flavor::MariaDb));

@@ -3,6 +3,9 @@
 use crate::{binlog::BinlogError, net::NetError};
 use levada_connector_api::{ConnectorError, ErrorKind};
 
+/// A lock timeout, a deadlock, and a table that is newer than the view.
+const RETRIED_CODES: [u16; 3] = [1205, 1213, 1412];
+
 /// A failure of the source.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
@@ -39,6 +42,11 @@ impl Error {
             Self::Net { source, .. } => source.code(),
             _ => None,
         }
+    }
+
+    /// Whether a read that has failed with it may succeed later, in the same stream.
+    pub(crate) fn is_busy(&self) -> bool {
+        matches!(self, Self::Busy(_)) || self.code().is_some_and(|code| RETRIED_CODES.contains(&code))
     }
 
     /// How the runtime reacts.

@@ -4,6 +4,8 @@
 //! |---|---|
 //! | `net`, `binlog`, `datatype` | the client protocol, the binlog's events, and the values of columns |
 //! | `table`, `event`, `offset` | the plans of tables, Debezium's records, and the stored offset |
+//! | `history` | the identities of tables through migrations, and what foreign keys change |
+//! | `doctor`, `survey`, `verify` | the checks of a server, what `levada mirror` needs to know, and verifications |
 //! | `machine` | every decision, without I/O |
 //! | `server`, `shell`, `task` | the SQL, the loop that executes the machine's commands, and the runtime's interface |
 
@@ -13,9 +15,11 @@ mod config;
 mod connector;
 #[allow(dead_code, unused_imports, reason = "verification and the mirror preset use the rest")]
 mod datatype;
+mod doctor;
 mod error;
 mod event;
 mod flavor;
+mod history;
 mod machine;
 #[allow(dead_code, unused_imports, reason = "verification and the mirror preset use the rest")]
 mod net;
@@ -24,14 +28,17 @@ mod position;
 mod reader;
 mod server;
 mod shell;
+mod survey;
 mod table;
 mod task;
 #[cfg(test)]
 mod tests;
+mod verify;
 
 use levada_connector_api::SourceConnector;
 
 pub use connector::MySqlSource;
+pub use survey::survey_source;
 
 /// Version that the connectors report.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -51,7 +51,7 @@ impl Settings {
     /// Withdraws what a shell has reported about its server.
     pub(crate) fn disconnected(&self) {
         self.progress.set_log(None);
-        for part in [SILENCE, DELAY] {
+        for part in [SILENCE, DELAY, "mirror", "tables"] {
             self.problems.set(part, Vec::new());
         }
     }
@@ -261,6 +261,12 @@ impl Shell {
                     &settings.watched("the list of tables", server::list_tables(control, &scope)).await?,
                 )?;
             }
+            Command::Scan(request) => {
+                let scope = machine.scope().clone();
+                let scan = settings.watched("the catalog", server::scan(control, &scope, &request)).await;
+                self.read_clocks();
+                self.machine.scanned(scan, self.now)?;
+            }
             Command::FindPrepared(xid, before) => {
                 self.stream = None;
                 let max = settings.config.binlog.max_event_bytes as usize;
@@ -329,6 +335,7 @@ impl Shell {
                 Notice::SnapshotBegun { done, estimates } => progress.begin_snapshot(done, &estimates),
                 Notice::TableBegun { name, estimate } => self.rows = progress.begin_table(&name, estimate),
                 Notice::TableEnded(name) => progress.end_table(&name),
+                Notice::Problems(part, found) => problems.set(part, found),
                 Notice::SnapshotEnded => progress.end_snapshot(),
                 Notice::Incremental(incremental) => progress.set_incremental(incremental),
             }

@@ -5,12 +5,13 @@ use crate::{
     error::Error,
     event::Origin,
     flavor::Flavor,
+    history::is_unused,
     machine::{Delivery, Restart},
     shell::{Settings, Shell},
 };
 use levada_connector_api::{
-    Checkpoint, Config, ConnectorConfig, ConnectorError, ErrorKind, Result, SourceBatch, SourcePartition, SourceTask,
-    SourceTaskContext, packed::PackedBatch,
+    Checkpoint, Config, ConnectorConfig, ConnectorError, ErrorKind, Result, SourceBatch, SourceOffset, SourcePartition,
+    SourceTask, SourceTaskContext, packed::PackedBatch,
 };
 use levada_connector_capture::{offset, progress::ProgressTracker, signal::accept_signals};
 use levada_connector_kit::problems::Problems;
@@ -66,6 +67,16 @@ impl SourceTask for MySqlSourceTask {
         let partition = offset::partition(prefix);
         let stored = context.offsets(std::slice::from_ref(&partition))?.into_iter().next().flatten();
         accept_signals(&*context, &config.snapshot, prefix, stored.as_ref().map(offset::signals).as_ref())?;
+        let mut restart = Restart { offset: stored, ..Restart::default() };
+        let states = if config.streams() { context.stored_offsets()? } else { Vec::new() };
+        for (own, state) in
+            states.into_iter().filter(|(own, _)| *own != partition && own.get("server") == partition.get("server"))
+        {
+            // A runtime that cannot delete an offset keeps it.
+            if !(is_unused(&own, &state) && context.store_offset(&own, None).is_ok()) {
+                remember(&mut restart, own, state);
+            }
+        }
         let of_task = Arc::clone(&context);
         let settings = Settings {
             origin: Origin { class: self.class, task: context.task(), run_id: uuid::Uuid::new_v4().to_string() },
@@ -79,7 +90,7 @@ impl SourceTask for MySqlSourceTask {
         self.running = Some(Running {
             settings: Arc::new(settings),
             partition: Arc::new(partition),
-            restart: Restart { offset: stored, is_own: false },
+            restart,
             work: None,
             failure: None,
             failures: 0,
@@ -158,7 +169,7 @@ impl Running {
     }
 
     fn accept(&mut self, delivery: Delivery) -> PackedBatch {
-        let Delivery { records, offset, is_last } = delivery;
+        let Delivery { records, offset, states, is_last } = delivery;
         if is_last {
             (self.work, self.reported_at, self.is_done) = (None, None, true);
             self.settings.progress.set_done();
@@ -166,11 +177,18 @@ impl Running {
         }
         let has_moved = offset.is_some() && offset != self.restart.offset;
         if has_moved {
-            (self.restart, self.failures) = (Restart { offset: offset.clone(), is_own: true }, 0);
+            self.restart.offset.clone_from(&offset);
+            (self.restart.is_own, self.failures) = (true, 0);
         }
         let offset = offset.filter(|_| has_moved || !records.is_empty());
         let checkpoint = offset.map(|offset| Checkpoint::new(records.len(), Arc::clone(&self.partition), offset));
-        PackedBatch { records, checkpoints: checkpoint.into_iter().collect() }
+        let mut checkpoints = Vec::new();
+        for (partition, state) in states {
+            checkpoints.push(Checkpoint::new(records.len(), Arc::new(partition.clone()), state.clone()));
+            remember(&mut self.restart, partition, state);
+        }
+        checkpoints.extend(checkpoint);
+        PackedBatch { records, checkpoints }
     }
 
     fn report_progress(&mut self) {
@@ -195,6 +213,12 @@ impl Running {
         }
         error
     }
+}
+
+fn remember(restart: &mut Restart, partition: SourcePartition, state: SourceOffset) {
+    let mut key = partition.clone();
+    key.sort_keys();
+    restart.states.insert(serde_json::Value::Object(key).to_string(), (partition, state));
 }
 
 fn first_work(settings: Arc<Settings>, restart: Restart) -> Work {

@@ -143,6 +143,8 @@ pub(super) fn mirrors() -> Mirrors {
         .with_source(levada_rest::mirrors::SourceKind::Postgres, levada_connector_postgres::survey_source)
         .with_release(levada_connector_postgres::release_source)
         .with_target(TargetKind::Postgres, levada_connector_postgres::survey_target);
+    #[cfg(feature = "mysql")]
+    let mirrors = mirrors.with_source(levada_rest::mirrors::SourceKind::MySql, levada_connector_mysql::survey_source);
     #[cfg(feature = "sql")]
     let mirrors = mirrors.with_target(TargetKind::Sql, levada_connector_sql::survey_target);
     #[cfg(feature = "iceberg")]

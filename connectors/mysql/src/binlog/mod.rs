@@ -4,6 +4,7 @@
 //! request, so that the changes of other tables cost little and cannot fail. An event that might change rows is never
 //! skipped: it is returned, or it is an error.
 
+mod alteration;
 mod decoder;
 mod error;
 mod event;
@@ -18,6 +19,7 @@ mod table_map;
 pub(crate) mod tests;
 mod tokens;
 
+pub(crate) use alteration::{Alteration, alterations};
 pub(crate) use decoder::Decoder;
 pub(crate) use error::BinlogError;
 pub(crate) use event::{Body, Event};

@@ -2,21 +2,26 @@
 
 mod binlog;
 mod connection;
+mod preset;
 mod rules;
 mod snapshot;
 mod tables;
 mod values;
 
+pub(crate) use preset::preset_defaults;
 pub(crate) use rules::RULES;
 pub(crate) use snapshot::{LockingMode, SnapshotMode};
 
 use levada_connector_api::ConnectorConfig;
-use levada_connector_capture::config::{CaptureConfig, EventsConfig, SnapshotConfig};
+use levada_connector_capture::config::{CaptureConfig, EventsConfig, PresetConfig, SnapshotConfig};
 
 /// Every key of the MySQL and MariaDB source.
 #[derive(Clone, Debug, ConnectorConfig)]
 #[config(rule = rules::check)]
 pub(crate) struct SourceConfig {
+    /// The preset.
+    #[config(flatten)]
+    pub preset: PresetConfig,
     /// Where the server is and how it is reached.
     #[config(flatten)]
     pub connection: connection::ConnectionConfig,
@@ -56,6 +61,8 @@ impl SourceConfig {
     /// Whether the initial snapshot emits rows, and not only the definitions of tables.
     pub(crate) fn snapshots_rows(&self) -> bool {
         match self.initial.mode {
+            // A mirror reads each table when a scan has found it.
+            _ if self.preset.is_mirror() => false,
             SnapshotMode::NoData | SnapshotMode::Recovery => false,
             SnapshotMode::ConfigurationBased => self.snapshot.based_data,
             _ => true,
@@ -65,6 +72,7 @@ impl SourceConfig {
     /// Whether a position that the server no longer has leads to a new snapshot instead of a failure.
     pub(crate) fn snapshots_after_gap(&self) -> bool {
         match self.initial.mode {
+            _ if self.preset.is_mirror() => true,
             SnapshotMode::WhenNeeded | SnapshotMode::Always => true,
             SnapshotMode::ConfigurationBased => self.snapshot.based_data_error,
             _ => false,

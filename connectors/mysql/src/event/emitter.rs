@@ -13,6 +13,7 @@ use levada_connector_capture::{
     row_event::{ENVELOPE_CELLS, EventLayout, Operation, push_envelope},
     transaction::TransactionCount,
 };
+use levada_connector_cdc::mirror::{Reload, announcement};
 use std::sync::Arc;
 
 /// The approximate memory of a record besides its values.
@@ -188,7 +189,7 @@ impl Emitter {
     fn layout<'a>(&self, table: &'a Table) -> EventLayout<'a> {
         let (key, key_only_cells) = table.key_cells();
         let (topic, envelope, row) = (&table.topic, &table.envelope_schema, &table.value_schema);
-        EventLayout { topic, envelope, row, key, key_only_cells, headers: self.headers_of(None) }
+        EventLayout { topic, envelope, row, key, key_only_cells, headers: self.headers_of(table, None) }
     }
 
     /// The template for the rows of a snapshot that share this moment.
@@ -290,6 +291,20 @@ impl Emitter {
         }
     }
 
+    /// The announcement of a mirrored table's row schema.
+    pub(crate) fn announce(&mut self, table: &Table, mark: Option<Reload>) {
+        self.batch.push(SourceRecord {
+            topic: Arc::clone(&table.topic),
+            partition: None,
+            key_schema: None,
+            key: Value::Null,
+            value_schema: None,
+            value: Value::Null,
+            timestamp: None,
+            headers: [announcement(&table.value_schema)].into_iter().chain(mark.map(Reload::header)).collect(),
+        });
+    }
+
     /// A truncated table.
     pub(crate) fn truncate(&mut self, table: &Table, source: Value) {
         self.push(table, Value::Null, ("t", Value::Null, Value::Null), source, None);
@@ -322,21 +337,21 @@ impl Emitter {
             value_schema: Some(Arc::clone(&table.envelope_schema)),
             value: Value::structure(Arc::clone(&table.envelope_schema), values),
             timestamp: None,
-            headers: self.headers_of(own),
+            headers: self.headers_of(table, own),
         });
     }
 
     /// The headers of a record of a table, which may have one of its `own`.
-    fn headers_of(&self, own: Option<Header>) -> Headers {
-        match own {
-            None => self.headers.clone(),
-            Some(own) => [own].into_iter().chain(self.headers.iter().cloned()).collect(),
+    fn headers_of(&self, table: &Table, own: Option<Header>) -> Headers {
+        match (own, table.mirrored.as_ref().and_then(|mirrored| mirrored.mark.clone())) {
+            (None, None) => self.headers.clone(),
+            (own, mark) => own.into_iter().chain(mark).chain(self.headers.iter().cloned()).collect(),
         }
     }
 
     fn push_tombstone(&mut self, table: &Table, key: Value, own: Option<Header>) {
         if self.has_tombstones && !key.is_null() {
-            let (key_schema, headers) = (table.key_schema(), self.headers_of(own));
+            let (key_schema, headers) = (table.key_schema(), self.headers_of(table, own));
             self.batch.push(SourceRecord {
                 key_schema,
                 key,

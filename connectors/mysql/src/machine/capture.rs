@@ -1,6 +1,9 @@
 //! The state that the parts of the machine share.
 
-use super::command::{Command, Listed};
+use super::{
+    command::{Command, Listed},
+    history::History,
+};
 use crate::{
     binlog::TableName,
     config::SourceConfig,
@@ -9,7 +12,7 @@ use crate::{
     offset::Offset,
     table::{Definition, Planner, Table},
 };
-use levada_connector_api::{Bytes, Config, SourceOffset, Str, packed::PolledRecord};
+use levada_connector_api::{Bytes, Config, Problem, SourceOffset, SourcePartition, Str, packed::PolledRecord};
 use levada_connector_capture::{
     config::{FailureMode, GuardrailAction},
     incremental::IncrementalProgress,
@@ -28,6 +31,8 @@ pub(crate) struct Delivery {
     pub records: Vec<PolledRecord>,
     /// `None` if a task could not resume after these records.
     pub offset: Option<SourceOffset>,
+    /// The tables' identities and histories that have changed up to that offset.
+    pub states: Vec<(SourcePartition, SourceOffset)>,
     /// Whether all tables are read, and nothing is streamed.
     pub is_last: bool,
 }
@@ -39,6 +44,8 @@ pub(crate) enum Notice {
     Info(String),
     /// Sets or clears the reason why a table is not read.
     Delay(Option<String>),
+    /// Replaces the problems of one part of the task.
+    Problems(&'static str, Vec<Problem>),
     /// A snapshot begins, or resumes after `done` tables. The others have these estimated row counts.
     SnapshotBegun {
         done: usize,
@@ -65,6 +72,9 @@ pub(super) struct Capture {
     /// The state after the records so far.
     pub offset: Offset,
     pub planner: Planner,
+    pub history: History,
+    /// Whether a signal has asked for the reads of a mirror that wait after a failure.
+    pub retries_reads: bool,
     pub emitter: Emitter,
     /// The schema change topic, unless it is disabled.
     pub schema_changes: Option<SchemaChanges>,
@@ -83,7 +93,7 @@ pub(super) struct Capture {
 }
 
 impl Capture {
-    pub(super) fn new(config: &SourceConfig, raw: &Config, origin: &Origin, offset: Offset) -> Self {
+    pub(super) fn new(config: &SourceConfig, raw: &Config, origin: &Origin, offset: Offset, history: History) -> Self {
         let emitter = Emitter::new(config, origin);
         let (source, transaction) = (Arc::clone(&emitter.source_schema), Arc::clone(&emitter.schemas.transaction));
         let query = |table: &String| {
@@ -103,6 +113,8 @@ impl Capture {
             commands: VecDeque::new(),
             notices: Vec::new(),
             changes: 0,
+            history,
+            retries_reads: false,
             overrides: config.snapshot.overrides.iter().flatten().filter_map(query).collect(),
             is_in_snapshot: Box::new(config.snapshot.includes()),
         }
@@ -112,6 +124,10 @@ impl Capture {
     pub(super) fn is_full(&self, times: usize) -> bool {
         let (records, bytes) = (self.emitter.batch.records.len(), self.emitter.batch.bytes);
         records >= times * self.config.binlog.max_batch as usize || (records > 0 && bytes >= times * BATCH_BYTES)
+    }
+
+    pub(super) fn now_ms(&self) -> i64 {
+        self.emitter.now / 1_000_000
     }
 
     pub(super) fn warn(&mut self, text: String) {
@@ -125,6 +141,7 @@ impl Capture {
     /// Handles changes that cannot become events, as `event.processing.failure.handling.mode` says.
     pub(super) fn reject(&mut self, cause: String) -> Result<()> {
         match self.config.events.failure {
+            _ if self.config.preset.is_mirror() => self.warn(format!("tables are resynchronized: {cause}")),
             FailureMode::Fail => {
                 return Err(Error::Data(format!(
                     "{cause}. To skip such changes, set event.processing.failure.handling.mode=warn, and request a snapshot \

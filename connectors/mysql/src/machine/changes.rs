@@ -2,9 +2,10 @@
 
 use super::{
     capture::{Capture, StreamPlan},
-    ddl::{self, TableChange},
+    ddl, mirror,
     reads::Reads,
     signals::Signals,
+    table_change::TableChange,
     transactions::{Header, Item, is_begin},
 };
 use crate::{
@@ -114,6 +115,14 @@ impl Changes {
         signals: &mut Signals,
     ) -> Result<bool> {
         let Some(map) = self.maps.iter().find(|map| map.table_id == rows.table_id) else { return Ok(true) };
+        if *taken == 0 {
+            capture.history.cascades.rows(map, rows, &mut capture.history.tracker);
+        }
+        if capture.planner.scope.is_only_watched(&map.database, &map.table)
+            || !mirror::wants_rows(&map.database, &map.table, capture)
+        {
+            return Ok(true);
+        }
         let log = self.moment.log.clone();
         let damaged = |source| Error::Binlog { position: log.to_string(), source: Box::new(source) };
         // These rows may be older than binlog_row_metadata=FULL, if Debezium has emitted them.
@@ -130,6 +139,12 @@ impl Changes {
         let table = match plan(map, capture) {
             Ok(Some(table)) => table,
             Ok(None) => return Ok(false),
+            // The next scan reports the table.
+            Err(Error::Setup(_)) if capture.config.preset.is_mirror() => {
+                capture.history.tracker.doubt(&name());
+                capture.history.request_scan();
+                return Ok(true);
+            }
             Err(Error::Binlog { source, .. }) if matches!(*source, BinlogError::NoColumnNames { .. }) => {
                 let cause = "were logged without binlog_row_metadata=FULL, so their columns are unknown";
                 capture.reject(format!("the rows of table {} at {log} {cause}", name()))?;
@@ -139,7 +154,11 @@ impl Changes {
             Err(error) => return Err(error),
         };
         let holds_signals = capture.planner.scope.is_signal_table(&table.name);
-        let is_captured = !holds_signals || capture.planner.scope.has_table(&name());
+        let is_captured = if capture.config.preset.is_mirror() {
+            table.mirrored.is_some()
+        } else {
+            !holds_signals || capture.planner.scope.has_table(&name())
+        };
         let is_emitted = is_captured && !capture.awaits_snapshot(&table.name);
         if !is_emitted && !holds_signals {
             return Ok(true);
@@ -153,6 +172,11 @@ impl Changes {
                 Ok(Some(change)) => complete(change).ok_or_else(|| {
                     "lacks columns, because its session had another binlog_row_image than FULL".to_owned()
                 }),
+                Err(BinlogError::Value { column, .. }) if table.mirrored.is_some() => {
+                    mirror::reject_value(&table, column, capture);
+                    *taken += 1;
+                    continue;
+                }
                 Err(BinlogError::Value { column, source }) => {
                     let column = table.columns.get(column).map_or("", |column| &column.name);
                     Err(format!("has a value in column {column} that cannot be converted: {source}"))
@@ -200,7 +224,9 @@ fn plan(map: &TableMap, capture: &mut Capture) -> Result<Option<Arc<Table>>> {
              GRANT SELECT on it, or snapshots will omit it"
         ));
     }
-    let table = Arc::new(capture.planner.of_table_map(&name, columns, definition.as_ref())?);
+    let mut table = capture.planner.of_table_map(&name, columns, definition.as_ref())?;
+    mirror::adapt(&mut table, capture)?;
+    let table = Arc::new(table);
     // Copies, because the originals keep a whole buffer of the stream alive.
     let plan = StreamPlan { definition: Bytes::copy_from_slice(&map.definition), table: Arc::clone(&table) };
     capture.plans.insert((table.database.clone(), table.short_name.clone()), plan);

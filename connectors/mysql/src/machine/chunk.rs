@@ -4,7 +4,7 @@
 //! binlog ended after the read. A row that changes in the stream meanwhile is removed, because its event is at least as new.
 //! This needs neither GTIDs nor writes to the database.
 
-use super::{capture::Capture, command::ReadCommand};
+use super::{capture::Capture, command::ReadCommand, mirror};
 use crate::{
     error::{Error, Result},
     event::Moment,
@@ -42,7 +42,8 @@ impl Chunk {
         definition: &Definition,
         capture: &Capture,
     ) -> Result<Self> {
-        let table = capture.planner.of_definition(definition)?;
+        let mut table = capture.planner.of_definition(definition)?;
+        mirror::prepare_chunk(&mut table, capture)?;
         if table.primary_key.is_empty() {
             return Err(Error::Setup(
                 "it has no primary key that orders its rows; a snapshot of type blocking reads them".into(),
@@ -104,6 +105,11 @@ impl Chunk {
             Some(row) => {
                 match self.table.decode(&row) {
                     Ok(values) => self.add(values, true),
+                    Err(error) if self.table.mirrored.is_some() => {
+                        // The reload finds out which column has to become text.
+                        capture.history.tracker.doubt(&self.table.table_name());
+                        return Err(error);
+                    }
                     Err(error) if self.is_repair() => return Err(error),
                     Err(error) => capture.reject(error.to_string())?,
                 }
@@ -130,7 +136,14 @@ impl Chunk {
     }
 
     /// Emits the remaining rows, and moves the cursor past them. Returns whether the table may have more.
-    pub(super) fn emit(self, capture: &mut Capture) -> bool {
+    pub(super) fn emit(mut self, capture: &mut Capture) -> bool {
+        if self.table.mirrored.is_some() {
+            let is_adapted = mirror::adapt(&mut self.table, capture).is_ok();
+            // The copy has come to wait for a reload.
+            if !is_adapted || self.table.mirrored.as_ref().is_none_or(|own| own.is_skipped) {
+                return false;
+            }
+        }
         let is_repair = self.is_repair();
         let Capture { emitter, offset, config, .. } = capture;
         let moment = Moment::at(offset.position.log.clone(), emitter.now / 1000, SnapshotMark::Incremental);

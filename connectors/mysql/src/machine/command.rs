@@ -3,11 +3,15 @@
 use crate::{
     binlog::{TableName, Xid},
     error::Error,
+    history::Reference,
     net::{DumpStart, Row},
     position::{LogPosition, Position},
     table::Definition,
 };
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// A source of signals other than the signal table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +38,8 @@ pub(crate) enum Command {
     Describe(TableName),
     /// List the captured tables: `tables_listed`.
     ListTables,
+    /// Scan the catalog: `scanned`.
+    Scan(ScanRequest),
     /// Find the last transaction before this position that prepared this XA transaction: `prepared_found`.
     FindPrepared(Xid, LogPosition),
     /// Fetch the signals of a channel: `signals_fetched`.
@@ -65,6 +71,8 @@ pub(crate) enum ReadCommand {
     /// Keep the table `database.table` from being altered until the next one is opened, and describe it:
     /// [`ReadResponse::Table`].
     OpenTable { name: String, with_ddl: bool },
+    /// Find the end of the binlog: [`ReadResponse::LogEnd`].
+    LogEnd,
     /// Start a query, and fetch its first row: [`ReadResponse::Row`].
     Select(String),
     /// Fetch the next row: [`ReadResponse::Row`].
@@ -79,12 +87,37 @@ pub(crate) enum ReadResponse {
     Opened(Box<View>),
     /// The table, unless it does not exist.
     Table(Option<Box<Definition>>),
+    LogEnd(LogPosition),
     /// The next row, unless there is none.
     Row(Option<Row>),
     /// The end of the binlog after the view has ended. The view saw nothing after it.
     Closed(LogPosition),
     /// The server has rejected the step, and the view has ended.
     Failed(Box<Error>),
+}
+
+/// What a scan of the catalog has to find out.
+#[derive(Debug)]
+pub(crate) struct ScanRequest {
+    /// The tables that need no description.
+    pub known: BTreeSet<TableName>,
+    /// Whether the others are checked for rows.
+    pub probes: bool,
+}
+
+/// The catalog at some moments between two positions.
+#[derive(Debug, Default)]
+pub(crate) struct CatalogScan {
+    pub from: LogPosition,
+    pub until: LogPosition,
+    /// The captured tables, with their estimated rows.
+    pub listed: BTreeMap<TableName, u64>,
+    /// Some or all of those that were not known, and whether each is certainly empty.
+    pub described: Vec<(Definition, bool)>,
+    /// Those that cannot be described, each with the reason.
+    pub unusable: Vec<(TableName, String)>,
+    /// The foreign keys whose actions are not logged. They are read only if no table is left to describe.
+    pub references: Vec<Reference>,
 }
 
 /// An open view.

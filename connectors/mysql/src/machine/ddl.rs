@@ -1,6 +1,6 @@
 //! The statements in the binlog: what they do to tables, and their events.
 
-use super::{capture::Capture, reads::Reads};
+use super::{capture::Capture, identities, mirror, reads::Reads, table_change::TableChange};
 use crate::{
     binlog::{Query, Statement, TableName},
     error::Result,
@@ -8,56 +8,12 @@ use crate::{
 };
 use levada_connector_api::Str;
 
-/// What has happened to a table, which need not be captured, besides changes of single rows.
-#[derive(Clone, Debug)]
-pub(super) enum TableChange {
-    Created(TableName),
-    /// `moves_rows` means that rows came or went without events, as with `DROP PARTITION`.
-    Altered {
-        table: TableName,
-        moves_rows: bool,
-    },
-    /// A swap of two tables is two renames in one statement.
-    Renamed {
-        from: TableName,
-        to: TableName,
-    },
-    Truncated(TableName),
-    Dropped(TableName),
-    DatabaseDropped(String),
-    /// Changes of this table, or of any, were skipped because the binlog does not have their rows.
-    Unlogged(Option<TableName>),
-}
-
-impl TableChange {
-    /// The kind and the table of its schema change record.
-    fn announced(&self) -> Option<(&'static str, &TableName)> {
-        match self {
-            Self::Created(table) => Some(("CREATE", table)),
-            Self::Altered { table, .. } | Self::Renamed { to: table, .. } => Some(("ALTER", table)),
-            Self::Dropped(table) => Some(("DROP", table)),
-            Self::Truncated(_) | Self::DatabaseDropped(_) | Self::Unlogged(_) => None,
-        }
-    }
-
-    fn concerns(&self, database: &str, table: &str) -> bool {
-        let is = |name: &TableName| name.database == database && name.table == table;
-        match self {
-            Self::Created(name) | Self::Altered { table: name, .. } | Self::Truncated(name) | Self::Dropped(name) => {
-                is(name)
-            }
-            Self::Renamed { from, to } => is(from) || is(to),
-            Self::DatabaseDropped(dropped) => dropped == database,
-            Self::Unlogged(_) => false,
-        }
-    }
-}
-
 /// Every change of a table passes here, in the order of the binlog.
 pub(super) fn table_changed(change: &TableChange, moment: &Moment, capture: &mut Capture, reads: &mut Reads) {
     if !matches!(change, TableChange::Truncated(_) | TableChange::Unlogged(_)) {
         capture.plans.retain(|(database, table), _| !change.concerns(database, table));
     }
+    identities::table_changed(change, &moment.log, capture);
     reads.discard_chunk(|table| change.concerns(&table.database, &table.short_name));
     let scope = &capture.planner.scope;
     match change {
@@ -103,8 +59,10 @@ pub(super) fn statement(
     if let Statement::Change(_) = query.statement {
         reject_unlogged(&changes, moment, capture)?;
     }
-    if let Some(table) = truncated {
-        truncate(table, moment, capture)?;
+    match truncated {
+        Some(table) if capture.config.preset.is_mirror() => mirror::truncate(table, moment, capture)?,
+        Some(table) => truncate(table, moment, capture)?,
+        None => {}
     }
     let Capture { schema_changes, emitter, definitions, planner, .. } = capture;
     if let Some(topic) = schema_changes {
@@ -120,6 +78,7 @@ pub(super) fn statement(
         }
     }
     definitions.clear();
+    identities::statement(query, &changes, &moment.log, capture);
     for change in &changes {
         table_changed(change, moment, capture, reads);
     }

@@ -10,6 +10,8 @@
 //! | [`changes`] | turns the rows of a transaction into events |
 //! | [`ddl`] | turns its statements into events; the one place that learns of changed tables |
 //! | [`reads`] | schedules every read of a table: a [`snapshot`] of whole tables, or a [`chunk`] of rows or keys |
+//! | [`identities`], [`scans`], [`cascades`] | find the changes of tables that have no row events |
+//! | [`mirror`], [`reloads`] | with `preset=mirror`, route rows to the tables' copies, and read those tables |
 //! | [`signals`] | turns signals into requests for such reads |
 //!
 //! These invariants hold at every step:
@@ -17,21 +19,31 @@
 //! - After any number of restarts, the last event of each row is the row's last state.
 
 mod capture;
+mod cascades;
 mod changes;
 mod chunk;
 mod command;
 mod ddl;
+mod history;
+mod identities;
+mod mirror;
 mod prepared;
 mod reads;
+mod reloads;
+mod scans;
 mod signals;
 mod snapshot;
 mod start;
 mod stream;
+mod table_change;
 mod timers;
 mod transactions;
 
 pub(crate) use capture::{Delivery, Notice};
-pub(crate) use command::{Channel, Command, Listed, Purpose, ReadCommand, ReadResponse, View};
+pub(crate) use command::{
+    CatalogScan, Channel, Command, Listed, Purpose, ReadCommand, ReadResponse, ScanRequest, View,
+};
+pub(crate) use history::UNSETTLED;
 pub(crate) use prepared::PreparedSearch;
 pub(crate) use start::ServerFacts;
 pub(crate) use stream::{Machine, Restart};

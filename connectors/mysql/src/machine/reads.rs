@@ -24,9 +24,7 @@ use std::time::Duration;
 /// The interval between attempts to read a table that is locked, or that was replaced after the view began.
 const RETRY: Duration = Duration::from_secs(2);
 /// The interval between attempts to open the view of a snapshot. Each one may block the application's writes while it waits.
-const VIEW_RETRY: Duration = Duration::from_secs(30);
-/// A lock timeout, a deadlock, and a table that is newer than the view.
-const RETRIED_CODES: [u16; 3] = [1205, 1213, 1412];
+pub(super) const VIEW_RETRY: Duration = Duration::from_secs(30);
 /// The maximum number of keys in a chunk of a repair.
 const REPAIR_KEYS: usize = 256;
 
@@ -114,6 +112,10 @@ impl Reads {
         let incremental = &mut capture.offset.incremental;
         incremental.paused = is_paused && !incremental.tables.is_empty();
         self.report_chunks(capture);
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        matches!(self.state, State::Idle)
     }
 
     /// The held chunk, if it belongs to this table.
@@ -255,8 +257,7 @@ impl Reads {
 
     /// Retries a read, or gives its table up. Only the initial snapshot fails the task.
     fn failed(&mut self, error: Error, capture: &mut Capture, now: Now) -> Result<()> {
-        let is_retried =
-            matches!(error, Error::Busy(_)) || error.code().is_some_and(|code| RETRIED_CODES.contains(&code));
+        let is_retried = error.is_busy();
         let is_initial = capture.offset.initial.is_some();
         if !is_retried && (is_initial || error.kind() == ErrorKind::Retriable) {
             return Err(error);
@@ -296,6 +297,9 @@ impl Reads {
             self.repairs.advance(usize::MAX, &mut capture.offset.repaired);
         } else {
             capture.warn(format!("the incremental snapshot skips a table: {reason}"));
+            if let Some(first) = capture.offset.incremental.tables.first() {
+                capture.history.note_skipped(&first.table);
+            }
             Self::finish_chunked_table(capture);
             self.report_chunks(capture);
         }

@@ -3,6 +3,7 @@
 use super::{
     capture::Capture,
     command::{Channel, Command, Listed},
+    mirror,
     reads::Reads,
 };
 use crate::{
@@ -11,6 +12,7 @@ use crate::{
 };
 use levada_connector_api::{TaskSignal, Value};
 use levada_connector_capture::{
+    offset::Resync,
     pattern::Patterns,
     signal::{Gathering, JsonSignal, Request, Signal, TableRequest, resolve},
 };
@@ -125,14 +127,25 @@ impl Signals {
 }
 
 fn request_tables(id: &str, request: Request, is_blocking: bool, tables: &[Listed], capture: &mut Capture) {
+    if !Resync::accept(&mut capture.history.resync, id) {
+        return;
+    }
+    let is_confirmed = request.is_confirmed;
     let names = tables.iter().map(|table| table.name.to_string());
     let names: Vec<_> = names.filter(|name| !capture.planner.scope.is_signal_table(name)).collect();
     let blocking = capture.offset.blocking.iter().flat_map(|blocking| &blocking.tables);
     let gathering = Gathering::after(capture.offset.incremental.tables.iter().chain(blocking));
     match resolve(id, request, &names, gathering, |text| capture.warn(text)) {
+        Ok(requested) if capture.config.preset.is_mirror() => {
+            let in_chunks = mirror::request(requested, is_confirmed, is_blocking, capture);
+            Reads::request_chunks(capture, in_chunks);
+        }
         Ok(requested) if is_blocking => Reads::request_whole(capture, requested),
         Ok(requested) => Reads::request_chunks(capture, requested),
-        Err(reason) => capture.warn(format!("signal {id} is ignored: {reason}")),
+        Err(reason) => {
+            capture.warn(format!("signal {id} is ignored: {reason}"));
+            capture.history.resync.take_if(|resync| resync.id == id);
+        }
     }
 }
 

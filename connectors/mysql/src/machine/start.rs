@@ -86,6 +86,12 @@ impl ServerFacts {
         faults
     }
 
+    /// Whether this server has written a position, and has since purged its file.
+    pub(super) fn has_purged(&self, position: &Position) -> bool {
+        let is_later = |first: &LogPosition| first.file != position.log.file && *first > position.log;
+        position.server.as_ref() == Some(&self.identity) && self.files.first().is_some_and(is_later)
+    }
+
     /// The same server resumes by file and position. Another one, or a purged file, needs GTIDs.
     pub(super) fn resume(&self, position: &Position, config: &SourceConfig) -> Result<Resume> {
         let log = &position.log;

@@ -3,11 +3,15 @@
 use super::{
     capture::{Capture, Delivery, Notice},
     changes::{Changes, OVERFULL},
-    command::{Channel, Command, Listed, ReadResponse},
-    ddl::{self, TableChange},
+    command::{CatalogScan, Channel, Command, Listed, ReadResponse},
+    ddl,
+    history::History,
     reads::Reads,
+    reloads::Reloads,
+    scans,
     signals::Signals,
     start::{Resume, ServerFacts, start_at},
+    table_change::TableChange,
     timers::{Duty, Now, Timers},
     transactions::{Step, Transactions},
 };
@@ -22,9 +26,9 @@ use crate::{
     position::{LogPosition, Position},
     table::{Definition, Scope},
 };
-use levada_connector_api::{Bytes, Config, SourceOffset, Str, TaskSignal};
+use levada_connector_api::{Bytes, Config, SourceOffset, SourcePartition, Str, TaskSignal};
 use levada_connector_capture::envelope::SnapshotMark;
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 /// The pause of a machine that has nothing to do.
 const IDLE: Duration = Duration::from_millis(100);
@@ -36,6 +40,8 @@ pub(crate) struct Restart {
     pub offset: Option<SourceOffset>,
     /// Whether this run of the task has delivered that offset, so that `snapshot.mode=always` has had its effect.
     pub is_own: bool,
+    /// The offsets of the tables' identities and histories that belong to it, by the text of their partitions.
+    pub states: BTreeMap<String, (SourcePartition, SourceOffset)>,
 }
 
 /// The source's state between two commands.
@@ -44,6 +50,7 @@ pub(crate) struct Machine {
     transactions: Transactions,
     changes: Changes,
     reads: Reads,
+    reloads: Reloads,
     signals: Signals,
     timers: Timers,
     flavor: Flavor,
@@ -73,11 +80,14 @@ impl Machine {
         let stored =
             stored.map_err(|reason| Error::Setup(format!("the stored offset cannot be used: {reason}; reset it")))?;
         let is_new = stored.as_ref().is_none_or(|offset| offset.is_snapshot_lost);
+        let states: Vec<_> = restart.states.values().cloned().collect();
+        let history = History::new(config, restart.offset.as_ref(), &states);
         let mut machine = Self {
-            capture: Capture::new(config, raw, origin, stored.unwrap_or_default()),
+            capture: Capture::new(config, raw, origin, stored.unwrap_or_default(), history),
             transactions: Transactions::new(config, facts.flavor, facts.identity.clone()),
             changes: Changes::new(facts.variable("lower_case_table_names") == "1"),
             reads: Reads::default(),
+            reloads: Reloads::default(),
             signals: Signals::default(),
             timers: Timers::new(config),
             flavor: facts.flavor,
@@ -89,6 +99,8 @@ impl Machine {
             lag: Duration::ZERO,
             is_done: false,
         };
+        let Capture { history, planner, .. } = &mut machine.capture;
+        history.cascades.watch(&history.tracker, &BTreeMap::new(), &mut planner.scope);
         let faults = facts.faults(machine.scope());
         if config.streams() && !faults.is_empty() {
             return Err(Error::Setup(faults.join(". Also, ")));
@@ -101,11 +113,14 @@ impl Machine {
         }
         machine.signals.check_selection(&mut machine.capture);
         if is_new || (mode == SnapshotMode::Always && !restart.is_own && machine.capture.offset.initial.is_none()) {
-            machine.start_over();
+            machine.start_over((is_new && !states.is_empty()).then_some(false));
         } else if config.streams() {
             match facts.resume(&machine.capture.offset.position, config)? {
                 Resume::At(start) => machine.resume(start),
-                Resume::Gap(reason) => machine.gap(&reason)?,
+                Resume::Gap(reason) => {
+                    let is_purged = facts.has_purged(&machine.capture.offset.position);
+                    machine.skip_gap(&reason, !is_purged)?;
+                }
             }
         }
         machine.reads.report_chunks(&mut machine.capture);
@@ -139,8 +154,12 @@ impl Machine {
     }
 
     /// Begins with the initial snapshot, whose view gives the stream its position.
-    fn start_over(&mut self) {
+    /// After a `gap`, its value says whether the binlog may be another one than before.
+    fn start_over(&mut self, gap: Option<bool>) {
         let capture = &mut self.capture;
+        capture.history.start_over(gap);
+        capture.plans.clear();
+        self.reloads = Reloads::default();
         let Offset { signals, selection, .. } = std::mem::take(&mut capture.offset);
         let initial = Some(WholeReads::all(!capture.config.snapshots_rows()));
         capture.offset = Offset { initial, selection, signals, ..Offset::default() };
@@ -155,6 +174,10 @@ impl Machine {
 
     /// Called when the server lacks changes that follow the offset.
     pub(crate) fn gap(&mut self, reason: &str) -> Result<()> {
+        self.skip_gap(reason, true)
+    }
+
+    fn skip_gap(&mut self, reason: &str, has_diverged: bool) -> Result<()> {
         if !self.capture.config.snapshots_after_gap() {
             return Err(Error::Gap(format!(
                 "changes are missing: {reason}. Reset the connector's offsets for a new snapshot, or set \
@@ -163,7 +186,7 @@ impl Machine {
         }
         self.capture
             .warn(format!("changes are missing, so the tables are read again; deletes in the gap are lost: {reason}"));
-        self.start_over();
+        self.start_over(Some(has_diverged));
         Ok(())
     }
 
@@ -207,7 +230,14 @@ impl Machine {
         }
         if is_between && !self.changes.is_open() {
             let is_located = self.is_located();
-            self.reads.step(&mut self.capture, is_located, now);
+            let (capture, reads) = (&mut self.capture, &mut self.reads);
+            scans::step(capture, is_located, reads.places_stream, now)?;
+            if capture.commands.is_empty() && is_located && reads.is_idle() && capture.offset.initial.is_none() {
+                self.reloads.step(capture, reads.streamed.as_ref(), now);
+            }
+            if capture.commands.is_empty() && !self.reloads.has_view() {
+                reads.step(capture, is_located, now);
+            }
             if !self.capture.commands.is_empty() {
                 return Ok(None);
             }
@@ -313,6 +343,10 @@ impl Machine {
         self.signals.tables_listed(tables, &mut self.capture)
     }
 
+    pub(crate) fn scanned(&mut self, scan: Result<CatalogScan>, now: Now) -> Result<()> {
+        scans::scanned(scan, &mut self.capture, now)
+    }
+
     pub(crate) fn signals_fetched(&mut self, channel: Channel, signals: Vec<TaskSignal>) {
         self.signals.fetched(channel, signals, &mut self.capture);
     }
@@ -338,6 +372,9 @@ impl Machine {
     }
 
     pub(crate) fn read(&mut self, response: ReadResponse, now: Now) -> Result<()> {
+        if self.reloads.has_view() {
+            return self.reloads.respond(response, &mut self.capture, now);
+        }
         self.reads.respond(response, &mut self.capture, now)
     }
 
@@ -353,7 +390,17 @@ impl Machine {
         self.delivered = Some(capture.offset.position.log.clone());
         let records = std::mem::take(&mut capture.emitter.batch).records;
         capture.emitter.batch.records.reserve(records.len());
-        Delivery { records, offset: can_resume.then(|| capture.offset.to_stored()), is_last: self.is_done }
+        let mut offset = can_resume.then(|| capture.offset.to_stored());
+        let mut states = Vec::new();
+        if let Some(offset) = &mut offset {
+            capture.history.store(
+                offset,
+                self.reloads.is_loading(capture),
+                !capture.offset.incremental.tables.is_empty(),
+            );
+            states = capture.history.tracker.take_unstored();
+        }
+        Delivery { records, offset, states, is_last: self.is_done }
     }
 
     /// The last delivery of a machine that has failed, so that the next one repeats no record.

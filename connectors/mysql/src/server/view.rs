@@ -87,6 +87,7 @@ impl Viewer {
                 }
             }
             ReadCommand::Fetch => return self.fetch().await,
+            ReadCommand::LogEnd => log_end(control).await.map(ReadResponse::LogEnd),
             ReadCommand::CloseView => {
                 self.unlock().await;
                 if let Some(session) = &mut self.session {

@@ -1,13 +1,15 @@
 //! Captured tables: which they are, their definitions in the catalog, and the plans that turn their rows into values.
 
 mod definition;
+mod mirror;
 mod plan;
 mod planner;
 mod scope;
 mod select;
 
 pub(crate) use definition::Definition;
+pub(crate) use mirror::{type_id, type_modifier};
 pub(crate) use plan::Table;
 pub(crate) use planner::Planner;
-pub(crate) use scope::Scope;
+pub(crate) use scope::{Scope, is_helper_table};
 pub(crate) use select::{Selection, quote_table};

@@ -1,12 +1,13 @@
 //! The plan of a table: its schemas, and how a decoded row becomes a key and a value.
 
 use crate::{
+    binlog::TableName,
     datatype::{Codec, Column, decode_text_row},
     error::{Error, Result},
     net::Row,
 };
 use levada_connector_api::{
-    Schema, Str, Value,
+    Header, Schema, Str, Value,
     packed::{self, Part, RecordTemplate},
 };
 use levada_connector_capture::{mask::Mask, row_event::Operation};
@@ -33,9 +34,48 @@ pub(crate) struct Table {
     pub envelope_schema: Arc<Schema>,
     /// The template of each operation in the stream, built for its first event. The plan must not change after that.
     pub templates: [OnceLock<Arc<RecordTemplate>>; Operation::COUNT],
+    /// What it has as the plan of a copy, with `preset=mirror`.
+    pub mirrored: Option<Mirrored>,
+}
+
+/// What only the plan of a mirrored table has.
+#[derive(Debug)]
+pub(crate) struct Mirrored {
+    /// The table's id.
+    pub id: u64,
+    /// The version of its copy.
+    pub version: u64,
+    /// A hash of its row schema, without that version.
+    pub fingerprint: u64,
+    /// Whether mirroring sinks skip its rows, because a reload follows.
+    pub is_skipped: bool,
+    /// The header of its records.
+    pub mark: Option<Header>,
 }
 
 impl Table {
+    pub(crate) fn table_name(&self) -> TableName {
+        TableName { database: self.database.to_string(), table: self.short_name.to_string() }
+    }
+
+    /// The columns that the catalog has too, with their indexes.
+    pub(crate) fn visible_columns(&self) -> impl Iterator<Item = (usize, &Column)> {
+        let is_hidden = |column: &Column| {
+            column.is_internal() || (column.declared.is_none() && column.name.starts_with("!hidden!"))
+        };
+        self.columns.iter().enumerate().filter(move |(_, column)| !is_hidden(column))
+    }
+
+    /// The index of a column's field in a row's value.
+    pub(crate) fn field_of(&self, column: usize) -> Option<usize> {
+        self.fields.as_ref().map_or(Some(column), |fields| fields.iter().position(|(own, _)| *own == column))
+    }
+
+    /// Whether a row's value has a column, without a mask.
+    pub(crate) fn is_intact(&self, column: usize) -> bool {
+        self.fields.as_ref().is_none_or(|fields| fields.iter().any(|(own, mask)| *own == column && mask.is_none()))
+    }
+
     pub(crate) fn key_schema(&self) -> Option<Arc<Schema>> {
         self.key.as_ref().map(|(schema, _)| Arc::clone(schema))
     }

@@ -21,11 +21,11 @@ const HIDDEN_PREFIX: &str = "!hidden!";
 /// Everything that a plan depends on besides its table.
 pub(crate) struct Planner {
     pub scope: Scope,
-    options: TypeOptions,
+    pub(super) options: TypeOptions,
     masks: Masks,
-    naming: Naming,
-    source_schema: Arc<Schema>,
-    transaction_schema: Arc<Schema>,
+    pub(super) naming: Naming,
+    pub(super) source_schema: Arc<Schema>,
+    pub(super) transaction_schema: Arc<Schema>,
 }
 
 impl Planner {
@@ -107,6 +107,7 @@ impl Planner {
             value_schema,
             envelope_schema: Arc::new(envelope),
             templates: Default::default(),
+            mirrored: None,
         })
     }
 
@@ -135,7 +136,7 @@ impl Planner {
     }
 
     /// Adds the parameters of a field in the row's value, and finds its mask.
-    fn field_schema(&self, name: &TableName, column: &Column, mut schema: Schema) -> (Schema, Option<Mask>) {
+    pub(super) fn field_schema(&self, name: &TableName, column: &Column, mut schema: Schema) -> (Schema, Option<Mask>) {
         let TableName { database, table } = name;
         let type_name = column.type_name();
         if self.scope.filters.propagates(database, table, &column.name, &type_name) {

@@ -4,7 +4,7 @@ use crate::{binlog::TableName, config::SourceConfig};
 use levada_connector_api::Str;
 use levada_connector_capture::{filter::Filters, pattern::Choice};
 use serde_json::{Value, json};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 const SYSTEM_DATABASES: [&str; 4] = ["information_schema", "mysql", "performance_schema", "sys"];
 /// The maximum number of remembered decisions (invariant 9).
@@ -20,10 +20,22 @@ pub(crate) struct Scope {
     /// Whether the stream needs the rows of a table, by the database's name, a zero byte and the table's name.
     needed: HashMap<String, bool>,
     name: String,
+    /// The tables that are not captured, but whose changes reach captured ones through foreign keys.
+    watched: HashSet<(Str, Str)>,
 }
 
 fn is_system(database: &str, _table: &str) -> bool {
     SYSTEM_DATABASES.iter().any(|system| system.eq_ignore_ascii_case(database))
+}
+
+/// Whether a name is one that gh-ost or pt-online-schema-change gives to its tables, such as `_orders_gho`.
+pub(crate) fn is_helper_table(table: &str) -> bool {
+    let suffix = table.strip_prefix('_').and_then(|rest| rest.rsplit_once('_')).filter(|(base, _)| !base.is_empty());
+    suffix.is_some_and(|(_, suffix)| ["gho", "ghc", "del", "new", "old"].contains(&suffix))
+}
+
+fn is_system_or_helper(database: &str, table: &str) -> bool {
+    is_system(database, table) || is_helper_table(table)
 }
 
 impl Scope {
@@ -31,11 +43,16 @@ impl Scope {
         let tables = &config.tables;
         let databases = Choice::new(tables.database_include.as_deref(), tables.database_exclude.as_deref());
         Self {
-            filters: Filters::new(&config.capture, databases.clone(), is_system),
+            filters: Filters::new(
+                &config.capture,
+                databases.clone(),
+                if config.preset.is_mirror() { is_system_or_helper } else { is_system },
+            ),
             databases,
             signal_table: config.snapshot.source_channel().map(|name| name.trim().to_owned()),
             needed: HashMap::new(),
             name: String::new(),
+            watched: HashSet::new(),
         }
     }
 
@@ -45,6 +62,24 @@ impl Scope {
 
     pub(crate) fn has_table(&self, name: &TableName) -> bool {
         self.filters.table(&name.database, &name.table)
+    }
+
+    /// Whether a table's identity is followed.
+    pub(crate) fn has_history(&self, name: &TableName) -> bool {
+        self.has_table(name) && !self.is_signal_table(&name.to_string())
+    }
+
+    /// Makes the stream pass on the rows of a table. That is never undone, because such rows may already wait.
+    pub(crate) fn watch(&mut self, name: &TableName) {
+        let is_needed = self.has_table(name) || self.is_signal_table(&name.to_string());
+        if !is_needed && self.watched.insert((name.database.as_str().into(), name.table.as_str().into())) {
+            self.needed.clear();
+        }
+    }
+
+    /// Whether the stream passes on the rows of a table only because it is watched.
+    pub(crate) fn is_only_watched(&self, database: &Str, table: &Str) -> bool {
+        !self.watched.is_empty() && self.watched.contains(&(database.clone(), table.clone()))
     }
 
     /// `name` is `database.table`.
@@ -62,7 +97,9 @@ impl Scope {
         if self.needed.len() >= MAX_REMEMBERED {
             self.needed.clear();
         }
-        let is_needed = self.filters.table(database, table) || self.is_signal_table(&format!("{database}.{table}"));
+        let is_needed = self.filters.table(database, table)
+            || self.is_only_watched(database, table)
+            || self.is_signal_table(&format!("{database}.{table}"));
         self.needed.insert(self.name.clone(), is_needed);
         is_needed
     }

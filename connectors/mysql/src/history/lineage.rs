@@ -1,0 +1,254 @@
+//! The identities of tables and columns at the stream's position.
+//!
+//! The servers have no ids that survive a rebuild, but the binlog has every statement in order. So the source assigns ids and
+//! column numbers itself, and carries them through the statements.
+
+use super::cascade::Trigger;
+use crate::binlog::{Alteration, TableName};
+use levada_connector_api::SourceOffset;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The dropped columns that a table remembers (invariant 9).
+const MAX_DROPPED: usize = 1024;
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// A column with the number that it keeps for life.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Numbered {
+    pub number: i32,
+    /// In lowercase, because the servers ignore the case of a column's name.
+    name: String,
+    /// Whether rows that are older than the column may have a value in it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_filled: bool,
+}
+
+/// What is known of the table with one name. It is a stored format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Lineage {
+    /// 0 if the table was dropped since the last scan.
+    pub id: u64,
+    /// Empty until the catalog has described the table.
+    columns: Vec<Numbered>,
+    pub highest: i32,
+    #[serde(skip_serializing_if = "is_default")]
+    pub dropped: Vec<i32>,
+    /// How often a statement may have changed stored values.
+    #[serde(skip_serializing_if = "is_default")]
+    pub rewrites: u64,
+    /// Whether it was created under this name since the last scan, so that the stream has had all its rows.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_new: bool,
+    /// Whether it was created under the name of a dropped table, and not swapped in.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_recreated: bool,
+    /// The changes of other tables that reach it through foreign keys.
+    #[serde(skip_serializing_if = "is_default")]
+    pub triggers: Vec<Trigger>,
+    /// Whether one of them has happened, and is not reported yet.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_cascaded: bool,
+}
+
+impl Lineage {
+    pub(super) fn column(&self, name: &str) -> Option<&Numbered> {
+        let name = name.to_lowercase();
+        self.columns.iter().find(|column| column.name == name)
+    }
+
+    fn is_described(&self) -> bool {
+        !self.columns.is_empty()
+    }
+
+    /// Whether the statements so far account for a table with these columns.
+    pub(super) fn explains(&self, names: &[&str]) -> bool {
+        let has_all = || self.columns.len() == names.len() && names.iter().all(|name| self.column(name).is_some());
+        self.id != 0 && (!self.is_described() || has_all())
+    }
+
+    /// Takes the columns that the table has at the stream's position. If they differ, a statement was not logged.
+    pub(super) fn describe(&mut self, names: &[&str]) {
+        let is_surprise = !self.explains(names);
+        let lowercase: BTreeSet<_> = names.iter().map(|name| name.to_lowercase()).collect();
+        self.drop_columns(|name| !lowercase.contains(name));
+        for name in names {
+            self.add_column(name, is_surprise);
+        }
+        self.rewrites += u64::from(is_surprise);
+    }
+
+    pub(super) fn alter(&mut self, alterations: &[Alteration]) {
+        if !self.is_described() {
+            return;
+        }
+        let (mut dropped, mut renamed) = (BTreeSet::new(), BTreeMap::new());
+        for alteration in alterations {
+            match alteration {
+                Alteration::Drop(name) => drop(dropped.insert(name.to_lowercase())),
+                Alteration::Rename { from, to } => drop(renamed.insert(from.to_lowercase(), to.to_lowercase())),
+                Alteration::Rewrite => self.rewrites += 1,
+                Alteration::Add { .. } => {}
+            }
+        }
+        self.drop_columns(|name| dropped.contains(name));
+        for column in &mut self.columns {
+            if let Some(name) = renamed.remove(&column.name) {
+                column.name = name;
+            }
+        }
+        for alteration in alterations {
+            if let Alteration::Add { name, fills } = alteration {
+                self.add_column(name, *fills);
+            }
+        }
+    }
+
+    fn drop_columns(&mut self, is_dropped: impl Fn(&str) -> bool) {
+        self.dropped.extend(self.columns.extract_if(.., |column| is_dropped(&column.name)).map(|column| column.number));
+        self.dropped.drain(..self.dropped.len().saturating_sub(MAX_DROPPED));
+    }
+
+    /// Adds a column unless it exists, as after `IF NOT EXISTS`.
+    fn add_column(&mut self, name: &str, is_filled: bool) {
+        if self.column(name).is_none() {
+            self.highest += 1;
+            self.columns.push(Numbered { number: self.highest, name: name.to_lowercase(), is_filled });
+        }
+    }
+}
+
+/// The lineages of the captured tables, by their names at the stream's position.
+#[derive(Debug, Default)]
+pub(super) struct Lineages {
+    tables: BTreeMap<TableName, Lineage>,
+    unstored: BTreeSet<TableName>,
+    last_id: u64,
+}
+
+impl Lineages {
+    /// Restores them from their offsets. An empty offset stands for a name without a table.
+    pub(super) fn load(stored: impl IntoIterator<Item = (TableName, SourceOffset)>) -> Self {
+        let parse = |(name, offset): (_, SourceOffset)| {
+            let offset = Some(offset).filter(|offset| !offset.is_empty())?;
+            Some((name, serde_json::from_value(offset.into()).ok()?))
+        };
+        let tables: BTreeMap<_, Lineage> = stored.into_iter().filter_map(parse).collect();
+        Self { last_id: tables.values().map(|table| table.id).max().unwrap_or(0), tables, unstored: BTreeSet::new() }
+    }
+
+    /// The offsets of those that have changed since the last call.
+    pub(super) fn take_unstored(&mut self) -> Vec<(TableName, SourceOffset)> {
+        let offset = |name: TableName| {
+            let stored = self.tables.get(&name).and_then(|table| serde_json::to_value(table).ok());
+            (name, stored.and_then(|stored| stored.as_object().cloned()).unwrap_or_default())
+        };
+        std::mem::take(&mut self.unstored).into_iter().map(offset).collect()
+    }
+
+    /// All entries, including the markers of dropped tables.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&TableName, &Lineage)> {
+        self.tables.iter()
+    }
+
+    pub(super) fn entry(&self, name: &TableName) -> Option<&Lineage> {
+        self.tables.get(name)
+    }
+
+    /// The table with this name.
+    pub(super) fn get(&self, name: &TableName) -> Option<&Lineage> {
+        self.tables.get(name).filter(|table| table.id != 0)
+    }
+
+    /// Changes the table with this name, if there is one.
+    pub(super) fn update(&mut self, name: &TableName, change: impl FnOnce(&mut Lineage)) {
+        if let Some(mut table) = self.get(name).cloned() {
+            change(&mut table);
+            self.put(name, table);
+        }
+    }
+
+    fn put(&mut self, name: &TableName, table: Lineage) {
+        if self.tables.get(name) != Some(&table) {
+            self.tables.insert(name.clone(), table);
+            self.unstored.insert(name.clone());
+        }
+    }
+
+    /// Gives a name a table with a new id. Ids follow the clock, so that none is used again after its table is forgotten.
+    pub(super) fn create(&mut self, name: &TableName, is_new: bool, now_ms: i64) {
+        self.last_id = self.last_id.saturating_add(1).max((now_ms as u64) << 10);
+        let is_recreated = is_new && self.tables.contains_key(name);
+        self.put(name, Lineage { id: self.last_id, is_new, is_recreated, ..Lineage::default() });
+    }
+
+    pub(super) fn mark_dropped(&mut self, name: &TableName) {
+        self.update(name, |table| *table = Lineage::default());
+    }
+
+    /// `to` is `None` if the new name is not captured.
+    pub(super) fn rename(&mut self, from: &TableName, to: Option<&TableName>, now_ms: i64) {
+        let moved = self.remove(from).filter(|table| table.id != 0);
+        let Some(to) = to else { return };
+        self.remove(to);
+        match moved {
+            Some(table) => self.put(to, Lineage { is_new: false, is_recreated: false, ..table }),
+            None => self.create(to, false, now_ms),
+        }
+    }
+
+    fn remove(&mut self, name: &TableName) -> Option<Lineage> {
+        self.tables.remove(name).inspect(|_| _ = self.unstored.insert(name.clone()))
+    }
+
+    pub(super) fn retain(&mut self, keeps: impl Fn(&TableName) -> bool) {
+        self.unstored.extend(self.tables.extract_if(.., |name, _| !keeps(name)).map(|(name, _)| name));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn name(table: &str) -> TableName {
+        TableName { database: "d".to_owned(), table: table.to_owned() }
+    }
+
+    fn numbers(table: &Lineage, names: &[&str]) -> Vec<i32> {
+        names.iter().map(|name| table.column(name).unwrap().number).collect()
+    }
+
+    #[test]
+    fn numbers_follow_swapped_and_reused_names() {
+        let mut table = Lineage { id: 1, ..Lineage::default() };
+        table.describe(&["id", "a", "B", "c"]);
+        let rename = |from: &str, to: &str| Alteration::Rename { from: from.to_owned(), to: to.to_owned() };
+        let add = Alteration::Add { name: "c".to_owned(), fills: false };
+        table.alter(&[add, rename("A", "b"), rename("b", "a"), Alteration::Drop("c".to_owned())]);
+        assert_eq!((numbers(&table, &["a", "b", "c"]), &table.dropped, table.rewrites), (vec![3, 2, 5], &vec![4], 0));
+        assert!(table.explains(&["id", "b", "a", "c"]) && !table.explains(&["id", "b", "a", "x"]));
+        table.describe(&["id", "b", "a", "x"]);
+        assert!(table.column("x").unwrap().is_filled && table.rewrites == 1, "a statement was not logged");
+    }
+
+    #[test]
+    fn only_a_table_created_after_a_drop_is_recreated() {
+        let mut tables = Lineages::default();
+        tables.create(&name("t"), true, 1);
+        let first = tables.get(&name("t")).unwrap().id;
+        tables.rename(&name("t"), Some(&name("old")), 1);
+        tables.rename(&name("ghost"), Some(&name("t")), 1);
+        tables.mark_dropped(&name("t"));
+        let mut tables = Lineages::load(tables.take_unstored());
+        assert_eq!((tables.get(&name("old")).unwrap().id, tables.get(&name("t"))), (first, None));
+        tables.create(&name("t"), true, 2);
+        assert!(tables.get(&name("t")).unwrap().is_recreated);
+        tables.rename(&name("old"), Some(&name("t")), 2);
+        assert!(!tables.get(&name("t")).unwrap().is_recreated);
+    }
+}

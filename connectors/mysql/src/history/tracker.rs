@@ -1,0 +1,358 @@
+//! The identities of the captured tables, and what has changed in them without row events. All of it is stored in offsets of
+//! its own, together with the position.
+
+use super::{
+    cascade::{self, Reference, Trigger},
+    lineage::{Lineage, Lineages},
+};
+use crate::{
+    binlog::{Alteration, TableName},
+    config::SourceConfig,
+    datatype::{Column, ColumnType},
+    error::Result,
+    table::{Planner, Table, type_id, type_modifier},
+};
+use levada_connector_api::{SourceOffset, SourcePartition, verify::StoredOffsets};
+use levada_connector_capture::offset::{histories, history_partition, partition};
+use levada_connector_cdc::{
+    self as cdc, Continuity, Histories, Scan, StreamEvent, Unlogged,
+    mirror::{Copies, Layout, LayoutColumn, Observation, Phase, SeenTable, TableCopy},
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The members of the partition that stores a lineage.
+const DATABASE_KEY: &str = "levada_database";
+const LINEAGE_KEY: &str = "levada_lineage";
+
+/// What a complete scan adds to the descriptions of its tables.
+pub(crate) struct Observed<'a> {
+    pub references: &'a [Reference],
+    pub continuity: Continuity,
+    pub is_selected: &'a dyn Fn(&str) -> bool,
+}
+
+/// The state of all tables at the stream's position.
+pub(crate) struct Tracker {
+    /// The copies, with `preset=mirror`. Without it there are histories instead.
+    pub copies: Option<Copies>,
+    histories: Histories,
+    lineages: Lineages,
+    /// The tables that the catalog has described since their last statement.
+    seen: BTreeMap<TableName, SeenTable>,
+    /// The ids of those that had no rows then.
+    empty: BTreeSet<u64>,
+    prefix: String,
+    replaces_targets: bool,
+    reads_new_tables: bool,
+}
+
+/// Whether an offset is that of a name without a table, and can be deleted.
+pub(crate) fn is_unused(partition: &SourcePartition, offset: &SourceOffset) -> bool {
+    partition.contains_key(LINEAGE_KEY) && offset.is_empty()
+}
+
+fn lineage_partition(prefix: &str, name: TableName) -> SourcePartition {
+    let mut partition = partition(prefix);
+    partition.extend([(DATABASE_KEY.to_owned(), name.database.into()), (LINEAGE_KEY.to_owned(), name.table.into())]);
+    partition
+}
+
+impl Tracker {
+    pub(crate) fn load(config: &SourceConfig, offsets: &StoredOffsets) -> Self {
+        let (prefix, is_mirror) = (&config.capture.topic_prefix, config.preset.is_mirror());
+        let lineage = |(stored, offset): &(SourcePartition, SourceOffset)| {
+            let text = |key: &str| stored.get(key)?.as_str().map(str::to_owned);
+            let name = TableName { database: text(DATABASE_KEY)?, table: text(LINEAGE_KEY)? };
+            (*stored == lineage_partition(prefix, name.clone())).then(|| (name, offset.clone()))
+        };
+        Self {
+            copies: is_mirror.then(|| Copies::load(histories(prefix, offsets))),
+            histories: if is_mirror { Histories::default() } else { Histories::load(histories(prefix, offsets)) },
+            lineages: Lineages::load(offsets.iter().filter_map(lineage)),
+            seen: BTreeMap::new(),
+            empty: BTreeSet::new(),
+            prefix: prefix.clone(),
+            replaces_targets: config.preset.replaces_targets,
+            reads_new_tables: config.snapshot.new_tables != "off",
+        }
+    }
+
+    /// The offsets that have changed since the last call.
+    pub(crate) fn take_unstored(&mut self) -> Vec<(SourcePartition, SourceOffset)> {
+        let prefix = &self.prefix;
+        let histories = self.copies.as_mut().map_or_else(|| self.histories.take_unstored(), Copies::take_unstored);
+        let histories = histories.into_iter().map(|(name, offset)| (history_partition(prefix, name), offset));
+        let lineages = self.lineages.take_unstored().into_iter();
+        lineages.map(|(name, offset)| (lineage_partition(prefix, name), offset)).chain(histories).collect()
+    }
+
+    pub(crate) fn id_of(&self, name: &TableName) -> Option<u64> {
+        self.lineages.get(name).map(|lineage| lineage.id)
+    }
+
+    /// The present name of each table, by its id.
+    pub(crate) fn names(&self) -> BTreeMap<u64, &TableName> {
+        self.lineages.iter().map(|(name, lineage)| (lineage.id, name)).filter(|(id, _)| *id != 0).collect()
+    }
+
+    /// The copy that the table with this name feeds.
+    pub(crate) fn copy_of(&self, name: &TableName) -> Option<&TableCopy> {
+        self.copies.as_ref()?.fed_by(self.id_of(name)?)
+    }
+
+    /// A value that changes when a table is replaced or rewritten.
+    pub(crate) fn generation(&self, name: &TableName) -> Option<(u64, u64)> {
+        self.lineages.get(name).map(|lineage| (lineage.id, lineage.rewrites))
+    }
+
+    /// A table is created, unless one has this name: the servers also log `IF NOT EXISTS` without an effect.
+    pub(crate) fn created(&mut self, name: &TableName, now_ms: i64) {
+        if self.lineages.get(name).is_none() {
+            self.lineages.create(name, true, now_ms);
+        }
+    }
+
+    pub(crate) fn altered(&mut self, name: &TableName, alterations: &[Alteration]) {
+        self.lineages.update(name, |lineage| lineage.alter(alterations));
+        self.forget(name);
+    }
+
+    /// `to` is `None` if the new name is not captured.
+    pub(crate) fn renamed(&mut self, from: &TableName, to: Option<&TableName>, now_ms: i64) {
+        self.lineages.rename(from, to, now_ms);
+        self.seen.retain(|name, _| name != from && Some(name) != to);
+    }
+
+    /// Returns whether a known table was among the dropped ones.
+    pub(crate) fn dropped(&mut self, is_dropped: impl Fn(&TableName) -> bool) -> bool {
+        let names: Vec<_> =
+            self.lineages.iter().map(|(name, _)| name).filter(|name| is_dropped(name)).cloned().collect();
+        for name in &names {
+            self.lineages.mark_dropped(name);
+            self.forget(name);
+        }
+        !names.is_empty()
+    }
+
+    /// Notes that the rows of a table, or of any, may have changed without events.
+    pub(crate) fn unlogged(&mut self, table: Option<&TableName>, cause: Unlogged, now_ms: i64) {
+        let tables: Vec<_> = match table {
+            Some(name) => Vec::from_iter(self.lineages.get(name).map(|lineage| (name, lineage))),
+            None => self.lineages.iter().collect(),
+        };
+        for (name, lineage) in tables {
+            match &mut self.copies {
+                Some(copies) => copies.unlogged(lineage.id, cause, now_ms),
+                None => _ = self.histories.streamed(&name.to_string(), StreamEvent::Unlogged(cause), now_ms),
+            }
+        }
+    }
+
+    /// Takes what the stream shows about a table that is not mirrored.
+    pub(crate) fn streamed(&mut self, table: &str, event: StreamEvent, now_ms: i64) {
+        self.histories.streamed(table, event, now_ms);
+    }
+
+    /// Requests a reload of a mirrored table.
+    pub(crate) fn doubt(&mut self, name: &TableName) {
+        if let Some((id, copies)) = self.id_of(name).zip(self.copies.as_mut()) {
+            copies.doubt(id);
+        }
+    }
+
+    /// Sends a mirrored date or time column as text from the next read on. Returns false if that changes nothing.
+    pub(crate) fn make_textual(&mut self, name: &TableName, column: &Column) -> bool {
+        use ColumnType::{Date, DateTime, Time, Timestamp};
+        let lineage = self
+            .lineages
+            .get(name)
+            .filter(|_| matches!(column.kind, Date | Time { .. } | DateTime { .. } | Timestamp { .. }));
+        let found = lineage.and_then(|lineage| Some((lineage.id, lineage.column(&column.name)?.number)));
+        found
+            .zip(self.copies.as_mut())
+            .is_some_and(|((id, number), copies)| copies.make_textual(id, number, type_id(column)))
+    }
+
+    /// Whether the statements so far account for a table as the catalog shows it.
+    pub(crate) fn explains(&self, table: &Table) -> bool {
+        self.lineages.entry(&table.table_name()).is_some_and(|lineage| lineage.explains(&column_names(table)))
+    }
+
+    /// The identity and the layout of a table that has these columns at the stream's position.
+    pub(crate) fn number(&mut self, table: &Table, now_ms: i64) -> SeenTable {
+        let name = table.table_name();
+        if self.lineages.get(&name).is_none() {
+            self.lineages.create(&name, false, now_ms);
+        }
+        self.lineages.update(&name, |lineage| lineage.describe(&column_names(table)));
+        see(table, self.lineages.get(&name).unwrap_or(&Lineage::default()), self.copies.is_some())
+    }
+
+    /// Turns a plan for a query into that of the table's copy, without changing any state. The table may be newer than the stream.
+    pub(crate) fn preview(&self, table: &mut Table, planner: &Planner) -> Result<()> {
+        let name = table.table_name();
+        let mut lineage = self.lineages.get(&name).cloned().unwrap_or_default();
+        lineage.describe(&column_names(table));
+        let seen = see(table, &lineage, true);
+        planner.mirror(table, self.copy_of(&name).unwrap_or(&TableCopy::new(&seen)), Some(&seen.layout))
+    }
+
+    /// Whether a plan is the one that its copy needs now.
+    pub(crate) fn fits(&self, table: &Table) -> bool {
+        let Some((own, copies)) = table.mirrored.as_ref().zip(self.copies.as_ref()) else { return true };
+        let phase = if own.is_skipped { Phase::Reloading } else { Phase::Following };
+        copies.fed_by(own.id).is_some_and(|copy| (copy.phase, copy.version) == (phase, own.version))
+    }
+
+    /// The tables that need no new description.
+    pub(crate) fn described(&self) -> impl Iterator<Item = &TableName> {
+        self.seen.keys()
+    }
+
+    /// Keeps the catalog's description of a table until its next statement.
+    pub(crate) fn remember(&mut self, name: TableName, seen: SeenTable, is_empty: bool) {
+        if is_empty {
+            self.empty.insert(seen.identity.id);
+        } else {
+            self.empty.remove(&seen.identity.id);
+        }
+        self.seen.insert(name, seen);
+    }
+
+    /// Makes the next scan describe a table again.
+    pub(crate) fn forget(&mut self, name: &TableName) {
+        self.seen.remove(name);
+    }
+
+    pub(crate) fn forget_all(&mut self) {
+        self.seen.clear();
+    }
+
+    /// Notes that changes are missing, so that statements may be too.
+    pub(crate) fn lose_changes(&mut self, has_diverged: bool, now_ms: i64) {
+        self.seen.clear();
+        if let Some(copies) = &mut self.copies {
+            copies.lose_changes(has_diverged, now_ms);
+        }
+    }
+
+    /// Forgets the tables that the catalog does not have.
+    pub(crate) fn retain(&mut self, exists: impl Fn(&TableName) -> bool) {
+        self.lineages.retain(&exists);
+        self.seen.retain(|name, _| exists(name));
+    }
+
+    /// Compares the described tables with the earlier ones. Returns whether a copy was renamed, and so has to be described again.
+    pub(crate) fn observe(&mut self, scan: &Observed<'_>, now_ms: i64) -> bool {
+        let (mut empty, mut recreated) = (std::mem::take(&mut self.empty), BTreeSet::new());
+        let mut renamed = Vec::new();
+        for (name, seen) in &mut self.seen {
+            let (id, triggers) = (seen.identity.id, cascade::triggers(name, scan.references));
+            let copy = self.copies.as_ref().and_then(|copies| copies.fed_by(id));
+            renamed.extend(
+                copy.filter(|copy| (&copy.schema, &copy.name) != (&name.database, &name.table)).map(|_| name.clone()),
+            );
+            // An action may have run before the scan saw its foreign key, unless the rows are yet to be read.
+            let is_unread =
+                if self.copies.is_some() { copy.is_none() } else { scan.continuity != Continuity::Streamed };
+            seen.identity.omissions = Vec::from_iter(cascade::finding(&triggers, self.copies.is_some()));
+            self.lineages.update(name, |lineage| {
+                empty.extend(std::mem::take(&mut lineage.is_new).then_some(id));
+                recreated.extend(std::mem::take(&mut lineage.is_recreated).then_some(id));
+                lineage.is_cascaded |= lineage.triggers != triggers && !is_unread;
+                lineage.triggers = triggers;
+            });
+        }
+        let Some(copies) = &mut self.copies else {
+            let mut tables = Scan { continuity: scan.continuity, ..Scan::default() };
+            for (name, seen) in &self.seen {
+                tables.added_later.extend((!self.reads_new_tables).then_some(seen.identity.id));
+                tables.tables.insert(name.to_string(), (seen.topic.clone(), seen.identity.clone()));
+            }
+            self.histories.begin_scan();
+            self.histories.observe(&tables, &empty, scan.is_selected, now_ms);
+            return false;
+        };
+        let tables: Vec<_> = self.seen.values().cloned().collect();
+        let successors = copies.successions(&tables);
+        recreated.retain(|id| successors.iter().any(|(_, successor)| successor == id));
+        let observation =
+            Observation { tables, recreated, empty, replaces_targets: self.replaces_targets, ..Observation::default() };
+        copies.observe(&observation, scan.is_selected, now_ms);
+        // A copy keeps its old name while the new one is held.
+        renamed.retain(|name| self.copy_of(name).is_some_and(|copy| copy.qualified() == name.to_string()));
+        self.seen.retain(|name, _| !renamed.contains(name));
+        !renamed.is_empty()
+    }
+
+    /// Each table that foreign keys change, with what triggers that and whether it has happened.
+    pub(crate) fn cascades(&self) -> impl Iterator<Item = (&TableName, u64, &[Trigger], bool)> {
+        let tables = self.lineages.iter().filter(|(_, lineage)| lineage.is_cascaded || !lineage.triggers.is_empty());
+        tables.map(|(name, lineage)| (name, lineage.id, lineage.triggers.as_slice(), lineage.is_cascaded))
+    }
+
+    /// Notes that a foreign key may have changed the rows of the table with this id.
+    pub(crate) fn cascaded(&mut self, id: u64) {
+        if let Some(name) = self.names().remove(&id).cloned() {
+            self.lineages.update(&name, |lineage| lineage.is_cascaded = true);
+        }
+    }
+
+    /// Reports what [`Self::cascaded`] has noted.
+    pub(crate) fn report_cascades(&mut self, now_ms: i64) {
+        let names: Vec<_> =
+            self.cascades().filter(|(.., is_cascaded)| *is_cascaded).map(|(name, ..)| name.clone()).collect();
+        for name in names {
+            self.lineages.update(&name, |lineage| lineage.is_cascaded = false);
+            self.unlogged(Some(&name), Unlogged::Cascade, now_ms);
+        }
+    }
+}
+
+fn column_names(table: &Table) -> Vec<&str> {
+    table.visible_columns().map(|(_, column)| column.name.as_str()).collect()
+}
+
+/// A table in the terms of the histories and the copies. A mirror's key must reach its sink unchanged.
+fn see(table: &Table, lineage: &Lineage, is_mirror: bool) -> SeenTable {
+    let number = |index: &usize| Some(lineage.column(&table.columns.get(*index)?.name)?.number);
+    let key: &[usize] = match &table.key {
+        Some((_, key)) if !is_mirror || key.iter().all(|column| table.is_intact(*column)) => key,
+        _ => &[],
+    };
+    let mut layout = Layout {
+        key: key.iter().filter_map(number).collect(),
+        highest: lineage.highest,
+        dropped: lineage.dropped.clone(),
+        ..Layout::default()
+    };
+    let mut identity = cdc::Table {
+        id: lineage.id,
+        files: BTreeMap::from([(lineage.id, lineage.rewrites)]),
+        key: layout.key.iter().copied().collect(),
+        omissions: Vec::from_iter(cascade::finding(&lineage.triggers, is_mirror)),
+        ..cdc::Table::default()
+    };
+    for (index, column) in table.visible_columns() {
+        let Some(known) = lineage.column(&column.name) else { continue };
+        let (number, name, type_id, type_modifier) =
+            (known.number, &column.name, type_id(column), type_modifier(column));
+        if table.field_of(index).is_some() || key.contains(&index) {
+            let (name, is_filled) = (name.clone(), known.is_filled);
+            identity.columns.push(cdc::Column {
+                number,
+                name,
+                type_id,
+                type_modifier,
+                is_filled,
+                ..cdc::Column::default()
+            });
+        }
+        let (name, is_required) = (name.clone(), !column.nullable);
+        layout.columns.push(LayoutColumn { number, name, type_id, type_modifier, is_required, is_unsent: false });
+    }
+    layout.columns.sort_by_key(|column| column.number);
+    identity.columns.sort_by_key(|column| column.number);
+    let TableName { database: schema, table: name } = table.table_name();
+    SeenTable { schema, name, topic: table.topic.to_string(), identity, layout }
+}

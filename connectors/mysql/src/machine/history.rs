@@ -1,0 +1,108 @@
+//! The tables' identities, and the state of their scans.
+
+use super::{cascades::Cascades, command::CatalogScan};
+use crate::{binlog::TableName, config::SourceConfig, history::Tracker, position::LogPosition};
+use levada_connector_api::{SourceOffset, verify::StoredOffsets};
+use levada_connector_capture::offset::Resync;
+use levada_connector_cdc::{Continuity, mirror::Phase};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// The member of an offset that says that the tables' histories or copies are behind the position.
+pub(crate) const UNSETTLED: &str = "levada_unsettled";
+const RESYNC: &str = "levada_resync";
+/// The maximum number of tables that are named in the connector's health.
+pub(super) const MAX_PROBLEMS: usize = 20;
+
+/// The state.
+pub(super) struct History {
+    pub tracker: Tracker,
+    pub cascades: Cascades,
+    /// The latest `levada resync`.
+    pub resync: Option<Resync>,
+    /// How the next complete scan relates to the earlier events.
+    pub continuity: Continuity,
+    /// A gap that the next step has to pass on, and whether the log is another one after it.
+    pub gap: Option<bool>,
+    pub is_enabled: bool,
+    /// Whether a statement has asked for a scan since the last step.
+    pub is_touched: bool,
+    /// Since when a scan is needed, and when it is due.
+    pub needed: Option<(Duration, Duration)>,
+    pub refresh_at: Duration,
+    pub held: Option<Box<CatalogScan>>,
+    /// The position of the last statement that has changed a table.
+    pub changed_at: LogPosition,
+    /// The tables that the last scan has shown otherwise than the statements had left them.
+    pub doubtful: BTreeSet<TableName>,
+    /// The tables that cannot be captured, each with the reason.
+    pub unusable: BTreeMap<TableName, String>,
+    /// Whether a scan was complete since this machine began, and whether none ever was.
+    pub has_observed: bool,
+    pub is_fresh: bool,
+}
+
+impl History {
+    pub(super) fn new(config: &SourceConfig, position: Option<&SourceOffset>, offsets: &StoredOffsets) -> Self {
+        Self {
+            tracker: Tracker::load(config, offsets),
+            cascades: Cascades::default(),
+            resync: position.and_then(|position| Resync::from_json(position.get(RESYNC)?)),
+            continuity: Continuity::Streamed,
+            gap: None,
+            is_enabled: config.streams(),
+            is_touched: false,
+            needed: config.streams().then_some((Duration::ZERO, Duration::ZERO)),
+            refresh_at: Duration::ZERO,
+            held: None,
+            changed_at: LogPosition::default(),
+            doubtful: BTreeSet::new(),
+            unusable: BTreeMap::new(),
+            has_observed: false,
+            is_fresh: offsets.is_empty(),
+        }
+    }
+
+    pub(super) fn request_scan(&mut self) {
+        self.is_touched = self.is_enabled;
+    }
+
+    /// Called when the stream begins again at the present.
+    pub(super) fn start_over(&mut self, gap: Option<bool>) {
+        (self.held, self.changed_at) = (None, LogPosition::default());
+        self.needed = self.is_enabled.then_some((Duration::ZERO, Duration::ZERO));
+        self.continuity = if gap.is_some() { Continuity::Gap } else { Continuity::Snapshot };
+        self.gap = self.gap.max(gap);
+    }
+
+    /// Whether a scan is needed.
+    pub(super) fn is_behind(&self) -> bool {
+        self.is_touched || self.needed.is_some()
+    }
+
+    /// Adds the members that the worker waits for to an offset. `is_loading` says that a mirror has tables to read.
+    pub(super) fn store(&self, offset: &mut SourceOffset, is_loading: bool, has_chunks: bool) {
+        let is_unsettled = is_loading || (self.is_behind() && self.tracker.copies.is_some());
+        offset.extend(is_unsettled.then(|| (UNSETTLED.to_owned(), true.into())));
+        offset.extend(
+            self.resync.as_ref().map(|resync| (RESYNC.to_owned(), resync.to_json(!is_unsettled && !has_chunks))),
+        );
+    }
+
+    /// Notes that an incremental snapshot has skipped a table. That does not matter if a mirror reloads it.
+    pub(super) fn note_skipped(&mut self, table: &str) {
+        let copy = self.tracker.copies.as_ref().and_then(|copies| copies.named(table));
+        if copy.is_none_or(|copy| copy.phase == Phase::Following) {
+            self.note_unread(table);
+        }
+    }
+
+    /// Notes that a table of the latest resynchronization could not be read.
+    pub(super) fn note_unread(&mut self, table: &str) {
+        if let Some(resync) = &mut self.resync {
+            resync.note_unread(table.to_owned());
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Schedules the scans of the catalog, and compares them with the tables' identities.
+//!
+//! The catalog shows the present, so a scan counts only once the stream has reached it, and only if no statement has changed a
+//! table meanwhile. The catalog and the binlog do not change at the same instant, so whatever no statement explains has to be
+//! seen by two scans.
+
+use super::{
+    capture::{Capture, Notice},
+    command::{CatalogScan, Command, ScanRequest},
+    history::MAX_PROBLEMS,
+    mirror,
+    timers::Now,
+};
+use crate::{binlog::TableName, error::Result, history::Observed};
+use levada_connector_api::Problem;
+use std::{collections::BTreeSet, time::Duration};
+
+/// The pause between a statement and its scan, in which the next statements of a migration can arrive, and the longest wait for
+/// such a pause.
+const SETTLE: Duration = Duration::from_secs(1);
+const MAX_SETTLE: Duration = Duration::from_secs(5);
+/// The pause before a scan is confirmed, and after one that has failed.
+const CONFIRM: Duration = Duration::from_millis(500);
+const RETRY: Duration = Duration::from_secs(10);
+/// The interval at which all tables are described, for statements that were kept out of the binlog.
+const REFRESH: Duration = Duration::from_secs(600);
+
+/// Does what is due between two transactions. `is_located` says that the offset's position is one in this server's binlog, and
+/// `is_placing` that a snapshot is about to give the stream its position.
+pub(super) fn step(capture: &mut Capture, is_located: bool, is_placing: bool, now: Now) -> Result<()> {
+    let (history, at) = (&mut capture.history, now.elapsed);
+    if let Some(has_diverged) = history.gap.take() {
+        history.tracker.lose_changes(has_diverged, now.nanos / 1_000_000);
+    }
+    if history.is_enabled && at >= history.refresh_at {
+        history.refresh_at = at + REFRESH;
+        history.tracker.forget_all();
+        history.unusable.clear();
+        history.needed.get_or_insert((at, at));
+    }
+    if std::mem::take(&mut history.is_touched) {
+        let since = history.needed.map_or(at, |(since, _)| since);
+        history.needed = Some((since, (at + SETTLE).min(since + MAX_SETTLE)));
+    }
+    if history.needed.is_none() {
+        capture.commands.extend(history.cascades.report(&mut history.tracker, now).then_some(Command::Deliver));
+        return Ok(());
+    }
+    // A snapshot of all tables follows, so the present is the baseline. A mirror's snapshot reads no rows, and comes first.
+    let is_baseline = is_placing && history.tracker.copies.is_none();
+    let position = &capture.offset.position.log;
+    if let Some(scan) = history.held.take_if(|scan| is_baseline || (is_located && *position >= scan.until)) {
+        take_scan(*scan, is_baseline, capture, now)?;
+    }
+    let history = &capture.history;
+    if history.held.is_none() && history.needed.is_some_and(|(_, due)| at >= due) && (is_baseline || !is_placing) {
+        let known = history.tracker.described().chain(history.unusable.keys()).cloned().collect();
+        capture.commands.push_back(Command::Scan(ScanRequest { known, probes: history.has_observed }));
+    }
+    Ok(())
+}
+
+/// Holds a scan until the stream has reached it. A scan that the server has rejected is reported, and never stops the stream.
+pub(super) fn scanned(scan: Result<CatalogScan>, capture: &mut Capture, now: Now) -> Result<()> {
+    match scan {
+        Ok(scan) => capture.history.held = Some(Box::new(scan)),
+        Err(error) if error.code().is_some() => {
+            let text = format!("changes of tables are not being detected: {error}");
+            let problem = if capture.config.preset.is_mirror() { Problem::degraded(text) } else { Problem::note(text) };
+            capture.notices.push(Notice::Problems("tables", vec![problem]));
+            capture.history.needed = Some((now.elapsed + RETRY, now.elapsed + RETRY));
+        }
+        Err(error) => return Err(error),
+    }
+    Ok(())
+}
+
+fn take_scan(scan: CatalogScan, is_baseline: bool, capture: &mut Capture, now: Now) -> Result<()> {
+    let (history, now_ms) = (&mut capture.history, now.nanos / 1_000_000);
+    if history.changed_at >= scan.from && !is_baseline {
+        return Ok(());
+    }
+    history.unusable.extend(scan.unusable);
+    let mut tables = Vec::new();
+    for (definition, is_empty) in scan.described {
+        match capture.planner.of_definition(&definition) {
+            Ok(table) => tables.push((table, is_empty)),
+            Err(error) => _ = history.unusable.insert(definition.name, error.to_string()),
+        }
+    }
+    let known = history.tracker.names();
+    let is_missing = |name: &TableName| !scan.listed.contains_key(name) || history.unusable.contains_key(name);
+    let missing = known.into_values().filter(|name| is_missing(name)).cloned();
+    let surprising =
+        tables.iter().filter(|(table, _)| !history.tracker.explains(table)).map(|(table, _)| table.table_name());
+    let doubtful: BTreeSet<_> = missing.chain(surprising).collect();
+    let is_first = is_baseline || history.is_fresh;
+    if !is_first && !doubtful.is_subset(&std::mem::replace(&mut history.doubtful, doubtful.clone())) {
+        history.needed = Some((now.elapsed, now.elapsed + CONFIRM));
+        return Ok(());
+    }
+    history.tracker.retain(|name| scan.listed.contains_key(name) && !history.unusable.contains_key(name));
+    for (mut table, is_empty) in tables {
+        let seen = capture.history.tracker.number(&table, now_ms);
+        mirror::follow(&mut table, &seen, capture)?;
+        capture.history.tracker.remember(table.table_name(), seen, is_empty);
+    }
+    let Capture { history, planner, notices, commands, .. } = capture;
+    let described: BTreeSet<_> = history.tracker.described().chain(history.unusable.keys()).collect();
+    if scan.listed.keys().all(|name| described.contains(name)) {
+        let is_selected = |name: &str| {
+            name.split_once('.').is_some_and(|(database, table)| planner.scope.filters.table(database, table))
+        };
+        let continuity = std::mem::take(&mut history.continuity);
+        let is_behind = history
+            .tracker
+            .observe(&Observed { references: &scan.references, continuity, is_selected: &is_selected }, now_ms);
+        (history.needed, history.has_observed) = (is_behind.then_some((now.elapsed, now.elapsed)), true);
+        history.is_fresh = false;
+        history.doubtful.clear();
+        history.cascades.watch(&history.tracker, &scan.listed, &mut planner.scope);
+        // Without the preset, the task fails at the first row of such a table.
+        let unusable = history.unusable.values().filter(|_| history.tracker.copies.is_some()).take(MAX_PROBLEMS);
+        notices.push(Notice::Problems("tables", unusable.map(Problem::degraded).collect()));
+        commands.push_back(Command::Deliver);
+    }
+    Ok(())
+}

@@ -1,0 +1,39 @@
+//! Describes a source's database for `levada mirror`.
+
+use crate::{
+    config::SourceConfig,
+    error::{During, Result},
+    flavor::Flavor,
+    server::{Server, list_tables},
+    table::Scope,
+};
+use levada_connector_api::{self as api, Config, ConnectorConfig, ConnectorError};
+use levada_connector_cdc::mirror::survey::{DatabaseIdentity, MYSQL_INSTANCE, SourceSurvey, SourceTable};
+use levada_connector_kit::jdbc::{CHECK_TIMEOUT, run_check};
+
+/// Describes the database of a CDC source. Nothing is changed, and no table is read.
+pub fn survey_source(config: &Config) -> api::Result<SourceSurvey> {
+    let config = SourceConfig::parse(config)?;
+    let late = || format!("the server did not respond within {} seconds", CHECK_TIMEOUT.as_secs());
+    Ok(run_check(Box::pin(survey(&config)))?.ok_or_else(|| ConnectorError::retriable(late()))??)
+}
+
+async fn survey(config: &SourceConfig) -> Result<SourceSurvey> {
+    let ((_, mut session), scope) = (Server::open(config, Flavor::MySql).await?, Scope::new(config));
+    let mut listed = list_tables(&mut session, &scope).await?;
+    listed.retain(|table| scope.has_history(&table.name));
+    listed.sort_by(|a, b| a.name.cmp(&b.name));
+    let rows = session.query(&format!("SELECT {MYSQL_INSTANCE}")).await.during("identifying the server")?;
+    let identity = DatabaseIdentity {
+        started: rows.first().and_then(|row| row.text(0)).unwrap_or_default().to_owned(),
+        database: listed.first().map(|table| table.name.database.clone()).unwrap_or_default(),
+        ..DatabaseIdentity::default()
+    };
+    session.close().await;
+    let tables = listed.into_iter().map(|it| SourceTable {
+        schema: it.name.database,
+        name: it.name.table,
+        estimated_rows: it.rows,
+    });
+    Ok(SourceSurvey { identity, tables: tables.collect(), slot_bytes: None })
+}

@@ -1,0 +1,151 @@
+"""MySQL and MariaDB as the source of a mirror, a verification and a resynchronization, and `levada doctor` for them."""
+import contextlib
+import json
+import sqlite3
+import subprocess
+
+import pytest
+
+import levada
+import mirror
+import mirror_mysql
+import mirror_targets
+import postgres
+from mirror import SINK, SOURCE
+from mirror_mysql import CHILD, KEYED, MIGRATIONS, MORE_MIGRATIONS, MySqlMirror
+
+LONG = pytest.mark.long
+TYPES = """CREATE TABLE types (id int PRIMARY KEY, a tinyint(1), b smallint unsigned, c mediumint, d bigint unsigned, e float, f double,
+           g decimal(30, 5), h bit(1), i bit(12), j year, k date, l time(3), m datetime, n timestamp(6) NULL, o char(5) CHARACTER SET latin1,
+           p text, q binary(4), r blob, s enum('x', 'y'), t set('x', 'y'), u json, v point, w time)"""
+VALUES = """INSERT INTO types VALUES ({id}, 1, 65535, -5, 18446744073709551615, 1.1, 1e300, -1.5, 1, 2049, 2024, '2024-02-29', '10:00:00.123',
+            '1000-01-01 00:00:00', '2024-01-01 00:00:00.000001', 'größe', '😀', 'a', X'00ff', 'y', 'x,y', '{{"k": [1, 2]}}', POINT(1, 2), '-838:00:00');
+            INSERT INTO types (id) VALUES (-{id})"""
+ODD_KEYS = """CREATE TABLE odd (a varchar(9) CHARACTER SET latin1, b varbinary(4), c datetime(3), d decimal(5, 2), n int, PRIMARY KEY (a, b, c, d));
+              INSERT INTO odd VALUES ('größe', X'00ff', '2024-01-02 03:04:05.6', 1.5, 1), ('é', '', '2024-01-01', 2, 2)"""
+
+
+@pytest.fixture(scope="module", params=["mariadb", pytest.param("mysql", marks=LONG)])
+def server(request, tmp_path_factory):
+    with mirror_mysql.running_server(request.param, tmp_path_factory.mktemp(request.param)) as server:
+        yield server
+
+
+@pytest.fixture
+def pipe(server, daemons, unique, tmp_path):
+    node = daemons(["group.initial.rebalance.delay.ms=0", "offset.flush.interval.ms=1000"])
+    return MySqlMirror(server, node, unique("db").replace("-", "_"), mirror_targets.SqliteTarget(tmp_path / "copy.db"))
+
+
+def unlogged(pipe, text):
+    pipe.source.sql(f"SET sql_log_bin = 0; {text}")
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(("migrations", "backlog"), [(MIGRATIONS, None), pytest.param(MORE_MIGRATIONS, None, marks=LONG),
+                                                     pytest.param(MIGRATIONS + MORE_MIGRATIONS, SOURCE, marks=LONG)], ids=["live", "more", "backlog"])
+def test_a_mirror_follows_migrations(pipe, migrations, backlog):
+    mirror.follow_all(pipe, migrations, backlog)
+    assert any("cascaded: the binlog omits" in finding for finding in pipe.health(SOURCE)["findings"])
+    topics = pipe.rest.get(f"/connectors/{SOURCE}/topics").body[SOURCE]["topics"]
+    assert topics and not [topic for topic in topics if "._" in topic], "the tables of migration tools are not mirrored"
+
+
+def test_the_command_mirrors_a_database(pipe, tmp_path):
+    source, copy = pipe.source, tmp_path / "shop.db"
+    source.sql(KEYED.format(t="orders"), TYPES, VALUES.format(id=1))
+    itself = pipe.cli("mirror", source.url, "--to", f"mysql://root@127.0.0.1:{source.server.port}/{source.name}")
+    assert itself.returncode == 2 and "the source's own database" in itself.stderr, itself.stderr
+    done = pipe.cli("mirror", source.url, "--to", f"sqlite:{copy}", "--name", "shop", "--wait")
+    assert done.returncode == 0 and mirror_mysql.PASSWORD not in done.stdout + done.stderr, done.stdout + done.stderr
+    with contextlib.closing(sqlite3.connect(copy)) as database:
+        assert database.execute("SELECT d, o, p, w FROM types WHERE id = 1").fetchall() == [("18446744073709551615", "größe", "😀", "-838:00:00")]
+    shown = pipe.rest.get("/v1/mirrors/shop").body
+    assert shown["source"] == f"mysql://127.0.0.1:{source.server.port}/{source.name}"
+    assert [(table["table"], table["verdict"]) for table in shown["tables"]] == [(f"{source.name}.{name}", "equal") for name in ("orders", "types")]
+    assert pipe.cli("mirror", "--remove", "shop").returncode == 0
+    assert pipe.rest.get("/connectors").body == []
+
+
+def test_a_copy_without_the_preset_is_verified_repaired_and_resynchronized(pipe):
+    pipe.source.sql(CHILD.format(t="child"), KEYED.format(t="staff"), ODD_KEYS)
+    config = {key: value for key, value in pipe.source_config().items() if key != "preset"}
+    pipe.create(SOURCE, {**config, "include.schema.changes": "false"})
+    pipe.create(SINK, {**pipe.target.config(), "topics.regex": r"shop\..*", "insert.mode": "upsert", "primary.key.mode": "record_key",
+                       "delete.enabled": "true", "schema.evolution": "basic", "collection.name.format": "${source.db}_${source.table}"})
+    pipe.wait_until_equal()
+    unlogged(pipe, "DELETE FROM odd WHERE n = 1; UPDATE odd SET n = 7")
+    assert pipe.verify(4)[f"{pipe.source.name}_odd"]["differences"] == {"extra": 1, "different": 1}
+    pipe.verify(0, "--repair", "--max-deletes", "1")
+    pipe.source.sql("DELETE FROM child_parent WHERE id < 4", "ALTER TABLE staff ADD c int NOT NULL")
+    for table in ("child", "staff"):
+        name = f"{pipe.source.name}.{table}"
+        levada.wait_for(lambda name=name: pipe.reports().get(name, {}).get("outdated_sinks"), 120, lambda: pipe.describe(pipe.reports()))
+    assert "cascading foreign keys" in pipe.reports()[f"{pipe.source.name}.child"]["notices"][0]
+    done = pipe.cli("resync", SOURCE, "child", "staff")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert pipe.differences() == {}
+    pipe.wait_until_settled()
+
+
+def test_doctor_names_settings_privileges_and_cascades(server, tmp_path):
+    database = mirror_mysql.Database(server, "examined")
+    database.sql(CHILD.format(t="child"), "CREATE USER lowly@'127.0.0.1'", "GRANT INSERT ON examined.* TO lowly@'127.0.0.1'")
+
+    def doctor(**keys):
+        config = {"connector.class": "MySqlSource", "topic.prefix": "p", "database.hostname": "127.0.0.1", "database.port": str(server.port),
+                  "database.user": "lowly", "database.server.id": "7", "database.include.list": "examined", **keys}
+        (tmp_path / "source.json").write_text(json.dumps({"name": "source", "config": config}))
+        done = subprocess.run([levada.BINARY, "doctor", "source.json"], capture_output=True, text=True, timeout=60, check=False, cwd=tmp_path)
+        return done.returncode, " ".join((done.stdout + done.stderr).split())
+
+    server.sql("SET GLOBAL binlog_row_metadata = MINIMAL, GLOBAL binlog_expire_logs_seconds = 3600")
+    try:
+        code, text = doctor()
+    finally:
+        server.sql("SET GLOBAL binlog_row_metadata = FULL")
+    assert code == 2 and "binlog_row_metadata = 'FULL'" in text and "GRANT SELECT ON `examined`.*" in text, text
+    server.sql("GRANT SELECT ON examined.* TO lowly@'127.0.0.1'; GRANT REPLICATION CLIENT ON *.* TO lowly@'127.0.0.1'")
+    code, text = doctor()
+    assert code == 2 and "GRANT REPLICATION SLAVE" in text, text
+    server.sql("GRANT REPLICATION SLAVE ON *.* TO lowly@'127.0.0.1'")
+    code, text = doctor()
+    assert code == 0 and "only 3600 seconds" in text and "table examined.child: the binlog omits" in text, text
+    code, text = doctor(**{"database.password": "wrong"})
+    assert code == 2 and "database.password" in text, text
+
+
+@LONG
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("kind", ["postgres", "mariadb"])
+def test_every_type_arrives_unchanged(pipe, tmp_path, kind):
+    with postgres.temporary_server(fsync="off") as other, contextlib.ExitStack() as stack:
+        is_postgres = kind == "postgres"
+        pipe.target = mirror.PostgresTarget(other, "copy") if is_postgres else stack.enter_context(mirror_targets.mariadb_target(None, "copy", tmp_path))
+        pipe.target.has_postgres_text = False
+        pipe.source.sql(TYPES, VALUES.format(id=1), ODD_KEYS)
+        pipe.start()
+        pipe.wait_until_equal()
+        pipe.source.sql(VALUES.format(id=2))
+        unlogged(pipe, "DELETE FROM odd WHERE n = 1; UPDATE odd SET n = 7")
+        pipe.verify(0, "--repair", "--max-deletes", "1")
+        assert pipe.differences() == {} and not [report for report in pipe.reports().values() if report["causes"]]
+
+
+@LONG
+@pytest.mark.timeout(600)
+def test_a_purged_binlog_is_repaired_and_a_recreated_table_is_held(pipe):
+    pipe.source.sql(KEYED.format(t="kept"), KEYED.format(t="again"))
+    pipe.start()
+    pipe.wait_until_equal()
+    with pipe.stopped(SOURCE):
+        pipe.source.sql("UPDATE kept SET n = 0", "INSERT INTO kept (id) VALUES (9)", "FLUSH BINARY LOGS")
+        last = pipe.source.sql("SHOW BINARY LOGS")[-1][0]
+        levada.wait_for(lambda: pipe.source.sql(f"PURGE BINARY LOGS TO '{last}'", "SHOW BINARY LOGS")[0][0] == last, 60, "the binlog is purged")
+    pipe.wait_until_equal()
+    pipe.wait_until_settled()
+    pipe.source.sql("DROP TABLE again", "CREATE TABLE again (id int PRIMARY KEY)")
+    levada.wait_for(lambda: pipe.reports().get(f"{pipe.source.name}.again", {}).get("needs_confirmation"), 60, "the table is held")
+    assert len(pipe.target.read(pipe.source.name, "again").rows) == 8
+    assert pipe.cli("resync", SOURCE, "again").returncode == 0
+    assert pipe.differences() == {}
