@@ -422,6 +422,26 @@ async fn an_existing_topic_is_tiered_from_its_log_start_and_can_be_untiered() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_formerly_compacted_segment_without_its_last_offset_is_read_past() {
+    let compacts = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0"), ("segment.bytes", "1048576")];
+    let node = Node::start(14, &compacts).await;
+    // Each large value begins a segment, and offset 3 replaces offset 1.
+    for (key, size) in [(b"a", 600_000), (b"b", 1), (b"c", 600_000), (b"b", 1), (b"d", 600_000)] {
+        let mut builder = RecordBatchBuilder::new(Vec::new());
+        builder.append(node.sim.clock.wall_ms(), Some(key), Some(&vec![b'x'; size]), []).unwrap();
+        assert_eq!(produce(&*node.transport, node.topic, 0, builder.finish().into()).await.error_code, 0);
+    }
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(node.alter(&[("cleanup.policy", "delete")]).await, None);
+    assert_eq!(node.alter(&[TIERED, ROLLS, OFFLOADS]).await, None);
+    settle().await;
+    assert_eq!((node.starts(), node.stored()), ((0, 5), 0..5));
+    for (from, expected) in [(0, &[0, 2, 3, 4][..]), (1, &[2, 3, 4])] {
+        assert_eq!(node.read_from(from).await.into_iter().map(|(offset, _)| offset).collect::<Vec<_>>(), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_full_disk_gives_up_its_uploaded_segments_and_no_others() {
     let node = Node::start(13, &[TIERED, ROLLS]).await;
     node.write(0..5, "v").await;
@@ -589,4 +609,30 @@ async fn a_directory_serves_transparent_batches_decompressed_and_is_needed_for_a
     drop((broker, transport));
     let error = Broker::start(Env::real(), config(data.path(), &[])).await.err().unwrap();
     assert!(error.to_string().contains("topic t has remote.storage.enable=true"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fetch_never_fails_while_its_segment_leaves_the_disk() {
+    let (data, bucket) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut tiered = config(data.path(), &[]);
+    let defaults = TieredStorage::new(Arc::new(DirectoryStore::new(bucket.path())));
+    tiered.tiered_storage = Some(TieredStorage { task_interval: Duration::from_millis(5), ..defaults });
+    let broker = Broker::start(Env::real(), tiered).await.unwrap();
+    let transport = broker.transport("test");
+    let keys = [TIERED, OFFLOADS, ("remote.upload.interval.ms", "1"), ("file.delete.delay.ms", "0")];
+    let topic = create(&*transport, "t", 1, &keys).await;
+    let deadline = Instant::now() + Duration::from_secs(120);
+    for offset in 0..20 {
+        let mut builder = RecordBatchBuilder::new(Vec::new());
+        builder.append(Env::real().clock.wall_ms(), None, Some(b"v"), []).unwrap();
+        assert_eq!(produce(&*transport, topic, 0, builder.finish().into()).await.error_code, 0);
+        let mut is_offloaded = false;
+        while !is_offloaded {
+            assert!(Instant::now() < deadline, "offset {offset} stays on the disk");
+            is_offloaded = broker.metrics().partitions.iter().any(|it| it.local_start_offset > offset);
+            let data = one_partition(ask(&*transport, fetch_request(topic, &[(0, offset)], 60_000)).await);
+            assert_eq!((data.error_code, records_of(&data).first().map(|it| it.offset)), (0, Some(offset)));
+        }
+    }
+    broker.shutdown().await;
 }
