@@ -75,6 +75,8 @@ def test_a_topic_is_served_from_a_bucket_through_a_kill_and_an_outage(daemons, t
         uploaded = write_transactions(node.bootstrap, range(6))
         wait_until_offloaded(node, 66)
         assert Page(node.rest_url).values("kafka_server_brokertopicmetrics_remotelogsizebytes", topic="orders")[0] > 0
+        describe = [str(levada.BINARY), "topics", "describe", "orders", "--bootstrap-server", node.bootstrap]
+        assert "0 to 65" in subprocess.run(describe, capture_output=True, text=True, timeout=60, check=True).stdout
 
         is_down.set()
         node.kill9()

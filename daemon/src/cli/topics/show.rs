@@ -15,6 +15,8 @@ use std::sync::Arc;
 
 /// The DescribeConfigs source of a value that is set on the topic.
 const OWN: i8 = 1;
+/// The ListOffsets timestamp that asks for the first offset on the leader's disk.
+const EARLIEST_LOCAL: i64 = -4;
 
 pub(super) async fn list(kafka: &Kafka, internal: bool) -> Result<Output, CliError> {
     let metadata = kafka.metadata(None).await?;
@@ -106,11 +108,30 @@ pub(super) async fn describe(kafka: &Kafka, name: &str, all: bool) -> Result<Out
         }));
     }
     let (configs, config_table) = configs(kafka, name, all).await?;
-    let text = format!("Topic {}\n\n{}\n{config_table}", clean(name), table.render(painted()));
+    let is_tiered = configs.iter().any(|config| config["name"] == "remote.storage.enable" && config["value"] == "true");
+    let tiers = if is_tiered { tiers(kafka, &led, &mut rows).await? } else { String::new() };
+    let text = format!("Topic {}\n\n{}\n{tiers}{config_table}", clean(name), table.render(painted()));
     let data = json!({
         "name": name, "id": topic.topic_id.to_string(), "internal": topic.is_internal, "partitions": rows, "configs": configs,
     });
     Ok(Output { data, names: vec![name.to_owned()], text })
+}
+
+/// Shows which offsets of a tiered topic are in which tier, and adds `local_start` to the partitions' `rows`.
+async fn tiers(kafka: &Kafka, led: &[(Arc<str>, i32)], rows: &mut [Json]) -> Result<String, CliError> {
+    let local_starts = kafka.admin.list_offsets(led, EARLIEST_LOCAL, false).await?;
+    let mut table = Table::new(["PARTITION", "ONLY IN THE STORE", "ON DISK"]);
+    for ((_, number), local_start) in led.iter().zip(local_starts) {
+        let Some(row) = rows.iter_mut().find(|row| row["partition"] == *number) else { continue };
+        let offsets = |from: Option<i64>, to: Option<i64>| match from.zip(to) {
+            Some((from, to)) if from < to => Cell::from(format!("{from} to {}", to - 1)),
+            _ => Cell::from("-"),
+        };
+        let (start, end) = (row["start"].as_i64(), row["end"].as_i64());
+        table.row([number.to_string().into(), offsets(start, Some(local_start)), offsets(Some(local_start), end)]);
+        row["local_start"] = local_start.into();
+    }
+    Ok(format!("{}\n", table.render(painted())))
 }
 
 /// The topic's configuration. The table shows only overrides, unless `all` is set.
