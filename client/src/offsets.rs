@@ -140,12 +140,14 @@ pub(crate) async fn commit_once(
 ) -> Result<(), ClientError> {
     let response = call(transport, commit_request(committer, offsets), deadline).await?;
     for topic in &response.topics {
-        // From version 10 on, the response identifies a topic by its id only.
-        let known = offsets.iter().find(|(known, ..)| known.is(&topic.name, topic.topic_id));
-        let name = known.map_or(topic.name.as_str(), |(known, ..)| &*known.name);
+        // From version 10 on, the response identifies a topic by its id only. The search is left to a failure.
+        let name = || {
+            let known = offsets.iter().find(|(known, ..)| known.is(&topic.name, topic.topic_id));
+            known.map_or(topic.name.as_str(), |(known, ..)| &*known.name)
+        };
         for partition in &topic.partitions {
             let number = partition.partition_index;
-            let action = || format!("commit of group {} for topic {name}, partition {number}", committer.group);
+            let action = || format!("commit of group {} for topic {}, partition {number}", committer.group, name());
             check(action, partition.error_code, None)?;
         }
     }

@@ -315,7 +315,7 @@ impl Consumer {
 
     /// The position of an owned partition: the offset of the next record that [`Consumer::take`] returns.
     pub fn position(&self, topic: &str, partition: i32) -> Option<i64> {
-        self.fetcher.positions().iter().find(|position| position.is(topic, partition))?.offset
+        self.fetcher.position(topic, partition)?.offset
     }
 
     /// Pauses an owned partition, and keeps its fetched records. Returns false if it is not owned.
@@ -351,7 +351,7 @@ impl Consumer {
 
     /// The lag of an owned partition as of its leader's last response; `None` before the first response.
     pub fn lag_of(&self, topic: &str, partition: i32) -> Option<i64> {
-        let position = self.fetcher.positions().iter().find(|position| position.is(topic, partition))?;
+        let position = self.fetcher.position(topic, partition)?;
         Some(position.end? - position.offset?)
     }
 

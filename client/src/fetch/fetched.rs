@@ -40,8 +40,8 @@ impl Left {
 
 /// Fetched and not yet delivered records of one partition.
 pub(crate) struct Fetched {
-    topic: TopicName,
-    partition: i32,
+    pub(crate) topic: TopicName,
+    pub(crate) partition: i32,
     batches: BatchIter,
     current: Option<(RecordStream, TimestampType, i64)>,
     aborted: VecDeque<AbortedTransaction>,

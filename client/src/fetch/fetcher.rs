@@ -20,7 +20,7 @@ use levada_wire::{
 };
 use parking_lot::Mutex;
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, HashMap, VecDeque},
     sync::Arc,
     task::Poll,
     time::Duration,
@@ -34,19 +34,10 @@ type FetchResult = Result<FetchResponse, ClientError>;
 
 /// A fetch from one leader that is in flight.
 struct Flight {
-    /// The requested topics, partitions and offsets.
-    requested: Vec<(Arc<str>, i32, i64)>,
+    /// The requested offsets, by the index of their position.
+    requested: BTreeMap<usize, i64>,
     /// Never locked. The mutex only makes the fetcher's owner `Sync`.
     response: Mutex<BoxFuture<'static, FetchResult>>,
-}
-
-impl Flight {
-    fn asks(&self, position: &Position) -> bool {
-        let is = |(topic, partition, offset): &(Arc<str>, i32, i64)| {
-            position.is(topic, *partition) && position.offset == Some(*offset)
-        };
-        self.requested.iter().any(is)
-    }
 }
 
 pub(crate) struct Fetcher {
@@ -55,6 +46,8 @@ pub(crate) struct Fetcher {
     max_bytes: usize,
     read_committed: bool,
     positions: Vec<Position>,
+    /// The index of each position, by topic and partition.
+    indexes: HashMap<Arc<str>, BTreeMap<i32, usize>>,
     flights: Vec<Flight>,
     fetched: VecDeque<Fetched>,
     /// The first partition in a request is served first, so the start rotates and no partition starves.
@@ -67,16 +60,43 @@ pub(crate) struct Fetcher {
 
 impl Fetcher {
     pub(crate) fn new(transport: Arc<dyn Transport>, max_bytes: usize, read_committed: bool) -> Self {
-        let (positions, flights, fetched) = (Vec::new(), Vec::new(), VecDeque::new());
-        let (lost, unrecoverable) = (Vec::new(), Vec::new());
-        Self { transport, max_bytes, read_committed, positions, flights, fetched, next_first: 0, lost, unrecoverable }
+        let (positions, indexes, flights, fetched, lost, unrecoverable) = Default::default();
+        Self {
+            transport,
+            max_bytes,
+            read_committed,
+            positions,
+            indexes,
+            flights,
+            fetched,
+            next_first: 0,
+            lost,
+            unrecoverable,
+        }
     }
 
     /// Reads these partitions from now on.
     pub(crate) fn assign(&mut self, positions: Vec<Position>) {
         self.fetched.clear();
         self.flights.clear();
+        self.indexes.clear();
+        for (index, position) in positions.iter().enumerate() {
+            self.indexes.entry(position.topic.name.clone()).or_default().entry(position.partition).or_insert(index);
+        }
         self.positions = positions;
+    }
+
+    fn index(&self, topic: &str, partition: i32) -> Option<usize> {
+        self.indexes.get(topic)?.get(&partition).copied()
+    }
+
+    /// The position of an assigned partition.
+    pub(crate) fn position(&self, topic: &str, partition: i32) -> Option<&Position> {
+        self.positions.get(self.index(topic, partition)?)
+    }
+
+    fn position_mut(&mut self, topic: &str, partition: i32) -> Option<&mut Position> {
+        self.index(topic, partition).and_then(|index| self.positions.get_mut(index))
     }
 
     pub(crate) fn positions(&self) -> &[Position] {
@@ -91,9 +111,7 @@ impl Fetcher {
     /// The first records of a partition that is not paused.
     fn next_fetched(&self) -> Option<usize> {
         let paused = |fetched: &Fetched| {
-            self.positions
-                .iter()
-                .any(|position| position.paused && fetched.is_of(&position.topic.name, position.partition))
+            self.position(&fetched.topic.name, fetched.partition).is_some_and(|position| position.paused)
         };
         self.fetched.iter().position(|fetched| !paused(fetched))
     }
@@ -105,7 +123,7 @@ impl Fetcher {
 
     /// Pauses or resumes a partition. Returns false if it is not assigned.
     pub(crate) fn set_paused(&mut self, topic: &str, partition: i32, paused: bool) -> bool {
-        let found = self.positions.iter_mut().find(|position| position.is(topic, partition));
+        let found = self.position_mut(topic, partition);
         found.map(|position| position.paused = paused).is_some()
     }
 
@@ -126,7 +144,7 @@ impl Fetcher {
     /// Moves a position, and discards the partition's fetched records. Returns false if it is not assigned.
     pub(crate) fn seek(&mut self, topic: &str, partition: i32, offset: i64) -> bool {
         self.fetched.retain(|fetched| !fetched.is_of(topic, partition));
-        let found = self.positions.iter_mut().find(|position| position.is(topic, partition));
+        let found = self.position_mut(topic, partition);
         let moved = found.map(|position| {
             (position.offset, position.sought, position.rejected) = (Some(offset), true, None);
         });
@@ -210,20 +228,20 @@ impl Fetcher {
     }
 
     /// Keeps the data of a response that still matches the positions, and returns the error of one partition, if any.
-    fn apply_response(&mut self, requested: &[(Arc<str>, i32, i64)], response: FetchResponse) -> Option<ClientError> {
+    fn apply_response(&mut self, requested: &BTreeMap<usize, i64>, response: FetchResponse) -> Option<ClientError> {
+        let topics = requested.keys().filter_map(|index| self.positions.get(*index)).map(|position| &position.topic);
+        let names: HashMap<_, _> = topics.map(|topic| (topic.id, topic.name.clone())).collect();
         let mut failed = None;
         for topic in response.responses {
+            // From version 13 on, a response identifies a topic by its id only.
+            let by_id = names.get(&topic.topic_id).filter(|_| topic.topic.is_empty());
+            let name = by_id.map_or(topic.topic.as_str(), |name| &**name);
             for data in topic.partitions {
-                let is = |position: &Position| {
-                    position.partition == data.partition_index && position.topic.is(&topic.topic, topic.topic_id)
-                };
-                let Some(index) = self.positions.iter().position(is) else { continue };
-                let wanted = self.positions.get(index).is_some_and(|position| {
-                    requested.iter().any(|(name, partition, offset)| {
-                        position.is(name, *partition) && position.offset == Some(*offset)
-                    })
-                });
-                if wanted && let Err(error) = self.completed(index, data) {
+                let Some(index) = self.index(name, data.partition_index) else { continue };
+                let offset = self.positions.get(index).and_then(|position| position.offset);
+                if offset.is_some_and(|offset| requested.get(&index) == Some(&offset))
+                    && let Err(error) = self.completed(index, data)
+                {
                     failed = Some(error);
                 }
             }
@@ -235,12 +253,12 @@ impl Fetcher {
     fn begin(&mut self, max_wait: Duration, request_timeout: Duration) -> bool {
         self.next_first = (self.next_first + 1) % self.positions.len().max(1);
         let max_bytes = i32::try_from(self.max_bytes).unwrap_or(i32::MAX);
-        let rotated = self.positions.iter().cycle().skip(self.next_first).take(self.positions.len());
-        let mut wanted: BTreeMap<i32, Vec<(TopicName, FetchPartition)>> = BTreeMap::new();
-        for position in rotated {
+        let rotated = self.positions.iter().enumerate().cycle().skip(self.next_first).take(self.positions.len());
+        let mut wanted: BTreeMap<i32, (BTreeMap<usize, i64>, Vec<_>)> = BTreeMap::new();
+        for (index, position) in rotated {
             let Some(fetch_offset) = position.offset.filter(|_| !position.paused) else { continue };
             let (name, partition) = (&position.topic.name, position.partition);
-            if self.flights.iter().any(|flight| flight.asks(position))
+            if self.flights.iter().any(|flight| flight.requested.get(&index) == Some(&fetch_offset))
                 || self.fetched.iter().any(|fetched| fetched.is_of(name, partition))
             {
                 continue;
@@ -254,15 +272,12 @@ impl Fetcher {
                 partition_max_bytes: max_bytes,
                 ..Default::default()
             };
-            let leader = self.transport.leader(name, partition);
-            wanted.entry(leader).or_default().push((position.topic.clone(), entry));
+            let (requested, entries) = wanted.entry(self.transport.leader(name, partition)).or_default();
+            requested.insert(index, fetch_offset);
+            entries.push((position.topic.clone(), entry));
         }
         let begins = !wanted.is_empty();
-        for entries in wanted.into_values() {
-            let requested = |(topic, entry): &(TopicName, FetchPartition)| {
-                (topic.name.clone(), entry.partition, entry.fetch_offset)
-            };
-            let requested = entries.iter().map(requested).collect();
+        for (requested, entries) in wanted.into_values() {
             let request = self.request(entries, max_wait);
             let transport = self.transport.clone();
             let response: BoxFuture<'static, FetchResult> = Box::pin(async move {
@@ -338,11 +353,10 @@ impl Fetcher {
         let mut taken = Vec::new();
         while !left.is_nothing()
             && let Some(place) = self.next_fetched()
-            && let Some(fetched) = self.fetched.get_mut(place)
         {
-            let Some(position) =
-                self.positions.iter_mut().find(|position| fetched.is_of(&position.topic.name, position.partition))
-            else {
+            let index = self.fetched.get(place).and_then(|fetched| self.index(&fetched.topic.name, fetched.partition));
+            let position = index.and_then(|index| self.positions.get_mut(index));
+            let Some((fetched, position)) = self.fetched.get_mut(place).zip(position) else {
                 self.fetched.remove(place);
                 continue;
             };

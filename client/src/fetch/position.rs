@@ -31,10 +31,6 @@ impl Position {
         (self.topic.name.clone(), self.partition)
     }
 
-    pub(crate) fn is(&self, topic: &str, partition: i32) -> bool {
-        self.partition == partition && *self.topic.name == *topic
-    }
-
     pub(crate) fn lag(&self) -> u64 {
         match (self.offset, self.end) {
             (Some(offset), Some(end)) => u64::try_from(end.saturating_sub(offset)).unwrap_or(0),
