@@ -1,10 +1,10 @@
 //! A sink task's position in each of its partitions. Pure state.
 
 use levada_connector_api::{Committed, TopicPartition};
+use std::collections::BTreeMap;
 
 #[derive(Debug)]
 struct Entry {
-    partition: TopicPartition,
     /// Next offset after the last put that succeeded; `None` before the first.
     consumed: Option<i64>,
     committed: Option<i64>,
@@ -18,44 +18,40 @@ struct Entry {
 /// Consumed and committed offsets of the owned partitions.
 #[derive(Debug, Default)]
 pub(super) struct Offsets {
-    entries: Vec<Entry>,
+    entries: BTreeMap<TopicPartition, Entry>,
 }
 
 impl Offsets {
     /// Adds assigned partitions.
     pub(super) fn add(&mut self, added: &[Committed]) {
         for added in added {
-            self.entries.retain(|entry| entry.partition != added.partition);
-            self.entries.push(Entry {
-                partition: added.partition.clone(),
-                consumed: None,
-                committed: added.offset,
-                begun: false,
-                is_rewound: false,
-            });
+            let entry = Entry { consumed: None, committed: added.offset, begun: false, is_rewound: false };
+            self.entries.insert(added.partition.clone(), entry);
         }
     }
 
     /// Removes revoked partitions.
     pub(super) fn remove(&mut self, partitions: &[TopicPartition]) {
-        self.entries.retain(|entry| !partitions.contains(&entry.partition));
+        for partition in partitions {
+            self.entries.remove(partition);
+        }
     }
 
     /// All partitions.
     pub(super) fn partitions(&self) -> Vec<TopicPartition> {
-        self.entries.iter().map(|entry| entry.partition.clone()).collect()
+        self.entries.keys().cloned().collect()
     }
 
     /// Records up to `next` (exclusive) were put.
     pub(super) fn put(&mut self, partition: &TopicPartition, next: i64) {
-        if let Some(entry) = self.entries.iter_mut().find(|entry| entry.partition == *partition) {
+        if let Some(entry) = self.entries.get_mut(partition) {
             (entry.consumed, entry.begun) = (Some(next), false);
         }
     }
 
     /// Consumption continues at `offset`. False if the partition is not owned.
     pub(super) fn seek(&mut self, partition: &TopicPartition, offset: i64) -> bool {
-        let Some(entry) = self.entries.iter_mut().find(|entry| entry.partition == *partition) else { return false };
+        let Some(entry) = self.entries.get_mut(partition) else { return false };
         entry.consumed = entry.consumed.and(Some(offset));
         entry.is_rewound |= Some(offset) < entry.committed;
         true
@@ -67,7 +63,7 @@ impl Offsets {
 
     /// Sets a partition's starting offset. Returns true if nothing was consumed or committed in it before.
     pub(super) fn begin(&mut self, partition: &TopicPartition, first: i64) -> bool {
-        let entry = self.entries.iter_mut().find(|entry| entry.partition == *partition);
+        let entry = self.entries.get_mut(partition);
         let Some(entry) = entry.filter(|entry| entry.consumed.is_none() && entry.committed.is_none()) else {
             return false;
         };
@@ -78,20 +74,20 @@ impl Offsets {
 
     /// Reverts [`Self::begin`] after the starting offsets could not be committed.
     pub(super) fn unbegin(&mut self) {
-        for entry in self.entries.iter_mut().filter(|entry| entry.begun && entry.committed.is_none()) {
+        for entry in self.entries.values_mut().filter(|entry| entry.begun && entry.committed.is_none()) {
             (entry.consumed, entry.begun) = (None, false);
         }
     }
 
     /// The offsets that are passed to `pre_commit`.
     pub(super) fn consumed(&self) -> Vec<(TopicPartition, i64)> {
-        self.entries.iter().filter_map(|entry| Some((entry.partition.clone(), entry.consumed?))).collect()
+        self.entries.iter().filter_map(|(partition, entry)| Some((partition.clone(), entry.consumed?))).collect()
     }
 
     /// Whether any records were put but not yet committed.
     pub(super) fn is_dirty(&self) -> bool {
         self.entries
-            .iter()
+            .values()
             .any(|entry| entry.consumed.is_some() && (entry.consumed != entry.committed || entry.is_rewound))
     }
 
@@ -103,20 +99,20 @@ impl Offsets {
         requested: Vec<(TopicPartition, i64, String)>,
     ) -> (Vec<(TopicPartition, i64, String)>, Vec<(TopicPartition, i64, String)>) {
         requested.into_iter().partition(|(partition, offset, _)| {
-            let entry = self.entries.iter().find(|entry| entry.partition == *partition);
+            let entry = self.entries.get(partition);
             entry.is_some_and(|entry| entry.consumed.or(entry.committed).is_some_and(|max| (0..=max).contains(offset)))
         })
     }
 
     /// The committed offset of each partition that has one.
     pub(super) fn all_committed(&self) -> impl Iterator<Item = (&TopicPartition, i64)> {
-        self.entries.iter().filter_map(|entry| Some((&entry.partition, entry.committed?)))
+        self.entries.iter().filter_map(|(partition, entry)| Some((partition, entry.committed?)))
     }
 
     /// Records a successful commit.
     pub(super) fn committed(&mut self, offsets: &[(TopicPartition, i64)]) {
         for (partition, offset) in offsets {
-            if let Some(entry) = self.entries.iter_mut().find(|entry| entry.partition == *partition) {
+            if let Some(entry) = self.entries.get_mut(partition) {
                 (entry.committed, entry.is_rewound) = (Some(*offset), false);
             }
         }

@@ -32,6 +32,7 @@ impl Requests {
     }
 
     pub(super) fn revoked(&mut self, partitions: &[TopicPartition]) {
+        let partitions: BTreeSet<_> = partitions.iter().collect();
         if let Some(assigned) = &mut self.assigned {
             assigned.retain(|partition| !partitions.contains(partition));
         }

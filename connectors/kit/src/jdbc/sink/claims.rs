@@ -4,7 +4,10 @@
 
 use super::naming::TableName;
 use levada_connector_api::{Committed, ConnectorError, OffsetChange, SinkRecord, TopicPartition};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// The amount by which a task raises its epoch after a reconnect. A takeover by another task adds only 1, so it never
 /// reaches the same value.
@@ -33,15 +36,13 @@ pub(super) struct Claims {
 impl Claims {
     /// Records newly assigned partitions.
     pub(super) fn opened(&mut self, added: &[Committed]) {
-        for committed in added {
-            self.held.remove(&committed.partition);
-            self.unclaimed.retain(|known| known.partition != committed.partition);
-            self.unclaimed.push(committed.clone());
-        }
+        self.closed(added.iter().map(|committed| &committed.partition));
+        self.unclaimed.extend_from_slice(added);
     }
 
     /// Forgets revoked partitions.
-    pub(super) fn closed(&mut self, partitions: &[TopicPartition]) {
+    pub(super) fn closed<'a>(&mut self, partitions: impl IntoIterator<Item = &'a TopicPartition>) {
+        let partitions: BTreeSet<_> = partitions.into_iter().collect();
         self.held.retain(|partition, _| !partitions.contains(partition));
         self.unclaimed.retain(|known| !partitions.contains(&known.partition));
     }

@@ -92,7 +92,7 @@ impl<D: Mirroring> SinkTask for Task<D> {
     }
 
     fn open(&mut self, added: &[Committed], owned: &[TopicPartition]) -> Result<()> {
-        self.stops.owned = owned.to_vec();
+        self.stops.owned = owned.iter().cloned().collect();
         // A partition stays paused through a rebalance, but `close` has forgotten why its table stopped.
         if self.follower.is_some() {
             self.context.resume(&added.iter().map(|added| added.partition.clone()).collect::<Vec<_>>())?;
@@ -154,8 +154,8 @@ impl<D: Mirroring> SinkTask for Task<D> {
             for partition in partitions {
                 follower.forget(&partition.topic);
                 self.stops.clear(partition);
+                self.stops.owned.remove(partition);
             }
-            self.stops.owned.retain(|owned| !partitions.contains(owned));
             self.report_tables();
         }
         Ok(())

@@ -3,7 +3,7 @@
 use super::driver::Blame;
 use levada_connector_api::{Problem, TopicPartition};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
@@ -25,7 +25,7 @@ struct Stop {
 /// The stopped tables of a task, by their partitions.
 #[derive(Default)]
 pub(in crate::jdbc::sink) struct Stops {
-    pub owned: Vec<TopicPartition>,
+    pub owned: BTreeSet<TopicPartition>,
     stopped: BTreeMap<TopicPartition, Stop>,
 }
 
