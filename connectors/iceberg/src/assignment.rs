@@ -1,7 +1,10 @@
 //! The topic partitions that a task owns, and how far it is in each. Pure state.
 
 use levada_connector_api::{Committed, SinkRecord, TopicPartition, Value};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// A small number that stands for an owned partition. It is reused after the partition is closed.
 pub(crate) type Slot = u32;
@@ -63,6 +66,8 @@ fn parse_table_offset(word: &str) -> Option<(u32, i64)> {
 #[derive(Debug, Default)]
 pub(crate) struct Assignment {
     slots: Vec<Option<Owned>>,
+    by_partition: BTreeMap<TopicPartition, Slot>,
+    free: BTreeSet<Slot>,
     /// The slot that was found last.
     recent: usize,
 }
@@ -83,17 +88,19 @@ impl Assignment {
             previous: if added.metadata.starts_with(AFTER_DELETE) { Previous::Delete(None) } else { Previous::Other },
             table_offsets: added.metadata.split(' ').filter_map(parse_table_offset).collect(),
         };
-        let slot = self.slots.iter().position(Option::is_none).unwrap_or_else(|| {
+        let slot = self.free.pop_first().unwrap_or_else(|| {
             self.slots.push(None);
-            self.slots.len() - 1
+            self.slots.len() as Slot - 1
         });
-        self.slots[slot] = Some(owned);
-        slot as Slot
+        self.slots[slot as usize] = Some(owned);
+        self.by_partition.insert(added.partition.clone(), slot);
+        slot
     }
 
     pub(crate) fn remove(&mut self, partition: &TopicPartition) -> Option<Slot> {
-        let slot = self.find(&partition.topic, partition.partition)?;
+        let slot = self.by_partition.remove(partition)?;
         self.slots[slot as usize] = None;
+        self.free.insert(slot);
         Some(slot)
     }
 
@@ -108,7 +115,7 @@ impl Assignment {
                 .is_some_and(|owned| owned.partition.partition == partition && owned.partition.topic == *topic)
         };
         if !self.slots.get(self.recent).is_some_and(is_it) {
-            self.recent = self.slots.iter().position(is_it)?;
+            self.recent = *self.by_partition.get(&TopicPartition { topic: Arc::clone(topic), partition })? as usize;
         }
         Some(self.recent as Slot)
     }
@@ -123,6 +130,14 @@ impl Assignment {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Slot, &Owned)> {
         (0..).zip(&self.slots).filter_map(|(slot, owned)| Some((slot, owned.as_ref()?)))
+    }
+
+    /// The partitions of one topic, or else all.
+    pub(crate) fn of_topic(&self, topic: Option<&str>) -> Vec<(Slot, &Owned)> {
+        let Some(topic) = topic.map(Arc::<str>::from) else { return self.iter().collect() };
+        let end = |partition| TopicPartition { topic: Arc::clone(&topic), partition };
+        let slots = self.by_partition.range(end(i32::MIN)..=end(i32::MAX));
+        slots.filter_map(|(_, slot)| Some((*slot, self.get(*slot)?))).collect()
     }
 
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut Owned> {

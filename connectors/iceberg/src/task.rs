@@ -19,6 +19,7 @@ use levada_connector_kit::problems::Problems;
 use levada_iceberg::{catalog::Catalog, storage::Observer};
 use std::{
     collections::BTreeMap,
+    ops::Bound,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -86,9 +87,18 @@ impl SinkTask for IcebergTask {
                 .open(Arc::new(Watch { context: Arc::clone(&context), problems: Arc::clone(&problems) }))?,
         };
         let pages = Arc::new(Pages::new(settings.spill_directory()));
-        let (names, directory, spare_indexes, status) = Default::default();
-        let services =
-            Arc::new(Services { settings, catalog, context, pages, names, directory, spare_indexes, status });
+        let (names, directory, spare_indexes, status, stepped_at) = Default::default();
+        let services = Arc::new(Services {
+            settings,
+            catalog,
+            context,
+            pages,
+            names,
+            directory,
+            spare_indexes,
+            status,
+            stepped_at,
+        });
         let mut tables = BTreeMap::new();
         for name in services.settings.keys.tables.iter().filter(|_| !services.settings.keys.is_mirror()) {
             let table = TableSink::new(name, &services).map_err(|reason| ConnectorError::config(reason.to_string()))?;
@@ -166,6 +176,12 @@ struct Rewind {
     message: String,
 }
 
+/// The range of [`Running::tables`] that a topic may feed.
+fn keys_of<'a>(services: &Services, topic: &'a str) -> (Bound<&'a str>, Bound<&'a str>) {
+    let bound = if services.settings.keys.is_mirror() { Bound::Included(topic) } else { Bound::Unbounded };
+    (bound, bound)
+}
+
 struct Running {
     services: Arc<Services>,
     maintainer: Maintainer,
@@ -183,13 +199,20 @@ struct Running {
 }
 
 impl Running {
+    /// The tables that a topic may feed.
+    fn lanes_of(&mut self, topic: &str) -> impl Iterator<Item = &mut Lane> + use<'_> {
+        self.tables.range_mut::<str, _>(keys_of(&self.services, topic)).map(|(_, lane)| lane)
+    }
+
     fn add(&mut self, added: &Committed) -> Slot {
         self.forget(&added.partition);
-        self.tables.values_mut().for_each(|lane| lane.table.mark_stale());
+        self.lanes_of(&added.partition.topic).for_each(|lane| lane.table.mark_stale());
         let slot = self.assignment.add(added, self.services.context.topic_id(&added.partition.topic));
         if let Some(owned) = self.assignment.get(slot).filter(|_| self.services.settings.keys.is_mirror()) {
-            // The topic's previous owner may have created or renamed its table.
-            self.services.directory.lock().clear();
+            // The topic's previous owner may have created or renamed its table. The runtime commits an offset before that.
+            if added.offset.is_some() {
+                self.services.directory.lock().outdate(&added.partition.topic);
+            }
             let topic = Arc::clone(&added.partition.topic);
             self.tables.entry(topic).or_insert_with(|| Lane::mirroring(owned, &self.services));
         }
@@ -198,10 +221,9 @@ impl Running {
 
     fn forget(&mut self, partition: &TopicPartition) {
         let Some(slot) = self.assignment.remove(partition) else { return };
-        self.tables.values_mut().for_each(|lane| lane.forget(slot));
-        let has_topic = || self.assignment.iter().any(|(_, owned)| owned.partition.topic == partition.topic);
+        self.lanes_of(&partition.topic).for_each(|lane| lane.forget(slot));
         if self.services.settings.keys.is_mirror()
-            && !has_topic()
+            && self.assignment.of_topic(Some(&partition.topic)).is_empty()
             && let Some(lane) = self.tables.remove(&partition.topic)
         {
             lane.table.retire(&self.services);
@@ -548,7 +570,8 @@ impl Running {
             let consumed = if owned.next < owned.replay_end { owned.next.min(*consumed) } else { *consumed };
             let safe = owned.first_buffered.map_or(consumed, |first| first.min(consumed));
             if owned.group != Some(safe) {
-                owned.table_offsets.extend(self.tables.values().filter_map(|lane| lane.table.table_offset(slot)));
+                let lanes = self.tables.range::<str, _>(keys_of(&self.services, &partition.topic));
+                owned.table_offsets.extend(lanes.filter_map(|(_, lane)| lane.table.table_offset(slot)));
                 offsets.push((partition.clone(), safe, owned.metadata(safe)));
                 self.offered.push((slot, safe));
             }

@@ -5,18 +5,33 @@ use levada_iceberg::{
     catalog::{Catalog, CatalogError, LoadedTable, TableIdent},
     parallel,
 };
+use std::collections::{HashMap, HashSet};
 
 /// Tables that are loaded at a time. Each load holds a table's metadata in memory.
 const LOADS: usize = 8;
 
 /// The mirrored tables of a catalog, which are listed when a hint fails.
 #[derive(Debug, Default)]
-pub(crate) struct Directory(Option<Vec<(TableIdent, Owner)>>);
+pub(crate) struct Directory {
+    listed: Option<Vec<(TableIdent, Owner)>>,
+    /// The topics for which the list may be wrong.
+    outdated: HashSet<String>,
+    /// The last name of the table of each revoked topic. Most topics return after a rebalance.
+    remembered: HashMap<String, TableIdent>,
+}
 
 impl Directory {
-    /// Must be called when a table may have been created or renamed, and is going to be searched for.
-    pub(crate) fn clear(&mut self) {
-        self.0 = None;
+    /// Must be called when a topic's table may have been created or renamed, and is going to be searched for.
+    pub(crate) fn outdate(&mut self, topic: &str) {
+        if self.listed.is_some() {
+            self.outdated.insert(topic.to_owned());
+        }
+    }
+
+    /// Notes the name that a topic's table has now.
+    pub(crate) fn remember(&mut self, topic: &str, ident: TableIdent) {
+        self.outdate(topic);
+        self.remembered.insert(topic.to_owned(), ident);
     }
 
     pub(crate) fn find(
@@ -29,10 +44,17 @@ impl Directory {
             let own = load_mirrored(catalog, ident)?.filter(|(_, other)| other.is(owner));
             Ok(own.map(|(loaded, _)| (ident.clone(), loaded)))
         };
-        if let Some(found) = hint.map(load_own).transpose()?.flatten() {
-            return Ok(Some(found));
+        let remembered = self.remembered.remove(&owner.topic);
+        for ident in remembered.iter().chain(hint) {
+            if let Some(found) = load_own(ident)? {
+                return Ok(Some(found));
+            }
         }
-        let listed = match &mut self.0 {
+        if self.outdated.contains(&owner.topic) {
+            self.outdated.clear();
+            self.listed = None;
+        }
+        let listed = match &mut self.listed {
             Some(listed) => listed,
             absent => absent.insert(list(catalog)?),
         };
@@ -42,7 +64,7 @@ impl Directory {
         match loaded {
             Ok(loaded) if owner_of(&loaded).is_some_and(|other| other.is(owner)) => Ok(Some((ident, loaded))),
             Ok(_) | Err(CatalogError::NotFound(_)) => {
-                self.clear();
+                self.outdate(&owner.topic);
                 Err(CatalogError::Conflict(format!(
                     "the table {ident} was renamed or dropped during the search for it"
                 )))

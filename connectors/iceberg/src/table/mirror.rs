@@ -218,7 +218,7 @@ impl Mirror {
                     ));
                 }
                 Err(failure) => {
-                    services.directory.lock().clear();
+                    services.directory.lock().outdate(&self.owner.topic);
                     (table.target, self.due_at) = (None, Some(Instant::now()));
                     return Err(failure);
                 }

@@ -8,7 +8,15 @@ use crate::{
 use levada_connector_api::{Done, Progress, SinkTaskContext};
 use levada_iceberg::catalog::{Catalog, TableIdent};
 use parking_lot::Mutex;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+/// A report copies the progress of every table. With more tables than this, steps are reported only at an interval.
+const FEW_TABLES: usize = 16;
+const STEP_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The task's settings and connections.
 pub(crate) struct Services {
@@ -25,6 +33,8 @@ pub(crate) struct Services {
     pub spare_indexes: Mutex<BTreeMap<String, (Vec<i32>, KeyIndex)>>,
     /// The task's last report between commits.
     pub status: Mutex<Progress>,
+    /// When a step was last reported.
+    pub stepped_at: Mutex<Option<Instant>>,
 }
 
 impl Services {
@@ -36,6 +46,11 @@ impl Services {
     /// Reports the steps of a long call, which keeps the runtime from taking it for a hung one. A report replaces the
     /// previous one, so it repeats the tables and gauges.
     pub(crate) fn report_step(&self, phase: &str, done: usize, total: usize) {
+        let mut stepped_at = self.stepped_at.lock();
+        if self.status.lock().items.len() > FEW_TABLES && stepped_at.is_some_and(|at| at.elapsed() < STEP_INTERVAL) {
+            return;
+        }
+        *stepped_at = Some(Instant::now());
         let (rows, status) = (Some(Done { done: done as u64, total: Some(total as u64) }), self.status.lock().clone());
         self.context.set_progress(Progress { phase: phase.to_owned(), rows, ..status });
     }

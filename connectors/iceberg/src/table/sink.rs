@@ -171,6 +171,9 @@ impl TableSink {
     /// Keeps only the key index, in case the task gets the table again.
     pub(crate) fn retire(self, services: &Services) {
         if let Some(target) = self.target {
+            if let Some(topic) = target.only_topic() {
+                services.directory.lock().remember(topic, target.ident.clone());
+            }
             services.spare_indexes.lock().insert(target.uuid, (target.mapper.id_field_ids(), target.index));
         }
     }
@@ -575,5 +578,5 @@ fn has_other_sources(target: &Target, slot: Slot, assignment: &Assignment) -> bo
     own.partition > 0
         || target.offsets.has_other_than(own)
         || target.buffer.operations.iter().any(|operation| operation.slot != slot)
-        || assignment.iter().any(|(other, owned)| other != slot && owned.partition.topic == own.topic)
+        || assignment.of_topic(Some(&own.topic)).len() > 1
 }

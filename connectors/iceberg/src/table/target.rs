@@ -116,6 +116,11 @@ impl Target {
         })
     }
 
+    /// The topic of a mirrored table. The task's other topics never feed it.
+    pub(super) fn only_topic(&self) -> Option<&str> {
+        self.mirror.as_ref().map(|mirror| mirror.state.owner.topic.as_str())
+    }
+
     pub(super) fn is_reloading(&self) -> bool {
         self.mirror.as_ref().is_some_and(|mirror| mirror.state.reload.is_some())
     }
@@ -174,7 +179,7 @@ impl Target {
             ["op", "after"].iter().all(|name| schema.fields.iter().any(|field| field.name == *name));
         let offsets = Offsets::read(&metadata, &self.branch, &self.offsets_key).map_err(ConnectorError::from)?;
         self.check_offsets(&offsets, assignment, services.context.connector())?;
-        for (slot, owned) in assignment.iter() {
+        for (slot, owned) in assignment.of_topic(self.only_topic()) {
             let committed = offsets.get(&owned.partition).map(|position| position.next);
             let cursor = self.cursors.entry(slot).or_insert(Cursor { committed, next: 0 });
             *cursor = Cursor { committed, next: cursor.next.max(committed.unwrap_or(0)) };
@@ -202,7 +207,7 @@ impl Target {
             return Err(restart("its offsets were changed while this task was running".to_owned()).into());
         }
         let mut rewinds = Vec::new();
-        for (slot, owned) in assignment.iter() {
+        for (slot, owned) in assignment.of_topic(self.only_topic()) {
             let TopicPartition { topic, partition } = &owned.partition;
             if offsets.is_of_former_topic(topic, owned.topic_id.as_deref()) {
                 return Err(Failure::Task(ConnectorError::fatal(format!(

@@ -31,6 +31,8 @@ pub(super) struct FaultyCatalog {
     pub broken: Mutex<Option<(TableIdent, CatalogError)>>,
     /// Whether a rename fails after it has created the new name.
     pub interrupts_renames: Mutex<bool>,
+    /// How often the tables were listed.
+    pub listings: Mutex<usize>,
     delayed: Mutex<Option<Request>>,
 }
 
@@ -41,6 +43,7 @@ impl FaultyCatalog {
             faults: Mutex::default(),
             broken: Mutex::default(),
             interrupts_renames: Mutex::default(),
+            listings: Mutex::default(),
             delayed: Mutex::default(),
         }
     }
@@ -118,6 +121,7 @@ impl Catalog for FaultyCatalog {
     }
 
     fn list_tables(&self) -> Result<Vec<TableIdent>, CatalogError> {
+        *self.listings.lock() += 1;
         self.inner.list_tables()
     }
 }

@@ -378,6 +378,27 @@ fn a_renamed_table_is_found_under_any_of_its_names() {
 }
 
 #[test]
+fn a_rebalance_lists_the_catalog_only_if_another_task_has_renamed_a_table() {
+    let mut pipeline = Pipeline::new(&[]);
+    let (orders, items) = (Source::new("one", "orders", "1 id int key"), Source::new("two", "items", "1 id int key"));
+    pipeline.send([orders.insert("1")]);
+    pipeline.run.task.close(&partitions(), false).unwrap();
+    pipeline.run.open(&partitions(), &partitions(), &pipeline.group).unwrap();
+    pipeline.send([orders.insert("2"), items.insert("7")]);
+    assert_eq!(*pipeline.warehouse.catalog.listings.lock(), 1);
+
+    pipeline.run.task.close(&partitions(), false).unwrap();
+    let other = Pipeline::start(&pipeline.warehouse, &pipeline.config, &pipeline.group);
+    let (first, sales) = (std::mem::replace(&mut pipeline.run, other), orders.named("sales"));
+    pipeline.send([sales.insert("3")]);
+    pipeline.run = first;
+    pipeline.run.open(&partitions(), &partitions(), &pipeline.group).unwrap();
+    pipeline.send([sales.named("latest").insert("4")]);
+    assert_eq!(pipeline.tables(), ["public.items", "public.latest"]);
+    assert_eq!(pipeline.read("public.latest"), "id int!: 1 2 3 4");
+}
+
+#[test]
 fn an_interrupted_rename_is_completed_under_either_name() {
     for resume in [Pipeline::restart, Pipeline::replay] {
         let mut pipeline = Pipeline::new(&[]);
