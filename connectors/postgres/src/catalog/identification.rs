@@ -8,6 +8,7 @@ use crate::{
 use serde::Deserialize;
 
 /// An expression for the [`Identification`] of the table `c`. The key is the replica identity's index, or else the primary key.
+/// `OFFSET 0` keeps the planner from reading all of `pg_class` for each table.
 pub(super) const IDENTIFICATION: &str = "json_build_object('oid', c.oid::int8, \
      'has_virtual', EXISTS (SELECT FROM pg_attribute v WHERE v.attrelid = c.oid AND v.attgenerated = 'v' AND NOT v.attisdropped), \
      'key', (SELECT json_build_object('is_primary', i.indisprimary, 'is_identity', i.indisreplident, \
@@ -20,9 +21,11 @@ pub(super) const IDENTIFICATION: &str = "json_build_object('oid', c.oid::int8, \
      AND (i.indisprimary OR (c.relreplident = 'i' AND i.indisreplident)) ORDER BY i.indisreplident DESC LIMIT 1), \
      'parts', (WITH RECURSIVE tree(oid) AS (SELECT c.oid UNION ALL SELECT h.inhrelid FROM tree t \
      JOIN pg_inherits h ON h.inhparent = t.oid WHERE c.relkind = 'p') \
-     SELECT coalesce(json_agg(json_build_object('schema', s.nspname, 'name', l.relname, 'identity', l.relreplident, \
-     'is_root', l.oid = c.oid) ORDER BY l.oid), '[]') FROM tree t JOIN pg_class l ON l.oid = t.oid \
-     JOIN pg_namespace s ON s.oid = l.relnamespace WHERE l.relkind IN ('r', 'p') AND l.relreplident <> 'f'))";
+     SELECT coalesce(json_agg(json_build_object('schema', (SELECT nspname FROM pg_namespace s WHERE s.oid = l.relnamespace), \
+     'name', l.relname, 'identity', l.relreplident, \
+     'is_root', l.oid = c.oid) ORDER BY l.oid), '[]') FROM tree t \
+     CROSS JOIN LATERAL (SELECT x.oid, relname, relkind, relreplident, relnamespace FROM pg_class x WHERE x.oid = t.oid OFFSET 0) l \
+     WHERE l.relkind IN ('r', 'p') AND l.relreplident <> 'f'))";
 
 /// The key and the replica identities of a table.
 #[derive(Debug, Deserialize)]

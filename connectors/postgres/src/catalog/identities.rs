@@ -120,11 +120,12 @@ fn query(version: u32, publication: &str, is_mirror: bool, oids: &str) -> String
     } else {
         "false".to_owned()
     };
+    // `OFFSET 0` keeps the planner from reading all of `pg_class` for each table.
     let leaves = "WITH RECURSIVE below(oid, attached) AS (SELECT c.oid, 0::int8 UNION ALL \
          SELECT i.inhrelid, b.attached + i.xmin::text::int8 FROM below b \
          JOIN pg_inherits i ON i.inhparent = b.oid WHERE c.relkind = 'p') \
          SELECT array_agg(l.oid) AS oids, json_object_agg(l.oid::int8, l.relfilenode::int8 + b.attached) AS files \
-         FROM below b JOIN pg_class l ON l.oid = b.oid WHERE l.relkind = 'r'";
+         FROM below b, LATERAL (SELECT x.oid, relfilenode FROM pg_class x WHERE x.oid = b.oid AND relkind = 'r' OFFSET 0) l";
     // The id of the transaction that wrote a label shows a rename that was undone.
     let label = if is_mirror { "e.enumlabel || ' ' || e.xmin::text" } else { "e.enumlabel::text" };
     let labels = format!(
