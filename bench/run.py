@@ -22,6 +22,7 @@ import http_sink  # noqa: E402
 import iceberg  # noqa: E402
 import java_source  # noqa: E402
 import many  # noqa: E402
+import many_tables  # noqa: E402
 import mysql_source  # noqa: E402
 import pipeline  # noqa: E402
 import postgres_bench  # noqa: E402
@@ -42,7 +43,7 @@ SECTIONS = {"pipeline": pipeline, "scaling": scaling, "records": record_path,
             "s3": s3, "iceberg": iceberg, "http": http_sink, "csv": csv_source, "expressions": expressions,
             "java": java_source, "tls": tls, "cluster": three_nodes, "streams": streams,
             "external": external, "transactions": transactions, "many": many, "verify": verify, "fetch": source_fetch,
-            "mysql": mysql_source}
+            "mysql": mysql_source, "tables": many_tables}
 
 
 def main():
@@ -55,6 +56,7 @@ def main():
     parser.add_argument("--rows", type=int, default=1_000_000, help="rows of the PostgreSQL and MySQL snapshots")
     parser.add_argument("--events", type=int, default=300_000, help="changes of their catch-up")
     parser.add_argument("--upserts", type=int, default=200_000, help="rows that PostgreSQL's sink writes")
+    parser.add_argument("--tables", type=int, default=1000, help="tables that the tables section mirrors")
     parser.add_argument("--objects", type=int, default=400_000, help="1 KiB records of the S3 and HTTP sinks")
     parser.add_argument("--keys", type=int, default=10_000_000, help="rows of the Iceberg table that is upserted")
     parser.add_argument("--commits", type=int, default=1000, help="commits before the Iceberg section's scan")
