@@ -35,6 +35,7 @@ DIFFERENCES = {
     "a snapshot has all fractional digits of a TIMESTAMP": r"(?<!structured) snapshot TIMESTAMP\([36]\).* ('.*'|DEFAULT)$",
     "the year 0 stays 0": r"^mysql .* YEAR 0$",
     "a structured date keeps a year below 100": r"structured stream DATE '0069-01-01'$",
+    "a structured fraction keeps its leading zeros": r"^mariadb structured snapshot DATETIME\(4\) '",
     "a zero date is the epoch, not the column's default": r"(DATE|TIMESTAMP\(6\)) NOT NULL DEFAULT .* ('0000-00-00'|'2025-03-00'|0)$",
     "JSON in a snapshot has no spaces": r"^mysql .* snapshot JSON ('[\[{]|JSON_ARRAY)",
     "doubles, times and bytes in JSON are as the server prints them": r"^mysql .* stream JSON JSON_ARRAY",

@@ -153,6 +153,7 @@ pub(super) fn map(column: &Column, options: TypeOptions, fidelity: Fidelity) -> 
 /// As in Debezium 3.7, it is optional for any column, and has a field for the extensions of other databases.
 fn geometry() -> Schema {
     let mut schema = logical::geometry("Geometry").optional();
+    schema.version = Some(2);
     let extensions = Schema::map(logical::text(), logical::text()).optional();
     schema.fields.push(Field { name: "extensions".to_owned(), schema: Arc::new(extensions) });
     schema
