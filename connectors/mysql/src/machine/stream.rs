@@ -59,6 +59,8 @@ pub(crate) struct Machine {
     decoder: Option<Decoder>,
     /// How to request the first stream, as long as the offset's position is not one in this server's binlog.
     first_start: Option<DumpStart>,
+    /// The stored position, if this server wrote it and has purged its file: the binlog is still the same one.
+    purged: Option<LogPosition>,
     /// Whether the offset counts events in Debezium's way, which this source does not store.
     is_foreign_count: bool,
     /// The position of the last delivered offset.
@@ -94,6 +96,7 @@ impl Machine {
             server: facts.identity.clone(),
             decoder: None,
             first_start: None,
+            purged: None,
             is_foreign_count: false,
             delivered: None,
             lag: Duration::ZERO,
@@ -115,12 +118,11 @@ impl Machine {
         if is_new || (mode == SnapshotMode::Always && !restart.is_own && machine.capture.offset.initial.is_none()) {
             machine.start_over((is_new && !states.is_empty()).then_some(false));
         } else if config.streams() {
-            match facts.resume(&machine.capture.offset.position, config)? {
+            let position = &machine.capture.offset.position;
+            machine.purged = facts.has_purged(position).then(|| position.log.clone());
+            match facts.resume(position, config)? {
                 Resume::At(start) => machine.resume(start),
-                Resume::Gap(reason) => {
-                    let is_purged = facts.has_purged(&machine.capture.offset.position);
-                    machine.skip_gap(&reason, !is_purged)?;
-                }
+                Resume::Gap(reason) => machine.gap(&reason)?,
             }
         }
         machine.reads.report_chunks(&mut machine.capture);
@@ -174,10 +176,6 @@ impl Machine {
 
     /// Called when the server lacks changes that follow the offset.
     pub(crate) fn gap(&mut self, reason: &str) -> Result<()> {
-        self.skip_gap(reason, true)
-    }
-
-    fn skip_gap(&mut self, reason: &str, has_diverged: bool) -> Result<()> {
         if !self.capture.config.snapshots_after_gap() {
             return Err(Error::Gap(format!(
                 "changes are missing: {reason}. Reset the connector's offsets for a new snapshot, or set \
@@ -186,7 +184,8 @@ impl Machine {
         }
         self.capture
             .warn(format!("changes are missing, so the tables are read again; deletes in the gap are lost: {reason}"));
-        self.start_over(Some(has_diverged));
+        let is_purged = self.purged.take().is_some_and(|purged| purged == self.capture.offset.position.log);
+        self.start_over(Some(!is_purged));
         Ok(())
     }
 
