@@ -221,7 +221,7 @@ impl Emitter {
         match (before, after) {
             (None, Some(after)) => self.push_packed(table, Operation::Create, after, Vec::new(), moment),
             (Some(before), Some(after)) if table.has_other_key(&before, &after) => {
-                self.move_row(table, before, after, moment)
+                self.move_row(table, before, after, moment);
             }
             (Some(before), Some(after)) => {
                 let before = table.fields_of(before);
