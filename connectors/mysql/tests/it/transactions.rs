@@ -73,7 +73,7 @@ fn rolled_back_rows_are_not_emitted(server: &Server) {
 
 fn xa_transactions_are_emitted_at_their_commit(server: &Server) {
     let prepare = |xid: &str, sql: &str| {
-        drop(server.run(&format!("XA START '{xid}'; {sql}; XA END '{xid}'; XA PREPARE '{xid}'")))
+        server.run(&format!("XA START '{xid}'; {sql}; XA END '{xid}'; XA PREPARE '{xid}'"));
     };
     // A prepared transaction can be ended only after its session has.
     let end = |sql: &str| {
