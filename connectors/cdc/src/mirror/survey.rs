@@ -4,7 +4,7 @@
 pub const JDBC_STATE_TABLES: [&str; 2] = ["connect_offsets", "levada_tables"];
 
 /// An SQL expression that distinguishes a MySQL or MariaDB server. MariaDB has no UUID.
-pub const MYSQL_INSTANCE: &str = "MD5(CONCAT_WS(':', @@hostname, @@port, @@datadir, @@server_id))";
+pub const MYSQL_INSTANCE: &str = "CONCAT_WS(':', @@hostname, @@port, @@datadir, @@server_id)";
 
 /// Identifies a database, whatever address it is reached by.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
