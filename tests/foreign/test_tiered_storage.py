@@ -4,10 +4,12 @@ import threading
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka.admin import NewTopic
 
 import admin
 import iceberg_servers
 import levada
+from cluster import Cluster
 from iceberg_readers import S3_KEY, S3_REGION, S3_SECRET
 from prometheus import Page
 
@@ -114,3 +116,43 @@ def test_kafkas_tools_see_both_tiers_of_a_directory(daemons, tmp_path):
         command = ["java", "-cp", f"{levada.TOOLS}/kafka/libs/*", "org.apache.kafka.tools.GetOffsetShell",
                    "--bootstrap-server", node.bootstrap, "--topic", "orders", "--time", time]
         assert subprocess.run(command, capture_output=True, text=True, timeout=120, check=True).stdout.strip() == f"orders:0:{offset}"
+
+
+@pytest.mark.long
+def test_uploaded_records_outlive_their_leader_and_then_all_their_replicas(tmp_path):
+    (tmp_path / "store").mkdir()
+    store = ["--tiered-storage", f"file://{tmp_path}/store"]
+    cluster = Cluster(tmp_path)
+    try:
+        for number in (1, 2, 3):
+            join = ["--join", cluster.nodes[1].bootstrap] if number > 1 else []
+            cluster.nodes[number] = levada.Daemon(tmp_path / f"node-{number}", FAST, options=[*join, *store])
+            cluster.nodes[number].start()
+        cluster.wait_until_whole()
+        first, survivor, second = cluster.nodes.values()
+        client = admin.client(cluster.bootstrap)
+        topic = NewTopic("orders", 1, replica_assignment=[[1, 3]], config={**TIERED, "min.insync.replicas": "1"})
+        client.create_topics([topic])["orders"].result(60)
+        values = write_transactions(cluster.bootstrap, range(3))
+        wait_until_offloaded(second, 33)
+        cluster.wait_until_whole()
+
+        first.kill9()
+        levada.wait_for(lambda: cluster.leader("orders") == 3, 60, "the follower leads")
+        values += write_transactions(cluster.bootstrap, range(3, 6))
+        wait_until_offloaded(second, 66)
+        second.kill9()
+        survivor.kill9()
+
+        command = [survivor.binary, "cluster", "recover", "--data-dir", survivor.data_dir, "--yes"]
+        without_store = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+        assert without_store.returncode != 0 and "tiered" in without_store.stderr, without_store
+        recovered = subprocess.run([*command, *store], capture_output=True, text=True, timeout=60, check=False)
+        assert recovered.returncode == 0 and "orders-0: records from offset 66 on" in recovered.stdout, recovered
+        survivor.start()
+        values += write_transactions(survivor.bootstrap, range(6, 9))
+        consumer = consumer_at(survivor.bootstrap, 0)
+        assert take(consumer, len(values)) == values
+        consumer.close()
+    finally:
+        cluster.end()
