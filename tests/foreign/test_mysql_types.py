@@ -27,8 +27,9 @@ MODES = {
 # The types that a mode changes.
 AFFECTED = re.compile(r"DATE|TIME|YEAR|DECIMAL|BIGINT|BINARY|BLOB")
 WITH_DURATIONS = ("default", "microseconds", "structured")
-# Debezium's task fails on these: patterns for "server type literal".
-UNREADABLE = re.compile(r"COMPRESSED|INET|nopad|^mariadb YEAR 0$")
+# Not compared: patterns for "server type literal". Debezium's task fails on INET4 and on MariaDB's year 0. The rest is
+# more of MariaDB's own syntax, which only the crate's tests cover.
+NOT_COMPARED = re.compile(r"COMPRESSED|INET|nopad|^mariadb YEAR 0$")
 # The deliberate differences, which the compatibility reference lists: patterns for "server mode phase type literal".
 DIFFERENCES = {
     "a snapshot has all digits of a FLOAT": r"snapshot FLOAT (1.2345678|16777217)$",
@@ -49,7 +50,7 @@ class Comparison:
 
     def __init__(self, flavor, server, node):
         self.flavor, self.server, self.node = flavor, server, node
-        cases = [(group, kind, [sql for sql in [*values, "DEFAULT"] if not UNREADABLE.search(f"{flavor} {kind} {sql}")])
+        cases = [(group, kind, [sql for sql in [*values, "DEFAULT"] if not NOT_COMPARED.search(f"{flavor} {kind} {sql}")])
                  for group in ("both", flavor, "durations") for kind, values in CASES[group]]
         self.cases = {f"t{index}": case for index, case in enumerate(cases) if case[2]}
         self.sql(f"CREATE TABLE {table} (id INT PRIMARY KEY, c {kind}) CHARSET utf8mb4" for table, (_, kind, _) in self.cases.items())
