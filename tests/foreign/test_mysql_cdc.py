@@ -5,6 +5,7 @@ import pathlib
 from collections.abc import Iterator
 
 import pytest
+import requests
 
 import connect
 import java_host
@@ -78,7 +79,7 @@ def test_each_change_is_sent_once_although_the_node_and_the_server_crash(daemons
     assert versions(found) == collections.Counter([*((id_, n) for id_ in range(1, ROWS + 1) for n in (0, 1)), (1, 2)])
 
     connected = 'debezium_metrics_Connected{plugin="mariadb",name="db",context="streaming",connector="shop"} 1'
-    levada.wait_for(lambda: connected in rest.get("/metrics").text, SETTLE, "Debezium's metric shows the connection")
+    levada.wait_for(lambda: connected in requests.get(f"{node.rest_url}/metrics", timeout=60).text, SETTLE, "the metric shows the connection")
     levada.wait_for(lambda: rest.get("/v1/connectors/shop/health").body["health"] == "HEALTHY", SETTLE, "the connector is healthy")
 
 
