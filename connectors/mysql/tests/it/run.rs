@@ -2,7 +2,7 @@
 
 use crate::server::{Server, wait_for};
 use levada_connector_api::{
-    Config, ConnectorError, ErrorKind, SourceRecord, TaskSignal, Value,
+    Config, ConnectorError, ErrorKind, SourceConnector, SourceRecord, TaskSignal, Value,
     testkit::{Offsets, SourceRun},
 };
 use levada_connector_mysql::MySqlSource;
@@ -66,6 +66,11 @@ pub(crate) fn config(server: &Server, keys: &[(&str, &str)]) -> Config {
     given.iter().chain(keys).map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
+/// Skips validation, which checks the server too. A server can change after that.
+fn start_task(config: &Config, offsets: &Offsets) -> SourceRun {
+    SourceRun::start_task(MySqlSource::mysql().task(), config.clone(), offsets).unwrap()
+}
+
 /// A task whose batches are committed together with their offsets, as by an exactly-once worker.
 pub(crate) struct Run {
     pub task: SourceRun,
@@ -81,7 +86,7 @@ pub(crate) struct Run {
 impl Run {
     pub(crate) fn start(server: &Server, keys: &[(&str, &str)]) -> Self {
         let (config, offsets) = (config(server, keys), Offsets::default());
-        let task = SourceRun::start(&mut MySqlSource::mysql(), config.clone(), &offsets).unwrap();
+        let task = start_task(&config, &offsets);
         Self { task, config, offsets, records: Vec::new(), uncommitted: Vec::new(), seen: 0 }
     }
 
@@ -97,7 +102,7 @@ impl Run {
         self.task.task.stop();
         self.uncommitted.clear();
         self.config.extend(keys.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
-        self.task = SourceRun::start(&mut MySqlSource::mysql(), self.config.clone(), &self.offsets).unwrap();
+        self.task = start_task(&self.config, &self.offsets);
     }
 
     pub(crate) fn poll(&mut self) -> Result<(), ConnectorError> {
