@@ -9,11 +9,9 @@
 //! | `machine` | every decision, without I/O |
 //! | `server`, `shell`, `task` | the SQL, the loop that executes the machine's commands, and the runtime's interface |
 
-#[allow(dead_code, unused_imports, reason = "verification and the mirror preset use the rest")]
 mod binlog;
 mod config;
 mod connector;
-#[allow(dead_code, unused_imports, reason = "verification and the mirror preset use the rest")]
 mod datatype;
 mod doctor;
 mod error;
@@ -21,7 +19,6 @@ mod event;
 mod flavor;
 mod history;
 mod machine;
-#[allow(dead_code, unused_imports, reason = "verification and the mirror preset use the rest")]
 mod net;
 mod offset;
 mod position;

@@ -113,15 +113,6 @@ impl Codec {
         self.is_json
     }
 
-    /// What stands for a value that the log lacks, if the schema can hold it.
-    pub(crate) fn placeholder(&self, text: &Str, bytes: &Bytes) -> Option<Value> {
-        match self.decode {
-            Decode::Text(_) | Decode::Json => Some(Value::String(text.clone())),
-            Decode::Binary { mode, .. } => Some(binary(bytes.clone(), mode)),
-            _ => None,
-        }
-    }
-
     /// Takes the next value from a row event. `None` if its size is unknown.
     #[inline]
     pub(crate) fn take_stored<'a>(&self, reader: &mut Reader<'a>) -> Option<Result<&'a [u8], Malformed>> {

@@ -1,9 +1,10 @@
 //! The representation of values in each mode, and values that have none.
 
-use super::*;
+use super::{error::TypeError, *};
 use crate::flavor::Flavor;
 use bytes::Bytes;
 use levada_connector_api::Value;
+use levada_connector_capture::config::TimeMode;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 fn column(declared: &str, charset: Option<&str>) -> Column {

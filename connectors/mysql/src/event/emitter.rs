@@ -62,7 +62,7 @@ pub(crate) struct Moment {
     pub log: LogPosition,
     /// The row's index in its binlog event.
     pub row: i32,
-    pub thread: Option<u32>,
+    pub thread_id: Option<u32>,
     pub query: Option<Str>,
     pub mark: SnapshotMark,
 }
@@ -70,7 +70,7 @@ pub(crate) struct Moment {
 impl Moment {
     /// A moment outside of any transaction.
     pub(crate) fn at(log: LogPosition, micros: i64, mark: SnapshotMark) -> Self {
-        Self { micros, server_id: 0, gtid: None, log, row: 0, thread: None, query: None, mark }
+        Self { micros, server_id: 0, gtid: None, log, row: 0, thread_id: None, query: None, mark }
     }
 
     /// Adds the fields of the block `source` that differ between the events of a table.
@@ -86,7 +86,7 @@ impl Moment {
             Value::String(self.log.file.clone()),
             Value::Int64(self.log.offset as i64),
             Value::Int32(self.row),
-            self.thread.map_or(Value::Null, |thread| Value::Int64(thread.into())),
+            self.thread_id.map_or(Value::Null, |thread| Value::Int64(thread.into())),
             text(&self.query),
         ]);
     }

@@ -80,7 +80,7 @@ impl Changes {
                 return Ok(None);
             }
             Body::Query(ref query) if is_begin(query) => {
-                self.moment.thread = Some(query.thread_id);
+                self.moment.thread_id = Some(query.thread_id);
                 return Ok(None);
             }
             _ if is_emitted => return Ok(None),

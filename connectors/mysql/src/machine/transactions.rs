@@ -256,7 +256,7 @@ impl Transactions {
                     return Ok(());
                 }
                 statement => {
-                    open.header.moment.thread = Some(query.thread_id).filter(|_| !is_mariadb);
+                    open.header.moment.thread_id = Some(query.thread_id).filter(|_| !is_mariadb);
                     let is_needed = self.control(&mut open, statement, index)?;
                     is_last = !open.is_explicit;
                     is_needed
@@ -394,7 +394,7 @@ impl Transactions {
     fn keep(&mut self, open: &mut Transaction, item: Option<Item>, size: usize) {
         match &mut open.mode {
             Mode::Waiting(items) => {
-                // Only a second read needs `BEGIN`, because its header has gone ahead without the thread's id.
+                // Only a second read needs `BEGIN`, because its header has gone ahead without the session's id.
                 items.extend(item.filter(|item| !matches!(&item.event.body, Body::Query(query) if is_begin(query))));
                 if !items.is_empty() {
                     open.bytes += size + EVENT_OVERHEAD;

@@ -29,15 +29,7 @@ const KEEP_ALIVE_AFTER: Duration = Duration::from_secs(30);
 const OTHER_SERVICE: NetError =
     NetError::Protocol { reason: "the server is neither MySQL nor MariaDB; check database.hostname and database.port" };
 
-/// An authenticated connection.
-pub(super) struct Connected {
-    pub packets: Packets,
-    pub connection_id: u32,
-    pub is_encrypted: bool,
-}
-
 struct Greeting<'a> {
-    connection_id: u32,
     capabilities: u32,
     nonce: Vec<u8>,
     method: &'a [u8],
@@ -50,7 +42,7 @@ impl<'a> Greeting<'a> {
             return Err(OTHER_SERVICE);
         }
         let _version = reader.terminated();
-        let connection_id = reader.u32()?;
+        let _connection_id = reader.u32()?;
         let mut nonce = reader.take(9)?[..8].to_vec();
         let low = reader.u16()?;
         let _collation_and_status = reader.take(3)?;
@@ -58,11 +50,11 @@ impl<'a> Greeting<'a> {
         let nonce_length = usize::from(reader.u8()?);
         let _reserved = reader.take(10)?;
         nonce.extend_from_slice(reader.take(nonce_length.saturating_sub(8).max(13))?);
-        Ok(Self { connection_id, capabilities, nonce, method: reader.terminated() })
+        Ok(Self { capabilities, nonce, method: reader.terminated() })
     }
 }
 
-pub(super) async fn connect(options: &ConnectOptions) -> Result<Connected, NetError> {
+pub(super) async fn connect(options: &ConnectOptions) -> Result<Packets, NetError> {
     let tls = tls::connector(options)?;
     let address = options.address();
     let tcp = dial(options).await.map_err(|source| NetError::Connect { address: address.clone(), source })?;
@@ -95,7 +87,7 @@ pub(super) async fn connect(options: &ConnectOptions) -> Result<Connected, NetEr
         match exchange.receive(&packets.read().await?)? {
             Step::Send(message) => packets.write(&message).await?,
             Step::Wait => {}
-            Step::Done => return Ok(Connected { packets, connection_id: greeting.connection_id, is_encrypted }),
+            Step::Done => return Ok(packets),
         }
     }
     Err(NetError::Protocol { reason: "the server does not finish authentication" })

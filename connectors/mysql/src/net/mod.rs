@@ -14,8 +14,8 @@ mod session;
 mod tls;
 
 pub(crate) use dump::{BinlogStream, DumpRequest, DumpStart};
-pub(crate) use error::{NetError, ServerError};
+pub(crate) use error::NetError;
 pub(crate) use options::{ConnectOptions, StoreFile, TlsMode};
 pub(crate) use quoting::{quote_name, quote_text};
 pub(crate) use row::Row;
-pub(crate) use session::{ServerVersion, Session};
+pub(crate) use session::Session;

@@ -30,13 +30,4 @@ impl Row {
     pub(crate) fn number<T: FromStr>(&self, index: usize) -> Option<T> {
         self.text(index)?.parse().ok()
     }
-
-    #[cfg(test)]
-    pub(crate) fn from_fields(fields: &[Option<&[u8]>]) -> Self {
-        let encode = |field: Option<&[u8]>| match field {
-            Some(bytes) => [&[254][..], &(bytes.len() as u64).to_le_bytes(), bytes].concat(),
-            None => vec![251],
-        };
-        Self(fields.iter().copied().flat_map(encode).collect())
-    }
 }

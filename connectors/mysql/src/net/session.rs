@@ -3,7 +3,7 @@
 use super::{
     dump::{BinlogStream, DumpRequest},
     error::NetError,
-    handshake::{self, Connected},
+    handshake,
     options::ConnectOptions,
     packets::{Packets, is_end},
     row::Row,
@@ -54,8 +54,6 @@ pub(crate) struct Session {
     state: State,
     affected_rows: u64,
     server: ServerVersion,
-    connection_id: u32,
-    is_encrypted: bool,
 }
 
 impl Session {
@@ -66,10 +64,10 @@ impl Session {
     }
 
     async fn open(options: &ConnectOptions) -> Result<Self, NetError> {
-        let Connected { mut packets, connection_id, is_encrypted } = handshake::connect(options).await?;
+        let mut packets = handshake::connect(options).await?;
         packets.max_bytes = options.max_packet_bytes;
         let server = ServerVersion::parse("");
-        let mut session = Self { packets, state: State::Idle, affected_rows: 0, server, connection_id, is_encrypted };
+        let mut session = Self { packets, state: State::Idle, affected_rows: 0, server };
         // The greeting's version may be that of a proxy.
         let version = session.query("SELECT VERSION()").await?;
         session.server = ServerVersion::parse(version.first().and_then(|row| row.text(0)).unwrap_or_default());
@@ -84,14 +82,6 @@ impl Session {
 
     pub(crate) fn server(&self) -> &ServerVersion {
         &self.server
-    }
-
-    pub(crate) fn connection_id(&self) -> u32 {
-        self.connection_id
-    }
-
-    pub(crate) fn is_encrypted(&self) -> bool {
-        self.is_encrypted
     }
 
     /// Sets how long the server may be silent while a response is due.

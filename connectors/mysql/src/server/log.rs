@@ -1,12 +1,10 @@
 //! The state of the server's binlog.
 
-use super::facts::Server;
 use crate::{
-    binlog::{Decoder, GtidSet, Xid},
+    binlog::GtidSet,
     error::{During, Error, Result},
     flavor::Flavor,
-    machine::PreparedSearch,
-    net::{DumpStart, Row, Session},
+    net::{Row, Session},
     position::LogPosition,
 };
 
@@ -49,33 +47,4 @@ pub(super) async fn query_gtids(session: &mut Session, sql: &str) -> Result<Opti
     let rows = session.query(sql).await.during("reading the server's GTIDs")?;
     let gtids = rows.first().and_then(|row| row.text(0)).map(|text| GtidSet::parse(session.server().flavor, text));
     gtids.transpose().map_err(|error| Error::Data(format!("the server's GTIDs cannot be read: {error}")))
-}
-
-/// Finds the start of the last transaction before `before` that prepared `xid`. It reads the files backwards.
-pub(crate) async fn find_prepared(
-    server: &Server,
-    session: &mut Session,
-    xid: &Xid,
-    before: &LogPosition,
-    max_event_bytes: usize,
-) -> Result<Option<LogPosition>> {
-    for end in log_files(session).await?.iter().rev().filter(|end| LogPosition::start_of(end.file.clone()) < *before) {
-        let until = end.min(before);
-        let mut search = PreparedSearch::new(xid, until);
-        let mut stream = server.dump(DumpStart::Position { file: end.file.to_string(), position: 4 }).await?;
-        let mut decoder = Decoder::new(server.flavor, stream.has_checksums(), max_event_bytes);
-        let damaged = |source| Error::Binlog { position: end.file.to_string(), source: Box::new(source) };
-        'file: while let Some(raw) = stream.next().await.during("searching the binlog for an XA transaction")? {
-            decoder.push(raw);
-            while let Some(event) = decoder.next().map_err(damaged)? {
-                if !search.push(&event, &LogPosition { file: decoder.file().clone(), offset: decoder.position() }) {
-                    break 'file;
-                }
-            }
-        }
-        if search.found.is_some() {
-            return Ok(search.found);
-        }
-    }
-    Ok(None)
 }

@@ -3,11 +3,13 @@
 mod catalog;
 mod facts;
 mod log;
+mod prepared;
 mod scan;
 mod view;
 
 pub(crate) use catalog::{describe, list_tables};
 pub(crate) use facts::{Server, facts};
-pub(crate) use log::{find_prepared, log_end, log_files};
+pub(crate) use log::{log_end, log_files};
+pub(crate) use prepared::find_prepared;
 pub(crate) use scan::{scan, unlogged_references};
 pub(crate) use view::Viewer;

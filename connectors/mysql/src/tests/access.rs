@@ -59,8 +59,7 @@ async fn outcome(options: &ConnectOptions) -> Result<bool, &'static str> {
         error.key().unwrap_or_else(|| panic!("{error}"))
     })?;
     let cipher = session.query("SHOW SESSION STATUS LIKE 'Ssl_cipher'").await.unwrap();
-    let is_encrypted = session.is_encrypted();
-    assert_eq!(cipher[0].text(1) != Some(""), is_encrypted);
+    let is_encrypted = cipher[0].text(1) != Some("");
     session.close().await;
     Ok(is_encrypted)
 }
@@ -138,7 +137,8 @@ async fn check_queries(server: &mut Server) {
     waiting.set_read_timeout(Some(Duration::from_millis(50)));
     assert!(matches!(waiting.query("SELECT GET_LOCK('held', 600)").await, Err(NetError::Timeout { .. })));
     let mut killed = Session::connect(&server.options).await.unwrap();
-    server.run(&format!("KILL {}", killed.connection_id())).await;
+    let id: u64 = killed.query("SELECT CONNECTION_ID()").await.unwrap()[0].number(0).unwrap();
+    server.run(&format!("KILL {id}")).await;
     assert!(killed.query("SELECT GET_LOCK('held', 600), SLEEP(600)").await.unwrap_err().is_transient());
 }
 

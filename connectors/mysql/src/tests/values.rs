@@ -7,10 +7,11 @@
 use super::server::Server;
 use crate::{
     binlog::{Body, Event, tests::shown},
-    datatype::{BinaryMode, Codec, Column, DecimalMode, TimeMode, TypeOptions, UnsignedBigintMode},
+    datatype::{Codec, Column, TypeOptions, UnsignedBigintMode},
     flavor::Flavor,
 };
 use levada_connector_api::Value;
+use levada_connector_capture::config::{BinaryMode, DecimalMode, TimeMode};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! GTID sets.
 
 use crate::{
-    binlog::{Gtid, GtidSet, Source},
+    binlog::{Gtid, GtidSet, gtid::Source},
     flavor::Flavor,
     reader::Reader,
 };

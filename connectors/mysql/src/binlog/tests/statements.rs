@@ -1,7 +1,7 @@
 //! The classification of statements.
 
 use super::statement_summary;
-use crate::binlog::{Dialect, Statement};
+use crate::binlog::{Statement, tokens::Dialect};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 #[rustfmt::skip]
