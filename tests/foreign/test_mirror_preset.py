@@ -350,3 +350,24 @@ def test_a_first_read_in_ranges_resumes_after_kill_9(mirrors):
     pipe.wait_until_equal()
     pipe.wait_until_settled()
     assert "resumed_until" in copy()
+
+
+@pytest.mark.long
+def test_rows_that_move_into_a_new_partition_during_an_interrupted_first_read_are_kept(mirrors):
+    """The stream has their deletes from the default partition, but not their inserts into the table that is then attached."""
+    pipe = mirrors()
+    pipe.source.sql("CREATE TABLE big (id int PRIMARY KEY, doc text) PARTITION BY RANGE (id)",
+                    "CREATE TABLE big_rest PARTITION OF big DEFAULT WITH (fillfactor = 10)",
+                    "INSERT INTO big SELECT g, repeat('x', 200) FROM generate_series(1, 15000) g")
+    pipe.create(SINK, pipe.sink_config())
+    pipe.create(SOURCE, {**pipe.source_config(), "snapshot.max.threads": "2", "max.batch.size": "25", "max.queue.size": "50"})
+    levada.wait_for(lambda: '"progress"' in pipe.rest.get(f"/connectors/{SOURCE}/offsets").text, 120, "a range is finished")
+    pipe.node.kill9()
+    # Behind this backlog, the deletes arrive only after the next read.
+    pipe.source.sql(*(f"UPDATE big SET doc = 'u' WHERE id % 300 = {n}" for n in range(30)))
+    pipe.source.sql("""CREATE TABLE big_low (LIKE big); INSERT INTO big_low SELECT * FROM big WHERE id < 100; DELETE FROM big WHERE id < 100;
+                       ALTER TABLE big ATTACH PARTITION big_low FOR VALUES FROM (0) TO (100)""")
+    pipe.node.start()
+    levada.wait_for(lambda: '"following"' in pipe.rest.get(f"/connectors/{SOURCE}/offsets").text, 120, "the read ends")
+    pipe.source.sql("INSERT INTO big VALUES (20000, 'after the deletes')")
+    pipe.wait_until_equal()

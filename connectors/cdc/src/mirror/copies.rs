@@ -501,7 +501,7 @@ mod tests {
         };
         let mut copies = interrupted();
         assert!(copies.fed_by(1).unwrap().takes_changes());
-        let before = copies.begin_read(&with_files(&[(1, 1), (2, 2)]), 1).unwrap();
+        let before = copies.begin_read(&table, 1).unwrap();
         copies.advance_read(1, &point(20), Value::Bool(false));
         copies.end_read(&before, point(20), 1);
         let copy = copies.fed_by(1).unwrap();
@@ -511,6 +511,7 @@ mod tests {
         let reloads =
             |mut copies: Copies, seen: &SeenTable| copies.begin_read(seen, 1).unwrap().end_of_read().is_some();
         assert!(reloads(interrupted(), &with_files(&[(1, 2)])) && reloads(interrupted(), &with_files(&[(2, 2)])));
+        assert!(reloads(interrupted(), &with_files(&[(1, 1), (2, 2)])));
         assert!(reloads(interrupted(), &SeenTable { layout: layout("id a b"), ..table.clone() }));
         let causes: [fn(&mut Copies); 4] = [
             |copies| copies.lose_changes(false, 1),

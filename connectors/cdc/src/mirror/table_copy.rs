@@ -211,12 +211,12 @@ impl TableCopy {
         self.layout = layout;
     }
 
-    /// Discards the progress of its read if the rows that were sent may have changed without events. Further partitions do no harm.
+    /// Discards the progress of its read if rows may have changed without events. That includes a further partition: its rows may
+    /// have been moved there before it was attached, and the stream would delete them after the resumed read has sent them.
     pub(super) fn check_progress(&mut self, seen: &SeenTable) {
         let (known, now) = (self.history.identity.as_ref(), &seen.identity);
         let is_intact = |known: &Table| {
-            (known.id, &known.columns, &known.key) == (now.id, &now.columns, &now.key)
-                && known.files.iter().all(|(part, file)| now.files.get(part) == Some(file))
+            (known.id, &known.columns, &known.key, &known.files) == (now.id, &now.columns, &now.key, &now.files)
         };
         self.progress.take_if(|_| !known.is_some_and(is_intact));
     }

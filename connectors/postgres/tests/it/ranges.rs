@@ -30,10 +30,12 @@ const WHILE_DOWN: [&str; 4] = [
     "DELETE FROM big WHERE n BETWEEN 400 AND 500",
     "VACUUM big_1",
     "UPDATE big SET part = 1 WHERE n BETWEEN 8100 AND 8150; UPDATE big SET part = 0 WHERE n BETWEEN 7000 AND 7050;
-     UPDATE big SET part = 2 WHERE n <= 50; UPDATE big SET v = -1 WHERE n % 100 = 0;
-     CREATE TABLE big_3 PARTITION OF big FOR VALUES IN (3); UPDATE big SET part = 3 WHERE n BETWEEN 7100 AND 7110",
+     UPDATE big SET part = 2 WHERE n <= 50; UPDATE big SET v = -1 WHERE n % 100 = 0",
     "DELETE FROM big WHERE n % 200 = 0",
 ];
+/// A mirror would reload the table after this.
+const NEW_PARTITION: &str =
+    "CREATE TABLE big_3 PARTITION OF big FOR VALUES IN (3); UPDATE big SET part = 3 WHERE n BETWEEN 7100 AND 7110";
 
 /// What a sink would keep.
 #[derive(Default)]
@@ -108,7 +110,7 @@ fn crash_and_resume(server: &Server, preset: &[(&str, &str)]) {
     run.stop();
     until("the slot is free", || server.streams() == 0);
     assert!(writer.wait().unwrap().success());
-    for statement in WHILE_DOWN {
+    for statement in WHILE_DOWN.into_iter().chain(preset.is_empty().then_some(NEW_PARTITION)) {
         server.sql(statement);
     }
 
