@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn a_state_machine_reads_no_clock() {
-        let findings = |text| checked(STRICT[0], &[("cdc/machine/a.rs", text)]).findings.len();
+        let findings = |text| checked("connectors/postgres", &[("cdc/machine/a.rs", text)]).findings.len();
         assert_eq!(findings("fn f() { Instant::now(); }"), 1);
         assert_eq!(findings("// no Instant\nconst A: &str = \"no \\\" thread\";"), 0);
     }
