@@ -6,7 +6,7 @@ use crate::config::{
     keys::{self, broker::s3},
 };
 use bytes::Bytes;
-use levada_broker::object_store::{Abandoned, BlockingPool, Listing, ObjectStore, StoreError, StoreFuture};
+use levada_broker::object_store::{BlockingPool, Listing, ObjectStore, StoreError, StoreFuture};
 use levada_s3::{Client, CredentialSource, Endpoint, Error, NextPage, Observer, Options, Retries, WriteOptions};
 use std::{ops::Range, sync::Arc, time::Duration};
 
@@ -30,11 +30,12 @@ pub(super) struct S3Store {
     pool: BlockingPool,
 }
 
-struct Caller<'a>(&'a Abandoned);
+/// Knows whether the broker has stopped waiting for a request.
+struct Caller<'a>(&'a dyn Fn() -> bool);
 
 impl Observer for Caller<'_> {
     fn cancelled(&self) -> bool {
-        self.0.is_set()
+        (self.0)()
     }
 }
 
@@ -86,8 +87,8 @@ impl S3Store {
         request: impl FnOnce(&Client, &Caller<'_>, &str) -> Result<T, Error> + Send + 'static,
     ) -> StoreFuture<T> {
         let (client, key) = (Arc::clone(&self.client), format!("{}{key}", self.prefix));
-        self.pool.run(move |abandoned| {
-            request(&client, &Caller(abandoned), &key).map_err(|error| match error {
+        self.pool.run(move |is_abandoned| {
+            request(&client, &Caller(is_abandoned), &key).map_err(|error| match error {
                 error if error.is_existing() => StoreError::Exists(key),
                 error if error.code() == "NoSuchKey" => StoreError::NotFound(key),
                 error if error.is_missing_credentials() => StoreError::failed(NO_CREDENTIALS),

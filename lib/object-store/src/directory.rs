@@ -1,7 +1,8 @@
 //! A store whose objects are the files below a directory, such as a mount that all nodes share.
 //!
 //! An object is written under a temporary name and then linked to its key. A link fails if the name is taken, also over
-//! NFS, so creation is atomic between nodes. The root is never created: a missing one may be a missing mount.
+//! NFS, so creation is atomic between nodes. The root is never created: a missing one may be a missing mount. So may
+//! one that has lost its content.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -9,6 +10,7 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -30,6 +32,8 @@ const LINK_ATTEMPTS: usize = 5;
 #[derive(Debug)]
 pub struct DirectoryStore {
     root: Arc<Path>,
+    /// Whether the root has been seen with [`TEMPORARY_DIR`], which is never removed.
+    was_used: Arc<AtomicBool>,
     pool: BlockingPool,
 }
 
@@ -45,7 +49,7 @@ struct FileError {
 impl DirectoryStore {
     /// The store in `root`. Requests fail while that directory does not exist.
     pub fn new(root: impl Into<PathBuf>) -> Self {
-        Self { root: root.into().into(), pool: BlockingPool::new(THREADS) }
+        Self { root: root.into().into(), was_used: Arc::default(), pool: BlockingPool::new(THREADS) }
     }
 
     /// Runs `work` with the root and the key, if both are valid.
@@ -55,9 +59,10 @@ impl DirectoryStore {
         key: &str,
         work: impl FnOnce(&Path, &str) -> io::Result<Result<T, StoreError>> + Send + 'static,
     ) -> StoreFuture<T> {
-        let (root, key) = (Arc::clone(&self.root), key.to_owned());
+        let (root, was_used, key) = (Arc::clone(&self.root), Arc::clone(&self.was_used), key.to_owned());
         self.pool.run(move |_| {
-            let done = check_key(&key).and_then(|()| fs::metadata(&root)).and_then(|_| work(&root, &key));
+            let done = check_key(&key).and_then(|()| check_root(&root, &was_used)).and_then(|()| work(&root, &key));
+            let done = done.and_then(|done| check_root(&root, &was_used).map(|()| done));
             done.map_err(|source| StoreError::failed(FileError { operation, key, root, source }))?
         })
     }
@@ -105,6 +110,19 @@ impl ObjectStore for DirectoryStore {
 fn check_key(key: &str) -> io::Result<()> {
     if key.split('/').any(|part| part.is_empty() || part.starts_with('.')) {
         return Err(io::Error::new(ErrorKind::InvalidInput, "a part of the key is empty or begins with a dot"));
+    }
+    Ok(())
+}
+
+/// Rejects a mount point without its mount. Objects that were written there would be hidden later (invariant 13).
+fn check_root(root: &Path, was_used: &AtomicBool) -> io::Result<()> {
+    // Read first, because another request may create the directory meanwhile.
+    let must_exist = was_used.load(Ordering::Acquire);
+    fs::metadata(root)?;
+    if root.join(TEMPORARY_DIR).try_exists()? {
+        was_used.store(true, Ordering::Release);
+    } else if must_exist {
+        return Err(io::Error::other("the directory has lost its content; check that it is mounted"));
     }
     Ok(())
 }

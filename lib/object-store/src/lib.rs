@@ -11,6 +11,6 @@ mod store;
 mod tests;
 
 pub use directory::DirectoryStore;
-pub use pool::{Abandoned, BlockingPool};
+pub use pool::BlockingPool;
 pub use sim::{SimStore, StoreFaults};
 pub use store::{Listing, ObjectStore, StoreError, StoreFuture};
