@@ -185,7 +185,7 @@ impl Fetch {
             // A transaction whose marker is lost must not be listed after the hole. The consumer would see no end of
             // it, and would skip the producer's committed records.
             let start = wanted.fetch_offset.max(reading.first_offset);
-            let aborted = if reading.records.is_empty() {
+            let mut aborted = if reading.records.is_empty() {
                 Vec::new()
             } else if let Some(aborted) = reading.remote_aborted.take() {
                 aborted
@@ -195,6 +195,8 @@ impl Fetch {
                 partition.check_local(reader, wanted.fetch_offset)?;
                 aborted.inspect_err(|_| partition.read_failed())?
             };
+            // kafkajs relies on this order, and otherwise returns aborted records.
+            aborted.sort_by_key(|aborted| aborted.first_offset);
             data.aborted_transactions = Some(aborted.into_iter().map(wire_aborted).collect());
         }
         data.records = Some(reading.records);
