@@ -1355,7 +1355,7 @@ paths:
                 type: array
                 items:
                   type: object
-                  required: [name, internal, partitions, replicas, records, bytes, under_replicated, offline]
+                  required: [name, internal, partitions, replicas, records, bytes, remote_bytes, under_replicated, offline]
                   properties:
                     name: {type: string}
                     internal: {type: boolean}
@@ -1363,6 +1363,7 @@ paths:
                     replicas: {type: integer}
                     records: {type: [integer, "null"], description: offsets between start and end}
                     bytes: {type: [integer, "null"], description: on the disks of the leaders}
+                    remote_bytes: {type: [integer, "null"], description: "in the object store, if the topic is tiered"}
                     under_replicated: {type: integer, description: partitions with fewer in-sync replicas than replicas}
                     offline: {type: integer, description: partitions without a leader}
                   additionalProperties: false
@@ -2181,7 +2182,7 @@ components:
           type: array
           items:
             type: object
-            required: [partition, leader, replicas, in_sync, start, end, bytes]
+            required: [partition, leader, replicas, in_sync, start, end, bytes, remote_bytes]
             properties:
               partition: {type: integer}
               leader: {type: [integer, "null"]}
@@ -2189,7 +2190,8 @@ components:
               in_sync: {type: array, items: {type: integer}}
               start: {type: [integer, "null"]}
               end: {type: [integer, "null"]}
-              bytes: {type: [integer, "null"]}
+              bytes: {type: [integer, "null"], description: on the disk of the leader}
+              remote_bytes: {type: [integer, "null"], description: "in the object store, if the topic is tiered"}
             additionalProperties: false
         configs:
           type: array

@@ -1,10 +1,12 @@
 """Tiered storage with real clients, on moto and SeaweedFS: records leave the disk, and are served through a kill and an outage."""
+import json
 import subprocess
 import threading
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import NewTopic
+from playwright.sync_api import expect
 
 import admin
 import iceberg_servers
@@ -12,8 +14,9 @@ import levada
 from cluster import Cluster
 from iceberg_readers import S3_KEY, S3_REGION, S3_SECRET
 from prometheus import Page
+from test_ui import View, browser  # noqa: F401 (a fixture)
+from tiering import TOPIC as TIERED
 
-TIERED = {"remote.storage.enable": "true", "remote.upload.interval.ms": "200", "local.retention.ms": "0", "retention.ms": "-1"}
 FAST = ["remote.log.manager.task.interval.ms=100"]
 FIRST_TIMESTAMP = 1_700_000_000_000
 
@@ -104,6 +107,39 @@ def test_a_topic_is_served_from_a_bucket_through_a_kill_and_an_outage(daemons, t
         client = admin.client(node.bootstrap)
         client.delete_topics(["orders"])["orders"].result(60)
         levada.wait_for(lambda: keys() == ["create-only-probe", "ready"], 120, lambda: f"the prefix is empty: {keys()}")
+
+
+def test_the_cli_and_the_web_ui_show_the_size_of_each_tier(daemons, tmp_path, browser):  # noqa: F811
+    node = daemons(FAST, options=["--tiered-storage", f"file://{tmp_path}"])
+
+    def topics(*words):
+        command = [str(levada.BINARY), "topics", *words, "--bootstrap-server", node.bootstrap]
+        return subprocess.run(command, capture_output=True, text=True, timeout=60, check=True).stdout
+
+    admin.create_topic(node.bootstrap, "plain", 1)
+    assert "REMOTE" not in topics()
+    admin.create_topic(node.bootstrap, "orders", 1, **TIERED)
+    producer = Producer({"bootstrap.servers": node.bootstrap})
+    for topic in ("plain", "orders"):
+        producer.produce(topic, b"x" * 500)
+    assert producer.flush(60) == 0
+    wait_until_offloaded(node, 1)
+    orders, plain = json.loads(topics("-o", "json"))
+    size = plain["bytes"]
+    assert (orders["bytes"], orders["remote_bytes"], plain["remote_bytes"]) == (0, size, None)
+    heading, orders, plain = (line.split() for line in topics().splitlines())
+    assert (heading[-3:], orders[-4:], plain[-3:]) == (["SIZE", "REMOTE", "SIZE"], ["0", "B", str(size), "B"], [str(size), "B", "-"])
+    assert f"LOCAL SIZE REMOTE SIZE 0 0 to 0 - 0 B {size} B" in " ".join(topics("describe", "orders").split())
+
+    view, both = View(browser, node.rest_url), f"0 B local, {size} B remote"
+    page = view.open("topics")
+    expect(page.get_by_role("row", name="orders")).to_contain_text(both)
+    expect(page.get_by_role("row", name="plain").get_by_role("cell", name=f"{size} B", exact=True)).to_be_visible()
+    view.open("topic/orders/partitions")
+    expect(page.locator("p.lead")).to_contain_text(both)
+    expect(page.get_by_role("region", name="Partitions")).to_contain_text(both)
+    assert not view.troubles
+    page.context.close()
 
 
 @pytest.mark.long

@@ -15,6 +15,7 @@ use super::context::RequestContext;
 use super::error_map::ToErrorCode;
 use super::services::Services;
 use levada_broker_log::{TierMode, TimestampOffset};
+use levada_broker_quorum::tiering;
 use levada_broker_replica::{Partition, ReplicaError, TopicRef};
 use levada_broker_security::{Operation, Resource};
 use levada_broker_tier::TierError;
@@ -26,6 +27,8 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
+/// Levada's own, far from Kafka's: the response has this timestamp, and the uploaded bytes in place of an offset.
+const REMOTE_BYTES: i64 = -1000;
 
 /// The time that each tiered partition gets, even after the request's timeout for the store.
 const LOCAL_SEARCH_TIMEOUT: Duration = Duration::from_millis(200);
@@ -102,6 +105,9 @@ async fn one(
     committed: bool,
     began: Instant,
 ) -> ListOffsetsPartitionResponse {
+    if wanted.timestamp == REMOTE_BYTES {
+        return remote_bytes(services, topic, wanted.partition_index).await;
+    }
     if !timestamp_is_known(wanted.timestamp, ctx.api_version) {
         return failure(wanted, ErrorCode::UnsupportedVersion);
     }
@@ -128,6 +134,23 @@ async fn one(
         Err(ReplicaError::OffsetNotAvailable) if ctx.api_version < 5 => failure(wanted, ErrorCode::LeaderNotAvailable),
         Err(error) => failure(wanted, error.error_code()),
     }
+}
+
+/// The uploaded bytes of a tiered partition that this broker leads, if it has read the manifest.
+async fn remote_bytes(services: &Services, topic: &str, partition_index: i32) -> ListOffsetsPartitionResponse {
+    let unknown = ListOffsetsPartitionResponse { partition_index, ..ListOffsetsPartitionResponse::default() };
+    // This comes first, because the lookup would open the logs of unused partitions.
+    if !tiering::is_enabled(&services.quorum.image(), topic) {
+        return unknown;
+    }
+    let partition = match services.replicas.partition(TopicRef::Name(topic), partition_index).await {
+        Ok(partition) => partition,
+        Err(error) => return ListOffsetsPartitionResponse { error_code: error.error_code().code(), ..unknown },
+    };
+    let Some(remote) = partition.remote().filter(|remote| remote.uploaded_end_offset().is_some()) else {
+        return unknown;
+    };
+    ListOffsetsPartitionResponse { timestamp: REMOTE_BYTES, offset: remote.sizes().remote_bytes as i64, ..unknown }
 }
 
 fn timestamp_is_known(timestamp: i64, version: i16) -> bool {

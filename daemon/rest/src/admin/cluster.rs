@@ -1,6 +1,6 @@
 //! Describes the cluster: its nodes, their disks and the health of its partitions.
 
-use super::{ClusterAdmin, Result, error::check};
+use super::{ClusterAdmin, Result, Sizes, error::check};
 use levada_client::{
     BoxFuture, Transport, call,
     cluster::{Dial, Node},
@@ -9,7 +9,7 @@ use levada_env::time::Duration;
 use levada_wire::messages::{
     describe_cluster::DescribeClusterRequest,
     describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResult},
-    metadata::MetadataResponseBroker,
+    metadata::MetadataResponse,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -140,8 +140,7 @@ impl NodeAdmin {
 
     /// The log directories of a node; empty if it does not respond in time.
     async fn log_dirs(&self, id: i32, host: &str, port: i32) -> Vec<DescribeLogDirsResult> {
-        let node = Node { id, host: host.to_owned(), port: u16::try_from(port).unwrap_or_default() };
-        let transport = (self.dial)(&node, "levada-admin");
+        let transport = self.connect(id, host, port);
         let response = call(&*transport, DescribeLogDirsRequest { topics: None }, LOG_DIRS_TIMEOUT).await;
         match response {
             Ok(response) => response.results,
@@ -152,20 +151,14 @@ impl NodeAdmin {
         }
     }
 
-    /// Bytes of each replica, by node, topic and partition.
-    pub(super) async fn sizes(&self, brokers: &[MetadataResponseBroker]) -> Vec<(i32, String, i32, i64)> {
-        let mut sizes = Vec::new();
-        for broker in brokers {
-            for dir in self.log_dirs(broker.node_id, &broker.host, broker.port).await {
-                for topic in dir.topics {
-                    let of_topic = topic.partitions.iter().map(|partition| {
-                        (broker.node_id, topic.name.clone(), partition.partition_index, partition.partition_size)
-                    });
-                    sizes.extend(of_topic);
-                }
-            }
-        }
-        sizes
+    /// The sizes of the topics in `metadata`.
+    pub(super) async fn sizes(&self, metadata: &MetadataResponse) -> Sizes {
+        Sizes::fetch(metadata, |broker| self.connect(broker.node_id, &broker.host, broker.port)).await
+    }
+
+    fn connect(&self, id: i32, host: &str, port: i32) -> Arc<dyn Transport> {
+        let node = Node { id, host: host.to_owned(), port: u16::try_from(port).unwrap_or_default() };
+        (self.dial)(&node, "levada-admin")
     }
 }
 

@@ -14,6 +14,7 @@ mod internal_topics;
 mod lag_history;
 mod records;
 mod services;
+mod sizes;
 mod topics;
 
 pub use acls::Acl;
@@ -29,6 +30,7 @@ pub use lag_history::LagHistory;
 pub(crate) use records::{Cursor, NewRecord, Query, Start, Written};
 pub use records::{Format, FoundRecord, Page, Part, readable};
 pub use services::{AdminOptions, AdminServices};
+pub use sizes::{Size, Sizes};
 pub use topics::{NewTopic, TopicPartition};
 pub(crate) use topics::{TopicChange, TopicEntry, TopicView};
 

@@ -1,7 +1,7 @@
 //! Topics: list, describe, create, change, delete.
 
 use super::{
-    AdminError, ClusterAdmin, DEADLINE, Result,
+    AdminError, ClusterAdmin, DEADLINE, Result, Sizes,
     cluster::NodeAdmin,
     cluster_admin::{Offsets, TOPIC, TopicConfig, led},
     error::check,
@@ -14,7 +14,7 @@ use levada_wire::messages::{
     metadata::MetadataResponseTopic,
 };
 use serde::Serialize;
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 
 /// A topic in the list.
 #[derive(Clone, Debug, Serialize)]
@@ -31,6 +31,8 @@ pub(crate) struct TopicEntry {
     pub records: Option<i64>,
     /// Bytes on the disks of the leaders.
     pub bytes: Option<i64>,
+    /// Bytes in the object store, if the topic is tiered.
+    pub remote_bytes: Option<i64>,
     /// Partitions with fewer in-sync replicas than replicas.
     pub under_replicated: usize,
     /// Partitions without a leader.
@@ -69,6 +71,8 @@ pub struct TopicPartition {
     pub end: Option<i64>,
     /// Bytes on the leader's disk.
     pub bytes: Option<i64>,
+    /// Bytes in the object store, if the topic is tiered.
+    pub remote_bytes: Option<i64>,
 }
 
 /// A topic to create; `None` leaves a count to the broker.
@@ -110,16 +114,9 @@ impl TopicAdmin {
         let led = led(&found.topics);
         let (starts, ends) = tokio::join!(self.cluster.offsets(&led, EARLIEST), self.cluster.offsets(&led, LATEST));
         let (starts, ends) = (starts.unwrap_or_default(), ends.unwrap_or_default());
-        let mut bytes: HashMap<String, i64> = HashMap::new();
-        let leaders: HashMap<_, _> =
-            led.iter().map(|(topic, partition, leader)| ((topic, *partition), *leader)).collect();
-        for (node, topic, partition, size) in self.nodes.sizes(&found.brokers).await {
-            if leaders.get(&(&topic, partition)) == Some(&node) {
-                *bytes.entry(topic).or_default() += size;
-            }
-        }
+        let sizes = self.nodes.sizes(&found).await;
         let mut topics: Vec<TopicEntry> =
-            found.topics.into_iter().map(|topic| entry(topic, &starts, &ends, &bytes)).collect();
+            found.topics.into_iter().map(|topic| entry(topic, &starts, &ends, &sizes)).collect();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
     }
@@ -127,14 +124,13 @@ impl TopicAdmin {
     /// One topic with its partitions and configs.
     pub(crate) async fn describe(&self, name: &str) -> Result<TopicView> {
         let found = self.cluster.metadata(Some(name)).await?;
-        let brokers = found.brokers;
-        let topic = found.topics.into_iter().next().ok_or_else(|| AdminError::no_topic(name))?;
+        let topic = found.topics.first().cloned().ok_or_else(|| AdminError::no_topic(name))?;
         check(&format!("topic {name}"), topic.error_code, None)?;
         let led = led(std::slice::from_ref(&topic));
         let (starts, ends, sizes, configs) = tokio::join!(
             self.cluster.offsets(&led, EARLIEST),
             self.cluster.offsets(&led, LATEST),
-            self.nodes.sizes(&brokers),
+            self.nodes.sizes(&found),
             self.cluster.topic_configs(name)
         );
         let (starts, ends) = (starts.unwrap_or_default(), ends.unwrap_or_default());
@@ -144,15 +140,14 @@ impl TopicAdmin {
             .map(|partition| {
                 let number = partition.partition_index;
                 let key = (name.to_owned(), number);
-                let on_leader = |(node, topic, index, _): &&(i32, String, i32, i64)| {
-                    *node == partition.leader_id && topic == name && *index == number
-                };
+                let size = sizes.of_partition(name, &partition);
                 TopicPartition {
                     partition: number,
                     leader: Some(partition.leader_id).filter(|leader| *leader >= 0),
                     start: starts.get(&key).copied(),
                     end: ends.get(&key).copied(),
-                    bytes: sizes.iter().find(on_leader).map(|(.., bytes)| *bytes),
+                    bytes: size.local_bytes,
+                    remote_bytes: size.remote_bytes,
                     replicas: partition.replica_nodes,
                     in_sync: partition.isr_nodes,
                 }
@@ -216,18 +211,20 @@ impl TopicAdmin {
     }
 }
 
-fn entry(topic: MetadataResponseTopic, starts: &Offsets, ends: &Offsets, bytes: &HashMap<String, i64>) -> TopicEntry {
+fn entry(topic: MetadataResponseTopic, starts: &Offsets, ends: &Offsets, sizes: &Sizes) -> TopicEntry {
     let name = topic.name.unwrap_or_default();
     let records = topic.partitions.iter().map(|partition| {
         let key = (name.clone(), partition.partition_index);
         Some(ends.get(&key)? - starts.get(&key)?)
     });
+    let size = sizes.of_topic(&name, &topic.partitions);
     TopicEntry {
         internal: topic.is_internal,
         partitions: topic.partitions.len(),
         replicas: topic.partitions.first().map_or(0, |partition| partition.replica_nodes.len()),
         records: records.sum(),
-        bytes: bytes.get(&name).copied(),
+        bytes: size.local_bytes,
+        remote_bytes: size.remote_bytes,
         under_replicated: topic.partitions.iter().filter(|p| p.isr_nodes.len() < p.replica_nodes.len()).count(),
         offline: topic.partitions.iter().filter(|partition| partition.leader_id < 0).count(),
         name,

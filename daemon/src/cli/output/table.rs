@@ -51,6 +51,13 @@ impl Table {
         self.rows.push(cells.into());
     }
 
+    /// Adds a column, with a cell for each row.
+    pub(in crate::cli) fn column(&mut self, heading: &str, cells: impl IntoIterator<Item = Cell>) {
+        for (row, cell) in self.rows.iter_mut().zip([heading.into()].into_iter().chain(cells)) {
+            row.push(cell);
+        }
+    }
+
     /// The text, a line for each row.
     pub(in crate::cli) fn render(&self, painted: bool) -> String {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or_default();

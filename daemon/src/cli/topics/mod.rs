@@ -2,7 +2,6 @@
 
 mod change;
 mod show;
-mod sizes;
 
 use super::{
     CliError, complete,

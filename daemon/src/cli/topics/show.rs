@@ -1,14 +1,16 @@
 //! Lists topics, and describes one.
 
-use super::sizes::Sizes;
 use crate::cli::{
     CliError,
     output::{Cell, Output, Table, Tone, clean, painted, units},
     remote::{Kafka, check},
 };
 use levada_client::admin::{EARLIEST, LATEST};
+use levada_rest::admin::{Size, Sizes};
 use levada_wire::messages::{
-    DescribeConfigsRequest, describe_configs::DescribeConfigsResource, metadata::MetadataResponsePartition,
+    DescribeConfigsRequest,
+    describe_configs::DescribeConfigsResource,
+    metadata::{MetadataResponse, MetadataResponsePartition},
 };
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -20,7 +22,7 @@ const EARLIEST_LOCAL: i64 = -4;
 
 pub(super) async fn list(kafka: &Kafka, internal: bool) -> Result<Output, CliError> {
     let metadata = kafka.metadata(None).await?;
-    let sizes = Sizes::fetch(kafka, &metadata.brokers).await;
+    let sizes = fetch_sizes(kafka, &metadata).await;
     let mut topics = metadata.topics;
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     let mut table = Table::new(["NAME", "PARTITIONS", "REPLICAS", "UNDER-REPLICATED", "SIZE"]);
@@ -33,21 +35,28 @@ pub(super) async fn list(kafka: &Kafka, internal: bool) -> Result<Output, CliErr
         let partitions = topic.partitions.len();
         let replicas = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).max().unwrap_or_default();
         let lacking = topic.partitions.iter().filter(|partition| problem(partition).is_some()).count();
-        let bytes: Option<i64> = topic.partitions.iter().map(|partition| sizes.of(&name, partition)).sum();
+        let Size { local_bytes, remote_bytes } = sizes.of_topic(&name, &topic.partitions);
         let tone = if lacking > 0 { Tone::Warning } else { Tone::Faint };
         table.row([
             name.as_str().into(),
             partitions.to_string().into(),
             replicas.to_string().into(),
             Cell::toned(lacking.to_string(), tone),
-            size(bytes),
+            size(local_bytes),
         ]);
         data.push(json!({
             "name": name, "internal": topic.is_internal, "partitions": partitions, "replicas": replicas, "lacking": lacking,
-            "bytes": bytes,
+            "bytes": local_bytes, "remote_bytes": remote_bytes,
         }));
     }
+    if data.iter().any(|topic| !topic["remote_bytes"].is_null()) {
+        table.column("REMOTE SIZE", data.iter().map(|topic| size(topic["remote_bytes"].as_i64())));
+    }
     Ok(Output::list(data.into(), "name", &table))
+}
+
+async fn fetch_sizes(kafka: &Kafka, metadata: &MetadataResponse) -> Sizes {
+    Sizes::fetch(metadata, |broker| Arc::new(kafka.broker(&broker.host, broker.port))).await
 }
 
 /// Whether it is a Connect worker's topic, which brokers do not mark as internal.
@@ -71,7 +80,7 @@ fn problem(partition: &MetadataResponsePartition) -> Option<&'static str> {
 
 pub(super) async fn describe(kafka: &Kafka, name: &str, all: bool) -> Result<Output, CliError> {
     let metadata = kafka.metadata(Some(&[name])).await?;
-    let sizes = Sizes::fetch(kafka, &metadata.brokers).await;
+    let sizes = fetch_sizes(kafka, &metadata).await;
     let found = metadata.topics.into_iter().next();
     let topic = found.ok_or_else(|| CliError::runtime(format!("topic {name} does not exist")))?;
     check(&format!("topic {name}"), topic.error_code, None)?;
@@ -92,6 +101,7 @@ pub(super) async fn describe(kafka: &Kafka, name: &str, all: bool) -> Result<Out
         let list = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
         let leader = (partition.leader_id >= 0).then_some(partition.leader_id);
         let (number, range) = (partition.partition_index, range(partition.partition_index));
+        let Size { local_bytes, remote_bytes } = sizes.of_partition(name, partition);
         table.row([
             number.to_string().into(),
             Cell::number(leader.map(i64::from)),
@@ -99,12 +109,13 @@ pub(super) async fn describe(kafka: &Kafka, name: &str, all: bool) -> Result<Out
             list(&partition.isr_nodes).into(),
             Cell::number(range.map(|(start, _)| start)),
             Cell::number(range.map(|(_, end)| end)),
-            size(sizes.of(name, partition)),
+            size(local_bytes),
             Cell::toned(problem(partition).unwrap_or_default(), Tone::Warning),
         ]);
         rows.push(json!({
             "partition": number, "leader": leader, "replicas": partition.replica_nodes, "in_sync": partition.isr_nodes,
-            "start": range.map(|(start, _)| start), "end": range.map(|(_, end)| end), "bytes": sizes.of(name, partition),
+            "start": range.map(|(start, _)| start), "end": range.map(|(_, end)| end), "bytes": local_bytes,
+            "remote_bytes": remote_bytes,
         }));
     }
     let (configs, config_table) = configs(kafka, name, all).await?;
@@ -117,10 +128,10 @@ pub(super) async fn describe(kafka: &Kafka, name: &str, all: bool) -> Result<Out
     Ok(Output { data, names: vec![name.to_owned()], text })
 }
 
-/// Shows which offsets of a tiered topic are in which tier, and adds `local_start` to the partitions' `rows`.
+/// Shows the offsets and the bytes of a tiered topic in each tier, and adds `local_start` to the partitions' `rows`.
 async fn tiers(kafka: &Kafka, led: &[(Arc<str>, i32)], rows: &mut [Json]) -> Result<String, CliError> {
     let local_starts = kafka.admin.list_offsets(led, EARLIEST_LOCAL, false).await?;
-    let mut table = Table::new(["PARTITION", "ONLY IN THE STORE", "ON DISK"]);
+    let mut table = Table::new(["PARTITION", "ONLY IN THE STORE", "ON DISK", "LOCAL SIZE", "REMOTE SIZE"]);
     for ((_, number), local_start) in led.iter().zip(local_starts) {
         let Some(row) = rows.iter_mut().find(|row| row["partition"] == *number) else { continue };
         let offsets = |from: Option<i64>, to: Option<i64>| match from.zip(to) {
@@ -128,7 +139,13 @@ async fn tiers(kafka: &Kafka, led: &[(Arc<str>, i32)], rows: &mut [Json]) -> Res
             _ => Cell::from("-"),
         };
         let (start, end) = (row["start"].as_i64(), row["end"].as_i64());
-        table.row([number.to_string().into(), offsets(start, Some(local_start)), offsets(Some(local_start), end)]);
+        table.row([
+            number.to_string().into(),
+            offsets(start, Some(local_start)),
+            offsets(Some(local_start), end),
+            size(row["bytes"].as_i64()),
+            size(row["remote_bytes"].as_i64()),
+        ]);
         row["local_start"] = local_start.into();
     }
     Ok(format!("{}\n", table.render(painted())))

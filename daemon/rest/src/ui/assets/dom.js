@@ -55,6 +55,12 @@ export function bytes(value) {
   return `${tenths.format(value)} ${units[unit]}`;
 }
 
+/** The total size of topics or partitions, by tier if any of them is tiered. A record may be in both tiers. */
+export function sizes(items) {
+  const total = key => bytes(items.some(item => Number.isFinite(item[key])) || !items.length ? items.reduce((sum, item) => sum + (item[key] ?? 0), 0) : null);
+  return items.some(item => Number.isFinite(item.remote_bytes)) ? `${total("bytes")} local, ${total("remote_bytes")} remote` : total("bytes");
+}
+
 /** How long ago, for people. */
 export function ago(timestamp, now = Date.now()) {
   if (!timestamp) return "";

@@ -1,5 +1,5 @@
 // The pipeline view: sources -> topics -> sinks, with rates, lag and health.
-import { bytes, count, counted, fill, h, rate, rows, say, short, state } from "./dom.js";
+import { count, counted, fill, h, rate, rows, say, short, sizes, state } from "./dom.js";
 import { get, path } from "./api.js";
 import { ORDER, badge, isUnhealthy } from "./health.js";
 import { progressText, setBar } from "./snapshot.js";
@@ -54,7 +54,7 @@ function topicBox(name) {
   const element = h("a.node.topic", { href: path`#/topic/${name}` }, h("span.row.apart", {}, h("strong", {}, name), health), figures);
   return { element, update(now) {
     fill(health, !now ? state("Missing", "warn") : now.offline > 0 ? state("Offline", "bad") : now.under_replicated > 0 && state("Under-replicated", "warn"));
-    say(figures, now ? `${counted(now.records, "record", short)} · ${bytes(now.bytes)}` : "The topic does not exist.");
+    say(figures, now ? `${counted(now.records, "record", short)} · ${sizes([now])}` : "The topic does not exist.");
   } };
 }
 

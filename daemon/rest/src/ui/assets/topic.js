@@ -1,5 +1,5 @@
 // One topic: its records, partitions and configuration.
-import { ask, bytes, choice, count, counted, field, fill, h, save, say, short, state, table, time, toast } from "./dom.js";
+import { ask, choice, count, counted, field, fill, h, save, say, short, sizes, state, table, time, toast } from "./dom.js";
 import { get, patch, path, post, query, remove } from "./api.js";
 import { MAX_CHARS, back, headers, line, opening, whole } from "./records.js";
 import { withCode } from "./setting.js";
@@ -22,9 +22,8 @@ export async function show({ main, life, parts: [name, tab = ""], parameters }) 
     if (done) { toast(`Deleted: ${name}`); location.hash = "#/topics"; }
   };
   const records = topic.partitions.reduce((sum, partition) => sum + (partition.end ?? 0) - (partition.start ?? 0), 0);
-  const size = topic.partitions.reduce((sum, partition) => sum + (partition.bytes || 0), 0);
   fill(main, h("div.head", {}, h("div.grow", {}, h("div.crumb", {}, h("a", { href: "#/topics" }, "Topics")), h("h1", {}, name),
-    h("p.lead", {}, `${counted(records, "record", short)}, ${bytes(size)}, ${counted(topic.partitions.length, "partition")}`)),
+    h("p.lead", {}, `${counted(records, "record", short)}, ${sizes(topic.partitions)}, ${counted(topic.partitions.length, "partition")}`)),
   h("button.admin", { type: "button", onclick: () => produce(at, name) }, "Produce a record…"), h("button.danger.admin", { type: "button", onclick: destroy }, "Delete")),
   h("nav.tabs", { "aria-label": "Topic tabs" }, Object.entries(TABS).map(([key, text]) =>
     h("a", { href: own + (key && `/${key}`), "aria-current": key === tab ? "page" : null }, text))), place);
@@ -225,7 +224,7 @@ function partitions(place, topic) {
     const behind = partition.replicas.filter(node => !partition.in_sync.includes(node));
     const told = partition.leader === null ? state("No leader", "bad") : behind.length ? state(`Node ${behind.join(", ")} out of sync`, "warn") : state("In sync", "good");
     return h("tr", {}, h("td.name", {}, String(partition.partition)), h("td.num", {}, partition.leader ?? "–"), h("td.num", {}, partition.replicas.join(", ")), h("td", {}, told),
-      h("td.num", {}, count(partition.start)), h("td.num", {}, count(partition.end)), h("td.num", {}, bytes(partition.bytes)));
+      h("td.num", {}, count(partition.start)), h("td.num", {}, count(partition.end)), h("td.num", {}, sizes([partition])));
   }));
   fill(place, h("section.card", {},
     table("Partitions", [["Partition"], ["Leader", "num"], ["Replicas", "num"], ["State"], ["Start", "num"], ["End", "num"], ["Size", "num"]], body)));

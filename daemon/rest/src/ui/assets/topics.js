@@ -1,5 +1,5 @@
 // All topics.
-import { ask, bytes, choice, count, counted, field, fill, h, rows, say, short, state, table, toast } from "./dom.js";
+import { ask, choice, count, counted, field, fill, h, rows, say, short, sizes, state, table, toast } from "./dom.js";
 import { get, post } from "./api.js";
 
 export function show({ main, life, parameters }) {
@@ -25,7 +25,7 @@ export function show({ main, life, parameters }) {
     const element = h("tr", {}, h("td.name", {}, h("a", { href: `#/topic/${encodeURIComponent(item.name)}` }, item.name)), cells, health);
     let before = null;
     return { element, update(now) {
-      [short(now.records), bytes(now.bytes), count(now.partitions), count(now.replicas)].forEach((value, at) => say(cells[at], value));
+      [short(now.records), sizes([now]), count(now.partitions), count(now.replicas)].forEach((value, at) => say(cells[at], value));
       const told = now.offline ? `${count(now.offline)} offline` : now.under_replicated ? `${count(now.under_replicated)} under-replicated` : "";
       if (told !== before) fill(health, told ? state(told, now.offline ? "bad" : "warn") : state("In sync", "good"));
       before = told;
@@ -34,8 +34,7 @@ export function show({ main, life, parameters }) {
 
   function draw() {
     const shown = all.filter(item => (internal.checked || !item.internal) && item.name.toLowerCase().includes(text.toLowerCase()));
-    const size = all.reduce((sum, item) => sum + (item.bytes || 0), 0);
-    say(lead, `${counted(all.length, "topic")}, ${bytes(size)}`);
+    say(lead, `${counted(all.length, "topic")}, ${sizes(all)}`);
     rows(body, shown.slice(0, most), item => item.name, make);
     more.hidden = shown.length > 0 && shown.length <= most;
     fill(more, shown.length ? h("button", { type: "button", onclick: () => { most = Infinity; draw(); } }, `Show all ${count(shown.length)}`) : "No topics found.");
