@@ -15,6 +15,11 @@ services:
       LEVADA_DEFAULT_BROKER_LISTENER_SECURITY_PROTOCOL_MAP: INTERNAL:PLAINTEXT,PLAINTEXT:PLAINTEXT
       # Names of the REST API besides localhost and IP addresses. Without this, a web page could reach it by DNS rebinding.
       LEVADA_WORKER_REST_ALLOWED_HOSTS: levada
+      # For topics with remote.storage.enable=true.
+      LEVADA_NODE_TIERED_STORAGE: s3://tiered
+      LEVADA_BROKER_RSM_CONFIG_STORAGE_S3_ENDPOINT_URL: http://s3:8333
+      AWS_ACCESS_KEY_ID: levada
+      AWS_SECRET_ACCESS_KEY: levada-demo
       # For the levada commands in this container.
       LEVADA_URL: http://levada:8083
     volumes:
@@ -65,14 +70,14 @@ services:
       start_period: 60s
     restart: unless-stopped
 
-  # Creates the bucket and exits.
+  # Creates the buckets and exits.
   bucket:
     image: chrislusf/seaweedfs:4.18
     entrypoint: [sh, -c]
     command:
       - >-
         run() { echo "$$1" | weed shell -master s3:9333; };
-        run s3.bucket.list | grep -qw lake || run 's3.bucket.create -name lake'
+        for name in lake tiered; do run s3.bucket.list | grep -qw $$name || run "s3.bucket.create -name $$name" || exit; done
     depends_on:
       s3: {condition: service_healthy}
 

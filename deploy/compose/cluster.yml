@@ -23,6 +23,11 @@ x-environment: &environment
   LEVADA_BROKER_LISTENER_SECURITY_PROTOCOL_MAP: INTERNAL:PLAINTEXT,PLAINTEXT:PLAINTEXT
   # Without this, a web page could reach the REST API by DNS rebinding.
   LEVADA_WORKER_REST_ALLOWED_HOSTS: levada-1,levada-2,levada-3
+  # For topics with remote.storage.enable=true.
+  LEVADA_NODE_TIERED_STORAGE: s3://tiered
+  LEVADA_BROKER_RSM_CONFIG_STORAGE_S3_ENDPOINT_URL: http://s3:8333
+  AWS_ACCESS_KEY_ID: levada
+  AWS_SECRET_ACCESS_KEY: levada-demo
 
 services:
   levada-1:

@@ -11,6 +11,7 @@ import levada
 from containers import Network
 from lake import Lake
 from steady_client import SteadyClient
+from tiering import check_offloading
 
 CLUSTER, VARIABLES = "deploy/compose/cluster.yml", {"LEVADA_JOIN_SECRET": "0123456789abcdef0123"}
 NODES = ["levada-1", "levada-2", "levada-3"]
@@ -60,6 +61,7 @@ def test_single_node_runs_the_pipeline_and_resumes_on_a_new_address(network):
     assert project.brokers("levada:9092") == {"127.0.0.1:9092"}
     listed = project["levada"].execute("levada", "connectors")
     assert all(name in listed.stdout for name in ("shop", "copy", "lake")), listed.stderr
+    check_offloading(project["levada"], "http://levada:8083")
     project["levada"].stop()
     project["bucket"].kill()
     assert project["bucket"].start().process.wait(120) == 0, "a second `up` succeeds"
@@ -84,6 +86,7 @@ def test_three_nodes_run_the_pipeline_through_a_rolling_restart(network):
     check_pipeline(project, "DELETE FROM orders WHERE id = 1; UPDATE orders SET quantity = 9")
     status = project["levada-1"].execute("levada", "cluster")
     assert status.stdout.count("running") == 3, status.stdout + status.stderr
+    check_offloading(project["levada-1"], "http://levada-1:8083")
 
     def prometheus(path):
         response = project["prometheus"].get(f"/api/v1/{path}", port=9090)

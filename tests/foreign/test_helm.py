@@ -4,10 +4,12 @@ import subprocess
 import pytest
 
 import helm
+import iceberg_servers
 import levada
 from certificates import authority
 from containers import Network
 from steady_client import SteadyClient
+from tiering import check_offloading
 
 pytestmark = pytest.mark.filterwarnings("ignore:Unverified HTTPS request")
 SECRETS = {"join": {"join-secret": b"0123456789abcdef0123"}}
@@ -62,6 +64,9 @@ def test_lints_and_renders_its_objects():
     ({"mode": "workers"}, "workers.bootstrapServers"),
     ({"settings": {"num.partitions": 3}}, "num.partitions"),
     ({"connectors": {"a": {"topics": "t"}}}, "connector.class"),
+    ({"tieredStorage": {"url": "my-bucket"}}, "url"),
+    ({"tieredStorage": {"region": "eu-west-1"}}, "tieredStorage.url"),
+    ({"tieredStorage": {"url": "s3://b"}, "mode": "workers", "workers": {"bootstrapServers": "kafka:9092"}}, "mode=cluster"),
 ])
 def test_rejects_values_that_cannot_work(values, message):
     done = helm.run("template", "levada", values=values)
@@ -79,6 +84,21 @@ def test_upgrade_moves_every_pod_without_a_client_error(network):
         client.finish()
     wait_for_output(release)
     assert release.status()["cluster_id"] == before["cluster_id"]
+
+
+def test_tiered_storage_uses_the_store_the_region_and_the_secret_of_the_values(network, tmp_path):
+    requests = []
+
+    def record(request):
+        requests.append((request.access_key(), request.is_signed_with("pod-secret", "s3", "eu-west-1")))
+        return request.forward()
+
+    secrets = SECRETS | {"store": {"access-key-id": b"POD-KEY-ID", "secret-access-key": b"pod-secret"}}
+    with iceberg_servers.moto(tmp_path) as url, iceberg_servers.proxy(url, record) as endpoint:
+        store = {"url": f"s3://{iceberg_servers.BUCKET}/tier", "region": "eu-west-1", "endpoint": endpoint, "existingSecret": "store"}
+        values = VALUES | {"replicas": 1, "tieredStorage": store, "settings": {"broker.remote.log.manager.task.interval.ms": 100}}
+        check_offloading(helm.Release(network, values, secrets).start().pods[0], "http://levada-0.levada-headless.data.svc.cluster.local:8083")
+    assert set(requests) == {("POD-KEY-ID", True)}
 
 
 @pytest.mark.long

@@ -33,6 +33,14 @@ tls:
 restUsers:
   existingSecret: ""
 
+# The object store for topics with remote.storage.enable=true.
+tieredStorage:
+  url: ""  # s3://BUCKET/PREFIX, or file://DIRECTORY of a shared volume in extraVolumes
+  region: ""
+  endpoint: ""  # of a store other than Amazon S3
+  # A Secret with the keys `access-key-id` and `secret-access-key`. Without one, the pods use the role of serviceAccountName.
+  existingSecret: ""
+
 # Any setting of docs/reference/settings.md, with its table:
 #   broker.log.retention.hours: 72
 settings: {}

@@ -66,6 +66,20 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if .Values.restUsers.existingSecret -}}
 {{- $_ = set $all "worker.rest.users.file" "/etc/levada/rest-users/users" -}}
 {{- end -}}
+{{- with .Values.tieredStorage -}}
+{{- if or .url .region .endpoint .existingSecret -}}
+{{- if ne $.Values.mode "cluster" -}}
+{{- fail "tieredStorage needs mode=cluster, because workers have no broker" -}}
+{{- end -}}
+{{- $_ = set $all "node.tiered.storage" (required "tieredStorage needs tieredStorage.url" .url) -}}
+{{- with .region -}}
+{{- $_ = set $all "broker.rsm.config.storage.s3.region" . -}}
+{{- end -}}
+{{- with .endpoint -}}
+{{- $_ = set $all "broker.rsm.config.storage.s3.endpoint.url" . -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
 {{- range $key, $value := .Values.settings -}}
 {{- $_ = set $all $key $value -}}
 {{- end -}}

@@ -92,6 +92,15 @@ spec:
               valueFrom:
                 secretKeyRef: {name: {{ .Values.joinSecret.existingSecret | default (printf "%s-join" $name) | quote }}, key: join-secret}
             {{- end }}
+            {{- with (.Values.tieredStorage | default dict).existingSecret }}
+            # Not AWS's variables, which connectors would use too.
+            - name: LEVADA_BROKER_RSM_CONFIG_STORAGE_AWS_ACCESS_KEY_ID
+              valueFrom:
+                secretKeyRef: {name: {{ quote . }}, key: access-key-id}
+            - name: LEVADA_BROKER_RSM_CONFIG_STORAGE_AWS_SECRET_ACCESS_KEY
+              valueFrom:
+                secretKeyRef: {name: {{ quote . }}, key: secret-access-key}
+            {{- end }}
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
