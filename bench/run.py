@@ -33,6 +33,7 @@ import scaling  # noqa: E402
 import source_fetch  # noqa: E402
 import streams  # noqa: E402
 import three_nodes  # noqa: E402
+import tiered  # noqa: E402
 import tls  # noqa: E402
 import transactions  # noqa: E402
 import verify  # noqa: E402
@@ -43,7 +44,7 @@ SECTIONS = {"pipeline": pipeline, "scaling": scaling, "records": record_path,
             "s3": s3, "iceberg": iceberg, "http": http_sink, "csv": csv_source, "expressions": expressions,
             "java": java_source, "tls": tls, "cluster": three_nodes, "streams": streams,
             "external": external, "transactions": transactions, "many": many, "verify": verify, "fetch": source_fetch,
-            "mysql": mysql_source, "tables": many_tables}
+            "mysql": mysql_source, "tables": many_tables, "tiered": tiered}
 
 
 def main():
@@ -53,6 +54,7 @@ def main():
     parser.add_argument("--lines", type=int, default=files.LINES)
     parser.add_argument("--records", type=int, default=1_000_000, help="1 KiB records of the clients, tls and fetch sections")
     parser.add_argument("--copied", type=int, default=300_000, help="1 KiB records of the cluster section, and five times as many of 100 bytes")
+    parser.add_argument("--tiered", type=int, default=500_000, help="1 KiB records of each topic of the tiered section")
     parser.add_argument("--rows", type=int, default=1_000_000, help="rows of the PostgreSQL and MySQL snapshots")
     parser.add_argument("--events", type=int, default=300_000, help="changes of their catch-up")
     parser.add_argument("--upserts", type=int, default=200_000, help="rows that PostgreSQL's sink writes")

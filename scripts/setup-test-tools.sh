@@ -8,7 +8,7 @@
 #   scripts/setup-test-tools.sh lint     ... and cargo-deny, ruff, mypy, ESLint
 #   scripts/setup-test-tools.sh demo     a C compiler, curl, a package index to move, PostgreSQL, an S3 server, DuckDB
 #   scripts/setup-test-tools.sh test     all of these, and foreign Kafka clients: kcat, Java, Go, Python, kafkajs; Chromium, MariaDB, Prometheus, Helm
-#   scripts/setup-test-tools.sh bench    ... and librdkafka's headers for the load driver
+#   scripts/setup-test-tools.sh bench    ... and librdkafka's headers for the load driver, and SeaweedFS
 #   scripts/setup-test-tools.sh long     what `test` installs, and Apicurio's schema registry, SeaweedFS, MySQL, MongoDB, Java connectors and cargo-semver-checks for `make test-long`
 # Packages come through their ordinary clients (apt-get, pip, mvn, go, npm, and micromamba or cargo); Python goes to target/test-venv,
 # jars and compiled drivers to target/test-tools. Safe to run again: finished steps are skipped.
@@ -382,7 +382,7 @@ setup_java_long() {
   pip_install python-mongodb tests/foreign/java-plugins/mongodb/requirements.txt "MongoDB's Python client"
 }
 
-# The second S3 server of the long tests. Debian has no package of it.
+# The second S3 server of the long tests, and the store of the tiered bench. Debian has no package of it.
 setup_seaweedfs() {
   local dir=$TOOLS/seaweedfs
   [ -x "$dir/bin/weed" ] && return
@@ -419,6 +419,6 @@ case "${1:-test}" in
   test) setup_test ;;
   long) want wget wget; setup_test; setup_apicurio; setup_iceberg_java engine; setup_seaweedfs; setup_mysql; setup_java_long; cargo_tool cargo-semver-checks 0.51.0 ;;
   bench) want_build; want_demo; want_test; want_bench; apt_install; check_cargo; setup_python; setup_java; setup_load; setup_debezium; setup_kafka_streams
-    setup_duckdb_iceberg; setup_iceberg_sink; pip_install python-bench bench/requirements.txt "Arrow's PostgreSQL driver"; setup_java_plugins debezium-mariadb ;;
+    setup_seaweedfs; setup_duckdb_iceberg; setup_iceberg_sink; pip_install python-bench bench/requirements.txt "Arrow's PostgreSQL driver"; setup_java_plugins debezium-mariadb ;;
   *) say "unknown: $1 (compilers, build, package, java-host, check, lint, demo, test, long or bench)"; exit 2 ;;
 esac
