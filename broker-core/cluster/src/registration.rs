@@ -17,7 +17,7 @@ use super::voters::{awaits_vote, voters_of};
 use levada_broker_log::LogManager;
 use levada_broker_quorum::cluster::{Registration, TopicRules, change_states, register, transfer_leadership, withdraw};
 use levada_broker_quorum::raft::{NodeId, RaftQuorum};
-use levada_broker_quorum::{BrokerState, MetadataImage, QuorumError, change, node_level};
+use levada_broker_quorum::{BrokerState, MetadataImage, MetadataRecord, QuorumError, change, node_level, tiering};
 use levada_broker_replica::incomplete_replicas;
 
 /// The backoff after a failed change, and the time between two checks of the disk's health.
@@ -44,8 +44,8 @@ enum Step {
     Register,
     /// This incarnation is registered, but its state does not match the disk's health.
     ChangeState,
-    /// The metadata does not show yet that this node runs this release.
-    RaiseLevel,
+    /// The metadata does not show yet that this node runs this release, or whether it has an object store.
+    AnnounceFeatures,
     /// The registration is up to date.
     Nothing,
     /// The node was removed from the cluster.
@@ -83,7 +83,7 @@ impl Registrar {
             let done = match step {
                 Step::Register => self.announce(&raft).await,
                 Step::ChangeState => self.change_state(&raft).await,
-                Step::RaiseLevel => self.raise_level(&raft).await,
+                Step::AnnounceFeatures => self.announce_features(&raft).await,
                 Step::Wait | Step::Nothing => Ok(()),
                 Step::Removed => {
                     tracing::error!(
@@ -118,7 +118,7 @@ impl Registrar {
             None => Step::Removed,
             Some(broker) if broker.incarnation != self.node.incarnation => Step::Register,
             Some(broker) if broker.state != wanted_state(image, broker.id, self.disk.health()) => Step::ChangeState,
-            Some(broker) if node_level::raise(image, broker.id).is_some() => Step::RaiseLevel,
+            Some(_) if !self.new_features(image).is_empty() => Step::AnnounceFeatures,
             Some(_) => Step::Nothing,
         }
     }
@@ -134,8 +134,14 @@ impl Registrar {
         change(&Committed(raft.clone()), decide).await.map(drop)
     }
 
-    async fn raise_level(&self, raft: &Arc<RaftQuorum>) -> Result<(), QuorumError> {
-        let decide = |image: &MetadataImage| Ok((Vec::from_iter(node_level::raise(image, self.node.id())), ()));
+    /// The records for what the cluster does not know yet of this node's release and object store.
+    fn new_features(&self, image: &MetadataImage) -> Vec<MetadataRecord> {
+        let (me, has_store) = (self.node.id(), self.node.config.tiered_storage.is_some());
+        node_level::raise(image, me).into_iter().chain(tiering::announce_store(image, me, has_store)).collect()
+    }
+
+    async fn announce_features(&self, raft: &Arc<RaftQuorum>) -> Result<(), QuorumError> {
+        let decide = |image: &MetadataImage| Ok((self.new_features(image), ()));
         change(&Committed(raft.clone()), decide).await.map(drop)
     }
 
@@ -155,6 +161,7 @@ impl Registrar {
             }
             let mut records = register(image, registration.clone());
             records.extend(withdraw(&image.apply(&records), registration.broker_id, &incomplete));
+            records.extend(self.new_features(image));
             Ok((records, ()))
         };
         change(&Committed(raft.clone()), decide).await.map(drop)

@@ -33,6 +33,26 @@ pub(super) const TIERED_KEYS: &[KeyDef] = &[
             "Age up to which a tiered topic keeps records on the local disk; -2 follows its total retention.",
         )
     },
+    KeyDef {
+        update: Update::Dynamic,
+        ..fixed(
+            "log.remote.copy.lag.bytes",
+            KeyType::Long,
+            Some("-1"),
+            Allowed::Range(-1, MAX),
+            "Newer bytes after which a closed segment of a tiered topic is uploaded at the latest; -1 follows its local retention.",
+        )
+    },
+    KeyDef {
+        update: Update::Dynamic,
+        ..fixed(
+            "log.remote.copy.lag.ms",
+            KeyType::Long,
+            Some("0"),
+            Allowed::Range(-1, MAX),
+            "Age at which a closed segment of a tiered topic is uploaded at the latest; -1 follows its local retention.",
+        )
+    },
     fixed(
         "remote.list.offsets.request.timeout.ms",
         KeyType::Long,
@@ -67,6 +87,13 @@ pub(super) const TIERED_KEYS: &[KeyDef] = &[
         Some("false"),
         Allowed::Any,
         "Use tiered storage in the bucket that rsm.config.storage.s3.bucket.name names. Not needed with node.tiered.storage.",
+    ),
+    fixed(
+        "remote.min.leader.epoch",
+        KeyType::Int,
+        Some("0"),
+        Allowed::Range(0, 1_000_000_000),
+        "Raise the leader epochs of tiered partitions to this value, so that a node that was restored from a backup may upload again.",
     ),
     fixed(
         "rsm.config.fetch.chunk.cache.size",

@@ -22,6 +22,8 @@ pub struct TieredStorage {
     pub list_offsets_timeout: Duration,
     /// Whether an empty follower skips the uploaded records even if its leader has them on disk.
     pub followers_skip_uploaded: bool,
+    /// The epoch to which the node raises the tiered partitions that it leads.
+    pub min_leader_epoch: i32,
 }
 
 impl TieredStorage {
@@ -35,6 +37,7 @@ impl TieredStorage {
             fetch_rate: u64::MAX,
             list_offsets_timeout: Duration::from_secs(30),
             followers_skip_uploaded: true,
+            min_leader_epoch: 0,
         }
     }
 }
@@ -52,6 +55,10 @@ pub struct TopicTiering {
     pub local_retention_ms: i64,
     /// `local.retention.bytes`, with -2 replaced by `retention.bytes`.
     pub local_retention_bytes: i64,
+    /// `remote.copy.lag.ms`, with -1 replaced by the local retention.
+    pub copy_lag_ms: i64,
+    /// `remote.copy.lag.bytes`, with -1 replaced by the local retention.
+    pub copy_lag_bytes: i64,
     /// `remote.upload.interval.ms`.
     pub upload_interval_ms: i64,
 }

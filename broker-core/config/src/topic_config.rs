@@ -142,6 +142,9 @@ impl TopicConfig {
         let local = |key: &str, total: &str| Some(long(key)).filter(|own| *own != -2).unwrap_or_else(|| long(total));
         let policy = text("cleanup.policy");
         let has = |word: &str| policy.split(',').any(|given| given.trim() == word);
+        let local_retention_ms = local("local.retention.ms", "retention.ms");
+        let local_retention_bytes = local("local.retention.bytes", "retention.bytes");
+        let lag = |key: &str, local: i64| if long(key) == -1 { local } else { long(key) };
         Self {
             ack_durability: match text("ack.durability").trim() {
                 "page-cache" => AckDurability::PageCache,
@@ -178,8 +181,10 @@ impl TopicConfig {
                 enabled: flag("remote.storage.enable"),
                 copy_disabled: flag("remote.log.copy.disable"),
                 delete_on_disable: flag("remote.log.delete.on.disable"),
-                local_retention_ms: local("local.retention.ms", "retention.ms"),
-                local_retention_bytes: local("local.retention.bytes", "retention.bytes"),
+                local_retention_ms,
+                local_retention_bytes,
+                copy_lag_ms: lag("remote.copy.lag.ms", local_retention_ms),
+                copy_lag_bytes: lag("remote.copy.lag.bytes", local_retention_bytes),
                 upload_interval_ms: long("remote.upload.interval.ms"),
             },
         }

@@ -176,6 +176,20 @@ pub const TOPIC_KEYS: &[KeyDef] = &[
     key("min.insync.replicas", KeyType::Int, "1", Allowed::Range(1, INT_MAX), "In-sync replicas needed for acks=all."),
     key("preallocate", KeyType::Boolean, "false", Allowed::Any, "Preallocate the file of a new segment."),
     key(
+        "remote.copy.lag.bytes",
+        KeyType::Long,
+        "-1",
+        Allowed::Range(-1, MAX),
+        "Upload a closed segment once this many newer bytes follow it, even before remote.copy.lag.ms; -1 follows local.retention.bytes.",
+    ),
+    key(
+        "remote.copy.lag.ms",
+        KeyType::Long,
+        "0",
+        Allowed::Range(-1, MAX),
+        "Upload a closed segment once its newest record has this age, even before remote.copy.lag.bytes; -1 follows local.retention.ms.",
+    ),
+    key(
         "remote.log.copy.disable",
         KeyType::Boolean,
         "false",
@@ -279,6 +293,8 @@ pub fn broker_synonyms(topic_key: &str) -> &'static [(&'static str, i64)] {
         "min.compaction.lag.ms" => &[("log.cleaner.min.compaction.lag.ms", 1)],
         "min.insync.replicas" => &[("min.insync.replicas", 1)],
         "preallocate" => &[("log.preallocate", 1)],
+        "remote.copy.lag.bytes" => &[("log.remote.copy.lag.bytes", 1)],
+        "remote.copy.lag.ms" => &[("log.remote.copy.lag.ms", 1)],
         "retention.bytes" => &[("log.retention.bytes", 1)],
         "retention.ms" => {
             &[("log.retention.ms", 1), ("log.retention.minutes", 60_000), ("log.retention.hours", 3_600_000)]

@@ -74,6 +74,10 @@ pub struct LogConfig {
     pub local_retention_ms: i64,
     /// `local.retention.bytes`; negative means unlimited.
     pub local_retention_bytes: i64,
+    /// `remote.copy.lag.ms`; negative means unlimited.
+    pub copy_lag_ms: i64,
+    /// `remote.copy.lag.bytes`; negative means unlimited.
+    pub copy_lag_bytes: i64,
     /// `remote.upload.interval.ms`.
     pub upload_interval_ms: i64,
 }
@@ -108,6 +112,8 @@ impl Default for LogConfig {
             tier_mode: TierMode::Off,
             local_retention_ms: -1,
             local_retention_bytes: -1,
+            copy_lag_ms: 0,
+            copy_lag_bytes: -1,
             upload_interval_ms: 3_600_000,
         }
     }
@@ -148,6 +154,8 @@ impl LogConfig {
             },
             local_retention_ms: topic.tiering.local_retention_ms,
             local_retention_bytes: topic.tiering.local_retention_bytes,
+            copy_lag_ms: topic.tiering.copy_lag_ms,
+            copy_lag_bytes: topic.tiering.copy_lag_bytes,
             upload_interval_ms: topic.tiering.upload_interval_ms,
             ..Self::default()
         }

@@ -138,6 +138,15 @@ impl Retention {
         Ok(count)
     }
 
+    /// The end of the segments from `start_offset` on that have passed one of the limits `remote.copy.lag.*`.
+    pub(super) fn past_copy_lag(&self, start_offset: i64) -> Result<i64, LogError> {
+        let (config, segments) = (self.context.config(), self.segments.all());
+        let limits =
+            Limits { age_ms: config.copy_lag_ms, bytes: config.copy_lag_bytes, start_offset, end_offset: i64::MAX };
+        let passed = self.deletable(&segments, limits).map_err(LogError::io("reading a segment's age"))?;
+        Ok(segments.get(passed).map_or(i64::MAX, |first| first.base_offset))
+    }
+
     /// The limits of `retention.*`, as far as the local segments can decide them.
     fn total_limits(&self) -> Limits {
         let config = self.context.config();

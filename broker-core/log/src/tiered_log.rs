@@ -63,6 +63,15 @@ impl TieredLog<'_> {
         closed.map(|(segment, next)| (next.base_offset, segment.size())).filter(|(end, _)| *end > offset).collect()
     }
 
+    /// The offset from which the segments after `start` must wait for their upload (KIP-1241). A full disk ends the wait.
+    pub async fn delayed_from(self, start: i64) -> Result<i64, LogError> {
+        let config = self.0.config();
+        if config.copy_lag_ms == 0 || config.copy_lag_bytes == 0 || self.0.log_dir().is_full() {
+            return Ok(i64::MAX);
+        }
+        self.0.run(IoClass::Read, move |parts| parts.retention.past_copy_lag(start)).await?
+    }
+
     /// The bytes on disk from the batch that holds `offset` on.
     pub async fn bytes_from(self, offset: i64) -> Result<u64, LogError> {
         let count = move |parts: &Components| {

@@ -56,15 +56,19 @@ pub(super) fn read_checkpoint(context: &PartitionContext) -> io::Result<Option<T
 }
 
 impl Tiering {
+    /// `had_earlier_records` is whether the leader epochs begin below the local start offset. Retention would have removed
+    /// those epochs, so without a checkpoint the records count as offloaded (invariant 13).
     pub(super) fn new(
         context: &Arc<PartitionContext>,
         offsets: &Arc<LogOffsets>,
         stored: Option<TierCheckpoint>,
+        had_earlier_records: bool,
     ) -> Self {
         if let Some(stored) = stored {
             offsets.begin_tiering(stored.log_start.min(offsets.start()));
         }
-        let offloaded = stored.map_or(0, |stored| stored.offloaded_end.min(offsets.start()));
+        let assumed = if had_earlier_records { offsets.start() } else { 0 };
+        let offloaded = stored.map_or(assumed, |stored| stored.offloaded_end.min(offsets.start()));
         Self {
             context: Arc::clone(context),
             offsets: Arc::clone(offsets),

@@ -1,4 +1,4 @@
-//! Decides whether a topic may be tiered.
+//! The metadata of tiered storage: whether a topic may be tiered, and the leader epochs after a restore.
 //!
 //! A node with an object store records that as a feature of its own, like its [level](super::node_level). The first
 //! tiered topic then adds a record that earlier releases reject.
@@ -9,7 +9,7 @@ use levada_broker_config::BrokerConfig;
 use levada_broker_config::key::{ValueError, parse_bool};
 use uuid::Uuid;
 
-use super::entities::ConfigResource;
+use super::entities::{ConfigResource, PartitionImage};
 use super::image::{MetadataImage, TopicImage, is_internal_topic};
 use super::record::MetadataRecord;
 use super::topic_config;
@@ -22,10 +22,27 @@ fn has_store(image: &MetadataImage, broker: i32) -> bool {
     image.features.get(&feature(broker)).is_some_and(|level| *level > 0)
 }
 
-/// The record that announces a node's object store to its cluster, unless it is known.
-pub fn announce_store(image: &MetadataImage, broker: i32) -> Option<MetadataRecord> {
-    (image.is_cluster() && !has_store(image, broker))
-        .then(|| MetadataRecord::FeatureLevel { name: feature(broker), level: 1 })
+/// The record that shows a cluster whether a node runs with an object store, unless that is known.
+pub fn announce_store(image: &MetadataImage, broker: i32, is_present: bool) -> Option<MetadataRecord> {
+    (image.is_cluster() && has_store(image, broker) != is_present)
+        .then(|| MetadataRecord::FeatureLevel { name: feature(broker), level: is_present.into() })
+}
+
+/// The record that raises a partition's leader epoch to `minimum`, if `leader` leads it in an earlier one.
+///
+/// A restored node cannot be distinguished from a running copy, which must stay fenced. So the operator names the epoch.
+pub fn raise_epoch(
+    image: &MetadataImage,
+    (topic_id, index): (Uuid, i32),
+    leader: i32,
+    minimum: i32,
+) -> Option<MetadataRecord> {
+    let old = image.topic_by_id(topic_id)?.partition(index)?;
+    (old.leader == leader && old.leader_epoch < minimum).then(|| {
+        let partition =
+            PartitionImage { leader_epoch: minimum, partition_epoch: old.partition_epoch + 1, ..old.clone() };
+        MetadataRecord::PartitionState { topic_id, index, partition }
+    })
 }
 
 /// Whether the topic has `remote.storage.enable=true`.
@@ -73,7 +90,7 @@ pub fn check(
     };
     if !was_enabled && let Some(node) = [broker.node_id].iter().chain(image.brokers.keys()).find(|id| lacks_store(id)) {
         return conflict(format!(
-            "remote.storage.enable=true needs tiered storage on every node, and node {node} has none"
+            "remote.storage.enable=true needs tiered storage on every node, and node {node} has none or runs an earlier release"
         ));
     }
     if config.compact || is_internal_topic(name) || broker.worker_topics.contains(name) {
@@ -82,13 +99,18 @@ pub fn check(
         );
     }
     let tiering = config.tiering;
-    for (unit, local, total) in [
-        ("ms", tiering.local_retention_ms, config.retention_ms),
-        ("bytes", tiering.local_retention_bytes, config.retention_bytes),
+    for (unit, lag, local, total) in [
+        ("ms", tiering.copy_lag_ms, tiering.local_retention_ms, config.retention_ms),
+        ("bytes", tiering.copy_lag_bytes, tiering.local_retention_bytes, config.retention_bytes),
     ] {
         let values = format!("local.retention.{unit} is {local} and retention.{unit} is {total}");
         if total >= 0 && !(0..=total).contains(&local) {
             return conflict(format!("{values}; the local retention must not exceed the total"));
+        }
+        if (0..lag).contains(&local) {
+            return conflict(format!(
+                "remote.copy.lag.{unit} is {lag} and local.retention.{unit} is {local}; the lag must not exceed the local retention"
+            ));
         }
         if tiering.copy_disabled && local != total {
             return conflict(format!("{values}; with remote.log.copy.disable=true, set local.retention.{unit}=-2"));

@@ -35,7 +35,6 @@ pub fn start(manager: &Arc<ReplicaManager>) {
             biased;
             () = tier.stopped() => {}
             () = supervise(&tier, manager) => {}
-            () = announce(&context) => {}
             () = purge_deleted(&tier, &context) => {}
         }
     });
@@ -45,7 +44,33 @@ pub fn start(manager: &Arc<ReplicaManager>) {
 struct Worker {
     partition: Arc<Partition>,
     role: (i32, i32),
+    /// Whether the topic had `remote.storage.enable=false` at the last check.
+    is_disabled: bool,
     task: AbortHandle,
+}
+
+impl Worker {
+    /// Deletes the offloaded records if tiered storage has just been disabled under this leader. A later leader must not:
+    /// it may have skipped records that the other replicas have on disk, and serves those from the store.
+    fn check_disabled(&mut self) {
+        let was_disabled = std::mem::replace(&mut self.is_disabled, is_disabled(&self.partition));
+        if self.is_disabled
+            && !was_disabled
+            && self.partition.leads()
+            && let Some(remote) = self.partition.remote().cloned()
+        {
+            let name = self.partition.log().topic_partition().clone();
+            tokio::spawn(async move {
+                if let Err(error) = remote.delete_offloaded().await {
+                    tracing::warn!(partition = %name, %error, "cannot delete the records that are only in the store");
+                }
+            });
+        }
+    }
+}
+
+fn is_disabled(partition: &Partition) -> bool {
+    partition.log().config().tier_mode == TierMode::Disabled
 }
 
 impl Drop for Worker {
@@ -71,10 +96,11 @@ async fn supervise(tier: &Tier, manager: Weak<ReplicaManager>) {
                 workers.entry((partition.topic_id(), partition.index())).or_insert_with(|| {
                     let role = role_of(&partition);
                     let task = tokio::spawn(work(Arc::clone(&partition), remote, role.1)).abort_handle();
-                    Worker { partition, role, task }
+                    Worker { is_disabled: is_disabled(&partition), partition, role, task }
                 });
             }
         }
+        workers.values_mut().for_each(Worker::check_disabled);
         tier.release_idle_memory();
         sleep(TICK).await;
     }
@@ -84,6 +110,7 @@ async fn work(partition: Arc<Partition>, remote: Arc<RemoteLog>, leads_in: i32) 
     let with_store = async {
         if leads_in >= 0 {
             let leader = Leadership { partition: Arc::clone(&partition), epoch: leads_in };
+            Box::pin(raise_epoch(&partition, leads_in, remote.tier().config.min_leader_epoch)).await;
             Box::pin(lead(&partition, &remote, leader)).await;
         } else {
             Box::pin(follow(&partition, &remote)).await;
@@ -97,7 +124,13 @@ async fn maintain(partition: &Partition, remote: &RemoteLog) {
     let log = TieredLog(partition.log());
     loop {
         sleep(remote.tier().config.task_interval).await;
-        let expired = if partition.leads() { remote.expire().await } else { Ok(()) };
+        let expired = if !partition.leads() {
+            Ok(())
+        } else if is_disabled(partition) && !partition.is_replicated() {
+            remote.delete_offloaded().await
+        } else {
+            remote.expire().await
+        };
         let deleted = log.delete_old_segments().await;
         let rolled = if log.0.config().tier_mode == TierMode::Upload { log.roll_if_due().await } else { Ok(()) };
         match expired.and(deleted.and(rolled).map_err(TierError::from)) {
@@ -130,6 +163,22 @@ impl Attempts<'_> {
     }
 }
 
+/// Applies `remote.min.leader.epoch`. If that changes the epoch, this never returns, and the task is replaced.
+async fn raise_epoch(partition: &Partition, epoch: i32, minimum: i32) {
+    if epoch >= minimum {
+        return;
+    }
+    let (context, id) = (&partition.roles.context, (partition.topic_id(), partition.index()));
+    let decide = |image: &MetadataImage| {
+        Ok::<_, QuorumError>((Vec::from_iter(tiering::raise_epoch(image, id, context.me, minimum)), ()))
+    };
+    loop {
+        // The next round repeats a change that fails.
+        let _ = change(&*context.quorum, decide).await;
+        sleep(TICK).await;
+    }
+}
+
 async fn lead(partition: &Partition, remote: &Arc<RemoteLog>, leader: Leadership) {
     let mut publisher = Publisher::new(Arc::clone(remote), leader);
     let mut attempts = Attempts { partition, tier: remote.tier(), failures: 0 };
@@ -151,16 +200,20 @@ async fn follow(partition: &Arc<Partition>, remote: &RemoteLog) {
         let may_be_outdated = remote.uploaded_end_offset().is_none() || log.0.config().tier_mode == TierMode::Upload;
         let result = match request.filter(is_due) {
             Some((epoch, end)) => continue_after(partition, remote, epoch, end).await,
-            // A request costs money, so a follower sends none while it has no segment that it could delete.
-            None if may_be_outdated && !log.closed_segments_after(log.uploaded_end_offset()).is_empty() => {
-                remote.refresh().await
-            }
+            None if may_be_outdated => refresh_if_useful(log, remote).await,
             None => Ok(()),
         };
         if attempts.ended(result).await.is_some() {
             let _ = timeout(remote.tier().config.task_interval, requests.changed()).await;
         }
     }
+}
+
+/// A request costs money, so a follower sends none while it has no segment that it could delete.
+async fn refresh_if_useful(log: TieredLog<'_>, remote: &RemoteLog) -> Result<(), TierError> {
+    let start = log.uploaded_end_offset();
+    let Some((end, _)) = log.closed_segments_after(start).first().copied() else { return Ok(()) };
+    if end <= log.delayed_from(start).await? { remote.refresh().await } else { Ok(()) }
 }
 
 /// Replaces the log of a follower with an empty one that continues after the uploaded records.
@@ -214,20 +267,6 @@ impl Leader for Leadership {
                 Ok(None) | Err(_) => Err(TierError::NotLeader),
             }
         })
-    }
-}
-
-/// Records in the metadata that this node has a store, whenever that is missing.
-async fn announce(context: &ReplicaContext) {
-    loop {
-        if context.link.is_registered() {
-            let decide = |image: &MetadataImage| {
-                Ok::<_, QuorumError>((Vec::from_iter(tiering::announce_store(image, context.me)), ()))
-            };
-            // The next round repeats a change that fails.
-            let _ = change(&*context.quorum, decide).await;
-        }
-        sleep(TICK).await;
     }
 }
 

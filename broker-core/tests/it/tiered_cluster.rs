@@ -7,9 +7,12 @@ use levada_broker::config::TieredStorage;
 use levada_broker::object_store::SimStore;
 use levada_broker::tier::stored_offsets;
 use levada_env::Env;
-use levada_env::time::Duration;
+use levada_env::time::{Duration, sleep};
 use levada_wire::ErrorCode;
 use levada_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
+use levada_wire::messages::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
 use uuid::Uuid;
 
 use crate::cluster_faults::elect_uncleanly;
@@ -70,9 +73,19 @@ async fn a_topic_is_tiered_only_if_every_node_has_a_store() {
     let configs = vec![CreatableTopicConfig { name: TIERED[0].0.into(), value: Some(TIERED[0].1.into()) }];
     let topic =
         CreatableTopic { name: "t".into(), num_partitions: 1, replication_factor: 1, configs, ..Default::default() };
-    let response =
-        nodes[1].ask(CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() }).await;
-    assert!(response.topics[0].error_message.as_ref().unwrap().contains("node 2 has none"), "{response:?}");
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, validate_only: true };
+    // A node without a store announces none, like a node of an earlier release.
+    for (has_store, message) in [(false, "node 2 has none"), (true, ""), (false, "node 2 has none")] {
+        nodes[2].stop().await;
+        nodes[2].tiered_storage = has_store.then(|| settings(&SimStore::new(1)));
+        nodes.start(&[2]).await;
+        eventually("the cluster knows whether node 2 has a store", async || {
+            let found = nodes[1].ask(request.clone()).await.topics.remove(0);
+            let has_message = found.error_message.unwrap_or_default().contains(message);
+            ((found.error_code == 0) == has_store && has_message).then_some(())
+        })
+        .await;
+    }
 }
 
 #[tokio::test]
@@ -106,8 +119,20 @@ async fn a_new_replica_skips_the_uploaded_records_and_knows_their_producers() {
     nodes[3].kill().await;
     nodes.start(&[3]).await;
     nodes.in_sync(topic).await;
+    // Disabling tiered storage deletes nothing, because the leader has all records. Nor may the next leader delete them.
+    let set = |(name, value): (&str, &str)| AlterableConfig {
+        name: name.to_owned(),
+        config_operation: 0,
+        value: Some(value.to_owned()),
+    };
+    let configs = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")].map(set).into();
+    let resources = vec![AlterConfigsResource { resource_type: 2, resource_name: "t".to_owned(), configs }];
+    let altered = nodes[3].ask(IncrementalAlterConfigsRequest { resources, validate_only: false }).await;
+    assert_eq!(altered.responses[0].error_code, 0);
     nodes[2].stop().await;
     assert_eq!(send(&nodes).await, 0, "invariant 5: the duplicate is not appended");
+    sleep(Duration::from_millis(1500)).await;
+    assert_eq!(offsets(&nodes, 3), Some((0, 2, 2)));
     assert_eq!(values(&nodes, topic).await, ["a", "b"]);
 }
 
@@ -155,6 +180,8 @@ async fn a_recovery_keeps_the_uploaded_records_of_a_partition_without_a_replica(
     let env = Env { disk: nodes[1].disk.clone(), ..Env::real() };
     let mut recovery = Recovery::prepare(env, "/data".into(), None).await.unwrap();
     assert!(matches!(recovery.read_manifests(None).await, Err(RecoveryError::NeedsStore(_))));
+    let error = recovery.read_manifests(Some(settings(&SimStore::new(2)))).await.unwrap_err();
+    assert!(error.to_string().contains("Check the bucket and the prefix"), "{error}");
     recovery.read_manifests(Some(settings(&store))).await.unwrap();
     let at_risk = recovery.report().at_risk.remove(0);
     assert_eq!((at_risk.risk, at_risk.uploaded_end_offset), (Risk::NoReplica, Some(end)));

@@ -375,6 +375,30 @@ async fn a_large_segment_becomes_several_objects_and_a_fetch_serves_all_partitio
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_cache_that_is_smaller_than_a_chunk_downloads_each_once() {
+    let mut node = Node::start(24, &[TIERED, ROLLS, OFFLOADS]).await;
+    for partition in [0, 1, 0, 1, 0, 1] {
+        node.write_at(partition, node.sim.clock.wall_ms(), &["x".repeat(100_000)]).await;
+    }
+    settle().await;
+    node.stop().await;
+    let mut small = node_config(&node.store);
+    small.tiered_storage.as_mut().unwrap().cache_bytes = 280_000;
+    node.broker = Broker::start_in_process(node.sim.env(), small).await.unwrap();
+    node.transport = node.broker.transport("test");
+    let mut offsets = [0, 0];
+    for _ in 0..20 {
+        for (partition, offset) in (0..).zip(&mut offsets).filter(|(_, offset)| **offset < 3) {
+            let mut request = fetch_request(node.topic, &[(partition, *offset)], 500);
+            request.topics[0].partitions[0].partition_max_bytes = 1;
+            *offset += records_of(&one_partition(ask(&*node.transport, request).await)).len() as i64;
+        }
+    }
+    assert_eq!(offsets, [3, 3]);
+    assert!((600_000..620_000).contains(&node.broker.metrics().tier.unwrap().fetch.bytes));
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_open_transaction_delays_the_upload_and_its_abort_is_served_from_the_store() {
     use levada_client::{Producer, ProducerOptions, ProducerRecord};
     let node = Node::start(6, &[TIERED, ROLLS, OFFLOADS]).await;
@@ -395,6 +419,33 @@ async fn an_open_transaction_delays_the_upload_and_its_abort_is_served_from_the_
     let data = one_partition(ask(&*node.transport, request).await);
     assert_eq!(records_of(&data).len(), 1);
     assert_eq!(data.aborted_transactions.unwrap().iter().map(|it| it.first_offset).collect::<Vec<_>>(), [0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn both_tiers_list_aborted_transactions_by_their_first_offset() {
+    use levada_client::{Producer, ProducerOptions, ProducerRecord};
+    let node = Node::start(23, &[TIERED, OFFLOADS]).await;
+    let mut producers = Vec::new();
+    for id in ["first", "second"] {
+        let options = ProducerOptions { transactional_id: Some(id.to_owned()), ..Default::default() };
+        let mut producer = Producer::new(node.transport.clone(), options).await.unwrap();
+        let record = ProducerRecord { topic: "t", partition: Some(0), value: Some(b"aborted"), ..Default::default() };
+        producer.send(ProducerRecord { timestamp: Some(node.sim.clock.wall_ms()), ..record }).await.unwrap();
+        producer.finish().await.unwrap();
+        producers.push(producer);
+    }
+    for producer in producers.iter_mut().rev() {
+        producer.abort_transaction().await.unwrap();
+    }
+    for local_start in [0, 4] {
+        settle().await;
+        assert_eq!(node.starts(), (0, local_start));
+        let mut request = fetch_request(node.topic, &[(0, 0)], 500);
+        request.isolation_level = 1;
+        let aborted = one_partition(ask(&*node.transport, request).await).aborted_transactions.unwrap();
+        assert_eq!(aborted.iter().map(|it| it.first_offset).collect::<Vec<_>>(), [0, 1]);
+        assert_eq!(node.alter(&[ROLLS]).await, None);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -481,6 +532,8 @@ async fn conflicting_keys_are_rejected() {
         (&[("local.retention.ms", "2"), ("retention.ms", "1")], "local.retention.ms"),
         (&[("local.retention.bytes", "-1"), ("retention.bytes", "1")], "local.retention.bytes"),
         (&[("remote.log.copy.disable", "true"), OFFLOADS], "remote.log.copy.disable"),
+        (&[("remote.copy.lag.ms", "1"), OFFLOADS], "remote.copy.lag.ms"),
+        (&[("remote.copy.lag.bytes", "2"), ("retention.bytes", "1")], "remote.copy.lag.bytes"),
     ] {
         assert!(node.alter(pairs).await.unwrap().contains(key), "{pairs:?}");
     }
@@ -527,6 +580,11 @@ async fn a_wrong_bucket_or_a_lost_checkpoint_deletes_nothing() {
     assert_eq!(node.fetch(0).await.error_code, ErrorCode::KafkaStorageError.code());
     assert!(node.problem().await.unwrap().contains("offsets 0 to 4"));
     node.stop().await;
+    node.sim.disk.remove_file(Path::new("/data/t-0/tier-checkpoint")).unwrap();
+    node.reopen().await;
+    settle().await;
+    assert_eq!(node.starts(), (0, 5), "both faults at once");
+    node.stop().await;
     node.store = right;
     node.sim.disk.remove_file(Path::new("/data/t-0/tier-checkpoint")).unwrap();
     node.reopen().await;
@@ -559,6 +617,60 @@ async fn a_restored_node_never_takes_the_objects_of_another_history_for_its_own(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_that_is_restored_after_many_starts_uploads_once_its_epoch_is_raised() {
+    let mut node = Node::start(21, &[TIERED, ROLLS, OFFLOADS]).await;
+    node.write(0..5, "v").await;
+    settle().await;
+    node.stop().await;
+    let backup = node.files();
+    node.reopen().await;
+    for _ in 0..5 {
+        node.lose_power().await;
+    }
+    node.write(5..10, "lost").await;
+    settle().await;
+    node.stop().await;
+    node.restore(&backup);
+    node.reopen().await;
+    node.write(5..10, "v").await;
+    sleep(Duration::from_secs(20)).await;
+    let problems = node.broker.cluster_health().await.problems;
+    assert!(problems.iter().any(|problem| problem.advice.contains("remote.min.leader.epoch")), "{problems:?}");
+    node.stop().await;
+    let mut raised = node_config(&node.store);
+    raised.tiered_storage.as_mut().unwrap().min_leader_epoch = 1000;
+    node.broker = Broker::start_in_process(node.sim.env(), raised).await.unwrap();
+    node.transport = node.broker.transport("test");
+    settle().await;
+    assert_eq!((node.stored(), node.starts(), node.problem().await), (0..10, (0, 10), None));
+    node.write(10..11, "v").await;
+    node.lose_power().await;
+    node.write(11..12, "v").await;
+    settle().await;
+    assert_eq!(
+        (node.starts(), node.read_from(0).await),
+        ((0, 12), values(0..12, "v")),
+        "the epoch outlasts the setting"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_waits_for_the_first_of_its_lags() {
+    let node = Node::start(22, &[TIERED, ROLLS, ("remote.copy.lag.ms", "-1"), ("local.retention.ms", "60000")]).await;
+    node.write(0..5, "v").await;
+    sleep(Duration::from_secs(50)).await;
+    assert_eq!((node.count_keys("/0/data/"), node.offset(-1000).await), (0, Ok(0)));
+    node.write(5..10, "v").await;
+    sleep(Duration::from_secs(20)).await;
+    assert_eq!((node.stored(), node.starts()), (0..5, (0, 5)));
+    assert_eq!(node.offset(-1000).await, Ok(node.replica().size as i64), "both tiers have five such batches");
+    assert_eq!(node.alter(&[("remote.copy.lag.bytes", "1")]).await, None);
+    node.write(10..11, "v").await;
+    settle().await;
+    assert_eq!((node.stored(), node.starts()), (0..10, (0, 5)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn damage_in_one_tier_is_never_served() {
     let mut node = Node::start(12, &[TIERED, ROLLS]).await;
     node.write(0..5, "v").await;
@@ -578,6 +690,12 @@ async fn damage_in_one_tier_is_never_served() {
     settle().await;
     let data = node.fetch(0).await;
     assert_eq!((data.error_code, records_of(&data).len()), (ErrorCode::KafkaStorageError.code(), 0));
+    for _ in 0..20 {
+        node.fetch(0).await;
+    }
+    assert!(node.problem().await.unwrap().contains("truncated or damaged"));
+    sleep(Duration::from_secs(40)).await;
+    assert_eq!(node.problem().await, None, "no consumer needs the object any more");
 }
 
 #[tokio::test]

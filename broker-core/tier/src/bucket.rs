@@ -115,6 +115,14 @@ impl Bucket {
         Err(TierError::Overwrites)
     }
 
+    /// Fails unless a node of this cluster has written to the store.
+    pub(crate) async fn check_used(&self) -> Result<(), TierError> {
+        match self.read(&self.probe_key, 0..1).await {
+            Err(TierError::Store(StoreError::NotFound(probe_key))) => Err(TierError::Unused { probe_key }),
+            read => read.map(drop),
+        }
+    }
+
     /// Reads a part of an object for a consumer.
     pub(crate) async fn download(&self, key: &str, range: Range<u64>) -> Result<Bytes, TierError> {
         self.downloads.send(range.end - range.start, || self.store.read(key, range)).await

@@ -1,7 +1,7 @@
 //! The footers and chunks that were downloaded, in a bounded amount of memory (invariant 9).
 //!
 //! A download outlives the fetch that started it, so a slow store still makes progress. Its result stays until it is
-//! read, or for [`PIN`]. While pinned entries fill the cache, further downloads wait instead of evicting them.
+//! read to its end, or for [`PIN`] after its last use. While pinned entries fill the cache, further downloads wait instead of evicting them.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -95,7 +95,21 @@ impl Slot {
     }
 }
 
-/// The cache of a node.
+/// The caches of a node. A read needs a footer and a chunk at once, so neither may evict the other.
+#[derive(Debug, Clone)]
+pub(crate) struct Caches {
+    pub footers: Arc<Cache>,
+    pub chunks: Arc<Cache>,
+}
+
+impl Caches {
+    pub(crate) fn new(capacity: usize) -> Self {
+        let for_footers = capacity / 16;
+        Self { footers: Cache::new(for_footers), chunks: Cache::new(capacity - for_footers) }
+    }
+}
+
+/// The items of one kind.
 #[derive(Debug)]
 pub(crate) struct Cache {
     capacity: usize,
@@ -163,7 +177,14 @@ impl Cache {
         Err(wait_for(done, failure))
     }
 
-    /// Evicts the least recently used items until `bytes` fit, footers last. Reading ahead may pin half of the cache.
+    /// Pins an item again, because its reader will return for the rest.
+    pub(crate) fn keep(&self, key: Key) {
+        if let Some(Slot { state: State::Ready { is_unread, .. }, .. }) = self.slots.lock().get_mut(&key) {
+            *is_unread = true;
+        }
+    }
+
+    /// Evicts the least recently used items until `bytes` fit. Reading ahead may pin half of the cache.
     fn make_space(&self, slots: &mut BTreeMap<Key, Slot>, bytes: usize, need: Need, now: Instant) -> bool {
         let pinned: usize = slots.values().filter(|slot| slot.is_pinned(now)).map(|slot| slot.bytes).sum();
         let fits = match need {
@@ -175,8 +196,7 @@ impl Cache {
         }
         let mut used: usize = slots.values().map(|slot| slot.bytes).sum();
         while used + bytes > self.capacity {
-            let rank = |slot: &Slot| (matches!(slot.state, State::Ready { item: Item::Footer(_), .. }), slot.used);
-            let victim = slots.iter().filter(|(_, slot)| !slot.is_pinned(now)).min_by_key(|(_, slot)| rank(slot));
+            let victim = slots.iter().filter(|(_, slot)| !slot.is_pinned(now)).min_by_key(|(_, slot)| slot.used);
             let Some(evicted) = victim.map(|(key, _)| *key).and_then(|key| slots.remove(&key)) else { break };
             used -= evicted.bytes;
         }

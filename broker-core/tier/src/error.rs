@@ -23,6 +23,15 @@ pub enum TierError {
     /// The store cannot fence a former leader.
     #[error("the object store overwrites an object although the request forbids it (If-None-Match)")]
     Overwrites,
+    /// The store is not the one that the cluster has used.
+    #[error(
+        "the object store lacks {probe_key}, so this cluster has not used it. Check the bucket and the prefix; if the objects \
+         are lost, create an empty object with that key"
+    )]
+    Unused {
+        /// The key that every node creates before its first upload.
+        probe_key: String,
+    },
     /// An object is not what was written.
     #[error("the object {key} cannot be used: {source}")]
     Format {
@@ -85,6 +94,9 @@ impl TierError {
     pub fn advice(&self) -> &'static str {
         match self {
             Self::NoStore => "Start the node with the same tiered storage as the other nodes.",
+            Self::Store(StoreError::NotFound(_)) => {
+                "Restore the object. If it is lost, delete its records with kafka-delete-records.sh."
+            }
             Self::Store(_) | Self::TimedOut { .. } => {
                 "Check that the node reaches the object store, and may list, read, write and delete its objects. Records stay on the \
                  local disk meanwhile."
@@ -93,12 +105,12 @@ impl TierError {
             Self::Format { .. } => "Restore the object from a backup, or run the release that wrote it.",
             Self::Fenced { .. } | Self::Conflict => {
                 "A copy of a data directory needs a prefix of its own. If this node was restored from a backup and the original is \
-                 gone, restart it until its leader epoch is the later one."
+                 gone, restart it with --set remote.min.leader.epoch=N, where N is well above the manifest's epoch."
             }
             Self::Ahead { .. } => {
                 "If another replica or a backup has these records, let it lead before producers write."
             }
-            Self::Missing { .. } => {
+            Self::Missing { .. } | Self::Unused { .. } => {
                 "Check that the node has the right bucket and prefix, or let another replica lead. If the records are lost, delete \
                  them with kafka-delete-records.sh."
             }

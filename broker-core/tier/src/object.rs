@@ -190,6 +190,11 @@ impl ObjectBuilder {
         Self { start_offset, chunk_bytes, content: Vec::new(), chunks: Vec::new(), last: None }
     }
 
+    /// Builds the object in this empty buffer.
+    pub(crate) fn with_buffer(self, content: Vec<u8>) -> Self {
+        Self { content, ..self }
+    }
+
     pub(crate) fn end_offset(&self) -> i64 {
         self.last.map_or(self.start_offset, |last| last.next_offset())
     }

@@ -113,9 +113,10 @@ impl<L: Leader> Publisher<L> {
         if log.config().tier_mode != TierMode::Upload {
             return Ok(false);
         }
+        let delayed_from = TieredLog(log).delayed_from(start).await?;
         while !self.uploaded.last().is_some_and(ObjectEntry::has_snapshot) {
             let from = self.uploaded.last().map_or(start, |last| last.end_offset);
-            let Some(end) = upload_end(log, from) else { return Ok(false) };
+            let Some(end) = upload_end(log, from, delayed_from) else { return Ok(false) };
             let uploaded = upload_object(&self.remote, &self.leader, from..end, next.number).await;
             self.uploaded.push(uploaded.inspect_err(|_| self.garbage.suspect())?);
         }

@@ -8,7 +8,7 @@ use levada_env::{Env, IoClass};
 use levada_wire::records::BatchHeader;
 
 use crate::archive::Archive;
-use crate::cache::{Cache, Download, Item, Need, Pending};
+use crate::cache::{Caches, Download, Item, Need, Pending};
 use crate::error::{FormatError, TierError};
 use crate::object::{Chunk, Footer, ObjectEntry};
 
@@ -35,7 +35,7 @@ pub struct RemoteRead {
 pub(crate) struct ObjectReader {
     pub env: Env,
     pub archive: Archive,
-    pub cache: Arc<Cache>,
+    pub caches: Caches,
 }
 
 impl ObjectReader {
@@ -68,7 +68,7 @@ impl ObjectReader {
         let (entry, range) = (*object, object.footer_range());
         let decode = move |content: Bytes| Footer::decode(&entry, &content).map(Arc::new).map(Item::Footer);
         let key = (object.name.id, range.start);
-        match self.cache.get(key, object.footer_bytes, need, || self.download(object, range, decode))? {
+        match self.caches.footers.get(key, object.footer_bytes, need, || self.download(object, range, decode))? {
             Item::Footer(footer) => Ok(footer),
             Item::Chunk(_) => Err(self.damaged(object)),
         }
@@ -77,7 +77,7 @@ impl ObjectReader {
     pub(crate) fn chunk(&self, object: &ObjectEntry, chunk: Chunk, need: Need) -> Result<Bytes, Pending> {
         let verify = move |content: Bytes| chunk.verify(&content).map(|()| Item::Chunk(content));
         let key = (object.name.id, chunk.position);
-        match self.cache.get(key, chunk.bytes, need, || self.download(object, chunk.range(), verify))? {
+        match self.caches.chunks.get(key, chunk.bytes, need, || self.download(object, chunk.range(), verify))? {
             Item::Chunk(content) => Ok(content),
             Item::Footer(_) => Err(self.damaged(object)),
         }
@@ -93,11 +93,16 @@ impl ObjectReader {
     ) -> Result<RemoteRead, Pending> {
         let footer = self.footer(object, Need::Now)?;
         let mut chunks = footer.chunks.iter().skip_while(|chunk| chunk.end_offset <= offset);
-        let content = self.chunk(object, *chunks.next().ok_or_else(|| self.damaged(object))?, Need::Now);
-        if !content.as_ref().is_err_and(|pending| pending.failure.is_some()) {
+        let chunk = *chunks.next().ok_or_else(|| self.damaged(object))?;
+        let content = self.chunk(object, chunk, Need::Now);
+        let read = content.and_then(|content| select(&content, offset, limits).ok_or_else(|| self.damaged(object)));
+        if read.as_ref().is_ok_and(|read| read.end_offset < chunk.end_offset) {
+            self.caches.chunks.keep((object.name.id, chunk.position));
+        }
+        if !read.as_ref().is_err_and(|pending| pending.failure.is_some()) {
             self.read_ahead(object, chunks, later);
         }
-        let mut read = select(&content?, offset, limits).ok_or_else(|| self.damaged(object))?;
+        let mut read = read?;
         let overlaps = |it: &&AbortedTransaction| it.last_offset >= offset && it.first_offset < read.end_offset;
         read.aborted = footer.aborted.iter().filter(overlaps).copied().collect();
         Ok(read)

@@ -76,6 +76,10 @@ impl Resumption {
     ) -> Result<Option<Self>, TierError> {
         let archive = tier.archive(topic_id, partition);
         let manifest = archive.newest(None).await?;
+        if manifest.number == 0 {
+            // A recovery with the wrong store would give the uploaded records up.
+            archive.bucket.check_used().await?;
+        }
         let (start, end) = log.map_or((0, 0), |log| (log.log_start_offset(), log.log_end_offset()));
         let own_epoch = log.and_then(|log| log.epoch_of(end - 1)).unwrap_or(-1);
         let last = manifest.objects().next_back().copied();
@@ -131,7 +135,7 @@ impl RemoteLog {
     /// Knows no object before [`Self::refresh`].
     pub fn new(tier: &Arc<Tier>, topic_id: Uuid, log: PartitionLog) -> Self {
         let archive = tier.archive(topic_id, log.topic_partition().partition());
-        let reader = ObjectReader { env: tier.env.clone(), archive, cache: Arc::clone(&tier.cache) };
+        let reader = ObjectReader { env: tier.env.clone(), archive, caches: tier.caches.clone() };
         Self { tier: Arc::clone(tier), log, reader, view: Mutex::default() }
     }
 
@@ -196,13 +200,15 @@ impl RemoteLog {
         Ok(())
     }
 
+    /// Deletes the records that are not on this leader's disk.
+    pub async fn delete_offloaded(&self) -> Result<(), TierError> {
+        self.delete_before(self.log.local_start_offset()).await
+    }
+
     /// Applies the total retention to the uploaded records, on the leader. It sends no request, so records also expire
     /// during an outage. Their objects are deleted after the next manifest.
     pub async fn expire(&self) -> Result<(), TierError> {
         let config = self.log.config();
-        if config.tier_mode == TierMode::Disabled {
-            return self.delete_before(self.log.local_start_offset()).await;
-        }
         let is_limited = config.delete && config.tier_mode != TierMode::Off;
         let Some(view) = self.view().filter(|view| is_limited && view.end_offset > 0) else { return Ok(()) };
         let local_bytes =
@@ -248,7 +254,16 @@ impl RemoteLog {
             // A new leader's view may be older than a manifest that it is about to read.
             return Err(Pending::later(Some(TierError::Missing { from: offset, to: local_start.max(offset + 1) })));
         };
-        self.reader.read(object, objects.take_while(|later| later.start_offset < local_start), offset, limits)
+        let read =
+            self.reader.read(object, objects.take_while(|later| later.start_offset < local_start), offset, limits);
+        match &read {
+            Ok(_) => self.tier.report_read(self.log.topic_partition(), offset, None),
+            Err(Pending { failure: Some(error), .. }) => {
+                self.tier.report_read(self.log.topic_partition(), offset, Some(error));
+            }
+            Err(_) => {}
+        }
+        read
     }
 
     /// The objects with the records below `local_start`.

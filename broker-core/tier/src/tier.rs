@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use levada_broker_config::TieredStorage;
 use levada_broker_log::TopicPartition;
 use levada_env::time::Duration;
@@ -14,7 +15,7 @@ use uuid::Uuid;
 
 use crate::archive::Archive;
 use crate::bucket::{Bucket, Transfers};
-use crate::cache::Cache;
+use crate::cache::Caches;
 use crate::error::TierError;
 use crate::keys::{Keys, topic_prefix};
 
@@ -24,6 +25,10 @@ const UPLOADS: usize = 2;
 const DELETIONS: usize = 8;
 /// A partition is reported once its work has failed for this long.
 const REPORT_AFTER: Duration = Duration::from_secs(5);
+/// A failing read is forgotten once no consumer has repeated it for this long.
+const FORGET_READ_AFTER: Duration = Duration::from_secs(30);
+/// The buffer of an upload is freed if no other upload takes it within this time.
+const KEEP_BUFFER: Duration = Duration::from_secs(3);
 
 /// A partition whose work with the store keeps failing.
 #[derive(Debug, Clone)]
@@ -34,6 +39,14 @@ pub struct Stall {
     pub since: Instant,
     /// The last failure.
     pub error: TierError,
+}
+
+/// The latest offset of a partition that consumers cannot read.
+#[derive(Debug)]
+struct FailingRead {
+    offset: i64,
+    repeated: Instant,
+    stall: Stall,
 }
 
 /// The counters of a node's tiered storage.
@@ -55,13 +68,16 @@ pub struct Tier {
     /// The node's settings.
     pub config: TieredStorage,
     pub(crate) env: Env,
-    pub(crate) cache: Arc<Cache>,
+    pub(crate) caches: Caches,
     pub(crate) uploads: Semaphore,
     /// Identifies this start of the node in manifests.
     pub(crate) process: i64,
     cluster_id: String,
     bucket: Arc<Bucket>,
     failures: Mutex<BTreeMap<TopicPartition, Stall>>,
+    failing_reads: Mutex<BTreeMap<TopicPartition, FailingRead>>,
+    /// The buffers of finished uploads, because the page faults of a new one cost more than filling it.
+    spare_buffers: Mutex<Vec<(Instant, Vec<u8>)>>,
     stopping: watch::Sender<bool>,
 }
 
@@ -69,12 +85,14 @@ impl Tier {
     /// Sends no request.
     pub fn new(env: Env, config: TieredStorage, cluster_id: &str) -> Arc<Self> {
         Arc::new(Self {
-            cache: Cache::new(config.cache_bytes),
+            caches: Caches::new(config.cache_bytes),
             uploads: Semaphore::new(UPLOADS),
             process: env.rng.next_u64() as i64,
             cluster_id: cluster_id.to_owned(),
             bucket: Arc::new(Bucket::new(&config, cluster_id)),
             failures: Mutex::default(),
+            failing_reads: Mutex::default(),
+            spare_buffers: Mutex::default(),
             stopping: watch::Sender::new(false),
             config,
             env,
@@ -89,6 +107,20 @@ impl Tier {
         self.env.rng.next_u64() as i64
     }
 
+    /// An empty buffer for the holder of a permit of [`Self::uploads`].
+    pub(crate) fn take_buffer(&self) -> Vec<u8> {
+        self.spare_buffers.lock().pop().map(|(_, buffer)| buffer).unwrap_or_default()
+    }
+
+    /// Keeps the memory of an uploaded object, unless the store still refers to it.
+    pub(crate) fn return_buffer(&self, content: Bytes) {
+        if content.is_unique() {
+            let mut buffer = Vec::from(content);
+            buffer.clear();
+            self.spare_buffers.lock().push((Instant::now(), buffer));
+        }
+    }
+
     /// Ends the background work.
     pub fn stop(&self) {
         self.stopping.send_replace(true);
@@ -99,9 +131,12 @@ impl Tier {
         let _ = self.stopping.subscribe().wait_for(|stopping| *stopping).await;
     }
 
-    /// Frees the cached records that nobody reads any more.
+    /// Frees the cached records, buffers and failures that nobody needs any more.
     pub fn release_idle_memory(&self) {
-        self.cache.release_idle();
+        self.caches.footers.release_idle();
+        self.caches.chunks.release_idle();
+        self.spare_buffers.lock().retain(|(returned, _)| returned.elapsed() < KEEP_BUFFER);
+        self.failing_reads.lock().retain(|_, read| read.repeated.elapsed() < FORGET_READ_AFTER);
     }
 
     /// Records how a partition's latest work with the store has ended, and logs a change.
@@ -116,19 +151,41 @@ impl Tier {
         failures.insert(partition.clone(), Stall { partition: partition.clone(), since, error: error.clone() });
     }
 
+    /// Records how a consumer's read has ended. Only a success at the same offset clears a failure, because other objects
+    /// may be intact.
+    pub(crate) fn report_read(&self, partition: &TopicPartition, offset: i64, failure: Option<&TierError>) {
+        let (mut reads, now) = (self.failing_reads.lock(), Instant::now());
+        let before = reads.get(partition).map(|read| (read.offset, read.stall.since));
+        if let Some(error) = failure {
+            let since = before.map_or(now, |(_, since)| since);
+            let stall = Stall { partition: partition.clone(), since, error: error.clone() };
+            reads.insert(partition.clone(), FailingRead { offset, repeated: now, stall });
+        } else if before.is_some_and(|(failed, _)| failed == offset) {
+            reads.remove(partition);
+        }
+    }
+
     pub(crate) fn failure(&self, partition: &TopicPartition) -> Option<TierError> {
         self.failures.lock().get(partition).map(|stall| stall.error.clone())
     }
 
     /// The partitions that the operator should know of.
     pub fn stalls(&self) -> Vec<Stall> {
-        self.failures.lock().values().filter(|stall| stall.since.elapsed() >= REPORT_AFTER).cloned().collect()
+        let mut stalls = self.failures.lock().clone();
+        stalls.retain(|_, stall| stall.since.elapsed() >= REPORT_AFTER);
+        for (partition, read) in self.failing_reads.lock().iter() {
+            if read.repeated >= read.stall.since + REPORT_AFTER {
+                stalls.entry(partition.clone()).or_insert_with(|| read.stall.clone());
+            }
+        }
+        stalls.into_values().collect()
     }
 
     /// The counters at this moment.
     pub fn metrics(&self) -> TierMetrics {
         let (fetch, copy) = self.bucket.transfers();
-        TierMetrics { fetch, copy, cache_bytes: self.cache.used(), stalled_partitions: self.stalls().len() }
+        let cache_bytes = self.caches.footers.used() + self.caches.chunks.used();
+        TierMetrics { fetch, copy, cache_bytes, stalled_partitions: self.stalls().len() }
     }
 
     /// Deletes all objects of a deleted topic. Returns whether there were any.

@@ -36,9 +36,9 @@ pub trait Leader: Send + Sync {
 }
 
 /// Where an upload from `start` ends: with a closed segment below the last stable offset, so that the list of aborted
-/// transactions is final and the producer state is known. Small segments share an object.
-pub(crate) fn upload_end(log: &PartitionLog, start: i64) -> Option<i64> {
-    let stable_end = log.last_stable_offset(log.high_watermark());
+/// transactions is final and the producer state is known. Small segments share an object. It never passes `limit`.
+pub(crate) fn upload_end(log: &PartitionLog, start: i64, limit: i64) -> Option<i64> {
+    let stable_end = log.last_stable_offset(log.high_watermark()).min(limit);
     let (mut end, mut total) = (None, 0);
     for (segment_end, bytes) in TieredLog(log).closed_segments_after(start) {
         total += bytes;
@@ -59,7 +59,13 @@ pub(crate) async fn upload_object(
 ) -> Result<ObjectEntry, TierError> {
     let (tier, log) = (&remote.tier, &remote.log);
     let _memory = tier.uploads.acquire().await;
-    let mut builder = ObjectBuilder::new(offsets.start, CHUNK_BYTES as u64);
+    let mut buffer = tier.take_buffer();
+    let segments = TieredLog(log).closed_segments_after(offsets.start);
+    let bytes: u64 = segments.iter().take_while(|(end, _)| *end <= offsets.end).map(|(_, bytes)| bytes).sum();
+    // Growing would copy the object. A sixteenth more is for the footer, and for a last batch above the limit.
+    let bytes = (bytes as usize).min(OBJECT_BYTES + CHUNK_BYTES);
+    buffer.reserve_exact(bytes + bytes / 16);
+    let mut builder = ObjectBuilder::new(offsets.start, CHUNK_BYTES as u64).with_buffer(buffer);
     while builder.end_offset() < offsets.end && builder.size() < OBJECT_BYTES {
         let (next, end) = (builder.end_offset(), offsets.end);
         let (batches, epoch) = (leader.read(next, CHUNK_BYTES).await?, log.epoch_of(end - 1).unwrap_or(0));
@@ -80,7 +86,8 @@ pub(crate) async fn upload_object(
         return Err(TierError::NotLeader);
     }
     let archive = remote.archive();
-    archive.bucket.create(&entry.key(&archive.keys), content).await?;
+    archive.bucket.create(&entry.key(&archive.keys), content.clone()).await?;
+    tier.return_buffer(content);
     Ok(entry)
 }
 

@@ -20,6 +20,9 @@ use std::{
 /// Maximum number of partitions that are listed individually.
 const LISTED: usize = 50;
 
+const STORE_WARNING: &str = "\nWARNING: the recovered node takes over the objects of tiered topics, and may delete them. If the cluster still \
+    runs, as in a rehearsal, recover with a copy of its prefix.\n";
+
 pub(super) fn run(settings: &Settings, log_dir: PathBuf, is_confirmed: bool, format: Format) -> Result<(), CliError> {
     let env = Env::real();
     let tls = own_tls(&env, settings).map_err(|error| CliError::config(error.to_string()))?;
@@ -27,13 +30,14 @@ pub(super) fn run(settings: &Settings, log_dir: PathBuf, is_confirmed: bool, for
     let failed = |error: RecoveryError| CliError::runtime(error.to_string());
     block_on(async {
         let mut recovery = Recovery::prepare(env, log_dir, tls).await.map_err(failed)?;
+        let warning = if storage.is_some() { STORE_WARNING } else { "" };
         if let Err(error) = recovery.read_manifests(storage).await {
             recovery.cancel().await;
             return Err(failed(error));
         }
         let report = recovery.report();
         let names = report.at_risk.iter().map(|at| format!("{}-{}", at.topic, at.partition)).collect();
-        let output = Output { data: serde_json::json!(report), names, text: render(&report) };
+        let output = Output { data: serde_json::json!(report), names, text: render(&report) + warning };
         if let Err(error) = output.print(format).and_then(|()| if is_confirmed { Ok(()) } else { confirm() }) {
             recovery.cancel().await;
             return Err(error);

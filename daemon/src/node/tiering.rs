@@ -40,6 +40,7 @@ pub(crate) fn tiered_storage(settings: &Settings) -> Result<Option<TieredStorage
         fetch_rate: rate(broker::REMOTE_FETCH_RATE),
         list_offsets_timeout: settings.get(broker::REMOTE_LIST_OFFSETS_TIMEOUT_MS).min(MAX_TIME),
         followers_skip_uploaded: settings.get(broker::FOLLOWERS_SKIP_UPLOADED),
+        min_leader_epoch: settings.get(broker::REMOTE_MIN_LEADER_EPOCH) as i32,
         ..defaults
     }))
 }

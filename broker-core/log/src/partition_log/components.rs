@@ -98,8 +98,9 @@ impl Components {
             known.high_watermark.clamp(start, end),
             known.recovery_point.min(end),
         ));
-        let tiering = Arc::new(Tiering::new(&context, &offsets, loaded.tier));
         let epochs = Arc::new(EpochCache::new(&context, loaded.epochs));
+        let had_earlier_records = epochs.entries().first().is_some_and(|first| first.start_offset < start);
+        let tiering = Arc::new(Tiering::new(&context, &offsets, loaded.tier, had_earlier_records));
         epochs.truncate_from_start(offsets.log_start());
         let transactions = Arc::new(Transactions::of(&loaded.producers));
         let tail = Arc::new(PartitionTail::default());

@@ -35,6 +35,7 @@ broker_keys! {
     REMOTE_FETCH_RATE: i64 = "remote.log.manager.fetch.max.bytes.per.second";
     REMOTE_TASK_INTERVAL_MS: Duration = "remote.log.manager.task.interval.ms";
     REMOTE_STORAGE_ENABLE: bool = "remote.log.storage.system.enable";
+    REMOTE_MIN_LEADER_EPOCH: i64 = "remote.min.leader.epoch";
     REMOTE_CACHE_BYTES: i64 = "rsm.config.fetch.chunk.cache.size";
     REMOTE_KEY_PREFIX: Option<Text> = "rsm.config.key.prefix";
     S3_BUCKET: Option<Text> = "rsm.config.storage.s3.bucket.name";
