@@ -75,6 +75,8 @@ pub enum StreamEvent {
     KeyUpdated,
     /// Rows may have changed without events.
     Unlogged(Unlogged),
+    /// It has no key, and rows may have been sent twice, as after an interrupted snapshot. No consumer can recognize them.
+    RepeatedRead,
 }
 
 /// A way in which a database changes rows without logging them.

@@ -29,6 +29,10 @@ pub(crate) const GONE: &str = "gone";
 const OMITTED: &str = "omitted";
 const DEFERRABLE: &str = "deferrable";
 
+const REPEATED_READ: &str = "it has no key, and some of its rows may have been sent twice, as after an interrupted snapshot. If \
+                             a copy has duplicates, stop the writes to the table, empty the copy, and take a blocking snapshot \
+                             of the table";
+
 /// How a scan relates to the events that were sent before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Continuity {
@@ -168,6 +172,10 @@ impl Histories {
 
     /// Records an event of the stream. Returns whether the catalog should be scanned soon.
     pub fn streamed(&mut self, name: &str, event: StreamEvent, now_ms: i64) -> bool {
+        if event == StreamEvent::RepeatedRead {
+            // A source that does not stream never scans.
+            self.tables.entry(name.to_owned()).or_default();
+        }
         let Some(history) = self.tables.get_mut(name).filter(|history| !history.is_gone) else {
             return matches!(event, StreamEvent::Columns(_));
         };
@@ -196,6 +204,10 @@ impl Histories {
             StreamEvent::KeyUpdated => return false,
             StreamEvent::Unlogged(cause) => {
                 history.add(cause.change(), now_ms);
+                false
+            }
+            StreamEvent::RepeatedRead => {
+                history.add(Change::new(Notice, "repeated", REPEATED_READ), now_ms);
                 false
             }
         };

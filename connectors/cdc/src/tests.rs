@@ -193,6 +193,16 @@ fn a_gap_voids_the_evidence_for_deletes_and_a_snapshot_lowers_the_certainty() {
 }
 
 #[test]
+fn a_repeated_read_is_a_notice_with_or_without_a_scan() {
+    for mut source in [Source::with(table()), Source::default()] {
+        source.step(|histories| assert!(!histories.streamed("t", StreamEvent::RepeatedRead, 100)));
+        assert_eq!(source.changes("t"), ["notice repeated"]);
+        source.observe(&scan(&[("t", table())]));
+        assert_eq!(source.changes("t"), ["notice repeated"]);
+    }
+}
+
+#[test]
 fn notices_last_as_long_as_their_condition() {
     let mut source = Source::with(Table { is_key_deferrable: true, omissions: vec!["x".to_owned()], ..table() });
     source.step(|histories| assert!(!histories.streamed("t", StreamEvent::KeyUpdated, 100)));
