@@ -84,6 +84,8 @@ pub enum StreamEvent {
 pub enum Unlogged {
     /// The action of a foreign key.
     Cascade,
+    /// A statement on another table that is logged without its rows, which hides those of its triggers too.
+    Indirect,
     /// A statement that adds or removes rows in bulk, such as the exchange of a partition.
     MovedRows,
     /// A change that the log does not have in a readable form.
@@ -96,6 +98,11 @@ impl Unlogged {
             Self::Cascade => {
                 let text = "a foreign key may have deleted or updated rows";
                 Change { is_sparse: true, ..Change::new(Certainty::Possible, "cascade", text) }
+            }
+            Self::Indirect => {
+                let text =
+                    "a statement that was logged without its rows may have changed it through a trigger or a view";
+                Change::new(Certainty::Possible, "indirect", text)
             }
             Self::MovedRows => Change::new(Certainty::Likely, "moved", "an ALTER TABLE has added or removed rows"),
             Self::Skipped => {

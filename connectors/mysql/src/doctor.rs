@@ -59,6 +59,9 @@ fn findings(raw: &Config, class: Flavor) -> Findings {
     let mut found = Findings::default();
     // Errors of the configuration itself are reported by its own rules.
     let Ok(config) = SourceConfig::parse(raw) else { return found };
+    if config.snapshot.max_threads > 1 {
+        found.warn("snapshot.max.threads", "it has no effect: a snapshot reads its tables in one session".to_owned());
+    }
     match run_check(Box::pin(examine(&config, raw, class, &mut found))) {
         Ok(Some(Ok(()))) => {}
         Ok(Some(Err(error))) => {

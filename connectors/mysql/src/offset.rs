@@ -13,7 +13,7 @@ use levada_connector_capture::{
     transaction::TransactionCount,
 };
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The prefix of the members that count a transaction's events for each table.
 const COLLECTION_ORDER: &str = "transaction_data_collection_order_";
@@ -38,6 +38,8 @@ pub(crate) struct WholeReads {
     pub omits_rows: bool,
     /// Whether the definition of the first table has been emitted.
     pub is_announced: bool,
+    /// Whether rows of the first table may have been emitted, although it has no key to continue from.
+    pub has_keyless_rows: bool,
     /// The key of the last emitted row of the first table.
     pub last: Option<Vec<String>>,
     /// The columns of that key.
@@ -55,7 +57,7 @@ impl WholeReads {
     /// Removes the first table.
     pub(crate) fn finish_table(&mut self) {
         self.tables.pop_front();
-        (self.is_announced, self.last, self.key) = (false, None, Vec::new());
+        (self.is_announced, self.has_keyless_rows, self.last, self.key) = (false, false, None, Vec::new());
         self.done += 1;
     }
 
@@ -63,7 +65,7 @@ impl WholeReads {
         let tables: Vec<_> = self.tables.iter().map(TableRequest::to_json).collect();
         json!({
             "tables": tables, "rest_from": self.rest_from, "omits_rows": self.omits_rows, "announced": self.is_announced,
-            "last": self.last, "key": self.key, "done": self.done,
+            "keyless_rows": self.has_keyless_rows, "last": self.last, "key": self.key, "done": self.done,
         })
     }
 
@@ -73,6 +75,7 @@ impl WholeReads {
             rest_from: value.get("rest_from").and_then(Value::as_str).map(str::to_owned),
             omits_rows: value.get("omits_rows")?.as_bool()?,
             is_announced: value.get("announced")?.as_bool()?,
+            has_keyless_rows: value.get("keyless_rows").is_some_and(|has_rows| *has_rows == true),
             last: value.get("last").and_then(texts),
             key: texts(value.get("key")?)?,
             done: value.get("done")?.as_u64()?,
@@ -86,6 +89,8 @@ pub(crate) struct Offset {
     /// All transactions before it have been emitted.
     pub position: Position,
     pub emitted: Emitted,
+    /// The tables without a key that have events among those.
+    pub keyless: BTreeSet<String>,
     /// The time and the originating server of the last transaction.
     pub ts_sec: Option<i64>,
     pub server_id: Option<i64>,
@@ -103,6 +108,13 @@ pub(crate) struct Offset {
     /// The end of the binlog after the last snapshot. A table that got its name before it may have been read under that name
     /// as it was before the rename.
     pub read_until: Option<LogPosition>,
+    /// The changes before this position may have been emitted already, as rows of a snapshot or from another server.
+    pub repeats_until: Option<LogPosition>,
+    /// The end of MariaDB's binlog at the last failover. Before it, emitted transactions of one GTID domain can follow new
+    /// transactions of another.
+    pub interleaved_until: Option<LogPosition>,
+    /// Whether a change of a table that is not captured was logged as a statement, and is not reported yet.
+    pub has_statement: bool,
     /// The lists that selected the tables, with `snapshot.new.tables=incremental`.
     pub selection: Option<Value>,
     /// The next offset in each partition of the signal topic.
@@ -146,7 +158,12 @@ impl Offset {
             put("levada_incremental", Some(self.incremental.to_json()));
             put("levada_incremental_key", Some(json!(self.incremental_key)));
         }
-        put("levada_read_until", self.read_until.as_ref().map(|end| json!([end.file.as_str(), end.offset])));
+        let until = |end: &Option<LogPosition>| end.as_ref().map(|end| json!([end.file.as_str(), end.offset]));
+        put("levada_read_until", until(&self.read_until));
+        put("levada_repeats_until", until(&self.repeats_until));
+        put("levada_interleaved_until", until(&self.interleaved_until));
+        put("levada_keyless", (!self.keyless.is_empty()).then(|| json!(self.keyless)));
+        put("levada_statement", self.has_statement.then_some(Value::Bool(true)));
         put("levada_selection", self.selection.clone());
         put("levada_signals", (!self.signals.is_empty()).then(|| json!(Vec::from_iter(&self.signals))));
         put(REPAIRED, self.repaired.clone().map(Value::from));
@@ -184,6 +201,7 @@ impl Offset {
         Ok(Self {
             position,
             emitted: Emitted { events: number("event")?.unwrap_or(0), rows: number("row")?.unwrap_or(0) },
+            keyless: stored.get("levada_keyless").and_then(texts).into_iter().flatten().collect(),
             ts_sec: number("ts_sec")?.map(|seconds| seconds as i64),
             server_id: number("server_id")?.map(|id| id as i64),
             transaction: text("transaction_id").map(|id| transaction(id, stored)),
@@ -193,6 +211,9 @@ impl Offset {
             incremental,
             incremental_key: stored.get("levada_incremental_key").and_then(texts).unwrap_or_default(),
             read_until: stored.get("levada_read_until").and_then(until),
+            repeats_until: stored.get("levada_repeats_until").and_then(until),
+            interleaved_until: stored.get("levada_interleaved_until").and_then(until),
+            has_statement: stored.contains_key("levada_statement"),
             selection: stored.get("levada_selection").cloned(),
             signals: offset::signals(stored),
             repaired: text(REPAIRED).map(str::to_owned),
@@ -277,10 +298,14 @@ mod tests {
         let last = Some(vec!["7".to_owned()]);
         let whole = WholeReads { tables: [table.clone()].into(), last, key: key.clone(), ..WholeReads::all(false) };
         let offset = Offset {
+            keyless: ["d.t".to_owned()].into(),
+            repeats_until: Some(log.clone()),
+            interleaved_until: Some(log.clone()),
+            has_statement: true,
             position: Position { log: log.clone(), gtids: None, server: Some("7".into()), file_created: Some(9) },
             transaction: Some(TransactionCount { xid: "x".into(), total: 2, collections: vec![("d.t".into(), 2)] }),
             initial: Some(whole.clone()),
-            blocking: Some(whole),
+            blocking: Some(WholeReads { has_keyless_rows: true, ..whole }),
             incremental: Incremental { tables: vec![table], paused: true, ..Incremental::default() },
             incremental_key: key,
             read_until: Some(log),

@@ -104,6 +104,7 @@ pub struct SnapshotConfig {
     #[config(key = "snapshot.mode.custom.name", importance = "low", group = "Snapshot")]
     pub custom_name: Option<String>,
     /// Maximum number of sessions that a snapshot reads in parallel. The PostgreSQL source divides a large table among them.
+    /// It has no effect on the MySQL source, which uses one session.
     #[config(key = "snapshot.max.threads", default = "1", min = 1, group = "Snapshot")]
     pub max_threads: i32,
     /// Has no effect: the source decides how a table is divided.

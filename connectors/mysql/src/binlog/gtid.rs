@@ -115,6 +115,12 @@ impl GtidSet {
         }
     }
 
+    /// Whether a transaction of MariaDB comes from the same server as the last one of its domain.
+    pub(crate) fn has_same_server(&self, gtid: &Gtid) -> bool {
+        matches!(gtid, Gtid::MariaDb { domain, server_id, .. }
+            if self.domains.get(domain).is_some_and(|(last, _)| last == server_id))
+    }
+
     pub(crate) fn contains_all(&self, other: &Self) -> bool {
         other.ranges.iter().all(|(source, ranges)| ranges.iter().all(|range| self.covers(source, *range)))
             && other.domains.iter().all(|(domain, (_, sequence))| self.has_reached(*domain, *sequence))

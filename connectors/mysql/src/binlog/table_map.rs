@@ -23,7 +23,7 @@ pub(crate) struct TableMap {
     pub table: Str,
     /// The description of the columns, not yet decoded. Equal bytes mean equal columns.
     pub definition: Bytes,
-    flavor: Flavor,
+    pub flavor: Flavor,
 }
 
 /// The columns of a table, in the order of its rows.

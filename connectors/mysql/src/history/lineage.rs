@@ -4,7 +4,10 @@
 //! column numbers itself, and carries them through the statements.
 
 use super::cascade::Trigger;
-use crate::binlog::{Alteration, TableName};
+use crate::{
+    binlog::{Alteration, TableName},
+    datatype::{Column, ColumnType},
+};
 use levada_connector_api::SourceOffset;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +17,38 @@ const MAX_DROPPED: usize = 1024;
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
+}
+
+/// The types that MariaDB's table maps show as `BINARY(4)` or `BINARY(16)`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum BinaryType {
+    Binary,
+    Uuid,
+    Inet4,
+    Inet6,
+}
+
+impl BinaryType {
+    pub(super) fn of(kind: &ColumnType) -> Option<Self> {
+        match kind {
+            ColumnType::Binary { length: 4 | 16 } => Some(Self::Binary),
+            ColumnType::Uuid => Some(Self::Uuid),
+            ColumnType::Inet4 => Some(Self::Inet4),
+            ColumnType::Inet6 => Some(Self::Inet6),
+            _ => None,
+        }
+    }
+
+    /// Replaces a table map's type by this one, if their lengths agree.
+    pub(super) fn restore(self, kind: &mut ColumnType) {
+        match (self, &*kind) {
+            (Self::Uuid, ColumnType::Binary { length: 16 }) => *kind = ColumnType::Uuid,
+            (Self::Inet4, ColumnType::Binary { length: 4 }) => *kind = ColumnType::Inet4,
+            (Self::Inet6, ColumnType::Binary { length: 16 }) => *kind = ColumnType::Inet6,
+            _ => {}
+        }
+    }
 }
 
 /// A column with the number that it keeps for life.
@@ -26,6 +61,9 @@ pub(super) struct Numbered {
     /// Whether rows that are older than the column may have a value in it.
     #[serde(skip_serializing_if = "is_default")]
     pub is_filled: bool,
+    /// Its type, if it is one of these, and if no statement may have changed it since the catalog showed it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub binary: Option<BinaryType>,
 }
 
 /// What is known of the table with one name. It is a stored format.
@@ -83,6 +121,16 @@ impl Lineage {
         self.rewrites += u64::from(is_surprise);
     }
 
+    /// Remembers the types that only the catalog shows, for the rows that are streamed after it has lost their columns.
+    pub(super) fn note_types(&mut self, columns: &[Column]) {
+        for column in columns.iter().filter(|column| column.declared.is_some()) {
+            let name = column.name.to_lowercase();
+            if let Some(known) = self.columns.iter_mut().find(|known| known.name == name) {
+                known.binary = BinaryType::of(&column.kind);
+            }
+        }
+    }
+
     pub(super) fn alter(&mut self, alterations: &[Alteration]) {
         if !self.is_described() {
             return;
@@ -92,7 +140,10 @@ impl Lineage {
             match alteration {
                 Alteration::Drop(name) => drop(dropped.insert(name.to_lowercase())),
                 Alteration::Rename { from, to } => drop(renamed.insert(from.to_lowercase(), to.to_lowercase())),
-                Alteration::Rewrite => self.rewrites += 1,
+                Alteration::Rewrite => {
+                    self.rewrites += 1;
+                    self.columns.iter_mut().for_each(|column| column.binary = None);
+                }
                 Alteration::Add { .. } => {}
             }
         }
@@ -118,7 +169,7 @@ impl Lineage {
     fn add_column(&mut self, name: &str, is_filled: bool) {
         if self.column(name).is_none() {
             self.highest += 1;
-            self.columns.push(Numbered { number: self.highest, name: name.to_lowercase(), is_filled });
+            self.columns.push(Numbered { number: self.highest, name: name.to_lowercase(), is_filled, binary: None });
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use super::{
     cascade::{self, Reference, Trigger},
-    lineage::{Lineage, Lineages},
+    lineage::{BinaryType, Lineage, Lineages},
 };
 use crate::{
     binlog::{Alteration, TableName},
@@ -148,6 +148,27 @@ impl Tracker {
         }
     }
 
+    /// Notes that rows of a table without a key may have been sent twice. `table` is `database.table`.
+    pub(crate) fn repeated(&mut self, table: &str, now_ms: i64) {
+        let Some(copies) = &mut self.copies else { return self.streamed(table, StreamEvent::RepeatedRead, now_ms) };
+        for (_, lineage) in self.lineages.iter().filter(|(name, _)| name.to_string() == table) {
+            copies.doubt(lineage.id);
+        }
+    }
+
+    /// Gives the columns of a table map the types that they had in the catalog. Returns the indexes of those that may be of
+    /// one of MariaDB's types that it logs as BINARY, and that the catalog has not shown at the stream's position.
+    pub(crate) fn restore_types(&self, name: &TableName, columns: &mut [Column]) -> Vec<usize> {
+        let (lineage, mut unknown) = (self.lineages.get(name), Vec::new());
+        for (index, column) in columns.iter_mut().enumerate().filter(|(_, it)| BinaryType::of(&it.kind).is_some()) {
+            match lineage.and_then(|lineage| lineage.column(&column.name)?.binary) {
+                Some(known) => known.restore(&mut column.kind),
+                None => unknown.push(index),
+            }
+        }
+        unknown
+    }
+
     /// Takes what the stream shows about a table that is not mirrored.
     pub(crate) fn streamed(&mut self, table: &str, event: StreamEvent, now_ms: i64) {
         self.histories.streamed(table, event, now_ms);
@@ -184,7 +205,10 @@ impl Tracker {
         if self.lineages.get(&name).is_none() {
             self.lineages.create(&name, false, now_ms);
         }
-        self.lineages.update(&name, |lineage| lineage.describe(&column_names(table)));
+        self.lineages.update(&name, |lineage| {
+            lineage.describe(&column_names(table));
+            lineage.note_types(&table.columns);
+        });
         see(table, self.lineages.get(&name).unwrap_or(&Lineage::default()), self.copies.is_some())
     }
 

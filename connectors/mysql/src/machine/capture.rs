@@ -138,6 +138,13 @@ impl Capture {
         self.notices.push(Notice::Info(text));
     }
 
+    /// Reports that a table without a key may have duplicates in its copies. `cause` is a clause.
+    pub(super) fn report_repeats(&mut self, table: &str, cause: &str) {
+        let now_ms = self.now_ms();
+        self.history.tracker.repeated(table, now_ms);
+        self.warn(format!("rows of table {table} may be sent twice, because {cause}"));
+    }
+
     /// Handles changes that cannot become events, as `event.processing.failure.handling.mode` says.
     pub(super) fn reject(&mut self, cause: String) -> Result<()> {
         match self.config.events.failure {

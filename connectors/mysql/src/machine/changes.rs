@@ -12,12 +12,14 @@ use crate::{
     binlog::{BinlogError, Body, Image, RowChange, Rows, TableMap, TableName},
     error::{Error, Result},
     event::Moment,
+    flavor::Flavor,
     offset::Emitted,
     position::LogPosition,
     table::Table,
 };
 use levada_connector_api::{Bytes, Value};
 use levada_connector_capture::envelope::SnapshotMark;
+use levada_connector_cdc::Unlogged;
 use std::sync::Arc;
 
 /// A batch grows to this many times its usual size before it ends inside a transaction.
@@ -166,6 +168,9 @@ impl Changes {
         if *taken == 0 {
             capture.emitter.batch.bytes += rows.size();
         }
+        if is_emitted && table.key.is_none() {
+            note_keyless(&table.name, &log, capture);
+        }
         while !capture.is_full(OVERFULL) {
             let change = match rows.next_change(&table.codecs) {
                 Ok(None) => return Ok(true),
@@ -205,6 +210,16 @@ impl Changes {
     }
 }
 
+/// Called before the rows at `log` of a table without a key are emitted. A copy cannot recognize them if they repeat.
+fn note_keyless(table: &str, log: &LogPosition, capture: &mut Capture) {
+    if !capture.offset.keyless.contains(table) {
+        capture.offset.keyless.insert(table.to_owned());
+        if capture.offset.repeats_until.as_ref().is_some_and(|end| log < end) {
+            capture.report_repeats(table, "they were changed while a snapshot began without a lock, or at a failover");
+        }
+    }
+}
+
 /// The plan for the rows of a table map. `None` while the catalog is asked.
 fn plan(map: &TableMap, capture: &mut Capture) -> Result<Option<Arc<Table>>> {
     let key = (map.database.clone(), map.table.clone());
@@ -213,7 +228,7 @@ fn plan(map: &TableMap, capture: &mut Capture) -> Result<Option<Arc<Table>>> {
     }
     let name = TableName { database: map.database.to_string(), table: map.table.to_string() };
     let damaged = |source| Error::Binlog { position: format!("a table map of {name}"), source: Box::new(source) };
-    let columns = map.columns().map_err(damaged)?;
+    let mut columns = map.columns().map_err(damaged)?;
     if !capture.has_definition(&name) {
         return Ok(None);
     }
@@ -224,7 +239,17 @@ fn plan(map: &TableMap, capture: &mut Capture) -> Result<Option<Arc<Table>>> {
              GRANT SELECT on it, or snapshots will omit it"
         ));
     }
+    let unknown = capture.history.tracker.restore_types(&name, &mut columns.columns);
     let mut table = capture.planner.of_table_map(&name, columns, definition.as_ref())?;
+    let is_guessed = |index: &usize| table.columns[*index].declared.is_none() && !table.codecs[*index].is_skipped();
+    if let Some(index) = unknown.into_iter().find(is_guessed).filter(|_| map.flavor == Flavor::MariaDb) {
+        let (column, now_ms) = (&table.columns[index].name, capture.now_ms());
+        capture.warn(format!(
+            "column {column} of table {name} is sent as bytes, although it may have been a UUID or an address: the binlog does \
+             not distinguish these types, and the catalog no longer has the column"
+        ));
+        capture.history.tracker.unlogged(Some(&name), Unlogged::Skipped, now_ms);
+    }
     mirror::adapt(&mut table, capture)?;
     let table = Arc::new(table);
     // Copies, because the originals keep a whole buffer of the stream alive.

@@ -125,7 +125,8 @@ pub(crate) struct CatalogScan {
 pub(crate) struct View {
     /// It sees all transactions before this position. Unless it is exact, it may also see later ones.
     pub position: Position,
-    pub is_exact: bool,
+    /// Unless it is exact, a position after which it sees nothing.
+    pub overlaps_until: Option<LogPosition>,
     pub tables: Vec<Listed>,
 }
 

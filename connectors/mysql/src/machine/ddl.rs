@@ -5,6 +5,7 @@ use crate::{
     binlog::{Query, Statement, TableName},
     error::Result,
     event::{Moment, SchemaChange},
+    table::Scope,
 };
 use levada_connector_api::Str;
 
@@ -106,8 +107,11 @@ fn table_changes(statement: &Statement, fold: impl Fn(&str) -> String) -> Vec<Ta
     }
 }
 
-/// Rejects a change that was logged as a statement, if it may have written a captured table.
+/// Rejects a change that was logged as a statement, if it names a captured table. Any other one can reach such a table through
+/// a trigger, a function, a view or a foreign key. The catalog hides those from a user who may only read, so it is reported.
 fn reject_unlogged(changes: &[TableChange], moment: &Moment, capture: &mut Capture) -> Result<()> {
+    capture.offset.has_statement |=
+        changes.iter().any(|change| matches!(change, TableChange::Unlogged(Some(table)) if is_foreign(table, capture)));
     let affected = changes.iter().find_map(|change| match change {
         TableChange::Unlogged(None) => Some("an unknown table".to_owned()),
         TableChange::Unlogged(Some(table)) if capture.planner.scope.has_table(table) => Some(format!("table {table}")),
@@ -116,6 +120,10 @@ fn reject_unlogged(changes: &[TableChange], moment: &Moment, capture: &mut Captu
     // The statement is not quoted, because it can hold the values of masked columns.
     let cause = "was logged as a statement without its rows, because its session had another binlog_format than ROW";
     affected.map_or(Ok(()), |table| capture.reject(format!("a change of {table} at {} {cause}", moment.log)))
+}
+
+fn is_foreign(table: &TableName, capture: &Capture) -> bool {
+    !Scope::is_builtin(table) && !capture.planner.scope.has_table(table)
 }
 
 fn truncate(name: &TableName, moment: &Moment, capture: &mut Capture) -> Result<()> {

@@ -32,6 +32,8 @@ pub(super) struct History {
     /// Since when a scan is needed, and when it is due.
     pub needed: Option<(Duration, Duration)>,
     pub refresh_at: Duration,
+    /// The earliest time for the next report of a change that was logged as a statement.
+    pub statements_at: Duration,
     pub held: Option<Box<CatalogScan>>,
     /// The position of the last statement that has changed a table.
     pub changed_at: LogPosition,
@@ -56,6 +58,7 @@ impl History {
             is_touched: false,
             needed: config.streams().then_some((Duration::ZERO, Duration::ZERO)),
             refresh_at: Duration::ZERO,
+            statements_at: Duration::ZERO,
             held: None,
             changed_at: LogPosition::default(),
             doubtful: BTreeSet::new(),

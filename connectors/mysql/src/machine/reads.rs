@@ -239,15 +239,16 @@ impl Reads {
 
     fn snapshot_opened(&mut self, is_initial: bool, view: View, capture: &mut Capture, now: Now) -> State {
         self.set_delay(None, capture);
-        let has_rows = capture.offset.initial.as_ref().is_none_or(|queue| !queue.omits_rows);
-        if !view.is_exact && has_rows && capture.config.streams() && capture.config.initial.locking != LockingMode::None
-        {
-            capture.warn(
-                "the snapshot has taken no lock, so changes at its start can be both in its rows and in the stream, which \
-                 duplicates rows of tables without a key. To prevent that, GRANT RELOAD or LOCK TABLES, and use \
-                 snapshot.locking.mode=minimal"
-                    .to_owned(),
-            );
+        if capture.offset.initial.as_ref().is_some_and(|queue| !queue.omits_rows) && capture.config.streams() {
+            capture.offset.repeats_until = capture.offset.repeats_until.take().max(view.overlaps_until.clone());
+            if view.overlaps_until.is_some() && capture.config.initial.locking != LockingMode::None {
+                capture.warn(
+                    "the snapshot has taken no lock, so changes at its start can be both in its rows and in the stream, which \
+                     duplicates rows of tables without a key. To prevent that, GRANT RELOAD or LOCK TABLES, and use \
+                     snapshot.locking.mode=minimal"
+                        .to_owned(),
+                );
+            }
         }
         if std::mem::take(&mut self.places_stream) || !capture.config.streams() {
             capture.offset.position = view.position.clone();

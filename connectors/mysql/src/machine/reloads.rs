@@ -269,7 +269,7 @@ impl Reading {
             return Err(Error::Busy("it was altered, renamed or dropped after its view began".to_owned()));
         };
         let is_keyed = !table.primary_key.is_empty() && table.primary_key.iter().all(|column| table.is_intact(*column));
-        if !is_keyed && self.view.as_ref().is_some_and(|view| !view.is_exact) {
+        if !is_keyed && self.view.as_ref().is_some_and(|view| view.overlaps_until.is_some()) {
             self.needs_exact = true;
             return Err(Error::Busy(
                 "it has no key, so writes must pause for a moment when its read begins; GRANT RELOAD or LOCK TABLES, and use \

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{binlog::TableName, error::Result, history::Observed};
 use levada_connector_api::Problem;
+use levada_connector_cdc::Unlogged;
 use std::{collections::BTreeSet, time::Duration};
 
 /// The pause between a statement and its scan, in which the next statements of a migration can arrive, and the longest wait for
@@ -24,10 +25,13 @@ const CONFIRM: Duration = Duration::from_millis(500);
 const RETRY: Duration = Duration::from_secs(10);
 /// The interval at which all tables are described, for statements that were kept out of the binlog.
 const REFRESH: Duration = Duration::from_secs(600);
+/// The interval between reports of changes that were logged as statements. Each one has all copies compared.
+const STATEMENTS: Duration = Duration::from_secs(600);
 
 /// Does what is due between two transactions. `is_located` says that the offset's position is one in this server's binlog, and
 /// `is_placing` that a snapshot is about to give the stream its position.
 pub(super) fn step(capture: &mut Capture, is_located: bool, is_placing: bool, now: Now) -> Result<()> {
+    report_statements(capture, now);
     let (history, at) = (&mut capture.history, now.elapsed);
     if let Some(has_diverged) = history.gap.take() {
         history.tracker.lose_changes(has_diverged, now.nanos / 1_000_000);
@@ -58,6 +62,19 @@ pub(super) fn step(capture: &mut Capture, is_located: bool, is_placing: bool, no
         capture.commands.push_back(Command::Scan(ScanRequest { known, probes: history.has_observed }));
     }
     Ok(())
+}
+
+/// Reports that a change of another table was logged as a statement, unless the last report is too recent.
+fn report_statements(capture: &mut Capture, now: Now) {
+    if capture.offset.has_statement && now.elapsed >= capture.history.statements_at {
+        (capture.offset.has_statement, capture.history.statements_at) = (false, now.elapsed + STATEMENTS);
+        capture.history.tracker.unlogged(None, Unlogged::Indirect, now.nanos / 1_000_000);
+        let text = "a change of a table that is not captured was logged as a statement. If it has reached captured tables through a \
+                    trigger, a function, a view or a foreign key, those changes are missing; use binlog_format=ROW in all sessions";
+        capture.warn(text.to_owned());
+        capture.notices.push(Notice::Problems("statements", vec![Problem::note(text)]));
+        capture.commands.push_back(Command::Deliver);
+    }
 }
 
 /// Holds a scan until the stream has reached it. A scan that the server has rejected is reported, and never stops the stream.

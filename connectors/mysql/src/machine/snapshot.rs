@@ -2,7 +2,7 @@
 //!
 //! The rows of a table come in the order of its primary key, and each offset has the last key. So a snapshot that is
 //! interrupted continues in a new view. The stream first catches up with that view, and skips the changes of the tables that
-//! have not been begun. A table without a key has no offsets between its rows.
+//! have not been begun. A table without a key has no offsets between its rows, so it is read again from its start, and reported.
 
 use super::{
     capture::{Capture, Notice},
@@ -159,6 +159,9 @@ impl Snapshot {
             self.end_table(capture);
             return Ok(());
         }
+        if std::mem::take(&mut self.queue(capture).has_keyless_rows) {
+            capture.report_repeats(&table.name, "its snapshot was interrupted");
+        }
         let template = capture.emitter.read_template(&table, &self.moment);
         self.current = Some(Current { table, is_ordered, template, has_rows: false, emitted: None });
         capture.commands.push_back(Command::Read(ReadCommand::Select(sql)));
@@ -175,6 +178,9 @@ impl Snapshot {
                 // There will be no other offset until the table's end.
                 needs_offset = is_first_in_table && !current.is_ordered;
                 current.has_rows = true;
+                if needs_offset && table.primary_key.is_empty() {
+                    self.queue(capture).has_keyless_rows = true;
+                }
                 let mark = match (std::mem::take(&mut self.is_first), is_first_in_table) {
                     (true, _) => SnapshotMark::First,
                     (false, true) if self.queue(capture).last.is_none() => SnapshotMark::FirstInTable,

@@ -26,9 +26,12 @@ use crate::{
     position::{LogPosition, Position},
     table::{Definition, Scope},
 };
-use levada_connector_api::{Bytes, Config, SourceOffset, SourcePartition, Str, TaskSignal};
+use levada_connector_api::{Bytes, Config, Problem, SourceOffset, SourcePartition, Str, TaskSignal};
 use levada_connector_capture::envelope::SnapshotMark;
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// The pause of a machine that has nothing to do.
 const IDLE: Duration = Duration::from_millis(100);
@@ -63,6 +66,8 @@ pub(crate) struct Machine {
     purged: Option<LogPosition>,
     /// Whether the offset counts events in Debezium's way, which this source does not store.
     is_foreign_count: bool,
+    /// The tables without a key whose events a failover repeats, until they are reported.
+    resent: BTreeSet<String>,
     /// The position of the last delivered offset.
     delivered: Option<LogPosition>,
     lag: Duration,
@@ -98,6 +103,7 @@ impl Machine {
             first_start: None,
             purged: None,
             is_foreign_count: false,
+            resent: BTreeSet::new(),
             delivered: None,
             lag: Duration::ZERO,
             is_done: false,
@@ -121,7 +127,7 @@ impl Machine {
             let position = &machine.capture.offset.position;
             machine.purged = facts.has_purged(position).then(|| position.log.clone());
             match facts.resume(position, config)? {
-                Resume::At(start) => machine.resume(start),
+                Resume::At(start) => machine.resume(start, facts.files.last()),
                 Resume::Gap(reason) => machine.gap(&reason)?,
             }
         }
@@ -129,7 +135,8 @@ impl Machine {
         Ok(machine)
     }
 
-    fn resume(&mut self, start: DumpStart) {
+    /// `end` is the end of the server's binlog.
+    fn resume(&mut self, start: DumpStart, end: Option<&LogPosition>) {
         let offset = &mut self.capture.offset;
         let is_foreign = offset.position.server.is_none();
         let is_elsewhere = !is_foreign && offset.position.server.as_ref() != Some(&self.server);
@@ -140,7 +147,13 @@ impl Machine {
         }
         if is_elsewhere {
             offset.read_until = None;
+            offset.repeats_until = offset.repeats_until.as_ref().and(end).cloned();
         }
+        if self.flavor == Flavor::MariaDb && matches!(start, DumpStart::Gtids(_)) {
+            offset.interleaved_until = end.cloned();
+        }
+        self.transactions.interleaved_until.clone_from(&offset.interleaved_until);
+        self.resent = if is_resent { std::mem::take(&mut offset.keyless) } else { BTreeSet::new() };
         let (config, is_in_transaction) = (&self.capture.config, offset.is_in_transaction());
         let count = offset.transaction.take();
         self.capture.emitter.transaction = count.filter(|_| is_in_transaction && config.events.transaction_metadata);
@@ -148,8 +161,9 @@ impl Machine {
             is_foreign && is_in_transaction && self.flavor == Flavor::MariaDb && config.binlog.include_query;
         self.transactions.counts_annotations = self.is_foreign_count;
         if is_resent {
-            self.capture
-                .warn("the first events of one transaction are sent again, because the server is another one".into());
+            let text = "the first events of one transaction are sent again, because the server is another one";
+            self.capture.warn(text.to_owned());
+            self.capture.notices.push(Notice::Problems("failover", vec![Problem::note(text)]));
         }
         let is_located = !is_foreign && matches!(start, DumpStart::Position { .. });
         self.first_start = (!is_located).then_some(start);
@@ -171,6 +185,7 @@ impl Machine {
         self.reads = Reads::default();
         self.reads.places_stream = true;
         self.transactions.restart(Position::default(), true);
+        self.transactions.interleaved_until = None;
         (self.first_start, self.is_foreign_count) = (None, false);
     }
 
@@ -196,6 +211,9 @@ impl Machine {
     /// Advances until the shell has something to do.
     pub(crate) fn next_command(&mut self, now: Now) -> Result<Command> {
         self.capture.emitter.now = now.nanos;
+        while let Some(table) = self.resent.pop_first() {
+            self.capture.report_repeats(&table, "a failover has interrupted their transaction");
+        }
         loop {
             if let Some(command) = self.capture.commands.pop_front() {
                 if matches!(command, Command::Connect(_) | Command::Disconnect | Command::FindPrepared(..)) {
@@ -275,6 +293,7 @@ impl Machine {
         let capture = &mut self.capture;
         match step {
             Step::Advance(position) => (capture.offset.position, self.first_start) = (position, None),
+            Step::Repeats(end) => capture.offset.repeats_until = capture.offset.repeats_until.take().max(Some(end)),
             Step::Begin(header) => self.changes.begin(header, capture),
             Step::Item(item) => {
                 if let Some(rest) = self.changes.apply(item, capture, &mut self.reads, &mut self.signals)? {
@@ -287,7 +306,10 @@ impl Machine {
                     self.reads.streamed = Some(position.log.clone());
                 }
                 let offset = &mut capture.offset;
-                offset.read_until.take_if(|end| *end <= position.log);
+                for end in [&mut offset.read_until, &mut offset.repeats_until, &mut offset.interleaved_until] {
+                    end.take_if(|end| *end <= position.log);
+                }
+                offset.keyless.clear();
                 (offset.position, offset.emitted) = (position, Emitted::default());
                 (offset.ts_sec, offset.server_id) = (Some(micros.div_euclid(1_000_000)), Some(server_id.into()));
                 (self.first_start, self.is_foreign_count) = (None, false);

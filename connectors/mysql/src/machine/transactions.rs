@@ -57,6 +57,8 @@ pub(super) struct Header {
 pub(super) enum Step {
     /// The position has moved between two transactions.
     Advance(Position),
+    /// The transactions up to this position may have been emitted from another server.
+    Repeats(LogPosition),
     Begin(Header),
     Item(Item),
     /// A transaction ends. It has no `Begin` if none of its events are needed.
@@ -133,6 +135,8 @@ pub(super) struct Transactions {
     pub steps: VecDeque<Step>,
     /// Whether the first transaction counts MariaDB's annotations as events, as Debezium does with `include.query`.
     pub counts_annotations: bool,
+    /// See [`Offset::interleaved_until`](crate::offset::Offset::interleaved_until).
+    pub interleaved_until: Option<LogPosition>,
     flavor: Flavor,
     server: Str,
     /// The position before the open transaction.
@@ -157,6 +161,7 @@ impl Transactions {
         Self {
             steps: VecDeque::new(),
             counts_annotations: false,
+            interleaved_until: None,
             flavor,
             server,
             position: Position::default(),
@@ -337,10 +342,8 @@ impl Transactions {
             ..Moment::at(start, micros, SnapshotMark::Streaming)
         };
         let header = Header { moment, has_commit_time: commit_time.is_some() };
-        // Servers can log the transactions of different sources in different orders. MariaDB's sequence numbers may go back.
-        let is_known = self.flavor == Flavor::MySql
-            && self.detour.is_none()
-            && self.position.gtids.as_ref().zip(gtid.as_ref()).is_some_and(|(gtids, gtid)| gtids.contains(gtid));
+        let is_known =
+            self.detour.is_none() && gtid.as_ref().is_some_and(|gtid| self.is_known(gtid, &header.moment.log));
         let (mode, undone) = match self.outcome.take() {
             Some((expected, _)) if expected != header.moment.log => {
                 return Err(Error::Transient(format!("the server has not sent the transaction at {expected} again")));
@@ -356,6 +359,22 @@ impl Transactions {
             self.sources.as_ref().zip(gtid.as_ref()).is_none_or(|(it, gtid)| it.chooses(&gtid.source_text()));
         let (tables, savepoints) = (Vec::new(), HashMap::new());
         Ok(Transaction { header, gtid, mode, is_explicit, has_rows, events: 0, bytes: 0, tables, savepoints, undone })
+    }
+
+    /// Whether the transaction at `log` was emitted from another server, which may have logged the transactions of different
+    /// sources in another order.
+    ///
+    /// MariaDB's sequence numbers can also go back, if two servers write to one domain or a binlog is replayed. So they count
+    /// only shortly after a failover, and only among the transactions of one server.
+    fn is_known(&mut self, gtid: &Gtid, log: &LogPosition) -> bool {
+        let Some(gtids) = self.position.gtids.as_ref().filter(|gtids| gtids.contains(gtid)) else { return false };
+        if self.flavor == Flavor::MySql {
+            return true;
+        }
+        let Some(end) = self.interleaved_until.as_ref().filter(|end| log < *end) else { return false };
+        let is_known = gtids.has_same_server(gtid);
+        self.steps.extend((!is_known).then(|| Step::Repeats(end.clone())));
+        is_known
     }
 
     /// Follows a statement that controls the transaction. Returns whether the statement is needed afterwards.
@@ -471,6 +490,8 @@ pub(super) fn is_begin(query: &Query) -> bool {
 fn pass(position: &mut Position, transaction: &Transaction, end: LogPosition, flavor: Flavor) {
     position.log = end;
     match (&mut position.gtids, &transaction.gtid) {
+        // That would move a domain of MariaDB back.
+        (Some(gtids), Some(gtid)) if matches!(transaction.mode, Mode::Known) && gtids.contains(gtid) => {}
         (Some(gtids), Some(gtid)) => gtids.add(gtid),
         // MariaDB logs only incidents without a GTID.
         (gtids, None) if flavor == Flavor::MySql => *gtids = None,

@@ -134,16 +134,16 @@ impl Viewer {
         if needs_exact && self.locking == LockingMode::Extended {
             self.lock = lock(server, scope, wait).await?;
         }
-        let (mut position, is_exact) = if server.flavor == Flavor::MariaDb {
+        let (mut position, overlaps_until) = if server.flavor == Flavor::MariaDb {
             let log = begin_on_mariadb(&mut session, streamed, wait).await?;
             let sql = format!("SELECT BINLOG_GTID_POS({}, {})", quote_text(&log.file), log.offset);
             // That function reads the whole file, and only the stream's first position needs it.
             let is_needed = purpose != Purpose::Chunk && self.streams;
             let gtids = if is_needed { query_gtids(control, &sql).await? } else { None };
-            (Position { log, gtids, ..Position::default() }, true)
+            (Position { log, gtids, ..Position::default() }, None)
         } else if needs_exact && self.locking == LockingMode::Minimal {
             match self.begin_on_mysql(&mut session, control, Duration::ZERO).await {
-                Ok((_, false)) | Err(Error::Busy(_)) => {
+                Ok((_, Some(_))) | Err(Error::Busy(_)) => {
                     self.lock = lock(server, scope, wait).await?;
                     self.begin_on_mysql(&mut session, control, wait).await?
                 }
@@ -159,24 +159,24 @@ impl Viewer {
         let tables = if purpose == Purpose::Chunk { Vec::new() } else { list_tables(control, scope).await? };
         session.execute("SAVEPOINT tables_unlocked").await.during(OPENING)?;
         self.session = Some(session);
-        Ok(View { position, is_exact, tables })
+        Ok(View { position, overlaps_until, tables })
     }
 
-    /// Returns a position before which the view sees everything, and whether it sees nothing after it.
+    /// Returns a position before which the view sees everything, and [`View::overlaps_until`].
     async fn begin_on_mysql(
         &mut self,
         session: &mut Session,
         control: &mut Session,
         wait: Duration,
-    ) -> Result<(Position, bool)> {
+    ) -> Result<(Position, Option<LogPosition>)> {
         let log = self.log_end(control).await?;
         if self.lock.is_none() && self.streams {
             await_commits(control, wait).await?;
         }
         let gtids = executed_gtids(control).await?;
         session.execute(BEGIN).await.during(OPENING)?;
-        let is_exact = self.lock.is_some() || self.log_end(control).await? == log;
-        Ok((Position { log, gtids, ..Position::default() }, is_exact))
+        let end = if self.lock.is_some() { None } else { Some(self.log_end(control).await?).filter(|end| *end != log) };
+        Ok((Position { log, gtids, ..Position::default() }, end))
     }
 
     async fn unlock(&mut self) {

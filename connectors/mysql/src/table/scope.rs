@@ -60,6 +60,11 @@ impl Scope {
         !is_system(database, "") && self.databases.chooses(database)
     }
 
+    /// Whether a table belongs to the server itself, so that it has no triggers and is no view of a captured table.
+    pub(crate) fn is_builtin(name: &TableName) -> bool {
+        is_system(&name.database, &name.table)
+    }
+
     pub(crate) fn has_table(&self, name: &TableName) -> bool {
         self.filters.table(&name.database, &name.table)
     }

@@ -14,6 +14,7 @@ on_both_servers!(
     rows_keep_the_columns_that_they_were_written_with,
     columns_are_filtered_and_masked,
     transactions_and_heartbeats_have_records,
+    a_key_without_an_effect_is_named,
     a_preview_reads_rows,
 );
 
@@ -132,6 +133,12 @@ fn transactions_and_heartbeats_have_records(server: &Server) {
             .iter()
             .all(|wanted| run.records.iter().any(|record| short(record) == *wanted))
     });
+}
+
+fn a_key_without_an_effect_is_named(server: &Server) {
+    server.reset("DO 0");
+    let advice = MySqlSource::mysql().info().config_def.advice(&config(server, &[("snapshot.max.threads", "4")]));
+    assert!(advice.iter().any(|warning| warning.key == "snapshot.max.threads"));
 }
 
 fn a_preview_reads_rows(server: &Server) {

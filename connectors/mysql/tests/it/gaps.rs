@@ -7,6 +7,7 @@ use crate::{
 
 on_both_servers!(
     changes_without_full_rows_are_rejected,
+    a_statement_that_may_have_run_a_trigger_is_reported,
     an_incident_is_rejected,
     wrong_settings_are_named,
     a_second_reader_with_the_same_id_is_named,
@@ -38,6 +39,23 @@ fn changes_without_full_rows_are_rejected(server: &Server) {
         assert_eq!(run.sync(server), ["c t 2|2"]);
         assert!(run.has_warned(cause));
     }
+}
+
+fn a_statement_that_may_have_run_a_trigger_is_reported(server: &Server) {
+    server.reset(&format!("{TABLES}; CREATE TRIGGER count AFTER INSERT ON other FOR EACH ROW UPDATE t SET n = n + 1"));
+    let mut run = Run::streaming(server, &[ONLY_T]);
+    server.run("SET binlog_format = STATEMENT; DELETE FROM mysql.time_zone_name");
+    server.run("INSERT INTO other VALUES (1, 1)");
+    assert_eq!(run.sync(server), ["u t 1|2"]);
+    assert!(!run.has_reported("t", "indirect"));
+    server.run("SET binlog_format = STATEMENT; INSERT INTO other VALUES (2, 2)");
+    assert_eq!(run.sync(server), [""; 0]);
+    assert!(run.has_reported("t", "indirect") && run.has_problem("through a trigger"));
+    // The next report has to wait, and is not lost in a restart.
+    server.run("SET binlog_format = STATEMENT; INSERT INTO other VALUES (3, 3)");
+    run.sync(server);
+    run.restart(&[]);
+    run.until("the second report", |run| run.has_problem("through a trigger"));
 }
 
 fn an_incident_is_rejected(server: &Server) {
@@ -130,6 +148,67 @@ fn a_server_that_keeps_changes_out_of_its_binlog_is_rejected() {
     wait_for("replication runs", || replica.sql("SHOW STATUS LIKE 'Slaves_running'") == ["Slaves_running|1"]);
     let error = Run::start(&replica, &[]).error();
     assert!(error.contains("log_slave_updates") && error.contains("keeps database d out"), "{error}");
+}
+
+#[test]
+fn mariadbs_binary_types_outlast_their_columns() {
+    let server = Server::mariadb(&[]);
+    server.reset("CREATE TABLE t (id INT PRIMARY KEY, u UUID, a INET4, b INET6, c BINARY(4)); CREATE TABLE late (id INT PRIMARY KEY)");
+    let mut run = Run::streaming(&server, &[]);
+    run.task.task.stop();
+    let uuid = "123e4567-e89b-12d3-a456-426614174000";
+    server.run(&format!(
+        "INSERT INTO t VALUES (1, '{uuid}', '10.0.0.1', '::1', 'abcd'); ALTER TABLE t RENAME COLUMN u TO v, DROP a, DROP c;
+         INSERT INTO t VALUES (2, '{uuid}', '::2'); ALTER TABLE t DROP b, ADD b UUID; DROP TABLE t;
+         ALTER TABLE late ADD a INET4; INSERT INTO late VALUES (1, '10.0.0.1'); ALTER TABLE late DROP a"
+    ));
+    run.restart(&[]);
+    let (first, second) = (format!("c t 1|{uuid}|10.0.0.1|::1|[97,98,99,100]"), format!("c t 2|{uuid}|::2"));
+    assert_eq!(run.sync(&server), [&first, &second, "c late 1|[10,0,0,1]"]);
+    assert!(run.has_reported("late", "skipped") && run.has_warned("column a of table d.late"));
+    assert!(!run.has_warned("of table d.t is sent as bytes"));
+}
+
+#[test]
+fn a_failover_repeats_only_an_interrupted_transaction() {
+    const MANY: &str = "INSERT INTO keyless SELECT n FROM numbers WHERE n <= 500";
+    let (primary, replica) = (Server::mariadb(&[]), Server::mariadb(&[]));
+    let catch_up = |database: &str| {
+        primary.sql(&format!("CREATE DATABASE {database}"));
+        wait_for("the replica catches up", || replica.sql(&format!("SHOW DATABASES LIKE '{database}'")).len() == 1);
+    };
+    let count = |events: &[String], event: &str| events.iter().filter(|it| *it == event).count();
+    primary.reset(&format!("{TABLES}; CREATE TABLE keyless (n INT); CREATE TABLE quiet (n INT)"));
+    replica.sql(&FOLLOW_MARIADB.replace("PORT_NUMBER", &primary.port.to_string()));
+    let mut run = Run::streaming(&primary, &[("max.batch.size", "10")]);
+    catch_up("first");
+
+    // The replica logs its own transaction before those of domain 1, which were emitted from the primary.
+    replica.run(&format!("STOP REPLICA; SET gtid_domain_id = 2; {MANY}"));
+    primary.run("SET gtid_domain_id = 1; INSERT INTO quiet VALUES (1); INSERT INTO quiet VALUES (2)");
+    assert_eq!(run.sync(&primary), ["c quiet 1", "c quiet 2"]);
+    primary.run(&MANY.replace("SELECT n", "SELECT -n"));
+    run.until("a part of the transaction", |run| run.offset()["event"].is_number());
+    replica.sql("START REPLICA");
+    catch_up("second");
+    replica.sql("STOP REPLICA");
+
+    let before = run.records.len();
+    run.restart(&[("database.port", &replica.port.to_string())]);
+    run.until("the replica's own rows", |run| run.records.len() > before);
+    assert!(run.has_problem("are sent again"));
+    // This task resumes by file and position, so the server skips nothing.
+    run.restart(&[]);
+    let events = run.sync(&replica);
+    assert_eq!(["c quiet 1", "c quiet 2", "c keyless 1"].map(|it| count(&events, it)), [0, 0, 1]);
+    assert!(events.len() > 1000 && run.has_reported("keyless", "repeated") && !run.has_reported("quiet", "repeated"));
+
+    // Later, a sequence number that goes back is a new transaction.
+    replica.run(&format!(
+        "SET gtid_domain_id = 1, server_id = {}, gtid_seq_no = 1; INSERT INTO quiet VALUES (3)",
+        primary.port
+    ));
+    assert_eq!(run.sync(&replica), ["c quiet 3"]);
 }
 
 /// `follow` makes a replica of the server at `PORT_NUMBER`.

@@ -182,6 +182,17 @@ impl Run {
         self.task.context.warnings().iter().any(|warning| warning.contains(part))
     }
 
+    /// Whether the stored history of a table has a change with this subject. The worker shows those in the health.
+    pub(crate) fn has_reported(&self, table: &str, subject: &str) -> bool {
+        let partition = json!({"server": "p", "levada_table": format!("d.{table}")});
+        let history = self.offsets.get(partition.as_object().unwrap()).map_or(Json::Null, Json::Object);
+        history["levada_changes"].as_array().into_iter().flatten().any(|change| change["subject"] == subject)
+    }
+
+    pub(crate) fn has_problem(&self, part: &str) -> bool {
+        self.task.context.problems().iter().any(|problem| problem.text.contains(part))
+    }
+
     /// Checks that a consumer of all records has the rows of a table. Rows without a key are counted.
     pub(crate) fn assert_equal(&self, server: &Server, table: &str) {
         let (topic, mut keyed, mut rows) = (format!("p.d.{table}"), BTreeMap::new(), Vec::new());

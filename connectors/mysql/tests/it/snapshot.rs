@@ -8,6 +8,7 @@ use std::collections::HashSet;
 
 on_both_servers!(
     an_interrupted_snapshot_resumes_while_rows_change,
+    an_interrupted_table_without_a_key_is_reported,
     a_snapshot_needs_no_global_lock,
     tables_can_change_during_a_snapshot,
     modes_and_overrides_select_the_rows,
@@ -54,6 +55,15 @@ fn an_interrupted_snapshot_resumes_while_rows_change(server: &Server) {
     );
 }
 
+fn an_interrupted_table_without_a_key_is_reported(server: &Server) {
+    server.reset(&format!("{TABLES}; CREATE TABLE e LIKE c; INSERT INTO e VALUES (1)"));
+    let mut run = Run::start(server, &[("max.batch.size", "40")]);
+    run.until("the start of table c", |run| run.offset()["levada_snapshot"]["keyless_rows"] == true);
+    run.restart(&[]);
+    run.sync(server);
+    assert_eq!(["a", "b", "c", "e"].map(|table| run.has_reported(table, "repeated")), [false, false, true, false]);
+}
+
 fn a_snapshot_needs_no_global_lock(server: &Server) {
     for (user, privileges) in [("tables", ", LOCK TABLES"), ("plain", "")] {
         server.reset(&format!(
@@ -65,8 +75,8 @@ fn a_snapshot_needs_no_global_lock(server: &Server) {
         run.sync(server);
         run.assert_equal(server, "a");
         run.assert_equal(server, "b");
-        if run.has_warned("has taken no lock") {
-            assert!(server.is_mysql && user == "plain");
+        if run.has_reported("c", "repeated") {
+            assert!(server.is_mysql && user == "plain" && run.has_warned("has taken no lock"));
         } else {
             run.assert_equal(server, "c");
         }

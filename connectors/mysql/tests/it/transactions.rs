@@ -42,10 +42,10 @@ fn mariadb_logs_rolled_back_rows() {
     rolled_back_rows_are_not_emitted(&Server::mariadb(&[]));
 }
 
-/// With GTIDs, MySQL rejects the transactions that would do it.
+/// MySQL removes such rows from its binlog, but keeps the savepoints. With GTIDs, it rejects these transactions.
 #[test]
 #[ignore = "MySQL starts slowly"]
-fn mysql_logs_rolled_back_rows() {
+fn mysql_logs_savepoints() {
     let server = Server::mysql(&["--gtid-mode=OFF", "--enforce-gtid-consistency=OFF"]);
     server.iter().for_each(rolled_back_rows_are_not_emitted);
 }
@@ -53,7 +53,7 @@ fn mysql_logs_rolled_back_rows() {
 fn rolled_back_rows_are_not_emitted(server: &Server) {
     server.reset(TABLES);
     let mut run = Run::streaming(server, &[WITHOUT_TEXT]);
-    // The change of a table without transactions makes the server log the rows that it rolls back.
+    // The change of a table without transactions makes MariaDB log the rows that it rolls back.
     server.run(
         "BEGIN; INSERT INTO t VALUES (1); SAVEPOINT a; INSERT INTO t VALUES (2); SAVEPOINT b; INSERT INTO m VALUES (1);
          INSERT INTO t VALUES (3); ROLLBACK TO b; INSERT INTO t VALUES (4); ROLLBACK TO A; INSERT INTO t VALUES (5); COMMIT;
@@ -62,7 +62,8 @@ fn rolled_back_rows_are_not_emitted(server: &Server) {
     );
     let files = server.sql("SHOW BINARY LOGS");
     let events = server.sql(&format!("SHOW BINLOG EVENTS IN '{}'", files.last().unwrap().split('|').next().unwrap()));
-    assert!(events.iter().any(|event| event.contains("ROLLBACK TO")), "{events:?}");
+    let logged = if server.is_mysql { "SAVEPOINT" } else { "ROLLBACK TO" };
+    assert!(events.iter().any(|event| event.contains(logged)), "{events:?}");
     assert_eq!(run.sync(server), ["c m 1", "c t 1", "c t 5", "c m 2", "c m 3", "c t 8"]);
     server.run(&format!(
         "BEGIN; INSERT INTO t VALUES (10); SAVEPOINT a; {LARGE}; INSERT INTO m VALUES (4); ROLLBACK TO a;
