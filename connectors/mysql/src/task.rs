@@ -131,8 +131,10 @@ impl SourceTask for MySqlSourceTask {
     }
 
     fn stop(&mut self) {
-        if let Some(Running { work, runtime, .. }) = self.running.take() {
+        if let Some(Running { settings, work, runtime, .. }) = self.running.take() {
             drop(work);
+            // The runtime keeps the last report of a task that has failed for a reason of its own.
+            report_last_progress(&settings);
             // A name lookup may still be running.
             runtime.shutdown_background();
         }
@@ -202,9 +204,7 @@ impl Running {
     fn failed(&mut self, error: Error) -> ConnectorError {
         let settings = &self.settings;
         settings.disconnected();
-        if let Some(progress) = settings.progress.last_progress() {
-            settings.context.set_progress(progress);
-        }
+        report_last_progress(settings);
         let (error, max) = (ConnectorError::from(error), settings.config.binlog.max_retries);
         self.failures = self.failures.saturating_add(1);
         if error.kind == ErrorKind::Retriable && max >= 0 && self.failures > max {
@@ -212,6 +212,12 @@ impl Running {
             return ConnectorError::retries_used_up(text, error);
         }
         error
+    }
+}
+
+fn report_last_progress(settings: &Settings) {
+    if let Some(progress) = settings.progress.last_progress() {
+        settings.context.set_progress(progress);
     }
 }
 

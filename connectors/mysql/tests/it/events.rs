@@ -14,6 +14,7 @@ on_both_servers!(
     rows_keep_the_columns_that_they_were_written_with,
     columns_are_filtered_and_masked,
     transactions_and_heartbeats_have_records,
+    a_stopped_task_is_not_reported_as_connected,
     a_key_without_an_effect_is_named,
     a_preview_reads_rows,
 );
@@ -133,6 +134,17 @@ fn transactions_and_heartbeats_have_records(server: &Server) {
             .iter()
             .all(|wanted| run.records.iter().any(|record| short(record) == *wanted))
     });
+}
+
+fn a_stopped_task_is_not_reported_as_connected(server: &Server) {
+    server.reset("DO 0");
+    let is_connected = |run: &Run| {
+        run.task.context.progress().is_some_and(|it| it.gauges.iter().any(|gauge| gauge.name == "mysql_connected"))
+    };
+    let mut run = Run::streaming(server, &[]);
+    run.until("the gauge", is_connected);
+    run.task.task.stop();
+    assert!(!is_connected(&run));
 }
 
 fn a_key_without_an_effect_is_named(server: &Server) {
