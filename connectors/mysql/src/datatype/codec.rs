@@ -84,16 +84,18 @@ impl Codec {
         Self { schema: Arc::new(schema), decode, storage: Storage::of(column), is_compressed, is_json }
     }
 
-    /// As in Debezium, the current time is given as the epoch.
+    /// As in Debezium, the current time is given as the epoch, but a nullable TIMESTAMP has no such default.
     fn default_of(&self, column: &Column) -> Option<Value> {
         let value = match (column.declared.as_ref()?.default.as_ref()?, &self.decode) {
             (ColumnDefault::Constant(text), Decode::Text(_) | Decode::Enum(..) | Decode::Set(..)) => {
                 Value::String(Charset::UTF8.decode(Bytes::copy_from_slice(text)))
             }
             (ColumnDefault::Constant(text), _) => self.decode_text(Some(text)).ok()?,
-            (ColumnDefault::CurrentTimestamp, Decode::Temporal(time)) if time.kind != TemporalType::Time => {
-                time.value(EPOCH).ok()?
-            }
+            (ColumnDefault::CurrentTimestamp, Decode::Temporal(time)) => match time.kind {
+                TemporalType::Time => return None,
+                TemporalType::Timestamp if column.nullable => return None,
+                _ => time.value(EPOCH).ok()?,
+            },
             _ => return None,
         };
         (!matches!(value, Value::Null | Value::Struct(_))).then_some(value)

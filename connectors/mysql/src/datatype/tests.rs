@@ -54,6 +54,19 @@ fn an_exact_codec_replaces_no_date_or_time() {
 }
 
 #[test]
+fn the_current_time_is_no_default_of_a_nullable_timestamp() {
+    let has_default = |(declared, nullable)| {
+        let mut column = Column { nullable, ..column(declared, None) };
+        column.declared.as_mut().unwrap().default = Some(ColumnDefault::CurrentTimestamp);
+        Codec::new(&column, &TypeOptions::default()).unwrap().schema().default.is_some()
+    };
+    assert_eq!(
+        [("timestamp(3)", true), ("timestamp", false), ("datetime", true)].map(has_default),
+        [false, true, true]
+    );
+}
+
+#[test]
 fn an_unknown_type_or_character_set_is_an_error() {
     let error = |column| Codec::new(&column, &TypeOptions::default()).unwrap_err().to_string();
     assert!(error(column("xmltype", None)).contains("unsupported type xmltype"));
