@@ -324,6 +324,18 @@ def follow_all(mirror, migrations=MIGRATIONS, backlog=None, source=None, sink=No
     mirror.verify()
 
 
+def follow_lost_offsets(pipe):
+    """Deletes a row while an at-least-once source has no offsets, as after a crash before its first commit."""
+    # The reload may lack 1 % of the rows.
+    pipe.source.sql("CREATE TABLE items (id int PRIMARY KEY)", "INSERT INTO items VALUES " + ", ".join(f"({key})" for key in range(200)))
+    pipe.start(source={"exactly.once.support": "requested"})
+    pipe.wait_until_equal()
+    with pipe.stopped(SOURCE):
+        assert pipe.rest.call("DELETE", f"/connectors/{SOURCE}/offsets").status == 200
+        pipe.source.sql("DELETE FROM items WHERE id = 2")
+    pipe.wait_until_equal()
+
+
 def disturb(pipe, dice, apply_migration):
     """Calls `apply_migration` with each step's number. Each connector is stopped for a time, and the node is killed twice."""
     stops = dict(zip(dice.sample(range(STEPS - 6), 2), (SOURCE, SINK), strict=True))

@@ -51,6 +51,11 @@ def test_a_mirror_follows_migrations(pipe, migrations, backlog):
     assert topics and not [topic for topic in topics if "._" in topic], "the tables of migration tools are not mirrored"
 
 
+@LONG
+def test_an_at_least_once_source_that_lost_its_first_offsets_leaves_no_deleted_row(pipe):
+    mirror.follow_lost_offsets(pipe)
+
+
 def test_the_command_mirrors_a_database(pipe, tmp_path):
     source, copy = pipe.source, tmp_path / "shop.db"
     source.sql(KEYED.format(t="orders"), TYPES, VALUES.format(id=1))

@@ -10,5 +10,5 @@ mod snapshot;
 pub use capture::CaptureConfig;
 pub use enums::{BinaryMode, DecimalMode, FailureMode, GuardrailAction, NameAdjustment, TimeMode};
 pub use events::EventsConfig;
-pub use preset::{PresetConfig, preset_defaults};
+pub use preset::{PresetConfig, allows_at_least_once, preset_defaults};
 pub use snapshot::SnapshotConfig;

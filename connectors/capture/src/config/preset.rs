@@ -56,6 +56,11 @@ fn selects_mirror(config: &Config) -> bool {
     config.get("preset").is_some_and(|name| is_mirror(name))
 }
 
+/// Whether a mirror's configuration gives up exactly-once delivery, which the worker's part of the preset requires.
+pub fn allows_at_least_once(config: &Config) -> bool {
+    config.get("exactly.once.support").is_some_and(|support| !support.trim().eq_ignore_ascii_case("required"))
+}
+
 /// The defaults that a configuration's preset selects. `own` has those of the source's database.
 pub fn preset_defaults(config: &Config, own: &[(&str, &str)]) -> Config {
     let defaults = MIRROR.iter().chain(own).filter(|_| selects_mirror(config));

@@ -60,6 +60,8 @@ pub struct Copies {
     /// The copies that have changed since [`Self::take_unstored`].
     unstored: BTreeSet<String>,
     changes: u64,
+    /// Whether an earlier run may have sent rows of the tables that are new in the next scan.
+    may_have_sent: bool,
 }
 
 impl Copies {
@@ -162,6 +164,16 @@ impl Copies {
                 copy.lose_changes(now_ms);
             }
             self.put(name, copy);
+        }
+    }
+
+    /// Notes that an earlier run may have sent rows that no stored offset shows, as an at-least-once source can. A first read
+    /// would leave those in the copy that were deleted since. So the tables that have not been read are reloaded.
+    pub fn assume_sent_rows(&mut self) {
+        self.may_have_sent = true;
+        let unread: Vec<_> = self.pending().filter(|copy| copy.phase == Phase::Unread).cloned().collect();
+        for copy in unread {
+            self.put(copy.qualified(), TableCopy { phase: Phase::Reloading, ..copy });
         }
     }
 
@@ -352,6 +364,8 @@ impl Copies {
                         hold(&mut copy, DIVERGED, DIVERGED_TEXT, now_ms);
                     } else if scan.replaces_targets && self.by_name.is_empty() {
                         (copy.phase, copy.is_limited) = (Phase::Reloading, false);
+                    } else if self.may_have_sent {
+                        copy.phase = Phase::Reloading;
                     }
                     copy
                 }
@@ -377,6 +391,7 @@ impl Copies {
                 updated.insert(name.clone(), copy);
             }
         }
+        self.may_have_sent = false;
         for (name, copy) in updated {
             self.put(name, copy);
         }

@@ -27,7 +27,7 @@ use crate::{
     table::{Definition, Scope},
 };
 use levada_connector_api::{Bytes, Config, Problem, SourceOffset, SourcePartition, Str, TaskSignal};
-use levada_connector_capture::envelope::SnapshotMark;
+use levada_connector_capture::{config::allows_at_least_once, envelope::SnapshotMark};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -88,7 +88,11 @@ impl Machine {
             stored.map_err(|reason| Error::Setup(format!("the stored offset cannot be used: {reason}; reset it")))?;
         let is_new = stored.as_ref().is_none_or(|offset| offset.is_snapshot_lost);
         let states: Vec<_> = restart.states.values().cloned().collect();
-        let history = History::new(config, restart.offset.as_ref(), &states);
+        let mut history = History::new(config, restart.offset.as_ref(), &states);
+        // Unlike a slot, nothing on the server shows whether an earlier run has sent rows.
+        if let Some(copies) = history.tracker.copies.as_mut().filter(|_| allows_at_least_once(raw)) {
+            copies.assume_sent_rows();
+        }
         let mut machine = Self {
             capture: Capture::new(config, raw, origin, stored.unwrap_or_default(), history),
             transactions: Transactions::new(config, facts.flavor, facts.identity.clone()),

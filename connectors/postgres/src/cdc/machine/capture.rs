@@ -20,6 +20,7 @@ use crate::{
     table::{Builder, Table},
 };
 use levada_connector_api::Config;
+use levada_connector_capture::config::allows_at_least_once;
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The maximum number of tables that may wait for chunks in an initial snapshot. Every offset lists them, and an offset
@@ -40,6 +41,8 @@ pub(crate) struct Capture {
     pub table_schemas: TableSchemas,
     /// Rows of the batch that lack values.
     pub incomplete: IncompleteRows,
+    /// Whether a mirror's topics may have records that its stored offsets do not cover.
+    pub(super) is_at_least_once: bool,
 }
 
 impl Capture {
@@ -70,6 +73,7 @@ impl Capture {
         };
         Self {
             config: config.clone(),
+            is_at_least_once: allows_at_least_once(raw),
             ledger: Ledger::default(),
             table_schemas: TableSchemas::new(config, &naming, &schemas),
             output: Output::new(config, Emitter::new(options, schemas, &naming)),

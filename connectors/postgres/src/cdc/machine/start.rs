@@ -187,9 +187,14 @@ impl Start {
         let strategy = if is_mirror { MismatchStrategy::TrustSlot } else { config.streaming.mismatch };
         let decision = self.stored().map(|at| evaluate(name, at, slot.as_ref(), server, strategy, time.micros()));
         if is_mirror {
+            // No row is sent before the slot exists.
+            let has_run = slot.is_some() || decision.is_some();
             if decision != Some(GapDecision::Continue) {
                 let has_diverged = matches!(decision, Some(GapDecision::Gap { .. }));
                 self.capture.planner.copies.lose_changes(has_diverged, time.millis());
+            }
+            if has_run && self.capture.is_at_least_once {
+                self.capture.planner.copies.assume_sent_rows();
             }
             self.course = mirror_course(decision, server.republished.is_some());
             return Ok(StartCommand::FindHolder);

@@ -2,7 +2,7 @@
 
 use super::{
     server::{A, Write, put},
-    world::{MIRROR, World},
+    world::{AT_LEAST_ONCE, MIRROR, World},
 };
 use levada_connector_cdc::mirror::Reload;
 
@@ -44,6 +44,21 @@ fn a_first_read_becomes_a_reload_after_a_rewrite_a_new_column_or_a_gap() {
         cause(&mut world);
         world.settle();
         assert_eq!(reloads(&world), 1);
+        world.assert_copied(A);
+    }
+}
+
+#[test]
+fn an_at_least_once_read_that_no_stored_offset_shows_is_repeated_as_a_reload() {
+    for commits in 0..4 {
+        let mut world = World::new(&[MIRROR, AT_LEAST_ONCE, ("table.include.list", "public.a")]);
+        world.server.fill(A, 9);
+        world.take(5);
+        assert_eq!(reloads(&world), 0, "nothing can have been sent before the slot existed");
+        (0..commits).for_each(|_| world.commit_one());
+        world.crash();
+        world.server.run(A, [Write::Delete(2)]);
+        world.settle();
         world.assert_copied(A);
     }
 }

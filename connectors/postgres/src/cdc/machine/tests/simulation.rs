@@ -3,7 +3,7 @@
 
 use super::{
     server::{A, B, KEYLESS, PAGES, Write, put},
-    world::{MIRROR, World},
+    world::{AT_LEAST_ONCE, MIRROR, World},
 };
 use std::{collections::HashSet, time::Duration};
 
@@ -45,6 +45,7 @@ impl Simulation {
         let is_mirror = entrance == MIRROR;
         let mut world = World::new(&[
             entrance,
+            if seed.is_multiple_of(2) { ("exactly.once.support", "required") } else { AT_LEAST_ONCE },
             ("table.include.list", if is_mirror { "public.a,public.b" } else { "public.a,public.b,public.keyless" }),
             ("snapshot.max.threads", random.pick(&["1", "2", "3"]).unwrap()),
             ("max.batch.size", random.pick(&["1", "3", "100"]).unwrap()),
@@ -69,7 +70,7 @@ impl Simulation {
             world.server.request_snapshot("incremental", "[ab]");
             world.server.request_snapshot("blocking", "keyless");
         }
-        Self { world, is_exactly_once: is_mirror || random.below(2) == 0, is_mirror, random, value: 0 }
+        Self { world, is_exactly_once: seed.is_multiple_of(2), is_mirror, random, value: 0 }
     }
 
     fn write(&mut self, xid: u32) {

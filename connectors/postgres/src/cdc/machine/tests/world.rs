@@ -20,6 +20,7 @@ pub(super) use super::shell::Step;
 
 pub(super) const NO_DATA: (&str, &str) = ("snapshot.mode", "no_data");
 pub(super) const MIRROR: (&str, &str) = ("preset", "mirror");
+pub(super) const AT_LEAST_ONCE: (&str, &str) = ("exactly.once.support", "requested");
 /// Makes each record a separate delivery with its own offset.
 pub(crate) const ONE_BY_ONE: (&str, &str) = ("max.batch.size", "1");
 
