@@ -2,7 +2,8 @@
 //!
 //! Offsets follow finished ranges, so that an interrupted read resumes with the others. The second attempt sees a later
 //! state of the table than the first. The stream delivers every change since the first attempt began, so each row's last
-//! event is still its final state.
+//! event is still its final state. A table without a key is reported instead: the rows of its unfinished ranges come twice, and
+//! so do those that were inserted between the attempts, even if the first one never reached the table.
 //!
 //! Each row is held back until the next one of its table arrives, because the last row of a table and the last row of the
 //! snapshot are marked. An offset that covers a row waits with that row.
@@ -21,6 +22,7 @@ use crate::{
     offset::PageProgress,
 };
 use levada_connector_api::{Bytes, packed::PolledRecord};
+use levada_connector_cdc::StreamEvent;
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 /// The minimum interval between offsets after small tables and partitions. Each offset lists all finished ones, so an
@@ -144,6 +146,7 @@ impl FullRead {
 
     /// Finishes the read. The held row is the last of the snapshot.
     pub(super) fn end(self, capture: &mut Capture) {
+        capture.ledger.was_interrupted = false;
         if let Some((name, mut held)) = self.ended {
             Emitter::mark(&mut held.record, SnapshotMark::Last);
             capture.output.batch.records.push(held.record);
@@ -194,6 +197,9 @@ impl RangeReader for FullRead {
         };
         let record = capture.output.emitter.read(&job.plan.table, row, &table.moment);
         let first_in_table = table.held.is_none();
+        if first_in_table && capture.ledger.was_interrupted && job.plan.table.key_schema().is_none() {
+            capture.output.note(&job.plan.info.id, StreamEvent::RepeatedRead);
+        }
         let before = table.held.replace(HeldRow { record, first_in_table });
         let stored = std::mem::take(&mut table.owes_offset).then(|| table.store_progress(capture));
         let due = self.release_ended(capture).or(stored);

@@ -31,6 +31,8 @@ pub(crate) struct Ledger {
     pub stuck: BTreeSet<u32>,
     /// The OID of a mirror's database.
     pub database: Option<u32>,
+    /// Whether an earlier reader did not finish its full read. The next full read resets it.
+    pub was_interrupted: bool,
     /// The latest resynchronization.
     resync: Option<Resync>,
     /// Whether the first snapshot is complete. `None` before it begins, and once the stream runs.
@@ -46,6 +48,7 @@ impl Ledger {
     pub(crate) fn restore(stored: Position, server: Origin, publication: Option<u32>) -> Self {
         Self {
             tables: Tables::restore(&stored),
+            was_interrupted: stored.progress.is_some(),
             log: stored.log,
             covered: stored.covered,
             signals: stored.signals,

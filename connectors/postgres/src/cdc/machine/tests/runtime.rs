@@ -5,6 +5,7 @@ use crate::{
     config::SourceConfig,
 };
 use levada_connector_api::{Checkpoint, SourceOffset, SourceRecord, TaskSignal, Value};
+use levada_connector_cdc::StreamEvent;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The parts of a record that tests check.
@@ -65,6 +66,8 @@ pub(super) struct Runtime {
     /// The checkpoints of each batch, with the number of events up to its end.
     pub uncommitted: VecDeque<(usize, Vec<Checkpoint>)>,
     pub warnings: Vec<String>,
+    /// The tables that were reported to have repeated rows.
+    pub repeated: Vec<String>,
     pub inbox: Vec<TaskSignal>,
     /// The reason for each stall, by the part of the task's problems.
     pub stalls: BTreeMap<&'static str, String>,
@@ -83,6 +86,7 @@ impl Runtime {
             committed: 0,
             uncommitted: VecDeque::new(),
             warnings: Vec::new(),
+            repeated: Vec::new(),
             inbox: Vec::new(),
             stalls: BTreeMap::new(),
             handover: Handover::new(config, None),
@@ -96,6 +100,7 @@ impl Runtime {
                 Notice::Warning(text) => self.warnings.push(text),
                 Notice::Stall(part, Some(text)) => drop(self.stalls.insert(part, text)),
                 Notice::Stall(part, None) => drop(self.stalls.remove(part)),
+                Notice::Table(table, StreamEvent::RepeatedRead) => self.repeated.push(table.to_string()),
                 Notice::Info(_) | Notice::Delay(_) | Notice::Table(..) | Notice::Mirror { .. } => {}
             }
         }

@@ -72,6 +72,33 @@ fn an_interrupted_snapshot_resumes_after_its_pages_and_finds_rows_that_moved_int
 }
 
 #[test]
+fn a_table_without_a_key_is_reported_if_it_is_read_after_an_interruption() {
+    let repeated = |mode: &str, events_before_the_crash: usize| {
+        let mut world =
+            World::new(&[("table.include.list", "public.a,public.keyless"), ("snapshot.mode", mode), ONE_BY_ONE]);
+        world.server.fill(A, 9);
+        world.server.fill(KEYLESS, 9);
+        world.take(events_before_the_crash);
+        world.commit();
+        world.crash();
+        world.settle();
+        world.runtime.repeated
+    };
+    for mode in ["initial", "initial_only"] {
+        for events in [2, 11, 15] {
+            assert_eq!(repeated(mode, events), ["public.keyless"], "{mode} after {events} events");
+        }
+    }
+    let mut world = World::new(&[("table.include.list", "public.keyless")]);
+    world.server.fill(KEYLESS, 9);
+    world.settle();
+    world.commit();
+    world.crash();
+    world.server.request_snapshot("blocking", "keyless");
+    assert_eq!((world.settle().len(), world.runtime.repeated.len()), (9, 0), "no read was interrupted");
+}
+
+#[test]
 fn sessions_share_a_partitioned_table_and_other_sessions_resume_it() {
     for turn in 0..20 {
         let mut world = World::new(&[("snapshot.max.threads", "3")]);
