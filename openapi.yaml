@@ -950,6 +950,7 @@ paths:
                     remarks: {type: array, items: {type: string}, description: What is known of the copies in other sinks}
                     is_automatic: {type: boolean, description: The worker is correcting it by itself}
                     needs_confirmation: {type: boolean, description: The source holds it until a user resynchronizes it}
+                    max_deletes: {type: [integer, "null"], description: "The limit of deletes that its resynchronization needs, if the default is too low"}
                   additionalProperties: false
         "404": {$ref: "#/components/responses/NotFound"}
 

@@ -143,14 +143,20 @@ def test_a_lost_slot_is_repaired_within_the_limit_of_deletes(mirrors, server):
         levada.wait_for(lambda: server.sql(f"SELECT 1, pg_drop_replication_slot('{pipe.source.name}')", check=False), 60, "the slot is dropped")
         pipe.source.sql("DELETE FROM few WHERE id < 4; UPDATE few SET n = 0; DELETE FROM many WHERE id > 100; UPDATE many SET n = 0")
     pipe.wait_until_equal({"few"})
-    expected = ("missing from the stream", "--max-deletes 200", "`levada resync source public.many`")
+    expected = ("missing from the stream", "`levada resync source public.many --max-deletes 200`")
     wait_for_cause(pipe, SOURCE, *expected)
     pipe.crash()
     wait_for_cause(pipe, SOURCE, *expected)
     assert copied(pipe, "many") == 300
-    run(pipe, 0, "resync", SOURCE, "many", "--max-deletes", "200")
+    why = pipe.cli("why").stdout
+    assert "Run the `levada resync` commands above" in why, why
+    run(pipe, 0, *re.search(r"`levada (resync [^`]+)`", " ".join(why.split()))[1].split())
     assert not pipe.differences()
     pipe.wait_until_settled()
+
+
+def test_an_at_least_once_source_that_lost_its_first_offsets_leaves_no_deleted_row(mirrors):
+    mirror.follow_lost_offsets(mirrors())
 
 
 def test_the_copy_of_a_dropped_table_is_overwritten_only_after_a_confirmation(mirrors):

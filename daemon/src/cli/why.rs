@@ -185,9 +185,11 @@ fn advice(found: &Overview, wrong_keys: &[&str]) -> Vec<String> {
         "STARTING" => steps.push(format!("If it does not start soon, check its log: levada logs {name}")),
         "HEALTHY" => {}
         _ if !found.cause_kinds.is_empty() && found.cause_kinds.iter().all(|kind| *kind == CauseKind::TableChanged) => {
-            steps.push(match found.kind.as_str() {
-                "sink" => "Run the `levada resync` commands above.".to_owned(),
-                _ => format!("Resynchronize the reported tables: levada resync {name}"),
+            // A limit of deletes is right for one table only.
+            steps.push(if found.kind == "sink" || found.causes.iter().any(|cause| cause.contains("--max-deletes")) {
+                "Run the `levada resync` commands above.".to_owned()
+            } else {
+                format!("Resynchronize the reported tables: levada resync {name}")
             });
         }
         _ => {

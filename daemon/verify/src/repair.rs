@@ -124,7 +124,10 @@ fn send_all(
 /// The report before a repair. It has a reason if the table must not be repaired.
 fn plan(table: &Table, max_deletes: Option<u64>, obstacle: Option<&String>) -> RepairReport {
     let (found, rows) = (table.report.differences.clone(), table.report.target_rows);
-    let (deletes, limit) = (found.get(&Difference::Extra).copied().unwrap_or(0), max_deletes.unwrap_or(rows / 100));
+    let (deletes, limit) = (
+        found.get(&Difference::Extra).copied().unwrap_or(0),
+        max_deletes.unwrap_or_else(|| table.report.default_max_deletes()),
+    );
     let reason = if table.layout.key_columns == 0 {
         Some("the table has no key".to_owned())
     } else if obstacle.is_some() {

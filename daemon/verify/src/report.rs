@@ -131,6 +131,13 @@ pub struct TableReport {
     pub repair: Option<RepairReport>,
 }
 
+impl TableReport {
+    /// The rows that a repair may delete unless its request sets a limit: 1 % of the table.
+    pub fn default_max_deletes(&self) -> u64 {
+        self.target_rows / 100
+    }
+}
+
 /// How a row differs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

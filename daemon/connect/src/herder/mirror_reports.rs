@@ -3,7 +3,7 @@
 //! The source first sends the rows again, and then each copy is repaired. Both results are stored as reviews, so the work
 //! resumes after a restart.
 
-use super::table_reports::{Assessment, ChangedTable, KeyedSink, Step, notices, open_changes};
+use super::table_reports::{Assessment, ChangedTable, KeyedSink, Step, needed_deletes, notices, open_changes};
 use crate::store::{Certainty, Review, TableChange, TableRecord, Undecided};
 
 /// A repair that is still inconclusive this long after the change counts as failed. It is retried nevertheless.
@@ -42,6 +42,7 @@ pub(super) fn assess(record: &TableRecord, own: &Review, sinks: &[KeyedSink]) ->
     if !held.is_empty() {
         (report.causes, report.needs_confirmation) = (texts(&held), true);
     } else if let Some(last_ms) = open.iter().map(|change| change.at_ms).max().filter(|_| !record.is_gone) {
+        report.max_deletes = needed_deletes(record, own, sinks);
         let unsent: Vec<_> = open.iter().copied().filter(is_unsent).collect();
         if unsent.is_empty() {
             let is_settled = assess_copies(&open, own.sent_ms, sinks, &mut report, &mut assessment.steps);

@@ -27,6 +27,16 @@ pub struct ChangedTable {
     pub is_automatic: bool,
     /// Whether the source sends nothing of it until a user resynchronizes it.
     pub needs_confirmation: bool,
+    /// The limit of deletes that its resynchronization needs, if the default is too low for the last comparison's extra rows.
+    pub max_deletes: Option<u64>,
+}
+
+impl ChangedTable {
+    /// The command that corrects its copies.
+    fn command(&self, source: &str) -> String {
+        let limit = self.max_deletes.map(|rows| format!(" --max-deletes {rows}")).unwrap_or_default();
+        format!("levada resync {} {}{limit}", shell_word(source), shell_word(&self.table))
+    }
 }
 
 /// A sink that keeps a table by key.
@@ -76,10 +86,23 @@ pub(super) fn notices(record: &TableRecord, own: &Review) -> ChangedTable {
     ChangedTable { table: record.table.clone(), notices, ..ChangedTable::default() }
 }
 
+/// The limit of deletes that a resynchronization needs for all copies, unless its default is enough.
+pub(super) fn needed_deletes(record: &TableRecord, own: &Review, sinks: &[KeyedSink]) -> Option<u64> {
+    let has_lost_rows = open_changes(record, own).iter().any(|change| change.removes_rows);
+    let is_unlimited = has_lost_rows && sinks.iter().all(|sink| sink.is_direct);
+    let differing = sinks.iter().filter(|sink| !is_unlimited && differs(&sink.review, own));
+    differing.filter_map(|sink| sink.review.max_deletes).max()
+}
+
+/// Whether a sink's last comparison has found differences that are neither corrected nor dismissed.
+fn differs(review: &Review, own: &Review) -> bool {
+    review.differed_ms > review.settled_ms.max(own.settled_ms).max(own.dismissed_at_ms)
+}
+
 /// Assesses a table for all sinks that keep it by key.
 pub(super) fn assess(record: &TableRecord, own: &Review, sinks: &[KeyedSink]) -> Assessment {
     let (open, mut assessment) = (open_changes(record, own), Assessment::default());
-    let mut report = notices(record, own);
+    let mut report = ChangedTable { max_deletes: needed_deletes(record, own, sinks), ..notices(record, own) };
     // The changes after this time are open for some consumer.
     let mut since_ms = if sinks.is_empty() { i64::MIN } else { i64::MAX };
     let mut names_possible = false;
@@ -88,10 +111,11 @@ pub(super) fn assess(record: &TableRecord, own: &Review, sinks: &[KeyedSink]) ->
         let worst = pending().map(|change| change.certainty).max();
         let Some((worst, last_ms)) = worst.zip(pending().map(|change| change.at_ms).max()) else { continue };
         since_ms = since_ms.min(review.settled_ms);
-        let differs = review.differed_ms > review.settled_ms.max(own.settled_ms).max(own.dismissed_at_ms);
         let undecided = review.undecided.as_ref().filter(|undecided| undecided.started_ms >= last_ms);
         let can_compare = *compares && !undecided.is_some_and(|undecided| undecided.is_final);
-        if differs || (*is_direct && (worst == Certainty::Certain || (worst == Certainty::Likely && !can_compare))) {
+        if differs(review, own)
+            || (*is_direct && (worst == Certainty::Certain || (worst == Certainty::Likely && !can_compare)))
+        {
             report.outdated_sinks.push(name.clone());
             names_possible |= worst == Certainty::Possible;
             continue;
@@ -117,16 +141,15 @@ pub(super) fn assess(record: &TableRecord, own: &Review, sinks: &[KeyedSink]) ->
 
 /// Adds a source's changed tables to its health (invariant 11).
 pub(super) fn report(source: &str, tables: &[ChangedTable], health: &mut Health) {
-    let (source, mut tables) = (shell_word(source), Vec::from_iter(tables));
+    let (word, mut tables) = (shell_word(source), Vec::from_iter(tables));
     tables.sort_by_key(|table| (!table.needs_confirmation, table.outdated_sinks.is_empty(), table.causes.is_empty()));
     for changed in tables.iter().take(NAMED_TABLES) {
-        let ChangedTable { table, causes, notices, outdated_sinks, remarks, is_automatic, needs_confirmation } =
+        let ChangedTable { table, causes, notices, outdated_sinks, remarks, is_automatic, needs_confirmation, .. } =
             changed;
-        let command = format!("levada resync {source} {}", shell_word(table));
+        let (command, dismissal) =
+            (changed.command(source), format!("levada resync {word} {} --dismiss", shell_word(table)));
         if !notices.is_empty() {
-            health
-                .findings
-                .push(format!("table {table}: {}. To dismiss this, run `{command} --dismiss`", notices.join("; ")));
+            health.findings.push(format!("table {table}: {}. To dismiss this, run `{dismissal}`", notices.join("; ")));
         }
         if causes.is_empty() {
             continue;
@@ -140,6 +163,11 @@ pub(super) fn report(source: &str, tables: &[ChangedTable], health: &mut Health)
             )
         } else if *is_automatic {
             format!("table {table} is being resynchronized: {facts}")
+        } else if let Some(rows) = changed.max_deletes {
+            format!(
+                "table {table} changed without row events: {facts}. If the source is the right database, run `{command}` to send \
+                 its rows again and delete the {rows} that it lacks from the copy. To accept this instead, run `{dismissal}`"
+            )
         } else {
             format!(
                 "table {table} changed without row events: {facts}. Run `{command}` to send its rows again, or add --dismiss to accept this"
@@ -154,16 +182,16 @@ pub(super) fn report(source: &str, tables: &[ChangedTable], health: &mut Health)
     if let Some(more) = tables.len().checked_sub(NAMED_TABLES).filter(|more| *more > 0) {
         health
             .findings
-            .push(format!("{more} more tables have changed; `levada resync {source}` takes all reported tables"));
+            .push(format!("{more} more tables have changed; `levada resync {word}` takes all reported tables"));
     }
 }
 
 /// Adds a sink's outdated copies of a source's tables to the sink's health.
 pub(super) fn report_copies(sink: &str, source: &str, tables: &[ChangedTable], health: &mut Health) {
     let outdated = tables.iter().filter(|changed| changed.outdated_sinks.iter().any(|name| name == sink));
-    for ChangedTable { table, .. } in outdated.take(NAMED_TABLES) {
-        let (source, word) = (shell_word(source), shell_word(table));
-        let remedy = format!("`levada why {source}` has the cause, and `levada resync {source} {word}` corrects it");
+    for changed @ ChangedTable { table, .. } in outdated.take(NAMED_TABLES) {
+        let (word, command) = (shell_word(source), changed.command(source));
+        let remedy = format!("`levada why {word}` has the cause, and `{command}` corrects it");
         health.degrade(CauseKind::TableChanged.with(format!("its copy of {table} is out of date; {remedy}")));
     }
 }
@@ -240,6 +268,20 @@ mod tests {
         let dismissed = |dismissed_ms| Review { dismissed_ms, dismissed_at_ms: dismissed_ms + 3, ..Review::default() };
         assert_eq!(outcomes(&dismissed(10), &differed), "- - - -");
         assert_eq!(outcomes(&dismissed(5), &differed), "D fc -c f");
+    }
+
+    #[test]
+    fn the_advice_allows_the_deletes_that_the_copies_need() {
+        let differing = |rows| sink(Review { differed_ms: 11, max_deletes: Some(rows), ..Review::default() });
+        let repaired = sink(Review { settled_ms: 12, ..differing(900).review });
+        let (mut record, sinks) = (record(Likely), [differing(200), differing(30), repaired]);
+        let assessment = assess(&record, &Review::default(), &sinks);
+        let mut both = health(&assessment);
+        report_copies("copy", "shop", assessment.report.as_slice(), &mut both);
+        let (causes, command) = (both.cause_messages(), "`levada resync shop 'public.a b' --max-deletes 200`");
+        assert!(causes.len() == 2 && causes.iter().all(|cause| cause.contains(command)), "{causes:?}");
+        record.changes[0].removes_rows = true;
+        assert_eq!(needed_deletes(&record, &Review::default(), &sinks), None, "the default has no limit then");
     }
 
     #[test]

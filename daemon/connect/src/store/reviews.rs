@@ -22,6 +22,9 @@ pub(crate) struct Review {
     pub dismissed_at_ms: i64,
     /// The start of the last comparison that found differences.
     pub differed_ms: i64,
+    /// The extra rows that it left in the copy, if they are more than a repair deletes by default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_deletes: Option<u64>,
     /// The last comparison that decided nothing.
     pub undecided: Option<Undecided>,
     /// The source has sent the rows again since the changes up to this time.
@@ -47,7 +50,8 @@ impl Review {
         self.settled_ms = self.settled_ms.max(other.settled_ms);
         self.dismissed_ms = self.dismissed_ms.max(other.dismissed_ms);
         self.dismissed_at_ms = self.dismissed_at_ms.max(other.dismissed_at_ms);
-        self.differed_ms = self.differed_ms.max(other.differed_ms);
+        (self.differed_ms, self.max_deletes) =
+            (self.differed_ms, self.max_deletes).max((other.differed_ms, other.max_deletes));
         self.undecided = self.undecided.take().max(other.undecided);
         self.sent_ms = self.sent_ms.max(other.sent_ms);
         self.failed = self.failed.take().max(other.failed);

@@ -26,12 +26,14 @@ pub(super) struct Outcome {
     pub verdict: Verdict,
     /// The differences, or why there is no result.
     pub reason: String,
+    /// The extra rows, if they are more than a repair deletes by default.
+    max_deletes: Option<u64>,
 }
 
 impl Outcome {
     fn new(verdict: Verdict, reason: &str) -> Self {
         // Messages of connectors and drivers may quote secrets (invariant 12).
-        Self { verdict, reason: secrets::masked(reason).chars().take(MAX_REASON).collect() }
+        Self { verdict, reason: secrets::masked(reason).chars().take(MAX_REASON).collect(), max_deletes: None }
     }
 
     /// Values that the pipeline alters are no sign of a changed table.
@@ -46,7 +48,10 @@ impl Outcome {
         if !differences.is_empty() {
             let obstacle = table.repair.as_ref().and_then(|repair| repair.reason.as_ref());
             let obstacle = obstacle.map(|reason| format!("; {reason}")).unwrap_or_default();
-            return Self::new(Verdict::Different, &format!("rows differ: {}{obstacle}", differences.join(", ")));
+            let reason = format!("rows differ: {}{obstacle}", differences.join(", "));
+            let extra = table.differences.get(&Difference::Extra).copied();
+            let max_deletes = extra.filter(|rows| *rows > table.default_max_deletes());
+            return Self { max_deletes, ..Self::new(Verdict::Different, &reason) };
         }
         match (&table.reason, table.verdict) {
             (None, Verdict::Equal | Verdict::Different) => Self::new(Verdict::Equal, ""),
@@ -62,9 +67,12 @@ impl Outcome {
         let attempt = Some(Undecided { started_ms, is_final, reason: self.reason.clone(), repeats: 0 });
         match self.verdict {
             Verdict::Equal => Review { settled_ms: started_ms, ..Review::default() },
-            Verdict::Different => {
-                Review { differed_ms: started_ms, failed: attempt.filter(|_| is_repair), ..Review::default() }
-            }
+            Verdict::Different => Review {
+                differed_ms: started_ms,
+                max_deletes: self.max_deletes,
+                failed: attempt.filter(|_| is_repair),
+                ..Review::default()
+            },
             _ => Review { undecided: attempt, ..Review::default() },
         }
     }

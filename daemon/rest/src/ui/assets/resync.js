@@ -2,16 +2,19 @@
 import { ask, field, fill, h, say, table, toast } from "./dom.js";
 import { get, isAdmin, path, post, remove } from "./api.js";
 
+const limit = (one, maxDeletes) => maxDeletes ? `up to ${maxDeletes}` : one.has_lost_rows ? "any number of them" : "up to 1 % of its rows";
+
 /** Who receives the rows, and what happens to each copy. */
-const effects = plan => [
+const effects = (plan, maxDeletes) => [
   ...plan.tables.flatMap(one => [`${one.table}: all rows are sent again.`,
-    ...one.sinks.map(({ sink }) => `Sink ${sink}: rows that the source lacks are deleted, ${one.has_lost_rows ? "any number of them" : "up to 1 % of its rows"}.`),
+    ...one.sinks.map(({ sink }) => `Sink ${sink}: rows that the source lacks are deleted, ${limit(one, maxDeletes)}.`),
     ...one.other_sinks.map(sink => `Sink ${sink} receives them too, and cannot be repaired: it does not keep rows by key.`)]),
   ...(plan.consumer_groups.length ? [`These consumer groups receive the rows too: ${plan.consumer_groups.join(", ")}.`] : [])];
 
-async function confirmResync(name, tables) {
+async function confirmResync(name, tables, maxDeletes) {
   const to = path`/v1/connectors/${name}/resync`, plan = await post(to, { tables, dry_run: true });
-  return ask(`Resynchronize ${tables.join(", ")}`, h("ul", {}, effects(plan).map(line => h("li", {}, line))), "Resynchronize", () => post(to, { tables }));
+  return ask(`Resynchronize ${tables.join(", ")}`, h("ul", {}, effects(plan, maxDeletes).map(line => h("li", {}, line))), "Resynchronize",
+    () => post(to, { tables, max_deletes: maxDeletes }));
 }
 
 /** Asks which table to resynchronize, and then for confirmation. */
@@ -31,7 +34,7 @@ export function tableChangesCard(name, refresh) {
   const button = (kind, text, action) => h(`button.${kind}`, { type: "button", onclick: () => action().then(refresh, failed) }, text);
   const cancel = button("admin", "Cancel", () => remove(`${at}/resync`));
   const row = one => h("tr", {}, h("td", {}, one.table), h("td.wide", {}, [...one.causes, ...one.remarks, ...one.notices].join("; ")),
-    h("td", {}, h("div.row", {}, one.causes.length > 0 && button("admin", "Resynchronize…", () => confirmResync(name, [one.table])),
+    h("td", {}, h("div.row", {}, one.causes.length > 0 && button("admin", "Resynchronize…", () => confirmResync(name, [one.table], one.max_deletes)),
       button("operate", "Dismiss", () => post(`${at}/table-changes/dismiss`, { tables: [one.table] })))));
   const element = h("section.card", { hidden: true, "aria-label": "Table changes" },
     h("header", {}, h("h2", {}, "Table changes"), h("span.grow"), cancel), changes, h("div.pad", {}, about));
