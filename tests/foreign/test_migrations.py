@@ -138,3 +138,22 @@ def test_without_a_keyed_sink_changes_are_findings_and_other_consumers_are_named
     pipe.source("ALTER TABLE keyless RENAME v TO w")
     levada.wait_for(lambda: "keyless" in reports(pipe), 60, "a later change is reported")
     assert set(reports(pipe)) == {"keyless"}, "closed reports stay closed"
+
+
+def test_an_oversized_row_is_located_and_the_snapshot_that_it_interrupts_is_reported(server, daemons, unique):
+    pipe = Pipeline(server, daemons(["exactly.once.source.support=disabled"]), unique("db").replace("-", "_").lower())
+    pipe.source("""CREATE TABLE keyed (id text PRIMARY KEY, a text); INSERT INTO keyed VALUES ('one');
+                   CREATE TABLE log (a text); INSERT INTO log VALUES ('first'), (repeat('private', 200000))""")
+    pipe.rest.put("/connectors/source/config", {**pipe.source_config(), **FAST})
+    trace = pipe.rest.wait_for_failure("source")
+    assert "from the snapshot of table public.log" in trace and "private" not in trace, trace
+
+    pipe.source("TRUNCATE log; INSERT INTO log VALUES ('first')")
+    pipe.rest.call("POST", "/connectors/source/restart?includeTasks=true")
+    levada.wait_for(lambda: "log" in reports(pipe), 60, lambda: f"the table is reported: {health(pipe)}")
+    assert set(reports(pipe)) == {"log"}
+    assert any("sent twice" in finding and "public.log --dismiss" in finding for finding in health(pipe)["findings"])
+
+    pipe.source("INSERT INTO keyed VALUES ('private', repeat('private', 200000))")
+    trace = pipe.rest.wait_for_failure("source")
+    assert "from table public.keyed at lsn=" in trace and "private" not in trace, trace

@@ -62,10 +62,12 @@ class Pipeline:
         assert response.status in (200, 201), response
         self.rest.wait_for_states(name, "RUNNING", "RUNNING")
 
+    def source_config(self):
+        return {"connector.class": "PostgresSource", "topic.prefix": "shop", "plugin.name": "pgoutput", "slot.name": self.name,
+                "database.hostname": "127.0.0.1", "database.port": str(self.server.port), "database.user": "postgres", "database.dbname": self.name}
+
     def capture(self, name="source", **more):
-        self.create(name, {"connector.class": "PostgresSource", "topic.prefix": "shop", "plugin.name": "pgoutput", "slot.name": self.name,
-                               "database.hostname": "127.0.0.1", "database.port": str(self.server.port), "database.user": "postgres",
-                               "database.dbname": self.name, **more})
+        self.create(name, {**self.source_config(), **more})
         levada.wait_for(lambda: self.rest.get(f"/connectors/{name}/topics").body[name]["topics"], 60, "the source writes")
 
     def copy(self, name="sink", **more):

@@ -1,6 +1,7 @@
 //! Transforms, converts and appends one source record, and applies `errors.*` to failures.
 
 mod headers;
+mod origin;
 mod packed;
 mod staged;
 
@@ -9,14 +10,11 @@ use crate::task::{ErrorPolicy, FailedRecord, SharedTaskState, Stage, TaskFailure
 use crate::validate::reserved_topic_text;
 use headers::Converted;
 use levada_bus::{BusError, BusProducer, ProducerRecord};
-use levada_connector_api::{ConnectorError, RawHeader, Schema, SourceRecord, Value, packed::PolledRecord};
+use levada_connector_api::{Checkpoint, ConnectorError, RawHeader, Schema, SourceRecord, Value, packed::PolledRecord};
 use levada_converters::{ConvertError, Converter, raw_headers, serialized_bytes};
 use packed::{Converters, Templates};
 use staged::Prepared;
 use std::{collections::VecDeque, sync::Arc};
-
-/// The number of key bytes that an error message shows.
-const KEY_SHOWN: usize = 100;
 
 /// The outcome of sending a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +52,7 @@ impl RecordSender {
         Ok(())
     }
 
-    /// Sends one record. `now` replaces a missing timestamp.
+    /// Sends one record. `now` replaces a missing timestamp, and `later` has the checkpoints of its poll that follow it.
     pub(super) fn send(
         &mut self,
         shared: &SharedTaskState,
@@ -62,6 +60,7 @@ impl RecordSender {
         producer: &mut dyn BusProducer,
         record: PolledRecord,
         now: i64,
+        later: &[Checkpoint],
     ) -> Result<Sent, TaskFailure> {
         let converters =
             Converters { key: &*spec.key_converter, value: &*spec.value_converter, header: &*spec.header_converter };
@@ -73,7 +72,8 @@ impl RecordSender {
         {
             let topic = &template.topic;
             let outgoing = ProducerRecord { topic, partition: None, key, value, timestamp: Some(now), headers };
-            let sent = append(shared, spec, producer, outgoing)?;
+            let origin = || origin::describe(topic, &template.value.value(row), later);
+            let sent = append(shared, spec, producer, outgoing, origin)?;
             self.topics.count(shared, topic, sent);
             return Ok(sent);
         }
@@ -139,7 +139,7 @@ impl RecordSender {
             timestamp: Some(record.timestamp.unwrap_or(now)),
             headers,
         };
-        let sent = append(shared, spec, producer, outgoing)?;
+        let sent = append(shared, spec, producer, outgoing, || origin::describe(topic, &record.value, later))?;
         self.topics.count(shared, topic, sent);
         Ok(sent)
     }
@@ -194,15 +194,16 @@ impl TopicCount {
     }
 }
 
-/// Passes a serialized record to the producer, and creates its topic if necessary.
+/// Passes a serialized record to the producer, and creates its topic if necessary. `origin` describes it for an error.
 #[inline]
 fn append(
     shared: &SharedTaskState,
     spec: &SourceTaskSpec,
     producer: &mut dyn BusProducer,
     record: ProducerRecord<'_>,
+    origin: impl Fn() -> String,
 ) -> Result<Sent, TaskFailure> {
-    let ProducerRecord { topic, partition, key, .. } = record;
+    let ProducerRecord { topic, partition, .. } = record;
     // Partitions that are added while the task runs stay empty.
     let outgoing =
         ProducerRecord { partition: if spec.options.needs_total_order { Some(0) } else { partition }, ..record };
@@ -217,9 +218,9 @@ fn append(
             }
             Err(error @ BusError::RecordTooLarge { .. }) => {
                 let text = format!(
-                    "the record{} can't be produced: it exceeds the topic's maximum message size; raise the topic's \
+                    "{} can't be produced: it exceeds the topic's maximum message size; raise the topic's \
                          max.message.bytes, or topic.creation.default.max.message.bytes for new topics",
-                    key.map_or_else(|| " without a key".to_owned(), |key| format!(" with the key {}", shown(key)))
+                    origin()
                 );
                 let error = ConnectorError::data(text).caused_by(error);
                 return give_up(shared, spec, Stage::KafkaProduce, "producer", (topic, partition), &error);
@@ -265,18 +266,6 @@ fn bytes_of<'a>(
         }
     }
     Some(converter.from_connect(topic, schema, value, scratch).map(|bytes| (bytes, header)))
-}
-
-/// A key's prefix, by which users can find its row. A binary key, such as an Avro one, has `\xNN` escapes.
-fn shown(key: &[u8]) -> String {
-    let begin = key.get(..KEY_SHOWN).unwrap_or(key);
-    let more = if begin.len() < key.len() { "..." } else { "" };
-    match str::from_utf8(key) {
-        Ok(text) if !text.contains(|c: char| c.is_control() && !c.is_ascii_whitespace()) => {
-            format!("{}{more}", text[..text.floor_char_boundary(KEY_SHOWN)].replace(char::is_control, " "))
-        }
-        _ => format!("{}{more}", begin.escape_ascii()),
-    }
 }
 
 /// The transformed record, or the outcome if there is none.
@@ -327,23 +316,4 @@ fn give_up(
     let now = shared.runtime.clock.wall_ms();
     spec.options.errors.give_up(&shared.id, &shared.metrics, failed, error, now)?;
     Ok(Sent::Skipped)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn shows_the_prefix_of_a_key_as_text() {
-        assert_eq!(shown(br#"{"id":5}"#), r#"{"id":5}"#);
-        assert_eq!(shown(&[b'k'; 101]), format!("{}...", "k".repeat(100)));
-        assert_eq!(shown(b"a\nb"), "a b");
-    }
-
-    #[test]
-    fn a_binary_key_is_shown_with_escapes() {
-        assert_eq!(shown(b"\0\0\x07id\xff"), "\\x00\\x00\\x07id\\xff");
-        assert_eq!(shown("größe\n1".as_bytes()), "größe 1");
-        assert_eq!(shown("€".repeat(40).as_bytes()), format!("{}...", "€".repeat(33)));
-    }
 }

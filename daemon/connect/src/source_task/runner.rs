@@ -370,11 +370,13 @@ impl Runner {
         self.sender.prepare(&self.shared, &mut self.spec, &mut batch.records)?;
         let mut ends = ends.into_iter().peekable();
         let now = self.shared.runtime.clock.wall_ms();
-        let (mut checkpoints, records) = (batch.checkpoints.into_iter().peekable(), batch.records.len() as u64);
+        let (mut checkpoints, records) = (batch.checkpoints.into_iter(), batch.records.len() as u64);
         for (index, record) in batch.records.into_iter().enumerate() {
-            while let Some(checkpoint) = checkpoints.next_if(|checkpoint| checkpoint.after <= index) {
+            while checkpoints.as_slice().first().is_some_and(|checkpoint| checkpoint.after <= index)
+                && let Some(checkpoint) = checkpoints.next()
+            {
                 self.checkpoint(checkpoint);
-                match checkpoints.peek() {
+                match checkpoints.as_slice().first() {
                     // Checkpoints at the same position are committed together.
                     Some(next) if next.after <= index => {}
                     Some(_) => self.commit_at(PollPosition::InsidePoll)?,
@@ -384,7 +386,14 @@ impl Runner {
             while let Some(end) = ends.next_if(|end| end.after <= index) {
                 self.end_as_defined(end)?;
             }
-            match self.sender.send(&self.shared, &mut self.spec, &mut *self.producer, record, now)? {
+            match self.sender.send(
+                &self.shared,
+                &mut self.spec,
+                &mut *self.producer,
+                record,
+                now,
+                checkpoints.as_slice(),
+            )? {
                 Sent::Appended(batch) => {
                     self.appended += 1;
                     self.outcomes.iter_mut().for_each(|outcomes| outcomes.push(true));

@@ -1,0 +1,89 @@
+//! Says in an error message where a record comes from. Its key and value are the user's data, and are not shown.
+
+use levada_connector_api::{Checkpoint, Value};
+use serde_json::{Map, Value as Json};
+
+/// The members of a change event's `source` that locate it in the database's log.
+const LOG_POSITION: [&str; 6] = ["lsn", "txId", "gtid", "file", "pos", "row"];
+/// The members of a source partition that name a file, an object or a table. Others, such as a URL, may hold secrets.
+const PARTITION_NAMES: [&str; 6] = ["filename", "file", "path", "bucket", "key", "table"];
+
+/// Describes a record with this `value`. `later` has the checkpoints of its poll that follow it.
+pub(super) fn describe(topic: &str, value: &Value, later: &[Checkpoint]) -> String {
+    let origin = of_event(value).or_else(|| of_checkpoints(later)).unwrap_or_default();
+    format!("a record for topic {topic}{origin}")
+}
+
+fn member<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
+    let Value::Struct(fields) = value else { return None };
+    fields.values.get(fields.schema.field(name)?.0)
+}
+
+/// The table and the log position of an event in Debezium's envelope.
+fn of_event(value: &Value) -> Option<String> {
+    let source = member(value, "source").filter(|source| member(source, "connector").is_some())?;
+    let text = |name: &str| match member(source, name)? {
+        Value::String(text) => Some(text.to_string()),
+        Value::Int32(number) => Some(number.to_string()),
+        Value::Int64(number) => Some(number.to_string()),
+        _ => None,
+    };
+    let table = format!("{}.{}", text("schema").or_else(|| text("db"))?, text("table")?);
+    if text("snapshot").is_some_and(|mark| mark != "false") {
+        return Some(format!(" from the snapshot of table {table}"));
+    }
+    let position: Vec<_> = LOG_POSITION.iter().filter_map(|name| Some(format!("{name}={}", text(name)?))).collect();
+    Some(format!(" from table {table} at {}", position.join(", ")))
+}
+
+/// The first offset that covers a record. Only its numbers are shown, because its strings may be keys or tokens.
+fn of_checkpoints(later: &[Checkpoint]) -> Option<String> {
+    // Several checkpoints at one place end with that of the records.
+    let first = later.first()?;
+    let Checkpoint { partition, offset, .. } = later.iter().take_while(|next| next.after == first.after).last()?;
+    let names = partition.iter().filter(|(name, _)| PARTITION_NAMES.contains(&name.as_str()));
+    let members = names.chain(offset.iter().filter(|(_, value)| value.is_number()));
+    let members: Map<_, _> = members.map(|(name, value)| (name.clone(), value.clone())).collect();
+    (!members.is_empty()).then(|| format!(" before the source position {}", Json::Object(members)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levada_connector_api::{Schema, SchemaType};
+    use serde_json::json;
+    use std::sync::Arc;
+
+    fn structure(members: &[(&str, Value)]) -> Value {
+        let fields = members.iter().map(|(name, _)| (*name, Arc::new(Schema::new(SchemaType::String))));
+        Value::structure(Arc::new(Schema::structure(fields)), members.iter().map(|(_, value)| value.clone()).collect())
+    }
+
+    #[test]
+    fn a_change_event_is_named_by_its_table_and_its_place_in_the_log() {
+        let event = |snapshot: &'static str| {
+            let texts =
+                [("connector", "mysql"), ("snapshot", snapshot), ("db", "shop"), ("table", "t"), ("file", "log.1")];
+            let mut source = texts.map(|(name, text)| (name, Value::string(text))).to_vec();
+            source.extend([("gtid", Value::Null), ("pos", Value::Int64(7)), ("query", Value::string("private"))]);
+            describe("p", &structure(&[("after", Value::string("private")), ("source", structure(&source))]), &[])
+        };
+        assert_eq!(event("false"), "a record for topic p from table shop.t at file=log.1, pos=7");
+        assert_eq!(event("last"), "a record for topic p from the snapshot of table shop.t");
+    }
+
+    #[test]
+    fn another_record_is_named_by_the_numbers_of_the_next_offset() {
+        let map = |value: Json| value.as_object().unwrap().clone();
+        let partition = Arc::new(map(json!({ "filename": "a.txt", "url": "private" })));
+        let at = |after: usize| {
+            Checkpoint::new(after, Arc::clone(&partition), map(json!({ "position": after, "cursor": "private" })))
+        };
+        let value = Value::string("private");
+        assert_eq!(
+            describe("p", &value, &[at(3), at(9)]),
+            r#"a record for topic p before the source position {"filename":"a.txt","position":3}"#
+        );
+        assert_eq!(describe("p", &value, &[]), "a record for topic p");
+    }
+}
