@@ -13,9 +13,10 @@ use levada_connector_kit::jdbc::{
     runtime,
     sink::{
         database::SinkError,
-        ledger::{Claim, OffsetStore, OffsetTable, OffsetUpdate},
+        ledger::{Claim, ClaimedRow, OffsetStore, OffsetTable, OffsetUpdate},
     },
 };
+use std::collections::BTreeMap;
 use tokio_postgres::SimpleQueryRow;
 
 type Result<T, E = Failure> = std::result::Result<T, E>;
@@ -47,7 +48,7 @@ impl OffsetStore for Postgres {
         partition: &TopicPartition,
         initial: i64,
         topic_id: Option<&str>,
-    ) -> Result<Option<(Claim, Option<String>)>> {
+    ) -> Result<Option<ClaimedRow>> {
         let (column, value, kept, returned) = match topic_id {
             None => ("", String::new(), "", ""),
             Some(id) => (
@@ -73,6 +74,37 @@ impl OffsetStore for Postgres {
             .rows(&format!("partition {}-{} can't be claimed", partition.topic, partition.partition), &sql)
             .await?;
         Ok(rows.first().and_then(|row| Some((claim_of(row)?, topic_id.and_then(|_| row.get(2)).map(str::to_owned)))))
+    }
+
+    async fn claim_existing(
+        connection: &mut Connection,
+        table: &OffsetTable,
+        partitions: &[(&TopicPartition, Option<String>)],
+    ) -> Result<BTreeMap<TopicPartition, ClaimedRow>> {
+        let value = |(partition, id): &(&TopicPartition, Option<String>)| {
+            let id = id.as_deref().map_or_else(|| "NULL".to_owned(), literal);
+            format!("({}, {}, {id})", literal(&partition.topic), partition.partition)
+        };
+        let (kept, returned) = if table.has_topic_ids {
+            let kept = ", topic_id = CASE WHEN o.next_offset = 0 THEN coalesce(s.id, o.topic_id) \
+                        ELSE coalesce(o.topic_id, s.id) END";
+            (kept, "o.topic_id")
+        } else {
+            ("", "NULL")
+        };
+        let sql = format!(
+            "UPDATE {} AS o SET epoch = o.epoch + 1{kept} FROM (VALUES {}) AS s(t, p, id) \
+             WHERE o.connector = {} AND o.topic = s.t AND o.partition = s.p \
+             RETURNING o.next_offset, o.epoch, {returned}, o.topic, o.partition",
+            quoted(&table.name),
+            partitions.iter().map(value).collect::<Vec<_>>().join(", "),
+            literal(&table.connector)
+        );
+        let claimed = |row: &SimpleQueryRow| {
+            let partition = TopicPartition { topic: row.get(3)?.into(), partition: row.get(4)?.parse().ok()? };
+            Some((partition, (claim_of(row)?, row.get(2).map(str::to_owned))))
+        };
+        Ok(connection.session.rows("partitions can't be claimed", &sql).await?.iter().filter_map(claimed).collect())
     }
 
     async fn reclaim(

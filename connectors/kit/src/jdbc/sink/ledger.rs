@@ -14,7 +14,7 @@ use super::{
 };
 use crate::problems::Problems;
 use levada_connector_api::{Config, ConnectorError, OffsetChange, Result, SinkTaskContext, TopicPartition};
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 pub use super::claims::Claim;
 
@@ -40,6 +40,9 @@ pub struct OffsetUpdate<'a> {
     pub expected: Claim,
 }
 
+/// A claimed row, and the topic id that it has.
+pub type ClaimedRow = (Claim, Option<String>);
+
 /// The statements that a driver runs on the offset table.
 pub trait OffsetStore: Database {
     /// The maximum number of updates in one call to [`Self::update_offsets`].
@@ -56,7 +59,17 @@ pub trait OffsetStore: Database {
         partition: &TopicPartition,
         initial: i64,
         topic_id: Option<&str>,
-    ) -> DriverResult<Option<(Claim, Option<String>)>, Self>;
+    ) -> DriverResult<Option<ClaimedRow>, Self>;
+
+    /// Like [`Self::claim`] for several partitions at once, each with its topic id, but inserts no row. A rebalance revokes all
+    /// partitions, so each new topic has the task claim them again. Those that the result lacks are claimed one by one.
+    async fn claim_existing(
+        _connection: &mut Self::Connection,
+        _table: &OffsetTable,
+        _partitions: &[(&TopicPartition, Option<String>)],
+    ) -> DriverResult<BTreeMap<TopicPartition, ClaimedRow>, Self> {
+        Ok(BTreeMap::new())
+    }
 
     /// Sets a row's epoch if the row has the epoch of `held` and at least its offset. Returns the row in either case.
     async fn reclaim(
@@ -139,16 +152,27 @@ impl Ledger {
             self.reclaim::<D>(connection).await?;
             self.claims.stale = false;
         }
+        let table = &self.table;
+        let id_of = |partition: &TopicPartition| context.topic_id(&partition.topic).filter(|_| table.has_topic_ids);
+        let mut existing = BTreeMap::new();
+        if self.claims.unclaimed.len() > 1 {
+            let unclaimed = self.claims.unclaimed.iter().map(|committed| &committed.partition);
+            let partitions: Vec<_> = unclaimed.map(|partition| (partition, id_of(partition))).collect();
+            existing = D::claim_existing(connection, table, &partitions).await?;
+        }
         while let Some(committed) = self.claims.unclaimed.last() {
-            let (table, partition) = (&self.table, &committed.partition);
+            let partition = &committed.partition;
+            let (id, mut row) = (id_of(partition), existing.remove(partition));
             // Checked before the claim, which would insert a row with the group's offset and so skip the lost records.
-            if committed.metadata == self.commit_metadata()
+            if row.is_none()
+                && committed.metadata == self.commit_metadata()
                 && D::read_offset(connection, table, partition).await?.is_none()
             {
                 return Err(ConnectorError::fatal(claims::row_is_gone(&table.name, partition, &table.connector)).into());
             }
-            let id = context.topic_id(&partition.topic).filter(|_| table.has_topic_ids);
-            let row = D::claim(connection, table, partition, committed.offset.unwrap_or(0), id.as_deref()).await?;
+            if row.is_none() {
+                row = D::claim(connection, table, partition, committed.offset.unwrap_or(0), id.as_deref()).await?;
+            }
             let (claim, stored_id) = row.ok_or_else(|| {
                 ConnectorError::fatal(
                     "the table of offsets has lost the row of a partition of this task; restart the task",

@@ -33,6 +33,8 @@ fn writes_redelivered_records_once() {
     drop(sink);
     let mut sink = server.sink_of(Class::Confluent, &ONCE, &group).unwrap();
     assert_eq!(sink.context.seeks(), [(partition("t", 0), 4)], "it reads on where the table says");
+    let transactions = server.sql("SELECT count(DISTINCT xmin::text) FROM \"Offsets\"");
+    assert_eq!(transactions, "1", "one statement claims all partitions that have a row");
     sink.put(&[row(2, 2, "c"), row(3, 3, "d"), row(4, 4, "e")]).unwrap();
     assert_eq!(rows(&server), "0 1 2 3 4", "also where the runtime reads from before");
     assert_eq!(stored(&server), "t0:5/2 t1:0/2");
