@@ -64,15 +64,21 @@ pub fn check(path: &Path) -> io::Result<()> {
 /// The errors of [`check`] and of [`OpenOptions::open`].
 pub fn open(path: &Path, options: &OpenOptions) -> io::Result<File> {
     let Some(policy) = installed() else { return options.open(path) };
-    policy.check(path)?;
+    let real = resolve(path);
+    policy.check_resolved(&real)?;
     let file = options.open(path)?;
-    // A link may have changed between the check and the open. The kernel knows which file this is.
-    if let Ok(opened) = fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))
-        && file.metadata().is_ok_and(|metadata| metadata.is_file() && metadata.nlink() > 0)
-    {
+    if let Some(opened) = unchecked_name(&file, &real) {
         policy.check(&opened)?;
     }
     Ok(file)
+}
+
+/// The name of an open file, unless the check of the path `checked` covers it. A link may have changed between that check and the
+/// open, and the kernel knows which file this is. A file whose only name is the checked one is none of the node's.
+fn unchecked_name(file: &File, checked: &Path) -> Option<PathBuf> {
+    let names = file.metadata().ok().filter(Metadata::is_file)?.nlink();
+    let opened = fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd())).ok()?;
+    (names > 1 || (names == 1 && opened != checked)).then_some(opened)
 }
 
 impl FilePolicy {
@@ -81,8 +87,11 @@ impl FilePolicy {
     /// # Errors
     /// `PermissionDenied`, with the reason and without the path.
     pub fn check(&self, path: &Path) -> io::Result<()> {
-        let real = resolve(path);
-        let reason = if self.protects(&real) {
+        self.check_resolved(&resolve(path))
+    }
+
+    fn check_resolved(&self, real: &Path) -> io::Result<()> {
+        let reason = if self.protects(real) {
             "it is one of the node's own files (state, configuration, secrets or program), which connectors may not use; choose another path"
         } else if !self.allowed.is_empty() && !self.allowed.iter().any(|allowed| real.starts_with(resolve(allowed))) {
             "it is outside worker.file.allowed.paths; choose a path below one of those, or add this one to that key"
@@ -109,9 +118,16 @@ impl FilePolicy {
                 lineage.iter().any(|known| is_same(known, &metadata))
                     || hard_link.is_some_and(|file| file.dev() == metadata.dev() && contains(own, file))
             }
-            Err(_) => real.starts_with(resolve(own)),
+            Err(_) => may_be_below(real, own) && real.starts_with(resolve(own)),
         })
     }
+}
+
+/// Whether the resolved path `real` can be at or below `other`, which costs less to rule out than resolving that. Unless `other`
+/// is a link, it keeps its last name when it is resolved.
+fn may_be_below(real: &Path, other: &Path) -> bool {
+    // `is_symlink` would follow a link whose path ends with a slash.
+    other.file_name().is_none_or(|name| real.iter().any(|part| part == name) || other.with_file_name(name).is_symlink())
 }
 
 fn is_same(one: &Metadata, other: &Metadata) -> bool {
@@ -220,6 +236,30 @@ mod tests {
             let error = policy.check(&at(path)).unwrap_err();
             assert!(error.to_string().contains("file.allowed.paths"), "{path}");
         }
+    }
+
+    #[test]
+    fn a_missing_protected_path_is_resolved_only_if_it_can_match() {
+        let (home, mut policy) = node();
+        let at = |name: &str| home.path().join(name);
+        assert!(!may_be_below(&at("data/in/a.csv"), &at("levada.toml")));
+        symlink("data/in/later", at("dangling")).unwrap();
+        symlink("data", at("alias")).unwrap();
+        policy.protected = vec![at("dangling/"), at("alias/state")];
+        for path in ["data/in/later/x", "data/state/x"] {
+            assert!(policy.check(&at(path)).is_err(), "{path}");
+        }
+    }
+
+    #[test]
+    fn an_open_file_is_checked_again_only_if_it_has_another_name() {
+        let (home, _) = node();
+        let at = |name: &str| resolve(&home.path().join(name));
+        let file = File::open(at("users")).unwrap();
+        assert_eq!(unchecked_name(&file, &at("users")), None);
+        assert_eq!(unchecked_name(&file, &at("data/in/a.csv")), Some(at("users")));
+        fs::hard_link(at("users"), at("twin")).unwrap();
+        assert_eq!(unchecked_name(&file, &at("users")), Some(at("users")));
     }
 
     #[test]
