@@ -30,6 +30,7 @@ import postgres_sink  # noqa: E402
 import record_path  # noqa: E402
 import s3  # noqa: E402
 import scaling  # noqa: E402
+import sessions  # noqa: E402
 import source_fetch  # noqa: E402
 import streams  # noqa: E402
 import three_nodes  # noqa: E402
@@ -39,7 +40,7 @@ import transactions  # noqa: E402
 import verify  # noqa: E402
 from measure import levada  # noqa: E402
 
-SECTIONS = {"pipeline": pipeline, "scaling": scaling, "records": record_path,
+SECTIONS = {"pipeline": pipeline, "scaling": scaling, "sessions": sessions, "records": record_path,
             "files": files, "cold": cold, "converters": converters, "clients": clients, "postgres": postgres_bench, "sink": postgres_sink,
             "s3": s3, "iceberg": iceberg, "http": http_sink, "csv": csv_source, "expressions": expressions,
             "java": java_source, "tls": tls, "cluster": three_nodes, "streams": streams,
