@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     datatype::Charset,
-    flavor::Flavor,
+    flavor::{Flavor, ServerVersion},
     reader::{Malformed, Reader},
 };
 use bytes::{Buf as _, Bytes};
@@ -31,6 +31,8 @@ const PARTIAL_ROW_DATA: u8 = 172;
 const FILE_IN_USE: u8 = 0x01;
 const ARTIFICIAL: u16 = 0x20;
 const IGNORABLE: u16 = 0x80;
+/// The first release of MySQL whose table maps have a sign for YEAR.
+const SIGNED_YEARS_SINCE: (u32, u32, u32) = (8, 0, 22);
 
 #[derive(Clone, Copy)]
 struct Header {
@@ -64,6 +66,8 @@ pub(crate) struct Decoder {
     fragments: Fragments,
     /// Whether the current statement is logged but has no effect.
     is_void: bool,
+    /// Whether the server that wrote the file counts YEAR among the types that have a sign.
+    signs_years: bool,
 }
 
 impl Decoder {
@@ -79,6 +83,7 @@ impl Decoder {
             payload: Payload::default(),
             fragments: Fragments::default(),
             is_void: false,
+            signs_years: true,
         }
     }
 
@@ -196,7 +201,7 @@ impl Decoder {
             18 => self.query(body, QueryKind::LoadData)?,
             165 => self.query(body, QueryKind::Compressed)?,
             16 => Body::Commit,
-            19 => Body::TableMap(TableMap::parse(body, self.flavor)?),
+            19 => Body::TableMap(TableMap::parse(body, self.flavor, self.signs_years)?),
             23..=25 => rows(by_offset(23), V1)?,
             30..=32 => rows(by_offset(30), V2)?,
             39 => rows(Update, Partial)?,
@@ -227,10 +232,12 @@ impl Decoder {
                 Body::Rotate { file: self.file.clone(), position }
             }
             FORMAT_DESCRIPTION => {
-                let (version, _server, created) = (reader.u16()?, reader.take(50)?, reader.u32()?);
+                let (version, server, created) = (reader.u16()?, reader.take(50)?, reader.u32()?);
                 if version != 4 || usize::from(reader.u8()?) != HEADER_BYTES {
                     return Err(BinlogError::UnknownFormat);
                 }
+                let server = ServerVersion::parse(&String::from_utf8_lossy(server));
+                self.signs_years = self.flavor == Flavor::MariaDb || server.number >= SIGNED_YEARS_SINCE;
                 Body::Format { server_started: created != 0 }
             }
             HEARTBEAT | HEARTBEAT_V2 => Body::Heartbeat,

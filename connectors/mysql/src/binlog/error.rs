@@ -14,7 +14,7 @@ pub(crate) enum BinlogError {
     Checksum { code: u8 },
     #[error("a compressed event cannot be decompressed ({reason}); {DAMAGED}")]
     Decompression { reason: String },
-    #[error("an event has {size} bytes, and the limit is {limit}")]
+    #[error("an event has {size} bytes, and the limit is {limit}; raise binlog.event.max.bytes")]
     TooLarge { size: u64, limit: usize },
     #[error(
         "an event has the unknown type {code} and may contain changes; upgrade Levada, or turn off the server's feature that writes it"

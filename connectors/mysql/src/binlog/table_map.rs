@@ -19,6 +19,8 @@ const BINARY_COLLATION: u64 = 63;
 pub(crate) struct TableMap {
     /// What row events refer to. It is valid until the end of the statement.
     pub table_id: u64,
+    /// Whether a YEAR column has an entry in the list of signs.
+    signs_years: bool,
     pub database: Str,
     pub table: Str,
     /// The description of the columns, not yet decoded. Equal bytes mean equal columns.
@@ -35,7 +37,7 @@ pub(crate) struct TableColumns {
 }
 
 impl TableMap {
-    pub(super) fn parse(body: &Bytes, flavor: Flavor) -> Result<Self, Malformed> {
+    pub(super) fn parse(body: &Bytes, flavor: Flavor, signs_years: bool) -> Result<Self, Malformed> {
         let mut reader = Reader::new(body);
         let (table_id, _flags) = (reader.uint(6)?, reader.u16()?);
         let mut name = || {
@@ -44,7 +46,7 @@ impl TableMap {
             Ok(Charset::UTF8.decode(body.slice_ref(name)))
         };
         let (database, table) = (name()?, name()?);
-        Ok(Self { table_id, database, table, definition: body.slice_ref(reader.rest()), flavor })
+        Ok(Self { table_id, signs_years, database, table, definition: body.slice_ref(reader.rest()), flavor })
     }
 
     pub(crate) fn columns(&self) -> Result<TableColumns, BinlogError> {
@@ -74,7 +76,11 @@ impl TableMap {
         }
         let mut columns = Vec::with_capacity(codes.len());
         for (index, &code) in codes.iter().enumerate() {
-            let kind = metadata.column_type(code)?.ok_or_else(|| BinlogError::UnknownType { table: table(), code })?;
+            let has_sign = matches!(code, 1..=5 | 8 | 9 | 246) || (code == 13 && self.signs_years);
+            let unsigned = !sizes_only && has_sign && metadata.next_is_unsigned()?;
+            let kind = metadata
+                .column_type(code, unsigned)?
+                .ok_or_else(|| BinlogError::UnknownType { table: table(), code })?;
             let format = match code {
                 7 | 11 | 12 if self.flavor == Flavor::MariaDb => Format::LegacyUnknownPrecision,
                 7 | 11 | 12 => Format::Legacy,
@@ -207,9 +213,8 @@ impl<'a> Metadata<'a> {
         self.parameters.u8().ok().filter(|value| allowed.contains(value)).ok_or(Malformed)
     }
 
-    /// Consumes the entries of the next column. `None` if the type is unknown.
-    fn column_type(&mut self, code: u8) -> Result<Option<ColumnType>, Malformed> {
-        let unsigned = !self.sizes_only && matches!(code, 1..=5 | 8 | 9 | 13 | 246) && self.next_is_unsigned()?;
+    /// Consumes the other entries of the next column. `None` if the type is unknown.
+    fn column_type(&mut self, code: u8, unsigned: bool) -> Result<Option<ColumnType>, Malformed> {
         Ok(Some(match code {
             1 | 2 => ColumnType::Integer { bytes: code, unsigned },
             9 => ColumnType::Integer { bytes: 3, unsigned },

@@ -32,7 +32,7 @@ pub(crate) enum NetError {
     Authentication { user: String, reason: String },
     #[error(transparent)]
     Server(#[from] ServerError),
-    #[error("the server sent a row, an event or a result of more than {limit} bytes, which is the limit")]
+    #[error("the server sent a row, an event or a result of more than {limit} bytes; raise binlog.event.max.bytes")]
     TooLarge { limit: usize },
     #[error("protocol error: {reason}")]
     Protocol { reason: &'static str },

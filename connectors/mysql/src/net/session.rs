@@ -8,7 +8,10 @@ use super::{
     packets::{Packets, is_end},
     row::Row,
 };
-use crate::{flavor::Flavor, reader::Reader};
+use crate::{
+    flavor::{Flavor, ServerVersion},
+    reader::Reader,
+};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -22,23 +25,6 @@ const MAX_COLUMNS: usize = 1 << 16;
 const SETTINGS: &str = "SET NAMES utf8mb4, character_set_results = NULL, time_zone = '+00:00', sql_mode = '', \
     autocommit = 1, sql_select_limit = 18446744073709551615, sql_big_selects = 1, sql_auto_is_null = 0, \
     sql_quote_show_create = 1, net_write_timeout = 3600, wait_timeout = 28800";
-
-/// The server's product and version.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ServerVersion {
-    pub flavor: Flavor,
-    pub number: (u32, u32, u32),
-    pub text: String,
-}
-
-impl ServerVersion {
-    fn parse(text: &str) -> Self {
-        let mut parts = text.split(|c: char| !c.is_ascii_digit()).map(|part| part.parse().unwrap_or(0));
-        let mut next = || parts.next().unwrap_or(0);
-        let flavor = if text.to_ascii_lowercase().contains("mariadb") { Flavor::MariaDb } else { Flavor::MySql };
-        Self { flavor, number: (next(), next(), next()), text: text.to_owned() }
-    }
-}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
@@ -71,11 +57,15 @@ impl Session {
         // The greeting's version may be that of a proxy.
         let version = session.query("SELECT VERSION()").await?;
         session.server = ServerVersion::parse(version.first().and_then(|row| row.text(0)).unwrap_or_default());
-        let time_limit = match session.server.flavor {
-            Flavor::MySql => "max_execution_time",
-            Flavor::MariaDb => "max_statement_time",
+        let specific = match session.server.flavor {
+            // The binary log has a generated primary key, even if the catalog hides it.
+            Flavor::MySql if session.server.number >= (8, 0, 30) => {
+                "max_execution_time = 0, show_gipk_in_create_table_and_information_schema = ON"
+            }
+            Flavor::MySql => "max_execution_time = 0",
+            Flavor::MariaDb => "max_statement_time = 0",
         };
-        session.execute(&format!("{SETTINGS}, {time_limit} = 0")).await?;
+        session.execute(&format!("{SETTINGS}, {specific}")).await?;
         session.set_read_timeout(options.read_timeout);
         Ok(session)
     }

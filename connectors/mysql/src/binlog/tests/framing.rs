@@ -2,6 +2,7 @@
 
 use crate::{
     binlog::{BinlogError, Body, Decoder, Event},
+    datatype::Column,
     flavor::Flavor,
 };
 
@@ -74,4 +75,21 @@ fn positions_continue_beyond_32_bits_and_through_events_without_one() {
     }
     decode(&mut decoder, &event(27, 0, 5, b"log.0")).unwrap();
     assert_eq!((decoder.file().as_str(), decoder.position()), ("log.1", start + 108));
+}
+
+#[test]
+fn a_year_has_a_sign_only_from_mysql_8_0_22_on() {
+    for (version, signs) in [("8.0.21", 0b1000_0000), ("8.0.22-log", 0b1100_0000)] {
+        let mut decoder = Decoder::new(Flavor::MySql, false, 1000);
+        let format = [&[4, 0][..], format!("{version:\0<50}").as_bytes(), &[0, 0, 0, 0, 19, 0, 0, 0, 0, 0]].concat();
+        decode(&mut decoder, &event(15, 0, 0, &format)).unwrap();
+        // The table d.t (y YEAR, u INT UNSIGNED, s INT).
+        let map =
+            [&[0; 8][..], b"\x01d\0\x01t\0", &[3, 13, 3, 3, 0, 0, 1, 1, signs, 4, 6], b"\x01y\x01u\x01s"].concat();
+        let Body::TableMap(map) = decode(&mut decoder, &event(19, 0, 0, &map)).unwrap().remove(0).body else {
+            panic!("it is no table map");
+        };
+        let types: Vec<_> = map.columns().unwrap().columns.iter().map(Column::sql_type).collect();
+        assert_eq!(types, ["year", "int unsigned", "int"], "{version}");
+    }
 }
