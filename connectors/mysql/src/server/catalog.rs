@@ -11,6 +11,8 @@ use crate::{
 
 /// Views have no rows of their own, and MariaDB's sequences are no tables to Debezium.
 const IS_TABLE: &str = "TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')";
+/// Errors for an unknown database or table.
+pub(super) const UNKNOWN_CODES: [u16; 2] = [1049, 1146];
 
 /// The captured tables that the user may see.
 pub(crate) async fn list_tables(session: &mut Session, scope: &Scope) -> Result<Vec<Listed>> {
@@ -50,10 +52,19 @@ pub(crate) async fn describe(session: &mut Session, name: &TableName, with_ddl: 
     }
     if primary_key.len() > 1 {
         let sql = format!(
-            "SELECT INDEX_NAME, COLUMN_NAME FROM information_schema.STATISTICS WHERE {is_it} AND NON_UNIQUE = 0 \
-             ORDER BY INDEX_NAME <> 'PRIMARY', INDEX_NAME, SEQ_IN_INDEX"
+            "SELECT TABLE_NAME, NON_UNIQUE, INDEX_NAME, SEQ_IN_INDEX, COLUMN_NAME FROM information_schema.STATISTICS \
+             WHERE {is_it} AND INDEX_NAME = 'PRIMARY' ORDER BY SEQ_IN_INDEX"
         );
-        primary_key = in_key_order(primary_key, &columns, &session.query(&sql).await.during(action)?);
+        let mut parts = session.query(&sql).await.during(action)?;
+        if parts.is_empty() {
+            // The first suitable unique index is the key, and only this statement shows the order of the indexes.
+            let sql = format!("SHOW INDEX FROM {} WHERE Non_unique = 0", quote_table(&name.database, &name.table));
+            parts = match session.query(&sql).await {
+                Err(error) if error.code().is_some_and(|code| UNKNOWN_CODES.contains(&code)) => return Ok(None),
+                parts => parts.during(action)?,
+            };
+        }
+        primary_key = in_key_order(primary_key, &columns, &parts);
     }
     let mut create = None;
     if with_ddl {
@@ -73,11 +84,11 @@ pub(crate) async fn describe(session: &mut Session, name: &TableName, with_ddl: 
     }))
 }
 
-/// Sorts the key's columns as the first unique index does that consists of them. `parts` are index and column names.
+/// Sorts the key's columns as the first unique index does that consists of them. `parts` are rows of `SHOW INDEX`.
 fn in_key_order(key: Vec<usize>, columns: &[Column], parts: &[Row]) -> Vec<usize> {
-    let place = |part: &Row| columns.iter().position(|column| Some(column.name.as_str()) == part.text(1));
+    let place = |part: &Row| columns.iter().position(|column| Some(column.name.as_str()) == part.text(4));
     let mut indexes =
-        parts.chunk_by(|a, b| a.text(0) == b.text(0)).filter_map(|index| index.iter().map(place).collect());
+        parts.chunk_by(|a, b| a.text(2) == b.text(2)).filter_map(|index| index.iter().map(place).collect());
     let is_key = |index: &Vec<usize>| index.len() == key.len() && index.iter().all(|column| key.contains(column));
     indexes.find(is_key).unwrap_or(key)
 }

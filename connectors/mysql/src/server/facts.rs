@@ -16,6 +16,9 @@ use std::{collections::BTreeMap, time::Duration};
 const HEARTBEAT: Duration = Duration::from_secs(1);
 /// A session must outlast a paused task, and a snapshot in another session.
 const LONG_TIMEOUTS: &str = "SET SESSION wait_timeout = 604800, net_write_timeout = 604800";
+/// The server sorts a table whose key has a prefix or a descending column. By default, it compares only 1 KiB of a value, so a
+/// read that continues after a key would skip rows. MySQL also needs room for a row's JSON values.
+const WHOLE_SORTS: &str = "SET SESSION max_sort_length = 8192, sort_buffer_size = 67108864";
 const VARIABLES: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', 'binlog_format', 'binlog_row_image', \
     'binlog_row_metadata', 'gtid_mode', 'log_slave_updates', 'log_replica_updates', 'lower_case_table_names')";
 
@@ -52,6 +55,7 @@ impl Server {
     /// A session that reads tables.
     pub(crate) async fn reading_session(&self) -> Result<Session> {
         let mut session = self.session().await?;
+        session.execute(WHOLE_SORTS).await.during("setting up a session")?;
         for sql in &self.statements {
             session.execute(sql).await.during("running database.initial.statements")?;
         }

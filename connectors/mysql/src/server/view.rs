@@ -4,7 +4,7 @@
 //! Otherwise writes are blocked for that moment, by the global read lock or else by locks on the captured tables.
 
 use super::{
-    catalog::{describe, list_tables},
+    catalog::{UNKNOWN_CODES, describe, list_tables},
     facts::Server,
     log::{executed_gtids, log_end, query_gtids},
 };
@@ -28,8 +28,6 @@ const CHUNK_WAIT: Duration = Duration::from_secs(1);
 const COMMIT_POLL: Duration = Duration::from_millis(2);
 /// Errors for a missing privilege, and for a server that forbids the statement.
 const DENIED_CODES: [u16; 5] = [1044, 1045, 1142, 1227, 1290];
-/// Errors for an unknown database or table.
-const UNKNOWN_CODES: [u16; 2] = [1049, 1146];
 
 /// Executes the commands that read tables.
 pub(crate) struct Viewer {
