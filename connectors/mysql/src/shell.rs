@@ -305,6 +305,10 @@ impl Shell {
             }
             Command::MeasureLag(position) => {
                 let files = settings.watched("the list of binlog files", server::log_files(control)).await?;
+                // After a reset, the server keeps the deleted file open, and sends only heartbeats. The next start names the gap.
+                if files.iter().any(|end| end.file == position.file && *end < position) {
+                    return Err(Error::Transient(format!("the server's binlog now ends before {position}")));
+                }
                 settings.progress.set_log(Some(log_state(&files, &position)));
             }
             Command::Read(command) => {

@@ -115,6 +115,11 @@ impl Codec {
         self.is_json
     }
 
+    /// Whether [`Self::take_stored`] can find the end of a value.
+    pub(crate) fn has_size(&self) -> bool {
+        self.storage != Storage::Unknown
+    }
+
     /// Takes the next value from a row event. `None` if its size is unknown.
     #[inline]
     pub(crate) fn take_stored<'a>(&self, reader: &mut Reader<'a>) -> Option<Result<&'a [u8], Malformed>> {

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     binlog::{BinlogError, Body, Image, RowChange, Rows, TableMap, TableName},
+    datatype::Codec,
     error::{Error, Result},
     event::Moment,
     flavor::Flavor,
@@ -129,7 +130,12 @@ impl Changes {
         let damaged = |source| Error::Binlog { position: log.to_string(), source: Box::new(source) };
         // These rows may be older than binlog_row_metadata=FULL, if Debezium has emitted them.
         if (Emitted { events: index, rows: *taken }) < capture.offset.emitted {
-            let codecs = map.skipping_codecs().map_err(damaged)?;
+            let mut codecs = map.skipping_codecs().map_err(damaged)?;
+            // Only the catalog has the size of MariaDB's old temporal formats.
+            if !codecs.iter().all(Codec::has_size) {
+                let Some(table) = plan(map, capture)? else { return Ok(false) };
+                codecs = table.columns.iter().map(Codec::skip).collect();
+            }
             while *taken < capture.offset.emitted.rows && rows.next_change(&codecs).map_err(damaged)?.is_some() {
                 *taken += 1;
             }

@@ -296,7 +296,11 @@ impl Machine {
     fn apply(&mut self, step: Step, now: Now) -> Result<()> {
         let capture = &mut self.capture;
         match step {
-            Step::Advance(position) => (capture.offset.position, self.first_start) = (position, None),
+            Step::Advance(position) => {
+                // The file's creation time has to be stored too, even if the server stays idle.
+                self.delivered.take_if(|_| position.file_created != capture.offset.position.file_created);
+                (capture.offset.position, self.first_start) = (position, None);
+            }
             Step::Repeats(end) => capture.offset.repeats_until = capture.offset.repeats_until.take().max(Some(end)),
             Step::Begin(header) => self.changes.begin(header, capture),
             Step::Item(item) => {

@@ -8,3 +8,4 @@ mod server;
 mod signals;
 mod snapshot;
 mod transactions;
+mod traps;
