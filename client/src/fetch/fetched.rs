@@ -11,7 +11,9 @@ use std::{
 };
 
 /// The size limit of one record of a compressed batch (invariant 9). A batch is never decompressed as a whole.
-const RECORD_LIMIT: usize = 64 * 1024 * 1024;
+/// A stored record above it blocks its partition for good, so it covers the largest records that sources emit by
+/// default, and equals the limit of a response, which bounds a record that is not compressed.
+const RECORD_LIMIT: usize = 256 * 1024 * 1024;
 
 /// The memory that a record needs besides its bytes.
 const RECORD_OVERHEAD: usize = 64;
@@ -252,6 +254,19 @@ mod tests {
         }
         assert_eq!((delivered, fetched.position), (10_000_000, 100));
         assert!(rounds >= 10);
+    }
+
+    /// The topics of a mirror accept records of 100 MB, and its source compresses them.
+    #[test]
+    fn delivers_a_compressed_record_of_100_mb() {
+        let mut builder = RecordBatchBuilder::new(Vec::new());
+        builder.append(0, None, Some(&vec![0; 100_000_000]), []).unwrap();
+        let bytes = builder.finish_with(Compression::Zstd, Some(1), &mut Vec::new()).unwrap();
+        let mut fetched = fetched(bytes, 0, Vec::new());
+        let mut sizes = Vec::new();
+        let mut each = |_, record: StreamedRecord<'_>| sizes.push(record.parts.value.unwrap().len());
+        fetched.deliver(&mut Left { records: usize::MAX, bytes: 1 }, &mut each).unwrap();
+        assert_eq!((sizes, fetched.position), (vec![100_000_000], 1));
     }
 
     #[test]
