@@ -65,6 +65,9 @@ def slow_store() -> Iterator[Store]:
 def create(bootstrap: str, topic: str, partitions: int, replicas: int, config: dict[str, str]) -> None:
     client = admin.client(bootstrap)
     client.create_topics([NewTopic(topic, partitions, replicas, config=config)])[topic].result(60)
+    # This opens the logs, so that their leaders have written their first manifests before the producer starts.
+    admin.end_offsets(bootstrap, topic)
+    time.sleep(1.5)
 
 
 def delete(bootstrap: str, topic: str) -> None:
@@ -137,6 +140,7 @@ def replacements(store: Store, records: int, runs: int) -> None:
             join = ["--join", cluster.nodes[1].bootstrap] if number > 1 else []
             cluster.add(number, [*join, *(f"--set={setting}" for setting in store.settings)])
         cluster.wait_until_whole()
+        time.sleep(1)  # the last node announces its store
         for side, config in (("bucket", TIERED), ("local", LOCAL)):
             create(cluster.bootstrap, side, PARTITIONS, 3, config)
             written = 0
