@@ -14,6 +14,9 @@ use super::image::{MetadataImage, TopicImage, is_internal_topic};
 use super::record::MetadataRecord;
 use super::topic_config;
 
+/// Set once the cluster's probe is in its store.
+const STORE_USED: &str = "levada.tiered.used";
+
 fn feature(broker: i32) -> String {
     format!("levada.tiered.{broker}")
 }
@@ -26,6 +29,12 @@ fn has_store(image: &MetadataImage, broker: i32) -> bool {
 pub fn announce_store(image: &MetadataImage, broker: i32, is_present: bool) -> Option<MetadataRecord> {
     (image.is_cluster() && has_store(image, broker) != is_present)
         .then(|| MetadataRecord::FeatureLevel { name: feature(broker), level: is_present.into() })
+}
+
+/// The record that the cluster has written to its store, unless that is known.
+pub fn mark_store_used(image: &MetadataImage) -> Option<MetadataRecord> {
+    (!image.features.contains_key(STORE_USED))
+        .then(|| MetadataRecord::FeatureLevel { name: STORE_USED.to_owned(), level: 1 })
 }
 
 /// The record that raises a partition's leader epoch to `minimum`, if `leader` leads it in an earlier one.

@@ -179,11 +179,28 @@ async fn raise_epoch(partition: &Partition, epoch: i32, minimum: i32) {
     }
 }
 
+/// Ties the cluster to the store that it has first written to. A leader's first step uploads nothing, so the metadata
+/// has this before any segment leaves a disk.
+async fn bind_to_store(context: &ReplicaContext, tier: &Tier) -> Result<(), TierError> {
+    if tiering::mark_store_used(&context.quorum.image()).is_none() {
+        tier.expect_probe();
+    } else if tier.has_probe() {
+        let decide =
+            |image: &MetadataImage| Ok::<_, QuorumError>((Vec::from_iter(tiering::mark_store_used(image)), ()));
+        change(&*context.quorum, decide).await.map_err(|_| TierError::NotLeader)?;
+    }
+    Ok(())
+}
+
 async fn lead(partition: &Partition, remote: &Arc<RemoteLog>, leader: Leadership) {
     let mut publisher = Publisher::new(Arc::clone(remote), leader);
     let mut attempts = Attempts { partition, tier: remote.tier(), failures: 0 };
     loop {
-        if attempts.ended(publisher.step().await).await == Some(false) {
+        let step = async {
+            bind_to_store(&partition.roles.context, remote.tier()).await?;
+            publisher.step().await
+        };
+        if attempts.ended(step.await).await == Some(false) {
             sleep(remote.tier().config.task_interval).await;
         }
     }

@@ -593,6 +593,24 @@ async fn a_wrong_bucket_or_a_lost_checkpoint_deletes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_that_starts_with_an_empty_store_keeps_its_records_until_its_own_returns() {
+    let mut node = Node::start(25, &[TIERED, ROLLS, OFFLOADS]).await;
+    node.write_at(1, node.sim.clock.wall_ms(), &["first".to_owned()]).await;
+    settle().await;
+    let right = std::mem::replace(&mut node.store, SimStore::new(1));
+    node.lose_power().await;
+    node.write(0..5, "v").await;
+    sleep(Duration::from_secs(20)).await;
+    assert_eq!((node.starts(), node.count_keys("")), ((0, 0), 0));
+    let problems = node.broker.cluster_health().await.problems;
+    assert!(problems.iter().any(|problem| problem.message.contains("has not used it")), "{problems:?}");
+    let objects = right.with_objects(|objects| objects.clone());
+    node.store.with_objects(|empty| *empty = objects);
+    settle().await;
+    assert_eq!((node.starts(), node.read_from(0).await), ((0, 5), values(0..5, "v")));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_restored_node_never_takes_the_objects_of_another_history_for_its_own() {
     let mut node = Node::start(11, &[TIERED, ROLLS, OFFLOADS]).await;
     node.write(0..5, "v").await;

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use levada_broker_config::TieredStorage;
@@ -75,6 +76,8 @@ pub(crate) struct Bucket {
     probe_key: String,
     /// Set once the store has rejected a write to an existing key.
     is_create_only: OnceCell<()>,
+    /// Whether the cluster has written its probe before. A store without it is then the wrong one.
+    expects_probe: AtomicBool,
 }
 
 impl Bucket {
@@ -85,6 +88,7 @@ impl Bucket {
             other: Lane::new(OTHER_REQUESTS, config.copy_rate),
             probe_key: format!("{cluster_id}/create-only-probe"),
             is_create_only: OnceCell::new(),
+            expects_probe: AtomicBool::new(false),
         }
     }
 
@@ -106,7 +110,18 @@ impl Bucket {
         }
     }
 
+    pub(crate) fn expect_probe(&self) {
+        self.expects_probe.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn has_probe(&self) -> bool {
+        self.is_create_only.initialized()
+    }
+
     async fn probe(&self) -> Result<(), TierError> {
+        if self.expects_probe.load(Ordering::Acquire) {
+            self.check_used().await?;
+        }
         for _ in 0..2 {
             if !self.create_unchecked(&self.probe_key, Bytes::from_static(b"levada\n")).await? {
                 return Ok(());

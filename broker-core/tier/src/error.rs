@@ -25,7 +25,7 @@ pub enum TierError {
     Overwrites,
     /// The store is not the one that the cluster has used.
     #[error(
-        "the object store lacks {probe_key}, so this cluster has not used it. Check the bucket and the prefix; if the objects \
+        "the object store lacks {probe_key}, so this cluster has not used it. Check the bucket and the prefix, or the mount; if the objects \
          are lost, create an empty object with that key"
     )]
     Unused {
@@ -110,7 +110,8 @@ impl TierError {
             Self::Ahead { .. } => {
                 "If another replica or a backup has these records, let it lead before producers write."
             }
-            Self::Missing { .. } | Self::Unused { .. } => {
+            Self::Unused { .. } => "Give the node the store of the other nodes, or the one that it had before.",
+            Self::Missing { .. } => {
                 "Check that the node has the right bucket and prefix, or let another replica lead. If the records are lost, delete \
                  them with kafka-delete-records.sh."
             }

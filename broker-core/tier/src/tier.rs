@@ -121,6 +121,17 @@ impl Tier {
         }
     }
 
+    /// Notes that the cluster has used its store. Nothing is then written to a store without the cluster's probe, such as
+    /// another bucket or a mount point without its mount (invariant 13).
+    pub fn expect_probe(&self) {
+        self.bucket.expect_probe();
+    }
+
+    /// Whether the store is known to have the cluster's probe. That is so after the first manifest of this process.
+    pub fn has_probe(&self) -> bool {
+        self.bucket.has_probe()
+    }
+
     /// Ends the background work.
     pub fn stop(&self) {
         self.stopping.send_replace(true);

@@ -57,6 +57,21 @@ async fn a_directory_keeps_the_contract_and_ends_empty() {
 }
 
 #[tokio::test]
+async fn a_mount_point_without_its_mount_takes_no_object() {
+    let parent = tempfile::tempdir().unwrap();
+    let (root, away) = (parent.path().join("root"), parent.path().join("away"));
+    std::fs::create_dir(&root).unwrap();
+    let store = DirectoryStore::new(&root);
+    store.create("a/x", "1".into()).await.unwrap();
+    std::fs::rename(&root, &away).unwrap();
+    std::fs::create_dir(&root).unwrap();
+    assert!(store.create("a/y", "2".into()).await.is_err() && store.list("a/", "").await.is_err());
+    std::fs::remove_dir(&root).unwrap();
+    std::fs::rename(&away, &root).unwrap();
+    assert_eq!(all_keys(&store, "a/").await, ["a/x"]);
+}
+
+#[tokio::test]
 async fn a_missing_root_is_an_error_and_not_an_empty_store() {
     let parent = tempfile::tempdir().unwrap();
     let store = DirectoryStore::new(parent.path().join("mount"));
