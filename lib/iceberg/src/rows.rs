@@ -24,11 +24,16 @@ impl FileRows {
         Ok(Self { reader, remaining: live.into_iter() })
     }
 
-    /// The next row and its position.
-    pub(crate) fn next_row(&mut self) -> Result<Option<(u64, Vec<Value>)>> {
+    /// Moves to the next row, and returns the reader at that row.
+    pub(crate) fn advance(&mut self) -> Result<Option<&mut RowReader>> {
         let Some((reader, position)) = self.reader.as_mut().zip(self.remaining.next()) else { return Ok(None) };
         reader.skip_to(position)?;
-        reader.next_row()
+        Ok(Some(reader))
+    }
+
+    /// The next row and its position.
+    pub(crate) fn next_row(&mut self) -> Result<Option<(u64, Vec<Value>)>> {
+        self.advance()?.map_or(Ok(None), RowReader::next_row)
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::{Error, Field, Result, Type, literal};
 use levada_connector_api::Value;
 
-const MICROS_PER_DAY: i64 = 86_400_000_000;
+pub(super) const MICROS_PER_DAY: i64 = 86_400_000_000;
 
 /// Returns [`Error::Row`] unless a row has one fitting value for each field.
 pub fn check_row(fields: &[Field], row: &[Value]) -> Result<()> {

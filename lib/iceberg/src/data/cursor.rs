@@ -1,5 +1,6 @@
 //! Reads one column chunk in batches, and converts its values to the table's type.
 
+use super::{Cell, check::MICROS_PER_DAY};
 use crate::{Type, literal};
 use bytes::Bytes;
 use levada_connector_api::Value;
@@ -205,6 +206,41 @@ impl Cursor {
         self.advance();
         while self.repetition() > repetition {
             self.advance();
+        }
+    }
+
+    /// The next entry of a top-level field, without moving past it. `None` unless it is valid for the field and stored as
+    /// [`DataWriter`](super::DataWriter) would store it.
+    #[inline]
+    pub(super) fn peek(&self, kind: &Type, is_required: bool) -> Option<Cell<'_>> {
+        if self.definition() != self.max_definition {
+            return (!is_required).then_some(Cell::Null);
+        }
+        // The lists of the other physical types are empty.
+        let (batch, index) = (&self.batch, self.batch.value);
+        let (int, long) = (|| batch.ints.get(index).copied(), || batch.longs.get(index).copied());
+        let array = || batch.arrays.get(index).map(ByteArray::data);
+        let fixed = || batch.fixed.get(index).map(|value| value.data());
+        match (kind, self.conversion) {
+            (Type::Boolean, _) => batch.booleans.get(index).copied().map(Cell::Boolean),
+            (Type::Int | Type::Date, _) => int().map(Cell::Int32),
+            (Type::Long | Type::Timestamp | Type::Timestamptz, Conversion::Same) => long().map(Cell::Int64),
+            (Type::Time, Conversion::Same) => long().filter(|it| (0..MICROS_PER_DAY).contains(it)).map(Cell::Int64),
+            (Type::Float, _) => batch.floats.get(index).copied().map(Cell::Float32),
+            (Type::Double, _) => batch.doubles.get(index).copied().map(Cell::Float64),
+            (Type::String, _) => array().filter(|it| it.is_ascii() || str::from_utf8(it).is_ok()).map(Cell::Bytes),
+            (Type::Binary, _) => array().map(Cell::Bytes),
+            (Type::Uuid, _) => fixed().filter(|it| it.len() == 16).map(Cell::Bytes),
+            (Type::Fixed(length), _) => fixed().filter(|it| it.len() == *length).map(Cell::Bytes),
+            (Type::Decimal { precision, .. }, _) => {
+                let fits = |number: i128| literal::fits_precision(number, *precision);
+                match precision {
+                    ..=9 => int().filter(|it| fits((*it).into())).map(Cell::Int32),
+                    10..=18 => long().filter(|it| fits((*it).into())).map(Cell::Int64),
+                    _ => fixed().filter(|it| literal::unscaled(it).is_some_and(fits)).map(Cell::Bytes),
+                }
+            }
+            _ => None,
         }
     }
 

@@ -1,8 +1,9 @@
 //! Reads the rows of one Parquet file, with their positions.
 
 use super::{
+    Cell,
     cursor::{Cursor, Window, damaged},
-    projection::Projection,
+    projection::{Plan, Projection},
 };
 use crate::{DataFile, Error, Field, Result, TableMetadata, storage::Storage};
 use levada_connector_api::Value;
@@ -107,6 +108,28 @@ impl RowReader {
         }
         self.position += 1;
         Ok(Some((self.position - 1, row)))
+    }
+
+    /// The next row of `fields`, with which the reader was opened, without building values and without moving past it. The
+    /// cells need no [`check_row`](super::check_row). After `None`, [`Self::next_row`] has the row or the error.
+    pub(crate) fn peek_cells(&mut self, fields: &[Field]) -> Result<Option<Vec<Cell<'_>>>> {
+        if self.position >= self.batch_end {
+            if self.position >= self.file_end {
+                return Ok(None);
+            }
+            self.load_batch()?;
+        }
+        let mut cells = Vec::with_capacity(fields.len());
+        for (plan, field) in self.projection.plans.iter().zip(fields) {
+            let cell = match plan {
+                Plan::Primitive(index) => self.cursors[*index].peek(&field.kind, field.required),
+                Plan::Constant(Value::Null) if !field.required && field.kind.is_primitive() => Some(Cell::Null),
+                Plan::Constant(_) | Plan::Nested { .. } => None,
+            };
+            let Some(cell) = cell else { return Ok(None) };
+            cells.push(cell);
+        }
+        Ok(Some(cells))
     }
 
     /// Makes `position` the next row. Row groups before it are not fetched.

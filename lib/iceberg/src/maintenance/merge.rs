@@ -36,19 +36,25 @@ impl Merged {
             schema.fields.extend(columns.map(|(id, name)| Field::new(id, name, false, Type::Long)));
         }
         let mut writer = table.unchecked_writer(&schema, first.file.spec_id, first.file.partition.clone())?;
-        let mut inputs = Vec::new();
+        let (mut inputs, copies_cells) = (Vec::new(), writer.is_flat() && !has_lineage);
         for file in group {
             check_cancelled()?;
             let (deleted, start) = (table.deleted_positions(file)?, writer.rows());
             let mut rows = FileRows::open(table, file, &deleted, &schema.fields)?;
-            while let Some((position, mut row)) = rows.next_row()? {
-                if has_lineage {
-                    inherit_lineage(&mut row, file, position);
-                }
-                let written = writer.write(&row).map_err(|error| match error {
-                    Error::Row(reason) => Error::corrupt(&file.file.path, reason),
-                    other => other,
-                })?;
+            while let Some(reader) = rows.advance()? {
+                let cells = if copies_cells { reader.peek_cells(&schema.fields)? } else { None };
+                let written = if let Some(cells) = cells {
+                    writer.write_cells(cells.into_iter())?
+                } else {
+                    let Some((position, mut row)) = reader.next_row()? else { break };
+                    if has_lineage {
+                        inherit_lineage(&mut row, file, position);
+                    }
+                    writer.write(&row).map_err(|error| match error {
+                        Error::Row(reason) => Error::corrupt(&file.file.path, reason),
+                        other => other,
+                    })?
+                };
                 if written % 4096 == 0 {
                     check_cancelled()?;
                 }

@@ -133,6 +133,43 @@ fn cells_give_the_same_file_as_values() {
 }
 
 #[test]
+fn a_rewrite_gives_the_same_file_as_writing_the_live_rows() {
+    let mut fields = primitives();
+    fields.push(Field::new(50, "id", true, Type::Long));
+    let properties = [("format-version", "2"), ("write.parquet.row-group-size-bytes", "300000")];
+    let (mut fixture, mut random) =
+        (Fixture::new(Schema::new(fields.clone(), Vec::new()), &[], &properties), Random(5));
+    let mut live: Vec<Vec<Value>> = Vec::new();
+    for number in 0..4 {
+        if number == 1 {
+            // The first file's values of a promoted column cannot be copied, so its rows take both paths.
+            fields[1].kind = Type::Long;
+            fields.push(optional(51, "added", Type::String));
+            fixture
+                .send(&Commit::set_schema(fixture.table.metadata(), Schema::new(fields.clone(), Vec::new())).unwrap());
+            for row in &mut live {
+                if let Value::Int32(old) = row[1] {
+                    row[1] = Value::Int64(old.into());
+                }
+                row.push(Value::Null);
+            }
+        }
+        let rows: Vec<_> = (0..1500).map(|_| random_row(&fields, &mut random)).collect();
+        let deleted: roaring::RoaringTreemap = (0..1500).filter(|_| random.below(9) == 0).collect();
+        let mut added = fixture.write(&rows);
+        added.push(fixture.table.write_position_deletes(&added[0], &deleted).unwrap());
+        fixture.commit(MAIN_BRANCH, Change { added, ..Change::default() });
+        live.extend((0..).zip(rows).filter(|(position, _)| !deleted.contains(*position)).map(|(_, row)| row));
+    }
+    assert_eq!(fixture.maintain(MAIN_BRANCH).rewritten_data_files, 4);
+    let (merged, expected) =
+        (fixture.table.live_files(MAIN_BRANCH).unwrap().data.remove(0), fixture.write(&live).remove(0));
+    let bytes =
+        |file: &DataFile| std::fs::read(&fixture.stored("data", file.path.rsplit('/').next().unwrap())[0]).unwrap();
+    assert!(merged.file.record_count == live.len() as u64 && bytes(&merged.file) == bytes(&expected));
+}
+
+#[test]
 fn manifests_keep_partitions_and_metrics_of_every_type() {
     let schema = Schema::new(primitives(), Vec::new());
     let mut transforms: Vec<_> = schema.fields.iter().map(|field| (field.id, Transform::Identity)).collect();
