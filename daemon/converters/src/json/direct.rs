@@ -49,6 +49,21 @@ pub(super) fn missing(schema: &Schema, index: usize, use_defaults: bool, count: 
     counted(&Json::Null, &schema.fields[index].schema, use_defaults, count).ok()
 }
 
+/// The value of eight decimal digits, or `None` if a byte is not a digit. A change event has timestamps of up to 19 digits.
+#[inline]
+fn eight_digits(text: [u8; 8]) -> Option<u64> {
+    const ONES: u64 = u64::MAX / 255;
+    let digits = u64::from_le_bytes(text) ^ (ONES * u64::from(b'0'));
+    // A byte above 9 has a high bit, or gets one by the addition.
+    if (digits | digits.wrapping_add(ONES * 6)) & (ONES * 0xf0) != 0 {
+        return None;
+    }
+    // Each step joins neighbouring groups of digits. The lower bytes have the more significant ones.
+    let pairs = (digits * 10 + (digits >> 8)) & 0x00ff_00ff_00ff_00ff;
+    let fours = (pairs * 100 + (pairs >> 16)) & 0x0000_ffff_0000_ffff;
+    Some((fours & 0xffff) * 10_000 + (fours >> 32))
+}
+
 impl<'a> Parser<'a> {
     /// As [`read::counted`], into a [`slot`].
     pub(crate) fn typed(
@@ -141,6 +156,12 @@ impl<'a> Parser<'a> {
         count.add_struct(schema.fields.len()).ok()?;
         let mut fields = schema.fields.iter().enumerate();
         self.each(*b"{}", |parser| {
+            if let Some((index, next)) = fields.clone().next()
+                && parser.take_name(next.name.as_bytes())
+            {
+                fields.next();
+                return field(Some(parser), index);
+            }
             let name = parser.plain()?;
             parser.colon()?;
             loop {
@@ -152,6 +173,20 @@ impl<'a> Parser<'a> {
             }
         })?;
         fields.try_for_each(|(index, _)| field(None, index))
+    }
+
+    /// Consumes `"name":` and the white space after it, if the name has no escapes. Otherwise the position is unchanged.
+    #[inline]
+    fn take_name(&mut self, name: &[u8]) -> bool {
+        let Some([b'"', found @ .., b'"', b':']) = self.input.get(self.at..self.at + name.len() + 3) else {
+            return false;
+        };
+        let is_equal = found.iter().zip(name).all(|(found, byte)| found == byte && *byte > b'"' && *byte != b'\\');
+        if is_equal {
+            self.at += name.len() + 3;
+            self.white_space();
+        }
+        is_equal
     }
 
     /// An array whose items `item` reads.
@@ -226,6 +261,11 @@ impl<'a> Parser<'a> {
         let rest = self.input.get(self.at..)?;
         let digits = rest.strip_prefix(b"-").unwrap_or(rest);
         let (mut number, mut length) = (0_u64, 0);
+        while let Some(eight) = digits.get(length..).and_then(<[u8]>::first_chunk).and_then(|word| eight_digits(*word))
+        {
+            number = number.wrapping_mul(100_000_000).wrapping_add(eight);
+            length += 8;
+        }
         while let Some(digit @ b'0'..=b'9') = digits.get(length) {
             number = number.wrapping_mul(10).wrapping_add(u64::from(digit - b'0'));
             length += 1;
@@ -306,6 +346,30 @@ mod tests {
         assert!(supports(&schema(SCHEMA)));
         let twice = r#"{"type":"struct","fields":[{"field":"a","type":"int8"},{"field":"a","type":"int8"}]}"#;
         assert!(!supports(&Schema::array(schema(twice))));
+    }
+
+    #[test]
+    fn eight_digits_are_read_as_single_ones_are() {
+        for text in [*b"00000000", *b"99999999", *b"12345678", *b"90817263"] {
+            for (place, byte) in (0..8).flat_map(|place| (0..=u8::MAX).map(move |byte| (place, byte))) {
+                let mut text = text;
+                text[place] = byte;
+                let add = |number, byte: &u8| byte.is_ascii_digit().then(|| number * 10 + u64::from(byte - b'0'));
+                assert_eq!(eight_digits(text), text.iter().try_fold(0, add), "{text:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_name_matches_only_after_it_is_unescaped() {
+        for name in ["a", "", "é", "a b", r"a\n", r#"a":1,"b"#, "a\n"] {
+            let schema = Arc::new(Schema::structure([(name, Arc::new(Schema::new(SchemaType::Int64).optional()))]));
+            let bytes = Bytes::from(format!(r#"{{"{name}": 7}}"#));
+            let read =
+                |parser: &mut Parser, slot: &mut Value| parser.typed(&schema, true, &ValueCount::default(), 0, slot);
+            let expected = Value::structure(Arc::clone(&schema), vec![Value::Int64(7)]);
+            assert_eq!(document(bytes, read), (!name.contains(['\\', '"', '\n'])).then_some(expected), "{name:?}");
+        }
     }
 
     proptest! {
