@@ -27,6 +27,10 @@ struct Probe {
     waker: Option<Arc<dyn Fn() + Send + Sync>>,
     written: Vec<Value>,
     puts: usize,
+    largest_put: usize,
+    /// The length to which values are padded, and what a put takes beyond [`CALL_TIME`].
+    width: usize,
+    put_time: Duration,
     panics: bool,
 }
 
@@ -58,13 +62,14 @@ impl SourceTask for Task {
 
     fn poll(&mut self, _: Duration) -> Result<SourceBatch> {
         let mut probe = self.called();
+        let width = probe.width;
         let record = |number: usize| SourceRecord {
             topic: "numbers".into(),
             partition: None,
             key_schema: None,
             key: Value::Null,
             value_schema: None,
-            value: Value::string(number.to_string()),
+            value: Value::string(format!("{number:width$}")),
             timestamp: None,
             headers: Vec::new().into(),
         };
@@ -89,8 +94,10 @@ impl SinkTask for Task {
     }
 
     fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
+        let put_time = self.probe().put_time;
+        levada_env::thread::block_for(put_time);
         let mut probe = self.called();
-        probe.puts += 1;
+        (probe.puts, probe.largest_put) = (probe.puts + 1, probe.largest_put.max(records.len()));
         assert!(!probe.panics || !probe.puts.is_multiple_of(3), "a bug in the connector");
         if probe.puts.is_multiple_of(4) {
             return Err(ConnectorError::retriable("busy"));
@@ -145,6 +152,28 @@ async fn records_keep_their_order_through_overlapped_calls_retries_and_a_suspens
     for task in [reading, writing] {
         task.stop(Duration::from_secs(30)).await;
         assert!(task.health().ended && !task.health().abandoned);
+    }
+    assert_eq!(world.trace(), None);
+    world.broker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_sink_gets_several_full_polls_in_one_batch_also_between_retries() {
+    const WIDTH: usize = 4000;
+    let (world, source, sink) = (world().await, Task::default(), Task::default());
+    (source.probe().width, sink.probe().put_time) = (WIDTH, Duration::from_millis(100));
+    source.probe().unread = 0..5 * BATCH;
+    let reading = signals::spawn_task(&world.bus, Box::new(source.clone()));
+    eventually("the source is done", || async { source.probe().unread.is_empty() && source.has_no_thread() }).await;
+    let writing = world.spawn_sink(&SINK[..2], Box::new(sink.clone()));
+    eventually("all is committed", || async { world.committed().await == Some(5 * BATCH as i64) }).await;
+    let expected: Vec<_> = (0..5 * BATCH).map(|number| Value::string(format!("{number:WIDTH$}"))).collect();
+    assert!(sink.probe().written == expected);
+    // A poll has about 260 of these records.
+    let largest_put = sink.probe().largest_put;
+    assert!((500..=1200).contains(&largest_put), "{largest_put}");
+    for task in [reading, writing] {
+        task.stop(Duration::from_secs(30)).await;
     }
     assert_eq!(world.trace(), None);
     world.broker.shutdown().await;

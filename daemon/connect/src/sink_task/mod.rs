@@ -7,6 +7,7 @@
 mod commit;
 mod context;
 mod dead_letters;
+mod merging;
 mod offsets;
 mod options;
 mod outputs;

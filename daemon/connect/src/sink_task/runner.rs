@@ -7,6 +7,7 @@ use super::{
     commit::{Round, commit},
     context::{Context, Reports},
     dead_letters::DeadLetters,
+    merging::Collected,
     offsets::Offsets,
     put_limit::PutLimit,
     record::{SharedDeadLetters, convert, projection},
@@ -99,11 +100,13 @@ fn run(
         offsets: Offsets::default(),
         timer,
         waiting: VecDeque::new(),
+        merging: None,
         held: Vec::new(),
         retry_at: None,
         spare: Vec::new(),
         last_conversion: Duration::ZERO,
         last_put: Duration::ZERO,
+        put_before_last: Duration::ZERO,
         paused: false,
         committing: false,
         idle_polls: 0,
@@ -117,7 +120,7 @@ fn run(
     }
 }
 
-/// The converted records of one fetch.
+/// The converted records of one poll, or of several that were merged.
 struct Batch {
     records: Vec<SinkRecord>,
     /// The next offset of each partition.
@@ -136,7 +139,18 @@ struct Put {
     took: Duration,
 }
 
+/// The bytes of the keys and values.
+fn record_bytes(fetched: &PartitionRecords) -> usize {
+    fetched.records.iter().flat_map(|record| [&record.key, &record.value]).flatten().map(bytes::Bytes::len).sum()
+}
+
 impl Batch {
+    /// Whether the batch has one partition, and `fetched` has only later records of that partition.
+    fn is_continued_by(&self, fetched: &[PartitionRecords]) -> bool {
+        let ([(partition, end)], [next]) = (&self.ends[..], fetched) else { return false };
+        *partition == next.partition && next.records.first().map_or(next.next_offset, |record| record.offset) >= *end
+    }
+
     fn put(self, task: &mut dyn SinkTask) -> Put {
         let started = Instant::now();
         let result = if self.records.is_empty() { Ok(()) } else { task.put(&self.records) };
@@ -167,6 +181,8 @@ struct Runner {
     /// Batches that the task has not accepted yet, oldest first: one that is being retried, and one that was converted
     /// meanwhile.
     waiting: VecDeque<Batch>,
+    /// The polls in the waiting batch while it takes the records of further ones.
+    merging: Option<Collected>,
     /// When the first waiting batch is retried.
     retry_at: Option<Instant>,
     /// Records that were fetched before the task paused their partition; one partition in each batch.
@@ -178,6 +194,7 @@ struct Runner {
     spare: Vec<SinkRecord>,
     last_conversion: Duration,
     last_put: Duration,
+    put_before_last: Duration,
     paused: bool,
     /// Set during an offset commit. It stays set if the commit ended the task.
     committing: bool,
@@ -233,6 +250,7 @@ impl Runner {
             let event = self.poll()?;
             let settled = matches!(event, ConsumerEvent::Idle) && self.waiting.is_empty() && !self.task.is_pending();
             if !matches!(event, ConsumerEvent::Records(_)) {
+                self.merging = None;
                 self.await_put()?;
             }
             match event {
@@ -241,6 +259,10 @@ impl Runner {
                 ConsumerEvent::Assigned { added, owned } => self.assigned(&added, &owned)?,
                 ConsumerEvent::Records(fetched) => self.fetched(fetched)?,
             }
+            if self.is_merging() {
+                continue;
+            }
+            self.merging = None;
             self.await_put()?;
             // Commit between two puts, so that the commit does not have to wait for the next put.
             self.commit_if_due(settled)?;
@@ -260,6 +282,11 @@ impl Runner {
             }
         }
         self.await_put().map(|()| Reason::Stopping)
+    }
+
+    /// Whether the next poll may add its records to the waiting batch.
+    fn is_merging(&self) -> bool {
+        self.merging.is_some() && self.waiting.len() == 1 && self.retry_at.is_none() && !self.paused
     }
 
     fn commit_if_due(&mut self, settled: bool) -> Result<(), TaskFailure> {
@@ -319,7 +346,7 @@ impl Runner {
     /// The next event. While a batch awaits its retry or the task is paused, nothing is fetched, but the consumer still
     /// takes part in rebalances.
     fn poll(&mut self) -> Result<ConsumerEvent, TaskFailure> {
-        self.consumer.set_paused(self.paused || !self.waiting.is_empty());
+        self.consumer.set_paused(self.paused || !(self.waiting.is_empty() || self.is_merging()));
         let mut wait = match self.idle_polls {
             // During a put, convert only records that are already available.
             _ if self.task.is_pending() => Duration::ZERO,
@@ -383,8 +410,17 @@ impl Runner {
     fn fetched(&mut self, fetched: Vec<PartitionRecords>) -> Result<(), TaskFailure> {
         unrecoverable::report(&self.shared, &self.consumer.take_unrecoverable());
         let started = Instant::now();
-        let (records, ends) = (std::mem::take(&mut self.spare), Vec::with_capacity(fetched.len()));
-        let mut batch = Batch { records, ends, read: 0, attempts: 0, spent: Duration::ZERO };
+        let is_merging = self.is_merging();
+        let earlier = self.waiting.pop_back_if(|batch| is_merging && batch.is_continued_by(&fetched));
+        let before = self.merging.take().filter(|_| earlier.is_some()).unwrap_or_default();
+        let mut batch = earlier.unwrap_or_else(|| {
+            let records = std::mem::take(&mut self.spare);
+            Batch { records, ends: Vec::new(), read: 0, attempts: 0, spent: Duration::ZERO }
+        });
+        // The end of a continued batch is replaced.
+        batch.ends.clear();
+        // The records of several partitions are never merged, so they are not measured.
+        let (read_before, bytes) = (batch.read, if let [only] = &fetched[..] { record_bytes(only) } else { 0 });
         for partition in fetched {
             batch.ends.push((partition.partition.clone(), partition.next_offset));
             let count = partition.records.len() as u64;
@@ -403,8 +439,16 @@ impl Runner {
                 return Ok(());
             }
         }
-        TaskMetrics::add(&self.shared.metrics.sink_record_read, batch.read);
-        self.last_conversion = started.elapsed();
+        TaskMetrics::add(&self.shared.metrics.sink_record_read, batch.read - read_before);
+        self.last_conversion = before.conversion + started.elapsed();
+        let (polls, records, bytes) = (before.polls + 1, batch.read as usize, before.bytes + bytes);
+        let collected = Collected { polls, records, bytes, conversion: self.last_conversion };
+        // A rebalance or a stop drops the batch, and its dead letter records would then be written twice.
+        let may_have_reported = self.spec.options.dead_letters.is_some() && batch.records.len() < records;
+        let put = self.last_put.min(self.put_before_last);
+        if !may_have_reported && collected.wants_more(&self.spec.options, self.put_limit.records(), put) {
+            self.merging = Some(collected);
+        }
         self.timer.touch(Instant::now());
         self.waiting.push_back(batch);
         Ok(())
@@ -493,7 +537,7 @@ impl Runner {
                 }
                 self.put_limit.accepted(batch.records.len(), batch.spent + took);
                 batch.records.clear();
-                (self.spare, self.last_put) = (batch.records, took);
+                (self.spare, self.put_before_last, self.last_put) = (batch.records, self.last_put, took);
                 Ok(())
             }
             Err(error) if error.kind == ErrorKind::Retriable => {
