@@ -12,7 +12,7 @@ use super::{
 use crate::server::Server;
 use feed::{Target, Topic};
 use levada_connector_api::{Config, SinkConnector};
-use levada_connector_kit::debezium::mirror::Reload;
+use levada_connector_kit::debezium::mirror::{Reload, survey::SourceTable};
 use scenarios::*;
 
 impl Target for Server {
@@ -40,6 +40,15 @@ fn tables_follow_their_source() {
     an_adopted_table_loses_no_column(&server);
     a_key_keeps_dropped_columns(&server);
     an_ordinary_sink_skips_announcements(&server);
+}
+
+#[test]
+fn a_name_that_the_server_would_truncate_is_an_obstacle() {
+    let server = Server::start();
+    let names = ["a".repeat(63), "ü".repeat(32)];
+    let tables = names.clone().map(|name| SourceTable { schema: "shop".to_owned(), name, estimated_rows: 0 });
+    let obstacles = levada_connector_postgres::survey_target(&server.sink_config(&[]), &tables).unwrap().obstacles;
+    assert!(matches!(&obstacles[..], [only] if only.contains(&names[1]) && only.contains("63 bytes")), "{obstacles:?}");
 }
 
 #[test]
