@@ -120,6 +120,17 @@ async fn aborted_transactions_are_known_after_rolls_stops_crashes_and_cuts() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_log_that_restarts_at_a_later_offset_has_no_open_transaction() {
+    let (_sim, _manager, log) = sim(2, small_segments()).await;
+    for sequence in 0..100 {
+        write(&log, 1, 0, sequence).await.unwrap();
+    }
+    assert!(log.segment_count() > 1);
+    log.truncate_fully_and_start_at(1000).await.unwrap();
+    assert_eq!((log.last_stable_offset(1000), log.has_transaction(1, 0)), (1000, false));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_sequence_number_of_an_aborted_transaction_is_no_duplicate() {
     let (sim, manager, log) = sim(3, LogConfig::default()).await;
     write(&log, 1, 0, 0).await.unwrap();
