@@ -3,6 +3,7 @@
 mod damaged_leader;
 mod quorum_load;
 pub(crate) mod racks;
+pub(crate) mod unclean;
 
 use std::net::IpAddr;
 
@@ -24,7 +25,10 @@ const LONG_ABSENCE: Duration = Duration::from_secs(50);
 
 pub(crate) fn simulate(schedule: &Schedule) {
     tracing::info!("{schedule}");
-    if (racks::FIRST_SEED..tiered::FIRST_SEED).contains(&schedule.seed) {
+    if schedule.seed >= unclean::FIRST_SEED {
+        return unclean::simulate(schedule.seed);
+    }
+    if (racks::FIRST_SEED..tiered::FIRST_SEED).contains(&schedule.seed) || schedule.seed >= racks::FIRST_TIERED_SEED {
         return racks::simulate(schedule);
     }
     let mut world = World::new(schedule.seed, schedule.nodes);
@@ -51,7 +55,7 @@ pub(crate) fn simulate(schedule: &Schedule) {
 }
 
 impl World {
-    fn form_cluster(&mut self, delete_retention_ms: &'static str) {
+    fn join_nodes(&mut self) {
         self.network.set_max_delay(NORMAL_DELAY);
         let first = self.node(1).address;
         for id in self.ids() {
@@ -64,6 +68,10 @@ impl World {
             self.run_until("all nodes announce their store", |world| world.ids().iter().all(|id| has_store(world, id)));
             self.run_for(Duration::from_millis(500));
         }
+    }
+
+    fn form_cluster(&mut self, delete_retention_ms: &'static str) {
+        self.join_nodes();
         self.complete("the topics exist", workload::create_topics(self.router(), delete_retention_ms));
         self.heal();
         self.clients.spawn(workload::produce_events(self.router(), self.ledger.clone(), self.now));

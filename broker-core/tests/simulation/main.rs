@@ -129,11 +129,18 @@ tiered_seeds! {
 }
 
 #[test]
+fn tiered_seed_with_unclean_elections() {
+    run(faults::unclean::FIRST_SEED);
+}
+
+#[test]
 #[ignore = "runs one seed with tiered topics for each fault"]
 fn tiered_seeds_with_every_fault() {
     for seed in (tiered::FIRST_SEED..).take(Fault::ALL.len()) {
         run(seed);
     }
+    run(faults::racks::FIRST_TIERED_SEED);
+    run(faults::unclean::FIRST_SEED + 1);
 }
 
 #[test]
@@ -149,8 +156,12 @@ fn the_fixed_seeds_cover_every_fault_and_cluster_size() {
 fn random_seeds() {
     let end = Instant::now() + Duration::from_secs(variable("LEVADA_SIM_SECONDS").unwrap_or(600));
     while Instant::now() < end {
-        // One run in four has tiered topics, and one in five of the others has racks.
-        let first = if SystemRng.below(4) == 0 { tiered::FIRST_SEED } else { 0 };
+        // One run in four has tiered topics, and one in eight has unclean elections. One in five of the rest has racks.
+        let first = match SystemRng.below(8) {
+            0 => faults::unclean::FIRST_SEED,
+            1 | 2 => tiered::FIRST_SEED,
+            _ => 0,
+        };
         run(first + SystemRng.below(faults::racks::FIRST_SEED / 4 * 5));
     }
 }

@@ -15,6 +15,7 @@ use levada_wire::ErrorCode;
 use levada_wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use uuid::Uuid;
 
+use crate::faults::unclean;
 use crate::router::{BROKER_TIMEOUT_MS, Target};
 use crate::workload::{EVENTS, JOURNAL, Ledger};
 use crate::world::World;
@@ -66,6 +67,10 @@ impl Bucket {
             let needed_end =
                 if replica.log_start_offset < replica.local_start_offset { replica.local_start_offset } else { 0 };
             let stored = self.stored(&image.cluster_id, topic.id, needed_end);
+            if *replica.topic == *unclean::TOPIC {
+                // A replica may have another history than the manifest until it leads or follows.
+                continue;
+            }
             assert!(needed_end <= stored.end, "invariant 13: the store has only {stored:?}: {replica:?}");
             let deletable = if *replica.topic == *EVENTS { (ledger.consumed_events - 4).max(1) } else { 0 };
             assert!(

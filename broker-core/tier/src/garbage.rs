@@ -53,7 +53,7 @@ impl Garbage {
         if old.number > 0 {
             self.add(archive.keys.manifest(old.number), delay.max(MIN_MANIFEST_DELAY));
         }
-        if new.set_aside().len() != old.set_aside().len() {
+        if new.set_aside() != old.set_aside() {
             return self.suspect();
         }
         for object in old.objects().take_while(|object| object.end_offset <= new.log_start_offset()) {

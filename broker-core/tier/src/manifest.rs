@@ -4,6 +4,7 @@
 //! its end without a gap or an overlap, and the last one has a producer snapshot. Old entries move to immutable pages, so
 //! that an upload does not write them again.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_broker_log::EpochEntry;
@@ -74,7 +75,8 @@ pub(crate) struct Manifest {
     /// The first page may also have entries below the log start offset.
     pages: Vec<Arc<Page>>,
     recent: Vec<ObjectEntry>,
-    /// The objects of records that a later leader lacked. They are never read, and only deleted with their topic.
+    /// The objects of records that a later leader lacked. They are only deleted with their topic, because a
+    /// replica that has offloaded these records may lead again.
     set_aside: Vec<ObjectEntry>,
 }
 
@@ -222,6 +224,42 @@ impl Manifest {
         let entries = opened.iter().flat_map(|page| &page.entries).chain(&self.recent);
         self.recent = entries.filter(|entry| entry.end_offset <= end_offset).copied().collect();
         self.epochs.retain(|entry| entry.start_offset < end_offset);
+    }
+
+    /// The longest sequence of the `own` objects that continues a log from its `start`, or from one of the listed objects
+    /// up to `shared_end`, and ends with a producer snapshot. Objects of different leaders may overlap.
+    pub(crate) fn continuation(&self, mut own: Vec<ObjectEntry>, start: i64, shared_end: i64) -> Vec<ObjectEntry> {
+        let is_boundary = |offset: i64| self.objects_from(offset - 1).next().is_some_and(|it| it.end_offset == offset);
+        let may_be_first = |object: &ObjectEntry| {
+            object.start_offset <= start || (object.start_offset <= shared_end && is_boundary(object.start_offset))
+        };
+        own.retain(|object| object.end_offset > start);
+        own.sort_by_key(|object| object.start_offset);
+        let mut by_end: BTreeMap<i64, ObjectEntry> = BTreeMap::new();
+        for object in own {
+            let is_reached = may_be_first(&object) || by_end.contains_key(&object.start_offset);
+            if is_reached && (object.has_snapshot() || !by_end.contains_key(&object.end_offset)) {
+                by_end.insert(object.end_offset, object);
+            }
+        }
+        let last = by_end.values().rfind(|object| object.has_snapshot());
+        let previous = |object: &&ObjectEntry| by_end.get(&object.start_offset).filter(|_| !may_be_first(object));
+        let mut objects: Vec<ObjectEntry> = std::iter::successors(last, previous).copied().collect();
+        objects.reverse();
+        objects
+    }
+
+    /// Lists a [continuation](Self::continuation) from `start` again, and sets the objects in its place aside.
+    pub(crate) fn reinstate(&mut self, objects: &[ObjectEntry], start: i64, epochs: &[EpochEntry]) {
+        let Some(first) = objects.first() else { return };
+        self.cut(first.start_offset);
+        self.advance_start(start);
+        if self.is_empty() {
+            self.restart_at(self.log_start_offset);
+        }
+        let names: BTreeSet<Name> = objects.iter().map(|object| object.name).collect();
+        self.set_aside.retain(|object| !names.contains(&object.name));
+        self.append(objects, epochs);
     }
 
     /// Adds the objects that continue the manifest. `epochs` are those of the leader's log.

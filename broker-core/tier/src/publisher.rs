@@ -3,6 +3,7 @@
 //!
 //! Any step may fail or be cancelled at any point. The next one then begins with the newest manifest.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_broker_log::{TierMode, TieredLog};
@@ -10,6 +11,7 @@ use levada_env::time::Duration;
 
 use crate::error::TierError;
 use crate::garbage::Garbage;
+use crate::keys::Name;
 use crate::manifest::{Manifest, Writer};
 use crate::object::ObjectEntry;
 use crate::remote_log::{RemoteLog, View};
@@ -46,7 +48,7 @@ impl<L: Leader> Publisher<L> {
         };
         let mut next = self.successor(&view).await?;
         let current = &view.manifest;
-        let must_claim = next.writer != current.writer || next.set_aside().len() != current.set_aside().len();
+        let must_claim = next.writer != current.writer || next.set_aside() != current.set_aside();
         let uploaded = if must_claim { Ok(true) } else { self.upload(&mut next).await };
         // Expired records must leave the store even while the local log cannot be uploaded.
         let has_expired = !current.is_empty() && next.log_start_offset() != current.log_start_offset();
@@ -78,7 +80,10 @@ impl<L: Leader> Publisher<L> {
             return Err(TierError::Fenced { theirs: current.writer.leader_epoch, ours: writer.leader_epoch });
         }
         let mut next = current.successor(writer);
-        if let Some(diverging) = current.objects_from(view.end_offset).find(|object| object.has_snapshot()) {
+        let reinstated = self.former_objects(view).await?;
+        if !reinstated.is_empty() {
+            next.reinstate(&reinstated, log.log_start_offset(), &TieredLog(log).epochs());
+        } else if let Some(diverging) = current.objects_from(view.end_offset).find(|object| object.has_snapshot()) {
             // Until then, a follower that has the records may still take over, and need their objects (invariant 1).
             let (committed_end, last) = (log.high_watermark(), log.high_watermark() - 1);
             let differs = log.epoch_of(last).zip(current.epoch_of(last)).is_some_and(|(own, theirs)| own != theirs);
@@ -101,6 +106,26 @@ impl<L: Leader> Publisher<L> {
             });
         }
         Ok(next)
+    }
+
+    /// The objects with this log's offloaded records, if a leader that lacked them has set them aside.
+    async fn former_objects(&self, view: &View) -> Result<Vec<ObjectEntry>, TierError> {
+        let (log, manifest) = (&self.remote.log, &view.manifest);
+        let (local_start, start) = (log.local_start_offset(), log.log_start_offset());
+        if view.end_offset.max(start) >= local_start {
+            return Ok(Vec::new());
+        }
+        let mut own = Vec::new();
+        for object in manifest.set_aside().iter().chain(manifest.objects_from(view.end_offset)) {
+            // Several histories are set aside, so an unknown epoch is no match here.
+            if log.epoch_of(object.end_offset - 1) == Some(object.last_epoch)
+                && TieredLog(log).continues(object.end_offset, object.last_epoch, object.last_fingerprint).await?
+            {
+                own.push(*object);
+            }
+        }
+        let objects = manifest.continuation(own, start, view.end_offset);
+        Ok(if objects.last().is_some_and(|last| last.end_offset >= local_start) { objects } else { Vec::new() })
     }
 
     /// Uploads the next closed segments, and adds them to `next`. Returns whether there were any.
@@ -136,7 +161,8 @@ impl<L: Leader> Publisher<L> {
             self.uploaded.clear();
         }
         self.garbage.superseded(archive, &view.manifest, &manifest, delay);
-        for object in manifest.set_aside().iter().skip(view.manifest.set_aside().len()) {
+        let known: BTreeSet<Name> = view.manifest.set_aside().iter().map(|object| object.name).collect();
+        for object in manifest.set_aside().iter().filter(|object| !known.contains(&object.name)) {
             tracing::error!(
                 partition = %self.remote.log.topic_partition(), from = object.start_offset, to = object.end_offset,
                 key = object.key(&archive.keys),

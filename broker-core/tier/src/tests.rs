@@ -44,6 +44,25 @@ fn entry(start: i64, records: u64, manifest: i64) -> ObjectEntry {
     builder.finish(parts(manifest, start)).0
 }
 
+#[test]
+fn objects_that_were_set_aside_are_listed_again_from_a_shared_boundary() {
+    let epochs = [(3, 0), (5, 7)].map(|(epoch, start_offset)| EpochEntry { epoch, start_offset });
+    let (shared, own, other) = (entry(0, 4, 1), [entry(4, 4, 2), entry(8, 2, 3)], [entry(4, 2, 4), entry(6, 9, 5)]);
+    let mut manifest = Manifest::none();
+    manifest.append(&[shared, own[0], own[1]], &epochs[..1]);
+    manifest.cut(4);
+    manifest.append(&other, &epochs);
+    assert_eq!(manifest.continuation(vec![own[1]], 0, 6), [], "offsets 6 and 7 are missing");
+    // The other leader's first object has the same records, but nothing continues it.
+    for (start, expected) in [(0, &[shared, own[0], own[1]][..]), (5, &own), (9, &own[1..])] {
+        let mut next = manifest.clone();
+        next.reinstate(&manifest.continuation(own.to_vec(), start, 6), start, &epochs[..1]);
+        assert!(next.is_contiguous() && next.objects().eq(expected), "{next:?}");
+        assert!(next.set_aside().contains(&other[1]) && !next.set_aside().contains(&own[1]));
+        assert_eq!(next.epoch_of(9), Some(3));
+    }
+}
+
 fn part(content: &Bytes, range: std::ops::Range<u64>) -> Bytes {
     content.slice(range.start as usize..range.end as usize)
 }

@@ -11,11 +11,15 @@ use crate::audit::Reader;
 use crate::machine::Machine;
 use crate::router::{Router, Target};
 use crate::schedule::Schedule;
+use crate::tiered;
 use crate::workload::{JOURNAL, Ledger};
 use crate::world::World;
 
 /// Seeds from this one on run with racks.
 pub(crate) const FIRST_SEED: u64 = 1 << 32;
+
+/// Seeds from this one on run with racks and tiered topics.
+pub(crate) const FIRST_TIERED_SEED: u64 = tiered::FIRST_SEED + FIRST_SEED;
 
 const RACKS: [&str; 6] = ["a", "a", "b", "b", "c", "c"];
 
@@ -24,6 +28,9 @@ pub(super) fn simulate(schedule: &Schedule) {
     let mut world = World::new(schedule.seed, RACKS.len() as i32);
     for (machine, rack) in world.machines.values_mut().zip(RACKS) {
         machine.rack = Some(rack);
+    }
+    if schedule.seed >= FIRST_TIERED_SEED {
+        world.add_bucket();
     }
     world.form_cluster("86400000");
     let consumed = Arc::new(AtomicUsize::new(0));
@@ -42,7 +49,9 @@ pub(super) fn simulate(schedule: &Schedule) {
 
     tracing::info!("==== {:?}", schedule.episodes[0]);
     world.expect_service();
+    world.disturb_bucket();
     world.inject(schedule.episodes[0]);
+    world.heal_bucket();
     world.heal();
     world.audit();
     world.run_until("nothing depends on one rack again", survives_any_rack);

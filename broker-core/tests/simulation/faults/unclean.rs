@@ -1,0 +1,167 @@
+//! The replicas of a tiered partition lead in turn, by unclean elections, so that its history forks again and again.
+//!
+//! Acknowledged records may be lost here. But each leader must serve one whole history from both tiers, and upload it.
+//! To show that, the key of each record is the value of its predecessor.
+
+use std::sync::Arc;
+
+use levada_broker::Broker;
+use levada_env::Rng;
+use levada_wire::messages::create_topics::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+};
+use levada_wire::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
+use levada_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use levada_wire::records::RecordBatchBuilder;
+use parking_lot::Mutex;
+
+use crate::audit::Reader;
+use crate::machine::{Machine, wall_ms};
+use crate::router::{BROKER_TIMEOUT_MS, Router, Target};
+use crate::tiered;
+use crate::world::World;
+
+/// Seeds from this one on run with unclean elections.
+pub(crate) const FIRST_SEED: u64 = 2 * tiered::FIRST_SEED;
+
+pub(crate) const TOPIC: &str = "forks";
+
+const LEADER: Target = Target::Leader(TOPIC);
+const ROUNDS: usize = 8;
+
+/// What the clients know of the partition.
+#[derive(Debug, Clone, Copy, Default)]
+struct Known {
+    start_offset: i64,
+    end_offset: i64,
+    /// The value of the current history's last record.
+    last: i64,
+    /// The records of all histories.
+    written: i64,
+}
+
+type Shared = Arc<Mutex<Known>>;
+
+pub(super) fn simulate(seed: u64) {
+    // Nodes 1 and 2 have no replica, and keep the majority.
+    let mut world = World::new(seed, 4 + (seed % 2) as i32);
+    let (replicas, known) = (world.ids().split_off(2), Shared::default());
+    world.add_bucket();
+    world.join_nodes();
+    world.complete("the topic exists", create(world.router(), replicas.clone()));
+    for round in 0..ROUNDS {
+        if round == 0 || world.rng.below(5) == 0 {
+            world.reunite(&replicas, &known);
+            if world.rng.below(3) == 0 {
+                world.complete("records are deleted", delete(world.router(), known.clone()));
+            }
+        } else {
+            let pick = |world: &World| replicas[world.rng.below(replicas.len() as u64) as usize];
+            let (survivor, second) = (pick(&world), pick(&world));
+            tracing::info!(survivor, "==== one replica remains");
+            replicas.iter().filter(|id| **id != survivor).for_each(|id| world.node(*id).power_off());
+            world.start_and_wait(survivor);
+            world.complete("the leader serves its history", read(world.router(), known.clone()));
+            if world.rng.below(3) == 0 {
+                tracing::info!(second, "==== a replica returns");
+                world.node(second).start();
+            }
+        }
+        for _ in 0..world.rng.below(4) {
+            world.complete("records are written", write(world.router(), known.clone(), wall_ms(world.now)));
+            world.run_up_to(3000);
+            if world.rng.below(4) == 0 {
+                world.disturb_bucket();
+            }
+        }
+        world.heal_bucket();
+    }
+    world.reunite(&replicas, &known);
+    // A leader sets diverging objects aside only once it has committed other records.
+    world.complete("records are written", write(world.router(), known.clone(), wall_ms(world.now)));
+    let end_offset = known.lock().end_offset;
+    let is_offloaded = |broker: &Broker| {
+        let mut tiered = broker.metrics().partitions.into_iter().filter(|replica| *replica.topic == *TOPIC);
+        tiered.all(|replica| replica.local_start_offset == end_offset)
+    };
+    world.run_until("all records are offloaded", |world| {
+        replicas.iter().all(|id| world.machines[id].inspect(is_offloaded) == Some(true))
+    });
+    world.reunite(&replicas, &known);
+    world.machines.values_mut().for_each(Machine::power_off);
+    tracing::info!(known = ?*known.lock(), "digest");
+}
+
+impl World {
+    /// Brings all replicas in sync, and checks that the current history prevails.
+    fn reunite(&mut self, replicas: &[i32], known: &Shared) {
+        tracing::info!("==== all replicas return");
+        for id in replicas {
+            self.start_and_wait(*id);
+        }
+        self.run_until("all replicas are in sync", |world| {
+            world.image().topic(TOPIC).is_some_and(|topic| topic.partitions[0].isr.len() == replicas.len())
+        });
+        let before = *known.lock();
+        self.complete("the leader serves its history", read(self.router(), known.clone()));
+        let after = *known.lock();
+        assert_eq!((after.end_offset, after.last), (before.end_offset, before.last), "invariant 1");
+    }
+}
+
+async fn create(mut router: Router, broker_ids: Vec<i32>) {
+    let own = [("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")];
+    let config =
+        |(key, value): &(&str, &str)| CreatableTopicConfig { name: (*key).into(), value: Some((*value).into()) };
+    let topic = CreatableTopic {
+        name: TOPIC.to_owned(),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments: vec![CreatableReplicaAssignment { partition_index: 0, broker_ids }],
+        configs: own.iter().chain(&tiered::TOPIC_CONFIGS).map(config).collect(),
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: BROKER_TIMEOUT_MS, ..Default::default() };
+    router.send(Target::Node(1), request, |response| response.topics[0].error_code).await;
+}
+
+async fn write(mut router: Router, shared: Shared, now_ms: i64) {
+    let (mut known, mut builder) = (*shared.lock(), RecordBatchBuilder::new(Vec::new()));
+    let (base_offset, count) = (known.end_offset, 1 + router.rng.below(3) as i64);
+    // A producer of its own makes the retries of this batch idempotent.
+    builder.set_producer(known.written, 0, 0);
+    for value in (known.written + 1..).take(count as usize) {
+        builder.append(now_ms, Some(&known.last.to_be_bytes()), Some(&value.to_be_bytes()), []).unwrap();
+        (known.last, known.written, known.end_offset) = (value, value, known.end_offset + 1);
+    }
+    assert_eq!(router.produce(TOPIC, None, builder.finish().into()).await, base_offset, "invariants 4 and 5");
+    *shared.lock() = known;
+}
+
+/// Reads the leader's whole log, and takes it for the current history.
+async fn read(mut router: Router, shared: Shared) {
+    let partitions = vec![ListOffsetsPartition { timestamp: -1, ..Default::default() }];
+    let topics = vec![ListOffsetsTopic { name: TOPIC.to_owned(), partitions }];
+    let request = ListOffsetsRequest { topics, timeout_ms: BROKER_TIMEOUT_MS, ..Default::default() };
+    let response = router.send(LEADER, request, |response| response.topics[0].partitions[0].error_code).await;
+    let (mut known, end_offset) = (*shared.lock(), response.topics[0].partitions[0].offset);
+    let (mut reader, mut next) = (Reader::new(TOPIC, known.start_offset), known.start_offset);
+    while next < end_offset {
+        for entry in reader.poll(&mut router, LEADER).await.unwrap_or_else(|error| panic!("invariant 13: {error}")) {
+            assert_eq!(entry.offset, next, "invariant 13: records are skipped");
+            assert!(next == known.start_offset || entry.key == known.last, "invariant 3: two histories meet at {next}");
+            (known.last, next) = (entry.value.unwrap(), next + 1);
+        }
+    }
+    *shared.lock() = Known { end_offset, ..known };
+}
+
+/// Deletes some of the records that all replicas have.
+async fn delete(mut router: Router, shared: Shared) {
+    let known = *shared.lock();
+    let offset = known.start_offset + (known.end_offset - known.start_offset) / 2;
+    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
+    let topics = vec![DeleteRecordsTopic { name: TOPIC.to_owned(), partitions }];
+    let request = DeleteRecordsRequest { topics, timeout_ms: BROKER_TIMEOUT_MS };
+    router.send(LEADER, request, |response| response.topics[0].partitions[0].error_code).await;
+    shared.lock().start_offset = offset;
+}
