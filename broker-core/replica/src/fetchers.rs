@@ -348,7 +348,7 @@ fn fetch_partition(follower: &FollowedPartition) -> FetchPartition {
         current_leader_epoch: follower.leader_epoch,
         fetch_offset: log.log_end_offset(),
         last_fetched_epoch: log.latest_epoch().map_or(-1, |latest| latest.epoch),
-        log_start_offset: log.log_start_offset(),
+        log_start_offset: super::tiering::reported_log_start(replica),
         partition_max_bytes: MAX_BYTES.1,
         ..FetchPartition::default()
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use levada_broker::cluster::{Recovery, RecoveryError, Risk};
 use levada_broker::config::TieredStorage;
-use levada_broker::object_store::SimStore;
+use levada_broker::object_store::{SimStore, StoreFaults};
 use levada_broker::tier::stored_offsets;
 use levada_env::Env;
 use levada_env::time::{Duration, sleep};
@@ -134,6 +134,30 @@ async fn a_new_replica_skips_the_uploaded_records_and_knows_their_producers() {
     sleep(Duration::from_millis(1500)).await;
     assert_eq!(offsets(&nodes, 3), Some((0, 2, 2)));
     assert_eq!(values(&nodes, topic).await, ["a", "b"]);
+}
+
+#[tokio::test]
+async fn a_new_replica_gets_the_leaders_local_records_while_the_store_is_down() {
+    let store = SimStore::new(1);
+    let mut nodes = three(&store).await;
+    let topic = nodes.create("t", &[2, 3], &[TIERED[0], TIERED[1], TIERED[3]]).await;
+    nodes.write(topic, 0..2).await;
+    nodes.in_sync(topic).await;
+    nodes[3].stop().await;
+    let end = offsets(&nodes, 2).unwrap().2;
+    let is_uploaded = || {
+        let replica = nodes[2].broker().metrics().partitions.into_iter().find(|replica| &*replica.topic == "t")?;
+        (replica.is_leader && replica.remote?.uploaded_end_offset == end).then_some(())
+    };
+    eventually("the records are uploaded", async || is_uploaded()).await;
+    // The leader has nothing to upload, and so would not notice an outage either.
+    let unreachable = SimStore::new(2);
+    unreachable.set_faults(StoreFaults { fail_percent: 100, ..StoreFaults::default() });
+    nodes[3].restore(&Backup::new());
+    (nodes[3].node_id, nodes[3].tiered_storage) = (Some(3), Some(settings(&unreachable)));
+    nodes.start(&[3]).await;
+    eventually("the replica has the records", async || (offsets(&nodes, 3) == Some((0, 0, end))).then_some(())).await;
+    nodes.in_sync(topic).await;
 }
 
 #[tokio::test]
