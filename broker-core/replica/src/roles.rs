@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 
 use levada_broker_config::AckDurability;
-use levada_broker_log::{LogError, LogObserver, PartitionLog};
+use levada_broker_log::{LogError, LogObserver, PartitionLog, TierMode};
 use levada_broker_quorum::cluster::is_last_of_two;
 use levada_broker_quorum::{MetadataImage, PartitionImage};
 use levada_env::Instant;
@@ -243,6 +243,13 @@ impl Roles {
         let log_end = self.log.settle(new.leader_epoch).await?;
         if new.replicas.len() == 1 {
             self.log.wait_durable(log_end).await?;
+        }
+        if new.replicas.len() == 1 && self.context.tier.is_none() && self.log.config().tier_mode == TierMode::Disabled {
+            // Without a store, no task deletes the offloaded records. Another replica might have them on disk.
+            let local_start = self.log.local_start_offset();
+            if self.log.log_start_offset() < local_start {
+                self.log.delete_records_before(local_start).await?;
+            }
         }
         let now = self.now();
         let mut replica = self.replica.lock();

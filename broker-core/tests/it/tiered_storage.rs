@@ -473,6 +473,19 @@ async fn an_existing_topic_is_tiered_from_its_log_start_and_can_be_untiered() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_untiered_topic_starts_at_its_local_records_on_a_node_without_a_store() {
+    let mut node = Node::start(15, &[TIERED, ROLLS, OFFLOADS]).await;
+    node.write(0..5, "v").await;
+    settle().await;
+    assert_eq!(node.alter(&[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")]).await, None);
+    assert_eq!(node.starts(), (0, 5));
+    node.stop().await;
+    node.broker = Broker::start_in_process(node.sim.env(), config(Path::new("/data"), &[])).await.unwrap();
+    node.transport = node.broker.transport("test");
+    assert_eq!(node.offset(-2).await, Ok(5));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_formerly_compacted_segment_without_its_last_offset_is_read_past() {
     let compacts = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0"), ("segment.bytes", "1048576")];
     let node = Node::start(14, &compacts).await;
