@@ -142,6 +142,14 @@ def test_the_cli_and_the_web_ui_show_the_size_of_each_tier(daemons, tmp_path, br
     page.context.close()
 
 
+@pytest.mark.parametrize(("key", "value"), [("rsm.config.encryption.enabled", "true"),
+                                            ("rsm.config.storage.s3.endpoint.url", "http://user:hunter2@127.0.0.1:9")])
+def test_a_setting_that_would_expose_records_or_a_password_is_rejected(tmp_path, key, value):
+    node = levada.Daemon(tmp_path, [f"{key}={value}"], options=["--tiered-storage", "s3://bucket"])
+    done = subprocess.run(node.command(), capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode != 0 and key in done.stderr and "hunter2" not in done.stdout + done.stderr, done
+
+
 @pytest.mark.long
 def test_kafkas_tools_see_both_tiers_of_a_directory(daemons, tmp_path):
     node = daemons(FAST, options=["--tiered-storage", f"file://{tmp_path}"])

@@ -61,6 +61,12 @@ const GUARDED: &[(Table, &str, Harmless, &str)] = &[
         "is not supported: a Levada node is always a broker, and its own controller",
     ),
     (
+        Table::Broker,
+        "rsm.config.encryption.enabled",
+        Harmless::Values(&["false"]),
+        "is not supported: Levada does not encrypt the objects that it uploads. Enable the bucket's encryption, and set the key to false",
+    ),
+    (
         Table::Worker,
         "admin.listeners",
         Harmless::Values(&[]),

@@ -57,6 +57,11 @@ impl S3Store {
                 return Err(NodeError::Config(format!("set both {id} and {secret}, or neither")));
             }
         };
+        // DescribeConfigs shows the address (invariant 12).
+        if settings.get(s3::ENDPOINT_URL).is_some_and(|url| url.contains('@')) {
+            let (url, secret) = (s3::ENDPOINT_URL.name, s3::SECRET_ACCESS_KEY.name);
+            return Err(NodeError::Config(format!("{url} must not contain a user or a password: use {secret}")));
+        }
         levada_s3::use_instance_metadata(settings.get(keys::worker::AWS_INSTANCE_METADATA));
         let region = setting_or_variable(settings.get(s3::REGION), ["AWS_REGION", "AWS_DEFAULT_REGION"]);
         let endpoint = Endpoint {
