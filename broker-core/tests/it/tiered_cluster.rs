@@ -161,6 +161,26 @@ async fn a_new_replica_gets_the_leaders_local_records_while_the_store_is_down() 
 }
 
 #[tokio::test]
+async fn a_former_leader_that_is_elected_uncleanly_gets_its_objects_back() {
+    let store = SimStore::new(1);
+    let mut nodes = three(&store).await;
+    let topic = nodes.create("t", &[3, 2], &TIERED).await;
+    nodes.write(topic, 0..1).await;
+    nodes.in_sync(topic).await;
+    nodes[2].stop().await;
+    nodes.write(topic, 1..3).await;
+    for (former, next, written) in [(3, 2, 10..11), (2, 3, 3..4)] {
+        offloaded(&nodes, former).await;
+        nodes[former].stop().await;
+        nodes.start(&[next]).await;
+        elect_uncleanly(&nodes, topic).await;
+        nodes.write(topic, written).await;
+    }
+    offloaded(&nodes, 3).await;
+    assert_eq!(values(&nodes, topic).await, ["0", "1", "2", "3"]);
+}
+
+#[tokio::test]
 async fn after_an_unclean_election_both_tiers_have_the_new_history_and_the_old_objects_are_kept() {
     let store = SimStore::new(1);
     let mut nodes = three(&store).await;
