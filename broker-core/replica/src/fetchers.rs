@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_backoff::Backoff;
-use levada_broker_tier::Throttle;
+use levada_broker_tier::{Throttle, UploadedEnd};
 use levada_client::{Transport, TransportError};
 use levada_env::Instant;
 use levada_env::time::{Duration, sleep, sleep_until, timeout};
@@ -339,6 +339,15 @@ impl Fetcher {
     }
 }
 
+/// The log start offset in a follower's fetch. A leader lets an empty follower skip the uploaded records. One that cannot
+/// reach the store reports -1, so that it gets them from the leader's disk, if they are still there.
+fn reported_log_start(partition: &Partition) -> i64 {
+    let (start, end) = (partition.log().log_start_offset(), partition.log().log_end_offset());
+    let is_due = |(epoch, uploaded): (i32, UploadedEnd)| partition.roles.follows_in(epoch) && end < uploaded.offset;
+    let waits = start == end && partition.continue_at.borrow().is_some_and(is_due);
+    if waits && partition.remote().is_none_or(|remote| !remote.is_healthy()) { -1 } else { start }
+}
+
 /// The fetch of one partition, from its log end offset, which is on disk.
 fn fetch_partition(follower: &FollowedPartition) -> FetchPartition {
     let (replica, log) = (&follower.partition, follower.partition.log());
@@ -348,7 +357,7 @@ fn fetch_partition(follower: &FollowedPartition) -> FetchPartition {
         current_leader_epoch: follower.leader_epoch,
         fetch_offset: log.log_end_offset(),
         last_fetched_epoch: log.latest_epoch().map_or(-1, |latest| latest.epoch),
-        log_start_offset: super::tiering::reported_log_start(replica),
+        log_start_offset: reported_log_start(replica),
         partition_max_bytes: MAX_BYTES.1,
         ..FetchPartition::default()
     }

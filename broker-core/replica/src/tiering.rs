@@ -233,15 +233,6 @@ async fn refresh_if_useful(log: TieredLog<'_>, remote: &RemoteLog) -> Result<(),
     if end <= log.delayed_from(start).await? { remote.refresh().await } else { Ok(()) }
 }
 
-/// The log start offset in a follower's fetch. A leader lets an empty follower skip the uploaded records. One that cannot
-/// reach the store reports -1, so that it gets them from the leader's disk, if they are still there.
-pub(super) fn reported_log_start(partition: &Partition) -> i64 {
-    let (start, end) = (partition.log().log_start_offset(), partition.log().log_end_offset());
-    let is_due = |(epoch, uploaded): (i32, UploadedEnd)| partition.roles.follows_in(epoch) && end < uploaded.offset;
-    let waits = start == end && partition.continue_at.borrow().is_some_and(is_due);
-    if waits && partition.remote().is_none_or(|remote| !remote.is_healthy()) { -1 } else { start }
-}
-
 /// Replaces the log of a follower with an empty one that continues after the uploaded records.
 async fn continue_after(
     partition: &Arc<Partition>,
