@@ -134,7 +134,7 @@ pub fn survey_target(config: &Config, tables: &[SourceTable]) -> api::Result<Tar
         let mut survey = TargetSurvey { reserved, ..TargetSurvey::default() };
         survey.obstacles.extend(identity.is_standby.then(|| "it is a standby; name the primary".to_owned()));
         survey.identity = Some(identity);
-        survey.obstacles.extend(tables.iter().filter_map(overlong_name));
+        survey.obstacles.extend(tables.iter().filter_map(|table| overlong_name(table, settings.names.max_bytes)));
         let grants = describe_tables(&sql, &login, tables, &mut survey.tables).await?;
         if !grants.is_empty() {
             let (user, grants) = (&login.user, grants.join(" "));
@@ -145,10 +145,9 @@ pub fn survey_target(config: &Config, tables: &[SourceTable]) -> api::Result<Tar
 }
 
 /// Why a table's name does not fit, if it does not. MySQL allows 64 characters.
-fn overlong_name(SourceTable { schema, name, .. }: &SourceTable) -> Option<String> {
-    const MAX_BYTES: usize = 63;
-    (schema.len().max(name.len()) > MAX_BYTES).then(|| {
-        format!("{schema}.{name} has a name of more than PostgreSQL's {MAX_BYTES} bytes; rename it, or select the other tables")
+fn overlong_name(SourceTable { schema, name, .. }: &SourceTable, max_bytes: usize) -> Option<String> {
+    (schema.len().max(name.len()) > max_bytes).then(|| {
+        format!("{schema}.{name} has a name of more than PostgreSQL's {max_bytes} bytes; rename it, or select the other tables")
     })
 }
 
