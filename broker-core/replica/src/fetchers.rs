@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_backoff::Backoff;
-use levada_broker_tier::{Throttle, UploadedEnd};
+use levada_broker_tier::Throttle;
 use levada_client::{Transport, TransportError};
 use levada_env::Instant;
 use levada_env::time::{Duration, sleep, sleep_until, timeout};
@@ -343,8 +343,8 @@ impl Fetcher {
 /// reach the store reports -1, so that it gets them from the leader's disk, if they are still there.
 fn reported_log_start(partition: &Partition) -> i64 {
     let (start, end) = (partition.log().log_start_offset(), partition.log().log_end_offset());
-    let is_due = |(epoch, uploaded): (i32, UploadedEnd)| partition.roles.follows_in(epoch) && end < uploaded.offset;
-    let waits = start == end && partition.continue_at.borrow().is_some_and(is_due);
+    let waits =
+        start == end && partition.continue_at.borrow().is_some_and(|request| partition.must_continue_after(request));
     if waits && partition.remote().is_none_or(|remote| !remote.is_healthy()) { -1 } else { start }
 }
 

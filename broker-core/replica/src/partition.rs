@@ -136,6 +136,11 @@ impl Partition {
         self.remote.as_ref().filter(|_| self.log().is_tiered())
     }
 
+    /// Whether this follower has yet to continue after the uploaded records that its leader named in `epoch`.
+    pub(super) fn must_continue_after(&self, (epoch, end): (i32, UploadedEnd)) -> bool {
+        self.roles.follows_in(epoch) && self.log().log_end_offset() < end.offset
+    }
+
     /// The topic's name.
     #[inline]
     pub fn topic(&self) -> &Arc<str> {

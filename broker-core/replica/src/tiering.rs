@@ -211,11 +211,8 @@ async fn follow(partition: &Arc<Partition>, remote: &RemoteLog) {
     let mut attempts = Attempts { partition, tier: remote.tier(), failures: 0 };
     loop {
         let request = *requests.borrow_and_update();
-        let is_due = |(epoch, end): &(i32, UploadedEnd)| {
-            partition.roles.follows_in(*epoch) && log.0.log_end_offset() < end.offset
-        };
         let may_be_outdated = remote.uploaded_end_offset().is_none() || log.0.config().tier_mode == TierMode::Upload;
-        let result = match request.filter(is_due) {
+        let result = match request.filter(|request| partition.must_continue_after(*request)) {
             Some((epoch, end)) => continue_after(partition, remote, epoch, end).await,
             None if may_be_outdated => refresh_if_useful(log, remote).await,
             None => Ok(()),
