@@ -64,8 +64,8 @@ def measure_source(who: str, node: Any, pids: list[int], server: Any, options: a
     def measure(what: str, rows: int, begin: Callable[[], None]) -> None:
         base, before, start = end.get(), cpu_seconds(*pids), time.monotonic()
         begin()
-        first, last = (end.wait(base + count, lambda: worker.get("/connectors/bench/status")) for count in (1, rows))
-        figure("mysql", what=what, who=who, rows=rows, first_after_s=first - start, rows_per_s=int(rows / (last - first)),
+        first, _, rate = end.follow(base, rows, lambda: worker.get("/connectors/bench/status"))
+        figure("mysql", what=what, who=who, rows=rows, first_after_s=first - start, rows_per_s=rate,
                cpu_s_per_million=(cpu_seconds(*pids) - before) / rows * 1e6, peak_rss_mb=memory_mb("VmHWM", *pids))
 
     measure("snapshot", options.rows, lambda: postgres_bench.expect(worker.create("bench", source(server, node.bootstrap)), 201))

@@ -58,6 +58,15 @@ class End:
             time.sleep(0.005)
         return time.monotonic()
 
+    def follow(self, base, count, explain):
+        """Waits for `count` events after `base`. Returns when the first and the last were visible, and the rate in between.
+
+        A transaction becomes visible at once, so the rate omits the events that came with the first. It is None if all did."""
+        first = self.wait(base + 1, explain)
+        later = base + count - self.get()
+        last = self.wait(base + count, explain)
+        return first, last, int(later / (last - first)) if later > 0 else None
+
 
 def expect(answer, status):
     assert answer.status == status, answer
@@ -67,8 +76,8 @@ def snapshot(who, worker, end, pids, server, rows):
     before, start = cpu_seconds(*pids), time.monotonic()
     expect(worker.create("bench", source(server)), 201)
     explain = lambda: worker.get("/connectors/bench/status")
-    first, last = end.wait(1, explain), end.wait(rows, explain)
-    figure("postgres", what="snapshot", who=who, rows=rows, first_after_post_s=first - start, rows_per_s=int(rows / (last - first)),
+    first, last, rate = end.follow(0, rows, explain)
+    figure("postgres", what="snapshot", who=who, rows=rows, first_after_post_s=first - start, rows_per_s=rate,
            rows_per_s_from_post=int(rows / (last - start)), cpu_s_per_million=(cpu_seconds(*pids) - before) / rows * 1e6,
            peak_rss_mb=memory_mb("VmHWM", *pids))
 
@@ -81,8 +90,8 @@ def catch_up(who, worker, end, pids, server, events):
     before, start = cpu_seconds(*pids), time.monotonic()
     expect(worker.put("/connectors/bench/resume"), 202)
     explain = lambda: worker.get("/connectors/bench/status")
-    first, last = end.wait(base + 1, explain), end.wait(base + events, explain)
-    figure("postgres", what="catch-up", who=who, events=events, first_after_s=first - start, events_per_s=int(events / (last - first)),
+    first, last, rate = end.follow(base, events, explain)
+    figure("postgres", what="catch-up", who=who, events=events, first_after_s=first - start, events_per_s=rate,
            events_per_s_from_resume=int(events / (last - start)), cpu_s_per_million=(cpu_seconds(*pids) - before) / events * 1e6,
            peak_rss_mb=memory_mb("VmHWM", *pids))
 
