@@ -21,23 +21,26 @@ def packages(external, tmp_path_factory):
     directory = tmp_path_factory.mktemp("packages")
     options = {"LEVADA_BIN": str(levada.BINARY.resolve()), "LEVADA_PACKAGE_DIR": str(directory), "LEVADA_PACKAGE_COMPRESSION_LEVEL": "1"}
     subprocess.run([levada.ROOT / "scripts/package.sh"], env=os.environ | options, check=True)
-    return directory
+    yield directory
+    shutil.rmtree(directory)
 
 
 @pytest.fixture(params=["tar.gz", "deb"])
 def tree(request, packages, tmp_path):
-    """The root of what a package holds."""
+    """The root of what a package holds. It is removed afterwards, because each copy of a development build takes over 200 MB."""
     (package,) = packages.glob(f"*.{request.param}")
     root = tmp_path / "root"
     if request.param == "deb":
         if not shutil.which("dpkg-deb"):
             pytest.skip("no dpkg-deb here")
         subprocess.run(["dpkg-deb", "-x", package, root], check=True, timeout=60)
-        return root
-    with tarfile.open(package) as archive:
-        archive.extractall(root, filter="data")
-    (inside,) = root.iterdir()
-    return inside
+        yield root
+    else:
+        with tarfile.open(package) as archive:
+            archive.extractall(root, filter="data")
+        (inside,) = root.iterdir()
+        yield inside
+    shutil.rmtree(root)
 
 
 def test_a_file_goes_through_a_topic_into_a_file(tree, tmp_path):
