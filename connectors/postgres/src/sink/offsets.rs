@@ -50,14 +50,8 @@ impl OffsetStore for Postgres {
         topic_id: Option<&str>,
     ) -> Result<Option<ClaimedRow>> {
         let (column, value, kept, returned) = match topic_id {
-            None => ("", String::new(), "", ""),
-            Some(id) => (
-                ", topic_id",
-                format!(", {}", literal(id)),
-                ", topic_id = CASE WHEN o.next_offset = 0 THEN EXCLUDED.topic_id \
-                     ELSE coalesce(o.topic_id, EXCLUDED.topic_id) END",
-                ", topic_id",
-            ),
+            None => ("", String::new(), String::new(), ""),
+            Some(id) => (", topic_id", format!(", {}", literal(id)), set_topic_id("EXCLUDED.topic_id"), ", topic_id"),
         };
         let sql = format!(
             "INSERT INTO {} AS o (connector, topic, partition, next_offset, epoch{column}) \
@@ -85,13 +79,8 @@ impl OffsetStore for Postgres {
             let id = id.as_deref().map_or_else(|| "NULL".to_owned(), literal);
             format!("({}, {}, {id})", literal(&partition.topic), partition.partition)
         };
-        let (kept, returned) = if table.has_topic_ids {
-            let kept = ", topic_id = CASE WHEN o.next_offset = 0 THEN coalesce(s.id, o.topic_id) \
-                        ELSE coalesce(o.topic_id, s.id) END";
-            (kept, "o.topic_id")
-        } else {
-            ("", "NULL")
-        };
+        let (kept, returned) =
+            if table.has_topic_ids { (set_topic_id("s.id"), "o.topic_id") } else { (String::new(), "NULL") };
         let sql = format!(
             "UPDATE {} AS o SET epoch = o.epoch + 1{kept} FROM (VALUES {}) AS s(t, p, id) \
              WHERE o.connector = {} AND o.topic = s.t AND o.partition = s.p \
@@ -257,6 +246,14 @@ fn array<T: ToString>(items: impl Iterator<Item = T>) -> Vec<u8> {
 /// Topic names contain only letters, digits, `.`, `_` and `-`, so quoting needs no escapes.
 fn topics<'a>(partitions: impl Iterator<Item = &'a TopicPartition>) -> Vec<u8> {
     array(partitions.map(|partition| format!("\"{}\"", partition.topic.replace(['"', '\\'], ""))))
+}
+
+/// The assignment by which a claim of the row `o` stores the topic id `new`. A row that has an offset keeps its id, so that a
+/// recreated topic is detected.
+fn set_topic_id(new: &str) -> String {
+    format!(
+        ", topic_id = CASE WHEN o.next_offset = 0 THEN coalesce({new}, o.topic_id) ELSE coalesce(o.topic_id, {new}) END"
+    )
 }
 
 fn claim_of(row: &SimpleQueryRow) -> Option<Claim> {
