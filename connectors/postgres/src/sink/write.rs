@@ -75,9 +75,11 @@ impl StatementLayout<'_> {
         self.rows.table.columns.get(column).map_or("text", |column| &column.kind.sql)
     }
 
-    /// Whether the column has an array or composite type, whose values `unnest` would flatten.
+    /// Whether the column's values are sent as text: `unnest` would flatten arrays and composites, and [`Self::array`] separates
+    /// values by commas.
     fn is_apart(&self, column: usize) -> bool {
-        let apart = |kind: &super::encode::ColumnType| kind.element.is_some() || kind.composite;
+        let apart =
+            |kind: &super::encode::ColumnType| kind.element.is_some() || kind.composite || kind.delimiter() != b',';
         self.rows.table.columns.get(column).is_some_and(|column| apart(&column.kind))
     }
 
@@ -99,7 +101,7 @@ impl StatementLayout<'_> {
         }
     }
 
-    /// The `unnest` source of a statement. It would flatten arrays and composites, so those are sent as text.
+    /// The `unnest` source of a statement.
     fn unnest(&self) -> String {
         let array = |(at, column): (usize, &usize)| {
             let kind = if self.is_apart(*column) { "text" } else { self.kind(*column) };

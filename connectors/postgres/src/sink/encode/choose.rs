@@ -57,7 +57,7 @@ impl Encode {
     pub(crate) fn omit_widen_hint(&mut self) {
         match self {
             Self::Checked(_, _, widenable) => *widenable = false,
-            Self::Array(element) => element.omit_widen_hint(),
+            Self::Array(element, _) => element.omit_widen_hint(),
             _ => {}
         }
     }
@@ -102,7 +102,7 @@ fn array(schema: &Schema, column: &ColumnType, encoding: Encoding) -> Result<Enc
     let Some(element) = &column.element else {
         return Err(format!("an array does not fit a column of type {}; make it an array, json or jsonb", column.sql));
     };
-    Ok(Encode::Array(Box::new(Encode::of(items, element, encoding)?)))
+    Ok(Encode::Array(Box::new(Encode::of(items, element, encoding)?), element.delimiter()))
 }
 
 fn named(schema: &Arc<Schema>, name: &str, column: &ColumnType, local: Local) -> Option<Encode> {

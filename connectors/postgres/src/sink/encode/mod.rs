@@ -46,6 +46,15 @@ impl ColumnType {
     pub(super) fn is(&self, names: &[&str]) -> bool {
         self.element.is_none() && names.contains(&self.name.as_str())
     }
+
+    /// What separates its values in an array.
+    pub(super) fn delimiter(&self) -> u8 {
+        match self.name.as_str() {
+            "box" => b';',
+            "geometry" | "geography" => b':',
+            _ => b',',
+        }
+    }
 }
 
 /// Structs that have a special encoding.
@@ -104,8 +113,8 @@ pub(super) enum Encode {
     HstoreJson,
     /// Anything as JSON.
     Json(Arc<Schema>),
-    /// An array.
-    Array(Box<Encode>),
+    /// An array, and the delimiter of its elements.
+    Array(Box<Encode>, u8),
     /// A struct that has a special encoding.
     Struct(Form),
     /// A 32-bit float that is converted to 64 bits before it is formatted. This gives the same value as widening the
@@ -147,7 +156,9 @@ impl Encode {
             (Self::Hstore, Value::Map(entries)) => return nested::hstore(entries, out),
             (Self::HstoreJson, Value::String(text)) => return nested::hstore_of_json(text, out),
             (Self::Json(schema), value) => return nested::json(value, schema, out),
-            (Self::Array(element), Value::Array(items)) => return nested::array(items, element, out),
+            (Self::Array(element, delimiter), Value::Array(items)) => {
+                return nested::array(items, element, *delimiter, out);
+            }
             (Self::Struct(form), Value::Struct(value)) => return structure::write(*form, value, out),
             (Self::Widened, Value::Float32(number)) => float(f64::from(*number), f64::from(*number), out),
             (Self::WholeMicros(_), Value::Int64(nanos))

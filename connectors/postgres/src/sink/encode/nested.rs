@@ -31,16 +31,16 @@ pub(crate) fn quote(text: &[u8], out: &mut Vec<u8>) {
 }
 
 /// `{1,NULL,"a"}`.
-pub(super) fn array(items: &[Value], element: &Encode, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+pub(super) fn array(items: &[Value], element: &Encode, delimiter: u8, out: &mut Vec<u8>) -> Result<(), EncodeError> {
     out.push(b'{');
     let mut scratch = Vec::new();
     for (index, item) in items.iter().enumerate() {
         if index > 0 {
-            out.push(b',');
+            out.push(delimiter);
         }
         match (item, element) {
             (Value::Null, _) => out.extend_from_slice(b"NULL"),
-            (item, Encode::Array(_)) => element.write(item, out)?,
+            (item, Encode::Array(..)) => element.write(item, out)?,
             (item, _) => {
                 scratch.clear();
                 element.write(item, &mut scratch)?;
@@ -141,10 +141,11 @@ mod tests {
     fn arrays_are_quoted() {
         let items =
             [Value::string("a,b"), Value::string(r#"q"\"#), Value::Null, Value::string("NULL"), Value::string("")];
-        assert_eq!(text(|out| array(&items, &Encode::Plain, out)), r#"{"a,b","q\"\\",NULL,"NULL",""}"#);
-        let inner = Encode::Array(Box::new(Encode::Plain));
+        assert_eq!(text(|out| array(&items, &Encode::Plain, b',', out)), r#"{"a,b","q\"\\",NULL,"NULL",""}"#);
+        assert_eq!(text(|out| array(&items[2..], &Encode::Plain, b':', out)), r#"{NULL:"NULL":""}"#);
+        let inner = Encode::Array(Box::new(Encode::Plain), b',');
         let nested = [Value::Array(vec![Value::Int32(1)]), Value::Array(vec![Value::Int32(2)])];
-        assert_eq!(text(|out| array(&nested, &inner, out)), r#"{{"1"},{"2"}}"#);
+        assert_eq!(text(|out| array(&nested, &inner, b',', out)), r#"{{"1"},{"2"}}"#);
     }
 
     #[test]
