@@ -1,15 +1,18 @@
 //! Describes a source's database for `levada mirror`.
 
 use crate::{
+    binlog::TableName,
     config::SourceConfig,
     error::{During, Result},
     flavor::Flavor,
+    net::quote_text,
     server::{Server, list_tables},
     table::Scope,
 };
 use levada_connector_api::{self as api, Config, ConnectorConfig, ConnectorError};
 use levada_connector_cdc::mirror::survey::{DatabaseIdentity, MYSQL_INSTANCE, SourceSurvey, SourceTable};
 use levada_connector_kit::jdbc::{CHECK_TIMEOUT, run_check};
+use std::collections::{BTreeSet, HashMap};
 
 /// Describes the database of a CDC source. Nothing is changed, and no table is read.
 pub fn survey_source(config: &Config) -> api::Result<SourceSurvey> {
@@ -29,8 +32,22 @@ async fn survey(config: &SourceConfig) -> Result<SourceSurvey> {
         database: listed.first().map(|table| table.name.database.clone()).unwrap_or_default(),
         ..DatabaseIdentity::default()
     };
+    let mut columns = HashMap::<_, Vec<_>>::new();
+    for database in listed.iter().map(|table| &table.name.database).collect::<BTreeSet<_>>() {
+        let sql = format!(
+            "SELECT TABLE_NAME, COLUMN_NAME FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = {}",
+            quote_text(database)
+        );
+        for row in session.query(&sql).await.during("listing the columns")? {
+            let [table, column] = [0, 1].map(|index| row.text(index).unwrap_or_default().to_owned());
+            if scope.filters.column(database, &table, &column) {
+                columns.entry(TableName { database: database.clone(), table }).or_default().push(column);
+            }
+        }
+    }
     session.close().await;
     let tables = listed.into_iter().map(|it| SourceTable {
+        columns: columns.remove(&it.name).unwrap_or_default(),
         schema: it.name.database,
         name: it.name.table,
         estimated_rows: it.rows,

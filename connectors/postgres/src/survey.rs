@@ -55,11 +55,11 @@ pub fn survey_source(config: &Config) -> api::Result<SourceSurvey> {
         let mut listed = Publication::new(&config.streaming).candidates(&sql, version).await?;
         listed.retain(|(_, id)| filters.table(&id.schema, &id.name));
         listed.sort_by(|(_, a), (_, b)| a.cmp(b));
-        let rows = estimates(&sql).await?;
-        let table = |(oid, TableId { schema, name })| SourceTable {
-            schema,
-            name,
-            estimated_rows: rows.get(&oid).copied().unwrap_or(0),
+        let (rows, mut columns) = (estimates(&sql).await?, column_names(&sql).await?);
+        let table = |(oid, TableId { schema, name })| {
+            let mut columns = columns.remove(&oid).unwrap_or_default();
+            columns.retain(|column| filters.column(&schema, &name, column));
+            SourceTable { schema, name, columns, estimated_rows: rows.get(&oid).copied().unwrap_or(0) }
         };
         let slot = Slot::new(&config.streaming).state(&sql, version).await?;
         Ok(SourceSurvey {
@@ -80,6 +80,17 @@ async fn estimates(sql: &Sql) -> Result<HashMap<u32, u64>> {
     let rows = sql.rows("the tables' sizes can't be read", query).await?;
     let known = rows.iter().filter_map(|row| Some((number(row, 0).ok()?, number(row, 1).ok()?)));
     Ok(known.collect())
+}
+
+/// The names of each table's columns, by OID. In a database with another encoding than UTF-8, they can exceed 63 bytes here.
+async fn column_names(sql: &Sql) -> Result<HashMap<u32, Vec<String>>> {
+    let query = "SELECT c.oid, attname FROM pg_attribute JOIN pg_class c ON c.oid = attrelid \
+                 WHERE relkind IN ('r', 'p') AND attnum > 0 AND NOT attisdropped";
+    let mut names = HashMap::<_, Vec<_>>::new();
+    for row in sql.rows("the tables' columns can't be read", query).await? {
+        names.entry(number(&row, 0)?).or_default().push(text(&row, 1)?.to_owned());
+    }
+    Ok(names)
 }
 
 /// Drops the slot of a stopped CDC source, and with `drops_publication` its publication. Returns what the role may not drop, with
@@ -134,7 +145,7 @@ pub fn survey_target(config: &Config, tables: &[SourceTable]) -> api::Result<Tar
         let mut survey = TargetSurvey { reserved, ..TargetSurvey::default() };
         survey.obstacles.extend(identity.is_standby.then(|| "it is a standby; name the primary".to_owned()));
         survey.identity = Some(identity);
-        survey.obstacles.extend(tables.iter().filter_map(|table| overlong_name(table, settings.names.max_bytes)));
+        survey.obstacles.extend(tables.iter().flat_map(|table| overlong_names(table, settings.names.max_bytes)));
         let grants = describe_tables(&sql, &login, tables, &mut survey.tables).await?;
         if !grants.is_empty() {
             let (user, grants) = (&login.user, grants.join(" "));
@@ -144,11 +155,17 @@ pub fn survey_target(config: &Config, tables: &[SourceTable]) -> api::Result<Tar
     })
 }
 
-/// Why a table's name does not fit, if it does not. MySQL allows 64 characters.
-fn overlong_name(SourceTable { schema, name, .. }: &SourceTable, max_bytes: usize) -> Option<String> {
-    (schema.len().max(name.len()) > max_bytes).then(|| {
-        format!("{schema}.{name} has a name of more than PostgreSQL's {max_bytes} bytes; rename it, or select the other tables")
-    })
+/// The obstacle for each name of a table or its columns that does not fit. MySQL allows 64 characters.
+fn overlong_names(SourceTable { schema, name, columns, .. }: &SourceTable, max_bytes: usize) -> Vec<String> {
+    let table = (schema.len().max(name.len()) > max_bytes).then(|| format!("{schema}.{name}"));
+    let columns = columns.iter().filter(|column| column.len() > max_bytes);
+    let subjects = table.into_iter().chain(columns.map(|column| format!("column {column} of {schema}.{name}")));
+    let obstacle = |subject| {
+        format!(
+            "{subject} has a name of more than PostgreSQL's {max_bytes} bytes; rename it, or select the other tables"
+        )
+    };
+    subjects.map(obstacle).collect()
 }
 
 /// Adds the target of each table to `found`, and returns the statements that grant what the sink lacks.

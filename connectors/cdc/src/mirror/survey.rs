@@ -36,6 +36,8 @@ pub struct SourceTable {
     pub schema: String,
     /// Its name.
     pub name: String,
+    /// The names of its selected columns.
+    pub columns: Vec<String>,
     /// Its rows according to the database's statistics.
     pub estimated_rows: u64,
 }

@@ -117,7 +117,8 @@ fn a_mirror_with_added_keys_is_the_same_mirror() {
 
 #[test]
 fn adoption_does_not_excuse_colliding_names() {
-    let table = |schema: &str, name: &str| SourceTable { schema: schema.into(), name: name.into(), estimated_rows: 0 };
+    let table =
+        |schema: &str, name: &str| SourceTable { schema: schema.into(), name: name.into(), ..SourceTable::default() };
     let source = SourceSurvey { tables: vec![table("a", "b"), table("public", "A_b")], ..SourceSurvey::default() };
     let copies = ["a_b", "A_b"].map(|name| TargetTable { name: name.to_owned(), has_rows: true });
     let target = TargetSurvey { tables: copies.into(), ignores_case: true, ..TargetSurvey::default() };

@@ -46,7 +46,7 @@ fn tables_follow_their_source() {
 fn a_name_that_the_server_would_truncate_is_an_obstacle() {
     let server = Server::start();
     let names = ["a".repeat(63), "ü".repeat(32)];
-    let tables = names.clone().map(|name| SourceTable { schema: "shop".to_owned(), name, estimated_rows: 0 });
+    let tables = names.clone().map(|name| SourceTable { schema: "shop".to_owned(), name, ..SourceTable::default() });
     let obstacles = levada_connector_postgres::survey_target(&server.sink_config(&[]), &tables).unwrap().obstacles;
     assert!(matches!(&obstacles[..], [only] if only.contains(&names[1]) && only.contains("63 bytes")), "{obstacles:?}");
 }
@@ -74,6 +74,16 @@ fn schemas_types_and_nullability_are_those_of_the_source() {
     let described = r#"SELECT format_type(atttypid, atttypmod), attnotnull FROM pg_attribute
                        WHERE attrelid = '"Other".t'::regclass AND attnum > 0 ORDER BY attnum"#;
     assert_eq!(server.rows(described), ["integer|t", "jsonb|f", "point|f", "numeric(6,2)|t"]);
+}
+
+#[test]
+fn a_batch_may_have_a_type_whose_arrays_have_no_commas() {
+    let (server, mut topic) = (Server::start(), Topic::new("t", "1 id integer key, 2 b box"));
+    let mut sink = server.mirror(&[&topic], &[]);
+    // The first rows of a table may be loaded by COPY.
+    topic.insert(&["1|(1,1),(0,0)"]).write(&mut sink);
+    topic.insert(&["1|(2,2),(0,0)", "2|(3,3),(0,0)"]).write(&mut sink);
+    assert_eq!(server.rows("SELECT b FROM t ORDER BY id"), ["(2,2),(0,0)", "(3,3),(0,0)"]);
 }
 
 #[test]
