@@ -23,6 +23,10 @@ const CONNECTORS_TIMEOUT: Duration = Duration::from_secs(15);
 /// error more likely means an outage.
 const ADDRESS_KEYS: [&str; 2] = ["database.hostname", "connection.url"];
 
+/// The words with which a check prescribes a change on the server, such as a setting or a grant. Such an error has a key too,
+/// but no value of that key helps.
+const SERVER_FIXES: [&str; 2] = ["as administrator", "as superuser"];
+
 /// `levada why`.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = "Examples:
@@ -160,7 +164,8 @@ async fn diagnose(rest: &Rest, mut found: Overview) -> Diagnosis {
         .filter(|finding| !found.findings.contains(&finding.message))
         .map(|finding| (finding.severity, finding.key.unwrap_or_default(), finding.message))
         .collect();
-    let errors: Vec<_> = check.iter().filter(|(severity, ..)| severity == "error").map(|(_, key, _)| &**key).collect();
+    let errors = check.iter().filter(|(severity, ..)| severity == "error");
+    let errors: Vec<_> = errors.map(|(_, key, message)| (&**key, &**message)).collect();
     let advice = advice(&found, &errors);
     Diagnosis { found, check, advice }
 }
@@ -173,11 +178,13 @@ fn last_failure(events: &[ConnectorEvent]) -> Option<String> {
     Some(format!("it last failed at {at:.0}: {}", cause(Some(&failure.text))))
 }
 
-/// The steps that the user should take, in order. `wrong_keys` has the key of each error that the check has found.
-fn advice(found: &Overview, wrong_keys: &[&str]) -> Vec<String> {
+/// The steps that the user should take, in order. `errors` has the key and the message of each error of the check.
+fn advice(found: &Overview, errors: &[(&str, &str)]) -> Vec<String> {
     let name = shell_word(&found.name);
     let failed = found.tasks.iter().any(|task| task.state == "FAILED") || found.state == "FAILED";
-    let mut steps = Vec::new();
+    let (of_server, of_keys): (Vec<_>, Vec<_>) =
+        errors.iter().copied().partition(|(_, message)| SERVER_FIXES.iter().any(|words| message.contains(words)));
+    let mut steps: Vec<_> = of_server.iter().map(|(_, message)| format!("Fix the server: {message}")).collect();
     match found.health.as_str() {
         "PAUSED" | "STOPPED" => {
             steps.push(format!("This state was requested. To resume it: levada connectors resume {name}"));
@@ -195,10 +202,10 @@ fn advice(found: &Overview, wrong_keys: &[&str]) -> Vec<String> {
         _ => {
             // A task retries only transient errors, and the check then fails for the same reason.
             let is_outage = (!failed && cause_kinds(found).contains(&CauseKind::Retrying))
-                || wrong_keys.iter().all(|key| ADDRESS_KEYS.contains(key));
+                || of_keys.iter().all(|(key, _)| ADDRESS_KEYS.contains(key));
             let change = format!("levada connectors config {name} --set KEY=VALUE");
-            if wrong_keys.is_empty() {
-                steps.push("Fix the cause above.".to_owned());
+            if of_keys.is_empty() {
+                steps.extend(errors.is_empty().then(|| "Fix the cause above.".to_owned()));
             } else if is_outage {
                 steps.push("Check that the server is running, reachable and accepting connections.".to_owned());
                 steps.push(format!("Only if its address is wrong or has changed: {change}"));
@@ -344,11 +351,22 @@ mod tests {
                 cause_kinds: vec![kind],
                 ..Overview::default()
             };
-            advice(&found, &[key]).remove(0)
+            advice(&found, &[(key, "")]).remove(0)
         };
         assert!(first("RUNNING", CauseKind::Retrying, "iceberg.catalog.uri").starts_with("Check that the server"));
         assert!(first("FAILED", CauseKind::Failed, "database.hostname").starts_with("Check that the server"));
         assert!(first("FAILED", CauseKind::Failed, "database.password").starts_with("Fix the configuration"));
+    }
+
+    #[test]
+    fn a_setting_of_the_server_is_no_error_in_its_key() {
+        let found = Overview { health: "FAILED".into(), state: "FAILED".into(), ..Overview::default() };
+        let message = "wal_level is replica; run as superuser: ALTER SYSTEM SET wal_level = 'logical'";
+        let steps = advice(&found, &[("plugin.name", message)]);
+        assert!(
+            matches!(&steps[..], [fix, restart] if fix.ends_with(message) && restart.contains("--failed")),
+            "{steps:?}"
+        );
     }
 
     fn advises_restart(body: Json) -> bool {

@@ -51,17 +51,22 @@ impl ServerFacts {
         self.variables.get(name).map_or("", String::as_str)
     }
 
-    /// Why the binlog would lack changes or what is needed to decode them, each with its fix.
+    /// Why the binlog would lack changes or what is needed to decode them, each with its fix. `levada why` recognizes such a
+    /// fix by the words "as administrator".
     pub(crate) fn faults(&self, scope: &Scope) -> Vec<String> {
         if self.variable("log_bin") != "ON" {
-            return vec!["the server writes no binlog; set log_bin in its configuration, and restart it".to_owned()];
+            let text =
+                "the server writes no binlog; as administrator, set log_bin in its configuration, and restart it";
+            return vec![text.to_owned()];
         }
         let mut faults = Vec::new();
         for (name, value) in REQUIRED.into_iter().filter(|(name, value)| self.variable(name) != *value) {
             let fix = match self.flavor {
-                Flavor::MySql => format!("run SET PERSIST {name} = '{value}'"),
+                Flavor::MySql => format!("run as administrator: SET PERSIST {name} = '{value}'"),
                 Flavor::MariaDb => {
-                    format!("run SET GLOBAL {name} = '{value}', and add it to the server's configuration")
+                    format!(
+                        "run as administrator: SET GLOBAL {name} = '{value}', and add it to the server's configuration"
+                    )
                 }
             };
             faults
@@ -69,7 +74,7 @@ impl ServerFacts {
         }
         if self.hides_replicated_changes {
             faults.push(
-                "the server is a replica whose binlog omits the replicated changes; enable log_slave_updates"
+                "the server is a replica whose binlog omits the replicated changes; as administrator, enable log_slave_updates"
                     .to_owned(),
             );
         }
@@ -79,8 +84,8 @@ impl ServerFacts {
         };
         for database in self.databases.iter().filter(|database| scope.has_database(database) && !is_logged(database)) {
             faults.push(format!(
-                "binlog_do_db or binlog_ignore_db keeps database {database} out of the binlog; change that, or leave it out of \
-                 database.include.list"
+                "binlog_do_db or binlog_ignore_db keeps database {database} out of the binlog; change that as administrator, \
+                 or leave it out of database.include.list"
             ));
         }
         faults
