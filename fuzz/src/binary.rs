@@ -20,6 +20,7 @@ pub(crate) const PLUGIN_BATCH: Target = Target { name: "plugin-batch", seeds: pl
 pub(crate) const JKS: Target = Target { name: "jks", seeds: key_stores, run: key_store };
 pub(crate) const PGOUTPUT: Target =
     Target { name: "pgoutput", seeds: pgoutput_messages, run: levada_connector_postgres::fuzz_pgoutput };
+pub(crate) const BINLOG: Target = Target { name: "binlog", seeds: binlogs, run: binlog };
 
 /// A header for the first and the last version of each API, before bytes that read as short arrays and strings.
 fn frames() -> Vec<Vec<u8>> {
@@ -127,4 +128,15 @@ fn pgoutput_messages() -> Vec<Vec<u8>> {
         |cell: &str| [&b"I\0\0\0\x07N\0\x01t"[..], &(cell.len() as u32).to_be_bytes(), cell.as_bytes()].concat();
     messages.extend(cells.map(insert));
     messages
+}
+
+/// Files that real servers wrote. The first byte selects the server.
+fn binlogs() -> Vec<Vec<u8>> {
+    let mysql = include_bytes!("../../connectors/mysql/src/binlog/tests/mysql.binlog");
+    let mariadb = include_bytes!("../../connectors/mysql/src/binlog/tests/mariadb.binlog");
+    vec![[&[0], &mysql[1..]].concat(), [&[1], &mariadb[1..]].concat()]
+}
+
+fn binlog(input: &[u8]) {
+    levada_connector_mysql::fuzz_binlog(input);
 }

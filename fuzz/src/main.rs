@@ -26,6 +26,7 @@ const TARGETS: &[Target] = &[
     formats::JSON,
     formats::CSV,
     binary::PGOUTPUT,
+    binary::BINLOG,
     binary::PLUGIN_BATCH,
     binary::JKS,
     java::REGEX,

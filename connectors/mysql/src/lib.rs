@@ -17,6 +17,7 @@ mod doctor;
 mod error;
 mod event;
 mod flavor;
+mod fuzz;
 mod history;
 mod machine;
 mod net;
@@ -35,6 +36,8 @@ mod verify;
 use levada_connector_api::SourceConnector;
 
 pub use connector::MySqlSource;
+#[doc(hidden)]
+pub use fuzz::fuzz_binlog;
 pub use survey::survey_source;
 
 /// Version that the connectors report.

@@ -7,8 +7,9 @@ use super::{
     summary,
 };
 use crate::{
-    binlog::{BinlogError, Body, Decoder, Event},
+    binlog::{BinlogError, Decoder},
     flavor::Flavor,
+    fuzz_binlog,
     reader::little_endian,
 };
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
@@ -49,18 +50,19 @@ fn the_checksum_detects_a_flipped_bit_anywhere() {
     }
 }
 
-/// `LEVADA_FUZZ_ROUNDS` makes it run longer.
+/// The target `binlog` in `fuzz/` has the same entry point.
 #[test]
-fn damaged_events_without_checksums_do_not_panic() {
-    let rounds = std::env::var("LEVADA_FUZZ_ROUNDS").map_or(4000, |rounds| rounds.parse().unwrap());
+fn damaged_events_with_correct_checksums_do_not_panic() {
+    const ROUNDS: usize = 4000;
     for (flavor, file, _) in LOGS {
+        let magic = [u8::from(flavor == Flavor::MariaDb); 4];
+        assert_eq!(fuzz_binlog(&[&magic, &file[4..]].concat()), 0);
         let originals: Vec<_> = split(file).iter().map(|raw| (raw[4], &raw[19..raw.len() - 4])).collect();
         let mut rejected = 0;
-        for seed in 0..rounds {
-            let mut random = StdRng::seed_from_u64(seed);
+        for seed in 0..ROUNDS {
+            let (mut random, mut damaged) = (StdRng::seed_from_u64(seed as u64), magic.to_vec());
             // A table map and its rows are neighbours.
             let first = random.random_range(0..originals.len() - 1);
-            let mut events: Vec<Event> = Vec::new();
             for (code, body) in &originals[first..first + 2] {
                 let (mut code, mut body) = (*code, body.to_vec());
                 for _ in 0..random.random_range(0..4) {
@@ -73,18 +75,12 @@ fn damaged_events_without_checksums_do_not_panic() {
                         (_, Some(byte)) => *byte ^= 1 << random.random_range(0..8),
                     }
                 }
-                match decode(&mut Decoder::new(flavor, false, 1 << 20), &event(code, 0, random.random(), &body)) {
-                    Ok(decoded) => events.extend(decoded),
-                    Err(_) => rejected += 1,
-                }
+                // The room for the checksum.
+                body.extend([0; 4]);
+                damaged.extend(event(code, 0, random.random(), &body));
             }
-            summary(&events);
-            if let [Event { body: Body::TableMap(map), .. }, Event { body: Body::Rows(rows), .. }] = &mut events[..]
-                && let Ok(codecs) = map.skipping_codecs()
-            {
-                while let Ok(Some(_)) = rows.next_change(&codecs) {}
-            }
+            rejected += fuzz_binlog(&damaged);
         }
-        assert!((1..rounds).contains(&rejected), "{rejected}");
+        assert!((1..ROUNDS).contains(&rejected), "{rejected}");
     }
 }
