@@ -241,8 +241,8 @@ impl Shell {
         match command {
             Command::Connect(start) => {
                 self.stream = None;
-                let events = settings.watched("the binlog", server.dump(start)).await?;
-                machine.connected(events.has_checksums());
+                let events = settings.watched("the binlog", server.dump(start.clone())).await?;
+                machine.connected(&start, events.has_checksums());
                 self.stream = Some(Stream { events, has_events: false, silence: Duration::ZERO });
             }
             Command::Disconnect => {

@@ -61,6 +61,8 @@ pub(crate) struct Decoder {
     file: Str,
     /// Where the last event of the file begins and ends.
     span: (u64, u64),
+    /// The position in the first file before which events are skipped, until the stream has reached it.
+    skips_to: Option<u64>,
     pushed: Option<Bytes>,
     payload: Payload,
     fragments: Fragments,
@@ -79,6 +81,7 @@ impl Decoder {
             max_event_bytes,
             file: Str::default(),
             span: (0, 0),
+            skips_to: None,
             pushed: None,
             payload: Payload::default(),
             fragments: Fragments::default(),
@@ -87,13 +90,18 @@ impl Decoder {
         }
     }
 
+    /// Makes a stream that begins earlier in its file look like one that begins at `position`.
+    pub(crate) fn skipping_to(self, position: Option<u64>) -> Self {
+        Self { skips_to: position, ..self }
+    }
+
     pub(crate) fn file(&self) -> &Str {
         &self.file
     }
 
     /// The position after the last event.
     pub(crate) fn position(&self) -> u64 {
-        self.span.1
+        self.skips_to.unwrap_or(self.span.1)
     }
 
     /// Hands over an event. Call [`Self::next`] until it returns `None` before the next one.
@@ -112,6 +120,9 @@ impl Decoder {
             let header = Header::parse(&raw)?;
             let body = self.verified_body(header, raw)?;
             self.advance(header, &body);
+            if self.skips(header)? {
+                continue;
+            }
             match header.code {
                 TRANSACTION_PAYLOAD => self.payload.open(&body)?,
                 PARTIAL_ROW_DATA => {
@@ -172,6 +183,19 @@ impl Decoder {
             (low, _) => expected.saturating_add_signed((low.wrapping_sub(expected as u32) as i32).into()),
         };
         self.span = (if end == position { end } else { end.saturating_sub(size) }, end);
+    }
+
+    /// Whether the current event precedes the start. The file's name and its format are needed all the same.
+    fn skips(&mut self, header: Header) -> Result<bool, BinlogError> {
+        let Some(start) = self.skips_to else { return Ok(false) };
+        if header.code == FORMAT_DESCRIPTION || (header.code == ROTATE && self.file.is_empty()) {
+            return Ok(false);
+        }
+        if self.span.1 > start || header.code == ROTATE {
+            return Err(BinlogError::NoEvent);
+        }
+        self.skips_to.take_if(|_| self.span.1 == start);
+        Ok(true)
     }
 
     fn inner_event(&mut self, mut raw: Bytes) -> Result<Event, BinlogError> {

@@ -20,6 +20,8 @@ pub(crate) enum BinlogError {
         "an event has the unknown type {code} and may contain changes; upgrade Levada, or turn off the server's feature that writes it"
     )]
     UnknownEvent { code: u8 },
+    #[error("no event begins at this position; correct the connector's offset, or reset it for a new snapshot")]
+    NoEvent,
     #[error("a transaction is compressed with the unknown algorithm {code}; set binlog_transaction_compression=OFF")]
     UnknownCompression { code: u64 },
     #[error("the binary log has an unknown format or checksum algorithm; use MySQL 8.0 or MariaDB 10.11, or later")]

@@ -352,9 +352,15 @@ impl Machine {
     }
 
     /// Called when a stream has been requested.
-    pub(crate) fn connected(&mut self, has_checksums: bool) {
-        self.decoder =
-            Some(Decoder::new(self.flavor, has_checksums, self.capture.config.binlog.max_event_bytes as usize));
+    pub(crate) fn connected(&mut self, start: &DumpStart, has_checksums: bool) {
+        let skipped = start.unreachable_position();
+        if let Some(bytes) = skipped {
+            let text =
+                format!("the position is beyond 4 GiB, so the first {bytes} bytes of its binlog file are read again");
+            self.capture.notices.push(Notice::Info(text));
+        }
+        let decoder = Decoder::new(self.flavor, has_checksums, self.capture.config.binlog.max_event_bytes as usize);
+        self.decoder = Some(decoder.skipping_to(skipped));
     }
 
     /// Takes an event of the stream.

@@ -204,6 +204,13 @@ impl Transactions {
                 )));
             }
             (Some(open), _) => open,
+            (None, Body::TableMap(_) | Body::RowsQuery(_) | Body::Rows(_)) => {
+                return Err(Error::Data(format!(
+                    "the position {file}:{} is inside a transaction; correct the connector's offset, or reset it for a new \
+                     snapshot",
+                    event.position
+                )));
+            }
             (None, _) => self.begin(&event, file)?,
         };
         let end = || LogPosition { file: file.clone(), offset };

@@ -28,6 +28,17 @@ pub(crate) enum DumpStart {
     Gtids(GtidSet),
 }
 
+impl DumpStart {
+    /// The position, if it does not fit into the command's 32 bits. The server then sends the whole file, and the reader must
+    /// [skip to it](crate::binlog::Decoder::skipping_to).
+    pub(crate) fn unreachable_position(&self) -> Option<u64> {
+        match self {
+            Self::Position { position, .. } if *position > u32::MAX.into() => Some(*position),
+            _ => None,
+        }
+    }
+}
+
 /// A request for the binary log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DumpRequest {
@@ -56,7 +67,7 @@ impl DumpRequest {
         format!("SET @master_binlog_checksum = {algorithm}, @master_heartbeat_period = {nanos}, {specific}")
     }
 
-    pub(super) fn command(&self, flavor: Flavor) -> Result<Vec<u8>, NetError> {
+    pub(super) fn command(&self, flavor: Flavor) -> Vec<u8> {
         let flags = if self.stop_at_end { NON_BLOCKING } else { 0 };
         let mut command = Vec::new();
         let (file, position) = match (&self.start, flavor) {
@@ -70,13 +81,11 @@ impl DumpRequest {
                 command.put_u64_le(FIRST_POSITION.into());
                 command.put_u32_le(set.len() as u32);
                 command.extend(set);
-                return Ok(command);
+                return command;
             }
             (DumpStart::Gtids(_), Flavor::MariaDb) => ("", FIRST_POSITION),
             (DumpStart::Position { file, position }, _) => {
-                let reason =
-                    "the server cannot start beyond 4 GiB in a binary log file; enable GTIDs, or take a snapshot";
-                (&**file, u32::try_from(*position).map_err(|_| NetError::Protocol { reason })?)
+                (&**file, u32::try_from(*position).unwrap_or(FIRST_POSITION))
             }
         };
         command.put_u8(COM_BINLOG_DUMP);
@@ -84,7 +93,7 @@ impl DumpRequest {
         command.put_u16_le(flags | if flavor == Flavor::MariaDb { SEND_ANNOTATIONS } else { 0 });
         command.put_u32_le(self.server_id);
         command.extend_from_slice(file.as_bytes());
-        Ok(command)
+        command
     }
 }
 

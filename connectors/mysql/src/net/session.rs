@@ -161,7 +161,7 @@ impl Session {
     /// Turns the session into a stream of binary log events.
     pub(crate) async fn dump(mut self, request: &DumpRequest) -> Result<BinlogStream, NetError> {
         let flavor = self.server.flavor;
-        let command = request.command(flavor)?;
+        let command = request.command(flavor);
         self.execute(&request.settings(flavor)).await?;
         let algorithm = self.query("SELECT @master_binlog_checksum").await?;
         let has_checksums = algorithm.first().and_then(|row| row.text(0)) == Some("CRC32");

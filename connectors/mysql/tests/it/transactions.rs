@@ -2,11 +2,12 @@
 
 use crate::{
     run::{Run, on_both_servers},
-    server::Server,
+    server::{Server, wait_for},
 };
 
 on_both_servers!(
     a_task_resumes_inside_a_transaction,
+    an_offset_inside_a_transaction_is_rejected,
     xa_transactions_are_emitted_at_their_commit,
     compressed_events_are_read,
 );
@@ -35,6 +36,59 @@ fn a_task_resumes_inside_a_transaction(server: &Server) {
     let numbers: Vec<_> =
         rows.map(|row| (row["after"]["id"].clone(), row["transaction"]["total_order"].clone())).collect();
     assert!(numbers == (1..=2501).map(|n| (n.into(), n.into())).collect::<Vec<_>>(), "{} rows", numbers.len());
+}
+
+#[test]
+#[ignore = "it writes 9 GB"]
+fn mariadb_resumes_beyond_4_gib() {
+    let delay = "binlog_commit_wait_count = 2, GLOBAL binlog_commit_wait_usec";
+    a_task_resumes_beyond_4_gib(&Server::mariadb(&[]), delay);
+}
+
+#[test]
+#[ignore = "it writes 9 GB"]
+fn mysql_resumes_beyond_4_gib() {
+    let Some(server) = Server::mysql(&[]) else { return };
+    a_task_resumes_beyond_4_gib(&server, "binlog_group_commit_sync_delay");
+}
+
+/// The server starts a new file after a huge transaction. Only one that commits during the `delay` follows it in its file.
+fn a_task_resumes_beyond_4_gib(server: &Server, delay: &str) {
+    server.reset(&format!("{TABLES}; {LARGE}"));
+    let mut run = Run::streaming(server, &[("max.batch.size", "100"), ("table.exclude.list", "d.wide")]);
+    server.run("ALTER TABLE wide ADD n INT DEFAULT 0");
+    let (mut huge, mut next) = (server.session(), server.session());
+    // Each update logs every text twice.
+    huge.run(&format!("BEGIN{}", "; UPDATE wide SET n = n + 1".repeat(120)));
+    next.run("BEGIN; INSERT INTO t SELECT n FROM numbers WHERE n <= 2500 ORDER BY n");
+    server.sql(&format!("SET GLOBAL {delay} = 1000000"));
+    std::thread::scope(|scope| {
+        scope.spawn(|| huge.run("COMMIT"));
+        let commits = "SELECT ID FROM information_schema.PROCESSLIST WHERE INFO = 'COMMIT'";
+        wait_for("the commit begins", || !server.sql(commits).is_empty());
+        next.run("COMMIT");
+    });
+    server.sql(&format!("SET GLOBAL {delay} = 0"));
+    run.until("some rows", |run| run.offset()["event"].is_number());
+    assert!(run.offset()["pos"].as_u64() > Some(u32::MAX.into()), "{}", run.offset());
+    run.restart(&[]);
+    let rows = run.sync(server);
+    assert!(rows == (1..=2500).map(|n| format!("c t {n}")).collect::<Vec<_>>(), "{} rows", rows.len());
+}
+
+fn an_offset_inside_a_transaction_is_rejected(server: &Server) {
+    server.reset(TABLES);
+    let mut run = Run::streaming(server, &[]);
+    run.task.task.stop();
+    server.run("BEGIN; INSERT INTO t VALUES (1); INSERT INTO t VALUES (2); COMMIT");
+    let mut offset = run.offset();
+    let events = server.sql(&format!("SHOW BINLOG EVENTS IN {} FROM {}", offset["file"], offset["pos"]));
+    let map = events.iter().rfind(|event| event.contains("Table_map")).unwrap();
+    offset["pos"] = map.split('|').nth(1).unwrap().parse::<u64>().unwrap().into();
+    run.offsets.set(serde_json::json!({"server": "p"}).as_object().unwrap(), offset.as_object().unwrap().clone());
+    run.restart(&[]);
+    let error = run.error();
+    assert!(error.contains("is inside a transaction"), "{error}");
 }
 
 #[test]
@@ -79,7 +133,7 @@ fn xa_transactions_are_emitted_at_their_commit(server: &Server) {
     // A prepared transaction can be ended only after its session has.
     let end = |sql: &str| {
         let others = "SELECT ID FROM information_schema.PROCESSLIST WHERE DB = 'd'";
-        crate::server::wait_for("the sessions end", || server.sql(others).is_empty());
+        wait_for("the sessions end", || server.sql(others).is_empty());
         server.run(sql);
     };
     server.reset(TABLES);

@@ -78,6 +78,24 @@ fn positions_continue_beyond_32_bits_and_through_events_without_one() {
 }
 
 #[test]
+fn a_start_beyond_32_bits_is_reached_by_skipping_and_must_be_that_of_an_event() {
+    let first = u64::from(u32::MAX) - 30;
+    let rotate = |position: u64| event(4, 0x20, 0, &[&position.to_le_bytes()[..], b"log.1"].concat());
+    let commits = (1..=4).map(|count| event(16, 0, (first + 27 * count) as u32, &[0; 8]));
+    let stream: Vec<_> = [rotate(first)].into_iter().chain(commits).chain([rotate(4)]).collect();
+    let ends = |start: u64| {
+        let (mut decoder, mut ends) = (Decoder::new(Flavor::MySql, false, 1000).skipping_to(Some(start)), Vec::new());
+        for raw in &stream {
+            ends.extend(decode(&mut decoder, raw)?.iter().map(|_| decoder.position()));
+        }
+        Ok(ends)
+    };
+    assert_eq!(ends(first + 54), Ok(vec![first + 54, first + 81, first + 108, 4]));
+    assert_eq!(ends(first + 108), Ok(vec![first + 108, 4]));
+    assert_eq!([ends(first + 55), ends(first + 135)], [Err(BinlogError::NoEvent), Err(BinlogError::NoEvent)]);
+}
+
+#[test]
 fn a_year_has_a_sign_only_from_mysql_8_0_22_on() {
     for (version, signs) in [("8.0.21", 0b1000_0000), ("8.0.22-log", 0b1100_0000)] {
         let mut decoder = Decoder::new(Flavor::MySql, false, 1000);
