@@ -93,6 +93,70 @@ def test_a_copy_without_the_preset_is_verified_repaired_and_resynchronized(pipe)
     pipe.wait_until_settled()
 
 
+def test_a_postgresql_copy_keeps_or_reports_srids_and_rejects_long_names(pipe):
+    def lost():
+        return sorted(cause.split(" cannot hold")[0] for cause in pipe.health(SINK)["causes"] if "cannot hold the SRID" in cause)
+
+    source, table = pipe.source, f"{pipe.source.name}.places"
+    source.sql("CREATE TABLE places (id int PRIMARY KEY, p point, g geometry, plain point)",
+               "INSERT INTO places VALUES (1, POINT(1, 2), POINT(3, 4), POINT(5, 6))", f"CREATE TABLE wide (`{'a' * 63}` int, `{'ü' * 32}` int)")
+    shapes = "ST_GeomFromText('POINT(1 2)', 3857), ST_GeomFromText('LINESTRING(0 0, 1 1)', 3857)"
+    with postgres.temporary_server(fsync="off") as other:
+        pipe.target = mirror.PostgresTarget(other, "copy")
+        pipe.target.has_postgres_text, copy = False, pipe.target.database
+        done = pipe.cli("mirror", source.url, "--to", f"postgres://writer@127.0.0.1:{other.port}/copy")
+        assert done.returncode == 2 and f"column {'ü' * 32} of {source.name}.wide" in done.stderr and "a" * 63 not in done.stderr, done.stderr
+        source.sql("DROP TABLE wide")
+        pipe.start()
+        pipe.wait_until_equal()
+        assert lost() == []
+        source.sql(f"INSERT INTO places VALUES (2, {shapes}, POINT(5, 6))")
+        levada.wait_for(lambda: lost() == [f"task 0: column {name} of table {table}" for name in "gp"], 30, lambda: pipe.describe({}))
+        report = pipe.verify(4)[table]
+        assert report["differences"] == {"altered": 1} and "SRID" in str(report), report
+        if not copy.sql("SELECT 1 FROM pg_available_extensions WHERE name = 'postgis'"):
+            pytest.skip("PostGIS is not installed")
+
+        other.sql("CREATE EXTENSION postgis", "copy")
+        source.sql("CREATE TABLE later (p point, g geometry)", f"INSERT INTO later VALUES ({shapes}), ({shapes})", "DELETE FROM later LIMIT 1")
+        with pipe.stopped(SINK):
+            source.sql("INSERT INTO places (id) VALUES (3)")
+        pipe.wait_until_equal()
+        assert copy.sql(f"SELECT ST_AsEWKT(p), ST_SRID(g) FROM {source.name}.later") == [["SRID=3857;POINT(1 2)", 3857]]
+        assert copy.sql(f"SELECT DISTINCT pg_typeof(p)::text FROM {table}") == [["point"]], "an existing column keeps its type"
+        with pipe.stopped(SINK):
+            copy.sql(f"ALTER TABLE {table} ALTER p TYPE geometry USING p::geometry")
+        pipe.rest.wait_for_states(SINK, "RUNNING", "RUNNING")
+        done = pipe.cli("resync", SOURCE, "places")
+        assert done.returncode == 0, done.stdout + done.stderr
+        pipe.verify(0)
+        assert copy.sql(f"SELECT ST_SRID(p), ST_SRID(g) FROM {table} WHERE id = 2") == [[3857, 3857]] and lost() == []
+
+
+def test_sqlite_keeps_an_srid_in_json_and_reports_it_for_a_blob(pipe, tmp_path):
+    table = f"{pipe.source.name}_places"
+    pipe.source.sql("CREATE TABLE places (id int PRIMARY KEY, p point, g geometry)",
+                    "INSERT INTO places VALUES (1, ST_GeomFromText('POINT(1 2)', 3857), ST_GeomFromText('POINT(1 2)', 3857))")
+    with contextlib.closing(sqlite3.connect(tmp_path / "copy.db")) as database:
+        database.execute(f"CREATE TABLE {table} (id INTEGER PRIMARY KEY, g BLOB)")
+        pipe.start()
+        levada.wait_for(lambda: f"column g of table {table} cannot hold the SRID" in str(pipe.health(SINK)["causes"]), 60, lambda: pipe.describe({}))
+        assert [json.loads(text)["srid"] for text, in database.execute(f"SELECT p FROM {table}")] == [3857]
+    assert len(pipe.health(SINK)["causes"]) == 1 and pipe.verify(4)[table]["differences"] == {"altered": 1}
+
+
+def test_why_names_a_setting_that_the_server_has_lost(pipe):
+    pipe.create(SOURCE, pipe.source_config())
+    try:
+        with pipe.stopped(SOURCE):
+            pipe.source.sql("SET GLOBAL binlog_row_metadata = MINIMAL")
+        levada.wait_for(lambda: pipe.health(SOURCE)["health"] == "FAILED", 60, "the task fails")
+        advice = json.loads(pipe.cli("why", SOURCE, "-o", "json").stdout)["advice"]
+    finally:
+        pipe.source.sql("SET GLOBAL binlog_row_metadata = FULL")
+    assert len(advice) == 2 and "binlog_row_metadata = 'FULL'" in advice[0] and "restart" in advice[1], advice
+
+
 def test_doctor_names_settings_privileges_and_cascades(server, tmp_path):
     database = mirror_mysql.Database(server, "examined")
     database.sql(CHILD.format(t="child"), "CREATE USER lowly@'127.0.0.1'", "GRANT INSERT ON examined.* TO lowly@'127.0.0.1'")

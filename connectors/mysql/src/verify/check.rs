@@ -322,6 +322,9 @@ impl SourceCheck for Verifier {
     fn causes(&self, symptom: &Symptom) -> Vec<String> {
         let skips = |operation: &str| self.emitter.skips(operation);
         let mut causes = vec![match symptom {
+            Symptom::ValueChanged(Kind::Other(name)) if name == text::GEOMETRY => {
+                "the target's column cannot hold the SRID; use a spatial type, such as PostGIS' geometry"
+            }
             Symptom::Missing if skips("c") => "the source skips inserts (skipped.operations)",
             Symptom::Different if skips("u") => "the source skips updates (skipped.operations)",
             Symptom::Extra if skips("d") => "the source skips deletes (skipped.operations)",

@@ -9,6 +9,9 @@ use levada_connector_api::{
     verify::{Cell, Kind, Row},
 };
 
+/// The name under which `levada-verify` knows the form of spatial values.
+pub(super) const GEOMETRY: &str = "mysql geometry";
+
 /// The form of a column's values.
 pub(super) fn kind_of(column: &Column) -> Kind {
     match column.kind {
@@ -27,9 +30,8 @@ pub(super) fn kind_of(column: &Column) -> Kind {
         | Type::Inet4 => Kind::Text,
         Type::Binary { .. } | Type::VarBinary { .. } | Type::Blob { .. } => Kind::Bytes,
         Type::Json => Kind::Json,
-        Type::Geometry(_) | Type::Vector { .. } | Type::Inet6 | Type::Unknown(_) => {
-            Kind::Other(format!("mysql {}", column.type_name()))
-        }
+        Type::Geometry(_) => Kind::Other(GEOMETRY.to_owned()),
+        Type::Vector { .. } | Type::Inet6 | Type::Unknown(_) => Kind::Other(format!("mysql {}", column.type_name())),
     }
 }
 

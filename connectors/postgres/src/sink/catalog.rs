@@ -4,21 +4,25 @@ use super::{
     config::Settings,
     database::{Connection, Postgres},
     encode::{
-        ColumnType, Encode,
+        ColumnType, Encode, Form,
         domain::{Domain, MAX_PRECISION},
     },
     failure::Failure,
     fields::{Extensions, NewColumn},
     schema::{self, Column, Table},
 };
-use levada_connector_api::{Schema, SchemaType};
+use levada_connector_api::{Schema, SchemaType, Struct};
 use levada_connector_kit::jdbc::sink::{
     columns::{Columns, Mismatch},
+    encode::structs::{embeds_srid, srid},
     field_selection::FieldSelection,
     naming::TableName,
     plan::{self, Catalog, Refresh, SchemaChange, TableDescription},
 };
 use std::sync::Arc;
+
+/// PostGIS replaces a greater SRID by another one.
+const MAX_SRID: i64 = 999_999;
 
 pub(super) type Plan = plan::Plan<Postgres>;
 pub(super) type PlanColumn = plan::PlanColumn<Encode>;
@@ -102,6 +106,20 @@ impl Catalog for Postgres {
             encode.omit_widen_hint();
         }
         Ok(encode)
+    }
+
+    fn srid_remedy(table: &Table, column: &PlanColumn, geometry: &Struct) -> Option<&'static str> {
+        let use_postgis = "install PostGIS, change the column's type to geometry";
+        match column.encoder {
+            Encode::Struct(Form::Point) => Some(use_postgis),
+            Encode::Struct(Form::GeometryBytes) if !embeds_srid(geometry) => Some(use_postgis),
+            _ if table.columns[column.target].kind.is(&["geometry", "geography"])
+                && !matches!(srid(geometry), Some(1..=MAX_SRID)) =>
+            {
+                Some("PostGIS has no SRID above 999999, so change the column's type to text")
+            }
+            _ => None,
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::net::literal;
 use levada_connector_api::{Schema, SchemaType, logical};
-use levada_connector_kit::jdbc::sink::route::SOURCE_TYPE;
+use levada_connector_kit::jdbc::sink::{encode::structs::POINT, route::SOURCE_TYPE};
 use std::{collections::HashMap, sync::Arc};
 
 /// Maps the names of installed extension types to their SQL names.
@@ -170,7 +170,9 @@ fn named(schema: &Schema, name: &str, settings: &Settings, extensions: &Extensio
             Some(length) if (1..=83_886_080).contains(&length) => Some(format!("bit({length})")),
             _ => Some("varbit".to_owned()),
         },
-        "io.debezium.data.geometry.Point" => Some("point".to_owned()),
+        // Only PostGIS' type has an SRID. A mirrored column of PostgreSQL's own `point` has taken its source's type.
+        POINT if schema.parameters.contains_key(SOURCE_TYPE) => extension("geometry", "point"),
+        POINT => Some("point".to_owned()),
         "io.debezium.data.geometry.Geometry" => extension("geometry", "bytea"),
         "io.debezium.data.geometry.Geography" => extension("geography", "bytea"),
         "io.debezium.data.DoubleVector" => extension("vector", "double precision[]"),

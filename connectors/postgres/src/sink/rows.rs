@@ -389,6 +389,7 @@ mod tests {
             table: Arc::clone(table),
             columns,
             keys: Arc::from([0]),
+            spatial: Vec::new(),
             width: 2,
             mode: InsertMode::Upsert,
             is_keyless: false,

@@ -7,13 +7,15 @@ use super::{
 };
 use crate::{
     catalog::{self, Table, UniqueKey},
+    column_type::Kind,
     connection::Connection,
     error::{Error, Result},
 };
-use levada_connector_api::Schema;
+use levada_connector_api::{Schema, Struct};
 use levada_connector_kit::jdbc::sink::{
     InsertMode,
     columns::{Columns, Mismatch},
+    encode::structs::embeds_srid,
     field_selection::FieldSelection,
     naming::TableName,
     plan::{self, Catalog, Refresh, SchemaChange, TableDescription},
@@ -114,6 +116,11 @@ impl Catalog for Target {
         let column = &table.columns[column];
         let values = Encoder::new(backend, self, schema, &column.kind).map_err(|error| Mismatch(error.to_string()))?;
         Ok(ColumnWriter { quoted: backend.quote(&column.name), values, loose: column.loose })
+    }
+
+    fn srid_remedy(table: &Table, column: &PlanColumn, geometry: &Struct) -> Option<&'static str> {
+        (table.columns[column.target].kind.kind == Kind::Blob && !embeds_srid(geometry))
+            .then_some("replace it by a column for JSON or, in MySQL and MariaDB, of type GEOMETRY")
     }
 
     /// Without a unique index on the key, MySQL's upsert would silently insert a second row.

@@ -8,6 +8,7 @@ use super::{
     event::{self, Change},
     ledger::{Ledger, OffsetStore},
     plan::{Catalog, Plan, Planner},
+    srid::LostSrids,
 };
 use levada_connector_api::{ConnectorError, Result, SinkRecord, SinkTaskContext, TopicPartition};
 use std::{
@@ -80,6 +81,7 @@ impl Progress {
 pub(super) struct Writer<D: Catalog> {
     pub ledger: Option<Ledger>,
     pub plans: Planner<D>,
+    pub lost_srids: LostSrids,
     context: Arc<dyn SinkTaskContext>,
     progress: Progress,
 }
@@ -87,7 +89,13 @@ pub(super) struct Writer<D: Catalog> {
 impl<D: WritePath> Writer<D> {
     pub(super) fn new(settings: &Settings, context: Arc<dyn SinkTaskContext>) -> Result<Self> {
         let ledger = Ledger::new(settings, context.connector())?;
-        Ok(Self { ledger, plans: Planner::new(), context, progress: Progress::default() })
+        Ok(Self {
+            ledger,
+            plans: Planner::new(),
+            lost_srids: LostSrids::default(),
+            context,
+            progress: Progress::default(),
+        })
     }
 
     /// Invalidates what was read on the previous connection.
@@ -184,7 +192,7 @@ impl<'r, D: WritePath> Batch<'_, 'r, D> {
     /// transaction may be open.
     pub async fn job(&mut self, connection: &mut D::Connection, index: usize) -> DriverResult<Option<Job<'r, D>>, D> {
         let (database, record) = (self.database, self.record(index));
-        let Writer { ledger, plans, progress, .. } = &mut *self.writer;
+        let Writer { ledger, plans, lost_srids, progress, .. } = &mut *self.writer;
         let is_stored = |ledger: &Ledger| ledger.claims.has(record.original_topic(), record.partition, record.offset);
         if progress.reported.contains(&index) || ledger.as_ref().is_some_and(is_stored) {
             return Ok(None);
@@ -196,10 +204,16 @@ impl<'r, D: WritePath> Batch<'_, 'r, D> {
         Ok(match event::change(record, database.settings()).map_err(Mismatch)? {
             Change::Skip => None,
             Change::Truncate => Box::pin(plans.table_of(database, connection, record)).await?.map(Job::Truncate),
-            change => match plans.cached(database.settings(), record)? {
-                Some(plan) => Some(Job::Row(change, plan)),
-                None => Box::pin(plans.plan(database, connection, record)).await?.map(|plan| Job::Row(change, plan)),
-            },
+            change => {
+                let plan = match plans.cached(database.settings(), record)? {
+                    Some(plan) => Some(plan),
+                    None => Box::pin(plans.plan(database, connection, record)).await?,
+                };
+                if let (Some(plan), Change::Row(row)) = (&plan, &change) {
+                    lost_srids.check(database.settings(), plan, record, row);
+                }
+                plan.map(|plan| Job::Row(change, plan))
+            }
         })
     }
 

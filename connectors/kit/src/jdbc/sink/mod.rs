@@ -42,6 +42,7 @@ mod plan_cache;
 pub mod preview;
 pub mod retry;
 pub mod route;
+mod srid;
 mod task;
 mod typing;
 pub mod verify;

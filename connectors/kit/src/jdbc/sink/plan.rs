@@ -4,6 +4,7 @@ use super::{
     InsertMode, Settings,
     columns::{self, Columns, Mismatch},
     database::{Database, DriverResult, SinkError},
+    encode::structs::GEOMETRY,
     event,
     field_selection::{FieldSelection, Source, wanted},
     naming::TableName,
@@ -11,9 +12,13 @@ use super::{
     plan_cache::PlanCache,
     retry::ErrorClass,
     route::Route,
+    srid::SpatialColumn,
 };
-use levada_connector_api::{Schema, SinkRecord, Value};
-use std::{collections::HashMap, sync::Arc};
+use levada_connector_api::{Schema, SinkRecord, Struct, Value};
+use std::{
+    collections::HashMap,
+    sync::{Arc, atomic::AtomicBool},
+};
 
 /// The maximum number of cached tables and destinations (invariant 9).
 const MAX_TABLES: usize = 4096;
@@ -107,6 +112,9 @@ pub trait Catalog: Database {
         schema: &Arc<Schema>,
     ) -> Result<Self::Encoder, Mismatch>;
 
+    /// What the user must change, if `column` would drop the SRID that this geometry has.
+    fn srid_remedy(table: &Self::Table, column: &PlanColumn<Self::Encoder>, geometry: &Struct) -> Option<&'static str>;
+
     /// Rejects a plan that the database would execute incorrectly.
     fn check_plan(&self, _plan: &Plan<Self>) -> DriverResult<(), Self> {
         Ok(())
@@ -136,6 +144,8 @@ pub struct Plan<D: Catalog> {
     pub columns: Vec<PlanColumn<D::Encoder>>,
     /// The indexes of the key columns in the table.
     pub keys: Arc<[usize]>,
+    /// The columns that receive geometries.
+    pub spatial: Vec<SpatialColumn>,
     /// The number of fields in the row's schema.
     pub width: usize,
     /// How rows are written.
@@ -156,6 +166,7 @@ impl<D: Catalog> Plan<D> {
         let names = table.names();
         let (settings, key_fields) = (database.settings(), fields.iter().filter(|field| field.key).count());
         let mut columns: Vec<PlanColumn<D::Encoder>> = Vec::with_capacity(fields.len());
+        let mut spatial = Vec::new();
         for field in fields {
             let target = names.find(&field.name)?;
             if table.ignores(target, field.key) {
@@ -172,6 +183,9 @@ impl<D: Catalog> Plan<D> {
             let encoder = database
                 .encoder(connection, &table, target, &schema)
                 .map_err(|reason| Mismatch(format!("field {} of table {}: {reason}", field.name, names.table)))?;
+            if schema.name.as_deref().is_some_and(|name| name.starts_with(GEOMETRY)) {
+                spatial.push(SpatialColumn { index: columns.len(), is_reported: AtomicBool::new(false) });
+            }
             let default = field.schema.default.clone().filter(|_| database.settings().replace_null);
             columns.push(PlanColumn { target, source: field.source, encoder, default, key: field.key });
         }
@@ -189,7 +203,7 @@ impl<D: Catalog> Plan<D> {
         let is_keyless = settings.mirror.is_some() && keys.is_empty();
         let mode = if is_keyless { InsertMode::Insert } else { settings.insert_mode };
         let width = record.value_schema.as_ref().map_or(0, |schema| event::row_schema(schema).fields.len());
-        let plan = Self { table, columns, keys, width, mode, is_keyless };
+        let plan = Self { table, columns, keys, spatial, width, mode, is_keyless };
         database.check_plan(&plan)?;
         Ok(plan)
     }

@@ -230,6 +230,7 @@ impl<D: Mirroring> Task<D> {
             let Err(error) = self.attempt(work) else {
                 self.retries = Retries::default();
                 self.problems.set("batch", Vec::new());
+                self.problems.set("srid", self.writer.lost_srids.problems(self.database.settings()));
                 return Ok(None);
             };
             let (class, settings) = (error.classify(), self.database.settings());

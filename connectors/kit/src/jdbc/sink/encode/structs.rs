@@ -1,4 +1,4 @@
-//! Encodes Debezium's structs that represent one value: variable-scale decimals, and structured dates and times.
+//! Reads and encodes Debezium's structs that represent one value: variable-scale decimals, geometries, and structured dates and times.
 
 use super::{EncodeError, number, time, whole};
 use levada_connector_api::{Struct, Value};
@@ -8,6 +8,22 @@ use std::io::Write as _;
 /// The value of a field; null if there is no such field.
 pub fn field<'a>(value: &'a Struct, name: &str) -> &'a Value {
     value.schema.field(name).and_then(|(at, _)| value.values.get(at)).unwrap_or(&Value::Null)
+}
+
+/// The prefix of the names of Debezium's spatial types.
+pub const GEOMETRY: &str = "io.debezium.data.geometry.";
+/// The name of Debezium's point type.
+pub const POINT: &str = "io.debezium.data.geometry.Point";
+
+/// The spatial reference id of a geometry, unless it is missing or 0.
+pub fn srid(value: &Struct) -> Option<i64> {
+    whole(field(value, "srid")).ok().filter(|srid| *srid != 0)
+}
+
+/// Whether a geometry's `wkb` contains its SRID, as PostGIS' extended format does. A flag in the type says so.
+pub fn embeds_srid(value: &Struct) -> bool {
+    let Value::Bytes(wkb) = field(value, "wkb") else { return false };
+    matches!(wkb[..], [1, _, _, _, flags, ..] | [0, flags, ..] if flags & 0x20 != 0)
 }
 
 /// Appends an `io.debezium.data.VariableScaleDecimal`.

@@ -6,17 +6,25 @@ use super::{
     refill::Refill,
     state::{Pending, Side, State, Store, quoted},
 };
-use crate::debezium::mirror::follow::is_within_limit;
+use crate::debezium::mirror::{
+    Description,
+    follow::{counterpart, is_within_limit},
+};
 use crate::jdbc::{
     Backend,
     sink::{
         columns::{Mismatch, no_table},
         database::{DriverResult, SinkError},
+        encode::structs::POINT,
+        field_selection::FieldSelection,
         naming::TableName,
         plan::TableDescription,
         route::{Route, Translation, table_of},
     },
 };
+
+/// PostgreSQL's own type for points.
+const PLAIN_POINT: &str = "point";
 
 /// What a topic's next records ask for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -162,13 +170,18 @@ impl<D: Mirroring> Change<'_, D> {
     async fn wanted(&mut self, translation: &Translation) -> DriverResult<Wanted, D> {
         let fields = &translation.fields;
         let defined = self.database.define_columns(self.connection, &Vec::from_iter(fields), fields).await?;
-        let columns: Vec<_> = (fields.iter().zip(&defined))
+        let mut columns: Vec<_> = (fields.iter().zip(&defined))
             .map(|(field, column)| Definition {
                 name: field.name.clone(),
                 sql_type: D::declared(column).to_owned(),
                 not_null: field.key || !field.schema.optional,
             })
             .collect();
+        for (field, column) in fields.iter().zip(&mut columns) {
+            if column.sql_type != PLAIN_POINT && self.is_plain_point(&translation.description, field).await? {
+                PLAIN_POINT.clone_into(&mut column.sql_type);
+            }
+        }
         let mut description = translation.description.clone();
         for (index, column) in columns.iter().enumerate() {
             let is_same = |other: &&Definition| ddl::is_same_column(self.backend(), &other.name, &column.name);
@@ -184,6 +197,20 @@ impl<D: Mirroring> Change<'_, D> {
             }
         }
         Ok(Wanted { description, columns })
+    }
+
+    /// Whether a point's column exists with PostgreSQL's own type. It keeps that type although PostGIS has a better one, because
+    /// its readers depend on it.
+    async fn is_plain_point(&mut self, new: &Description, field: &FieldSelection) -> DriverResult<bool, D> {
+        if self.backend() != Backend::Postgres || field.schema.name.as_deref() != Some(POINT) {
+            return Ok(false);
+        }
+        let stored = self.state.target.as_ref().map_or(new, |tracked| &tracked.description);
+        let described = new.columns.iter().find(|column| column.name == field.name);
+        let name = described.and_then(|column| counterpart(stored, new, column)).map_or(&field.name, |old| &old.name);
+        let Some(table) = self.database.load_table(self.connection, &table_of(stored)).await? else { return Ok(false) };
+        let columns = D::inspect(self.connection, &table).await?.columns;
+        Ok(columns.iter().any(|column| column.name == *name && column.cast.as_deref() == Some(PLAIN_POINT)))
     }
 
     /// The same table under the staging table's name.
