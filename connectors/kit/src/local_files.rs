@@ -6,7 +6,7 @@
 use levada_connector_api::NodeSettings;
 use std::{
     fs::{self, File, Metadata, OpenOptions},
-    io,
+    io::{self, Read as _},
     os::{fd::AsRawFd, unix::fs::MetadataExt},
     path::{Component, Path, PathBuf},
     sync::{Arc, PoisonError, RwLock},
@@ -14,6 +14,8 @@ use std::{
 
 /// Linux's own limit of symbolic links in one path.
 const MAX_LINKS: usize = 40;
+/// The largest certificate file or key store (invariant 9).
+const MAX_STORE_BYTES: u64 = 16 << 20;
 /// Files below `/proc` that show a process's secrets.
 const PROCESS_SECRETS: [&str; 3] = ["environ", "cmdline", "mem"];
 /// Extensions of the files in `plugin.path` that the node runs.
@@ -71,6 +73,14 @@ pub fn open(path: &Path, options: &OpenOptions) -> io::Result<File> {
         policy.check(&opened)?;
     }
     Ok(file)
+}
+
+/// Reads a certificate file or key store, if [`open`] allows it. As for Java's drivers, `location` is a path or a `file:` URL.
+pub fn read_store(location: &str) -> io::Result<Vec<u8>> {
+    let path = location.strip_prefix("file://").or_else(|| location.strip_prefix("file:")).unwrap_or(location);
+    let mut bytes = Vec::new();
+    open(Path::new(path), File::options().read(true))?.take(MAX_STORE_BYTES).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 /// The name of an open file, unless the check of the path `checked` covers it. A link may have changed between that check and the

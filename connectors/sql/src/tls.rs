@@ -5,16 +5,9 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use levada_connector_kit::{jdbc::JdbcUrl, local_files};
 use levada_tls::{ClientCertificate, Identity, KeyStore, ServerVerification, TrustStore};
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
-use std::{
-    fs::File,
-    io::Read as _,
-    path::Path,
-    sync::{Arc, Once},
-};
+use std::sync::{Arc, Once};
 use tokio_rustls::rustls::ClientConfig;
 
-/// The largest certificate file or key store (invariant 9).
-const MAX_FILE_BYTES: u64 = 16 << 20;
 /// Parameters that name a file, each with the parameter of its password.
 const TRUST_STORES: [(&str, &str); 4] = [
     ("sslrootcert", ""),
@@ -118,12 +111,8 @@ fn key_store(url: &JdbcUrl, parameters: &[(&'static str, &str)]) -> Result<Optio
 }
 
 fn read(parameter: &str, path: &str) -> Result<Vec<u8>> {
-    let path = path.strip_prefix("file://").or_else(|| path.strip_prefix("file:")).unwrap_or(path);
-    let mut bytes = Vec::new();
-    local_files::open(Path::new(path), File::options().read(true))
-        .and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes))
-        .map_err(|error| Error::setup(URL_KEY, format!("{parameter} {path} cannot be read: {error}")))?;
-    Ok(bytes)
+    local_files::read_store(path)
+        .map_err(|error| Error::setup(URL_KEY, format!("{parameter} {path} cannot be read: {error}")))
 }
 
 fn pem(label: &str, items: &[impl AsRef<[u8]>]) -> String {

@@ -6,13 +6,11 @@ use super::{
 };
 use levada_connector_kit::local_files;
 use levada_tls::{ClientCertificate, KeyStore, ServerVerification, TrustStore, client_config};
-use std::{fmt::Display, fs::File, io::Read as _, path::Path, sync::Arc};
+use std::{fmt::Display, sync::Arc};
 use tokio_rustls::TlsConnector;
 
 const TRUST_STORE: &str = "database.ssl.truststore";
 const KEY_STORE: &str = "database.ssl.keystore";
-/// The largest store (invariant 9).
-const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// Reads the stores that the mode needs. `None` if TLS is disabled.
 pub(super) fn connector(options: &ConnectOptions) -> Result<Option<TlsConnector>, NetError> {
@@ -42,11 +40,7 @@ fn client_certificate(file: &StoreFile) -> Result<ClientCertificate, NetError> {
 }
 
 fn read(key: &'static str, file: &StoreFile) -> Result<KeyStore, NetError> {
-    let path = file.path.strip_prefix("file://").or_else(|| file.path.strip_prefix("file:")).unwrap_or(&file.path);
-    let mut bytes = Vec::new();
-    local_files::open(Path::new(path), File::options().read(true))
-        .and_then(|opened| opened.take(MAX_FILE_BYTES).read_to_end(&mut bytes))
-        .map_err(|error| unusable(key, file, error))?;
+    let bytes = local_files::read_store(&file.path).map_err(|error| unusable(key, file, error))?;
     KeyStore::parse(&bytes, &file.password, "").map_err(|reason| unusable(key, file, reason))
 }
 
