@@ -16,7 +16,7 @@ KINDS = {**dict.fromkeys(["tinyint", "int", "bigint", "decimal"], "numeric"), **
          **dict.fromkeys(["date", "datetime", "timestamp"], "timestamp without time zone"), "double": "double precision"}
 BINLOG = ["--log-bin=binlog", "--binlog-row-metadata=FULL", "--server-id=1", "--innodb-flush-log-at-trx-commit=2", "--sync-binlog=0"]
 # With this option, MySQL omits cascaded rows from its binlog, as it always did before 9.6.
-SERVERS = {"mariadb": (mariadb.Server, "--binlog-format=ROW", "--character-set-server=utf8mb4"),
+SERVERS = {"mariadb": (mariadb.Server, "--binlog-format=ROW"),
            "mysql": (mariadb.MySql, "--loose-innodb-native-foreign-keys=ON", "--gtid-mode=ON", "--enforce-gtid-consistency=ON")}
 
 
@@ -26,7 +26,7 @@ def running_server(kind, directory):
     server_class, *options = SERVERS[kind]
     if not pathlib.Path(server_class.program).exists():
         pytest.skip(f"{server_class.program} is not installed")
-    server = server_class(directory, *BINLOG, *options)
+    server = server_class(directory, *BINLOG, "--character-set-server=utf8mb4", *options)
     try:
         account = f"{USER}@'127.0.0.1'"
         server.sql(f"CREATE USER {account} IDENTIFIED BY '{PASSWORD}'; GRANT RELOAD, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO {account}")
