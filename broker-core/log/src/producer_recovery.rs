@@ -9,8 +9,23 @@ use levada_wire::records::control::EndTxnMarker;
 
 use crate::producer_snapshot;
 use crate::producer_state::ProducerStates;
-use crate::segment::{SNAPSHOT_SUFFIX, ScannedBatch, Segment, file_name, is_damage, parse_file_name, read_batch};
+use crate::segment::{
+    SNAPSHOT_SUFFIX, ScannedBatch, Segment, file_name, ignore_missing, is_damage, parse_file_name, read_batch,
+};
 use crate::transactions::{Transactions, marker_of};
+
+/// Removes the snapshots whose offsets `keep` rejects, and returns the offsets of the others.
+pub(super) fn retain_snapshots(disk: &dyn Disk, dir: &Path, keep: impl Fn(i64) -> bool) -> io::Result<Vec<i64>> {
+    let mut kept = Vec::new();
+    for entry in disk.read_dir(dir)? {
+        match parse_file_name(&entry.name) {
+            Some((offset, SNAPSHOT_SUFFIX)) if keep(offset) => kept.push(offset),
+            Some((_, SNAPSHOT_SUFFIX)) => ignore_missing(disk.remove_file(&dir.join(&entry.name)))?,
+            _ => {}
+        }
+    }
+    Ok(kept)
+}
 
 /// Loads the producer state at `log_end` from the newest readable snapshot and the batches after it. Snapshots past
 /// `log_end` are removed. The indexes of aborted transactions are rebuilt from `indexed` on, where they may be
@@ -23,16 +38,7 @@ pub(super) fn load_producers(
     indexed: i64,
     now: Instant,
 ) -> io::Result<ProducerStates> {
-    let mut snapshots: Vec<i64> = Vec::new();
-    for entry in disk.read_dir(dir)? {
-        if let Some((offset, SNAPSHOT_SUFFIX)) = parse_file_name(&entry.name) {
-            if offset <= log_end {
-                snapshots.push(offset);
-            } else {
-                disk.remove_file(&dir.join(&entry.name))?;
-            }
-        }
-    }
+    let mut snapshots = retain_snapshots(disk, dir, |offset| offset <= log_end)?;
     let log_start = segments.first().map_or(0, |segment| segment.base_offset);
     let (mut producers, mut from) = (ProducerStates::default(), log_start);
     snapshots.sort_unstable();

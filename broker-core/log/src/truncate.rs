@@ -10,8 +10,9 @@ use crate::leader_epochs::EpochEntry;
 use crate::log_dir::CheckpointScope;
 use crate::log_offsets::LogOffsets;
 use crate::partition_context::PartitionContext;
+use crate::producer_recovery::retain_snapshots;
 use crate::producer_snapshot;
-use crate::segment::{SNAPSHOT_SUFFIX, Segment, file_name, ignore_missing, parse_file_name, read_failed};
+use crate::segment::{SNAPSHOT_SUFFIX, Segment, file_name, read_failed};
 use crate::segment_list::SegmentList;
 use crate::sync::Syncer;
 use crate::tail_cache::PartitionTail;
@@ -128,9 +129,11 @@ impl Truncator {
         let gone = self.segments.all();
         self.lower_end(offset);
         self.lower_checkpoints(offset)?;
-        let created = remove_segments(&gone).and_then(|()| self.remove_snapshots_below(offset)).and_then(|()| {
-            Segment::create(&self.context.env.disk, &self.context.dir, offset, self.context.env.clock.wall_ms())
-        });
+        let (env, dir) = (&self.context.env, &self.context.dir);
+        let created = remove_segments(&gone)
+            // The batches after the earlier snapshots are gone, so their transactions would stay open for good (invariant 6).
+            .and_then(|()| retain_snapshots(&*env.disk, dir, |found| found >= offset))
+            .and_then(|_| Segment::create(&env.disk, dir, offset, env.clock.wall_ms()));
         let segment = created.map_err(|error| self.context.write_failed("truncate", &error))?;
         self.segments.replace(vec![Arc::new(segment)]);
         writer.torn = false;
@@ -153,17 +156,6 @@ impl Truncator {
         // Recovery treats a log that starts past the recovery point as having lost its first segments.
         if offset > 0 {
             self.context.log_dir.checkpoint_now();
-        }
-        Ok(())
-    }
-
-    /// The batches after these snapshots are gone, so their transactions would stay open for good (invariant 6).
-    fn remove_snapshots_below(&self, offset: i64) -> std::io::Result<()> {
-        let (disk, dir) = (&self.context.env.disk, &self.context.dir);
-        for entry in disk.read_dir(dir)? {
-            if matches!(parse_file_name(&entry.name), Some((found, SNAPSHOT_SUFFIX)) if found < offset) {
-                ignore_missing(disk.remove_file(&dir.join(&entry.name)))?;
-            }
         }
         Ok(())
     }
