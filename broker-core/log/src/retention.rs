@@ -21,6 +21,8 @@ use crate::writer::Writer;
 #[derive(Debug, Clone, Copy)]
 struct Limits {
     age_ms: i64,
+    /// Whether the records outlive their segment. A timestamp in the future then does not keep it (KAFKA-20609).
+    keeps_records: bool,
     bytes: i64,
     /// The segments below this offset, whatever the other limits.
     start_offset: i64,
@@ -141,8 +143,8 @@ impl Retention {
     /// The end of the segments from `start_offset` on that have passed one of the limits `remote.copy.lag.*`.
     pub(super) fn past_copy_lag(&self, start_offset: i64) -> Result<i64, LogError> {
         let (config, segments) = (self.context.config(), self.segments.all());
-        let limits =
-            Limits { age_ms: config.copy_lag_ms, bytes: config.copy_lag_bytes, start_offset, end_offset: i64::MAX };
+        let (age_ms, bytes) = (config.copy_lag_ms, config.copy_lag_bytes);
+        let limits = Limits { age_ms, keeps_records: true, bytes, start_offset, end_offset: i64::MAX };
         let passed = self.deletable(&segments, limits).map_err(LogError::io("reading a segment's age"))?;
         Ok(segments.get(passed).map_or(i64::MAX, |first| first.base_offset))
     }
@@ -156,6 +158,7 @@ impl Retention {
         let is_all_local = self.offsets.start() <= self.offsets.log_start();
         Limits {
             age_ms: if applies && is_all_local { config.retention_ms } else { -1 },
+            keeps_records: false,
             bytes: if applies { config.retention_bytes } else { -1 },
             start_offset: self.offsets.log_start(),
             end_offset: self.offsets.high_watermark(),
@@ -169,6 +172,7 @@ impl Retention {
         let uploaded_end = if may_offload { self.tiering.uploaded_end() } else { 0 };
         Limits {
             age_ms: config.local_retention_ms,
+            keeps_records: true,
             bytes: if self.context.log_dir.is_full() { 0 } else { config.local_retention_bytes },
             start_offset,
             end_offset: self.offsets.high_watermark().min(uploaded_end.max(start_offset)),
@@ -192,10 +196,10 @@ impl Retention {
             // `retention.bytes` never deletes the active segment, which holds the newest records.
             let too_much = next.is_some() && excess >= segment.size() as i64;
             let too_old = limits.age_ms >= 0 && {
-                let newest = match segment.max_timestamp()? {
-                    -1 => self.context.env.disk.metadata(&segment.path(LOG_SUFFIX))?.modified_ms,
-                    newest => newest,
-                };
+                let mut newest = segment.max_timestamp()?;
+                if newest == -1 || (limits.keeps_records && newest > now_ms) {
+                    newest = self.context.env.disk.metadata(&segment.path(LOG_SUFFIX))?.modified_ms;
+                }
                 now_ms.saturating_sub(newest) > limits.age_ms
             };
             if !(below_start || too_much || too_old) {
