@@ -27,7 +27,7 @@ use levada_broker_config::TieredStorage;
 use levada_broker_log::{LogConfig, LogManager, LogManagerOptions, OpenError, PartitionLog, RAFT_DIR, TopicPartition};
 use levada_broker_quorum::cluster::take_over_all;
 use levada_broker_quorum::raft::{Member, RaftError, Survivor};
-use levada_broker_quorum::tiering::tiered_topics;
+use levada_broker_quorum::tiering::{store_id, tiered_topics};
 use levada_broker_quorum::{BoxFuture, METADATA_TOPIC, MetadataImage, TopicImage};
 use levada_broker_replica::incomplete_replicas;
 use levada_broker_tier::{Resumption, Tier, TierError};
@@ -181,6 +181,7 @@ impl Recovery {
             let tier = storage.map(|storage| Tier::new(self.env.clone(), storage, &self.identity.place.cluster_id));
             for topic in tiered_topics(&image).collect::<Vec<_>>() {
                 let tier = tier.as_ref().ok_or_else(|| RecoveryError::NeedsStore(topic.name.clone()))?;
+                tier.expect_store(store_id(&image));
                 for index in 0..topic.partitions.len() as i32 {
                     let log = self.log(topic, index);
                     let found = Resumption::after_recovery(tier, (topic.id, index), log.as_ref()).await?;

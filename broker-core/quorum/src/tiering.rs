@@ -14,7 +14,7 @@ use super::image::{MetadataImage, TopicImage, is_internal_topic};
 use super::record::MetadataRecord;
 use super::topic_config;
 
-/// Set once the cluster's probe is in its store.
+/// Set once the cluster's probe is in its store. The level is the id of that probe.
 const STORE_USED: &str = "levada.tiered.used";
 
 fn feature(broker: i32) -> String {
@@ -31,10 +31,14 @@ pub fn announce_store(image: &MetadataImage, broker: i32, is_present: bool) -> O
         .then(|| MetadataRecord::FeatureLevel { name: feature(broker), level: is_present.into() })
 }
 
-/// The record that the cluster has written to its store, unless that is known.
-pub fn mark_store_used(image: &MetadataImage) -> Option<MetadataRecord> {
-    (!image.features.contains_key(STORE_USED))
-        .then(|| MetadataRecord::FeatureLevel { name: STORE_USED.to_owned(), level: 1 })
+/// The id of the probe in the cluster's store, once the cluster has written to one.
+pub fn store_id(image: &MetadataImage) -> Option<i16> {
+    image.features.get(STORE_USED).copied()
+}
+
+/// The record that makes the store with this probe the cluster's, unless it has one.
+pub fn choose_store(image: &MetadataImage, id: i16) -> Option<MetadataRecord> {
+    store_id(image).is_none().then(|| MetadataRecord::FeatureLevel { name: STORE_USED.to_owned(), level: id })
 }
 
 /// The record that raises a partition's leader epoch to `minimum`, if `leader` leads it in an earlier one.

@@ -179,16 +179,17 @@ async fn raise_epoch(partition: &Partition, epoch: i32, minimum: i32) {
     }
 }
 
-/// Ties the cluster to the store that it has first written to. A leader's first step uploads nothing, so the metadata
-/// has this before any segment leaves a disk.
+/// Ties the cluster to one store before its first manifest. Leaders with different stores may race for that, and the
+/// metadata decides.
 async fn bind_to_store(context: &ReplicaContext, tier: &Tier) -> Result<(), TierError> {
-    if tiering::mark_store_used(&context.quorum.image()).is_none() {
-        tier.expect_probe();
-    } else if tier.has_probe() {
+    let mut image = context.quorum.image();
+    if tiering::store_id(&image).is_none() {
+        let id = tier.identify_store().await?;
         let decide =
-            |image: &MetadataImage| Ok::<_, QuorumError>((Vec::from_iter(tiering::mark_store_used(image)), ()));
-        change(&*context.quorum, decide).await.map_err(|_| TierError::NotLeader)?;
+            |image: &MetadataImage| Ok::<_, QuorumError>((Vec::from_iter(tiering::choose_store(image, id)), ()));
+        ((), image) = change(&*context.quorum, decide).await.map_err(|_| TierError::NotLeader)?;
     }
+    tier.expect_store(tiering::store_id(&image));
     Ok(())
 }
 
@@ -210,6 +211,7 @@ async fn follow(partition: &Arc<Partition>, remote: &RemoteLog) {
     let (log, mut requests) = (TieredLog(partition.log()), partition.continue_at.subscribe());
     let mut attempts = Attempts { partition, tier: remote.tier(), failures: 0 };
     loop {
+        remote.tier().expect_store(tiering::store_id(&partition.roles.context.quorum.image()));
         let request = *requests.borrow_and_update();
         let may_be_outdated = remote.uploaded_end_offset().is_none() || log.0.config().tier_mode == TierMode::Upload;
         let result = match request.filter(|request| partition.must_continue_after(*request)) {

@@ -1,8 +1,7 @@
 //! Requests to the store, with timeouts, limits on their number and rate, and counters.
 
 use std::ops::Range;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use levada_broker_config::TieredStorage;
@@ -22,6 +21,9 @@ const MIN_BYTES_PER_SECOND: u64 = 256 << 10;
 /// The requests in flight for consumers, and for all other work. Neither kind can starve the other.
 const DOWNLOADS: usize = 32;
 const OTHER_REQUESTS: usize = 16;
+
+/// Stands for the id of a probe that has none, because an earlier release or the operator has created it. It matches every id.
+pub(crate) const ANY_PROBE: i16 = 1;
 
 /// The counters of one kind of request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -76,8 +78,10 @@ pub(crate) struct Bucket {
     probe_key: String,
     /// Set once the store has rejected a write to an existing key.
     is_create_only: OnceCell<()>,
-    /// Whether the cluster has written its probe before. A store without it is then the wrong one.
-    expects_probe: AtomicBool,
+    /// The id of the cluster's probe, once it has one. A store without that probe is then the wrong one.
+    expected_probe: OnceLock<i16>,
+    /// Set once the store is known to have that probe.
+    is_expected: OnceCell<()>,
 }
 
 impl Bucket {
@@ -88,7 +92,8 @@ impl Bucket {
             other: Lane::new(OTHER_REQUESTS, config.copy_rate),
             probe_key: format!("{cluster_id}/create-only-probe"),
             is_create_only: OnceCell::new(),
-            expects_probe: AtomicBool::new(false),
+            expected_probe: OnceLock::new(),
+            is_expected: OnceCell::new(),
         }
     }
 
@@ -99,7 +104,8 @@ impl Bucket {
 
     /// Creates an object. Returns false if the key is taken, perhaps by an earlier attempt of this request.
     pub(crate) async fn create(&self, key: &str, content: Bytes) -> Result<bool, TierError> {
-        self.is_create_only.get_or_try_init(|| self.probe()).await?;
+        self.check_expected().await?;
+        self.check_create_only(ANY_PROBE).await?;
         self.create_unchecked(key, content).await
     }
 
@@ -110,32 +116,50 @@ impl Bucket {
         }
     }
 
-    pub(crate) fn expect_probe(&self) {
-        self.expects_probe.store(true, Ordering::Release);
-    }
-
-    pub(crate) fn has_probe(&self) -> bool {
-        self.is_create_only.initialized()
-    }
-
-    async fn probe(&self) -> Result<(), TierError> {
-        if self.expects_probe.load(Ordering::Acquire) {
-            self.check_used().await?;
+    pub(crate) fn expect_probe(&self, id: Option<i16>) {
+        if let Some(id) = id {
+            self.expected_probe.get_or_init(|| id);
         }
-        for _ in 0..2 {
-            if !self.create_unchecked(&self.probe_key, Bytes::from_static(b"levada\n")).await? {
-                return Ok(());
+    }
+
+    /// Fails if the store overwrites the probe. If it has none, it gets one with `new_id`.
+    pub(crate) async fn check_create_only(&self, new_id: i16) -> Result<(), TierError> {
+        let check = || async {
+            for _ in 0..2 {
+                if !self.create_unchecked(&self.probe_key, format!("{new_id}\n").into()).await? {
+                    return Ok(());
+                }
             }
-        }
-        Err(TierError::Overwrites)
+            Err(TierError::Overwrites)
+        };
+        self.is_create_only.get_or_try_init(check).await.copied()
     }
 
-    /// Fails unless a node of this cluster has written to the store.
+    /// The id of the store's probe.
+    pub(crate) async fn read_probe(&self) -> Result<i16, TierError> {
+        let content = match self.read(&self.probe_key, 0..16).await {
+            Err(TierError::Store(StoreError::NotFound(probe_key))) => return Err(TierError::Unused { probe_key }),
+            content => content?,
+        };
+        Ok(String::from_utf8_lossy(&content).trim().parse().unwrap_or(ANY_PROBE))
+    }
+
+    /// Fails unless the store has the cluster's probe.
     pub(crate) async fn check_used(&self) -> Result<(), TierError> {
-        match self.read(&self.probe_key, 0..1).await {
-            Err(TierError::Store(StoreError::NotFound(probe_key))) => Err(TierError::Unused { probe_key }),
-            read => read.map(drop),
+        let (found, expected) = (self.read_probe().await?, self.expected_probe.get().copied().unwrap_or(ANY_PROBE));
+        if found == expected || found == ANY_PROBE || expected == ANY_PROBE {
+            Ok(())
+        } else {
+            Err(TierError::NotShared { probe_key: self.probe_key.clone() })
         }
+    }
+
+    /// Like [`Self::check_used`], if the cluster has a probe, and until it has succeeded once.
+    pub(crate) async fn check_expected(&self) -> Result<(), TierError> {
+        if self.expected_probe.get().is_some() {
+            self.is_expected.get_or_try_init(|| self.check_used()).await?;
+        }
+        Ok(())
     }
 
     /// Reads a part of an object for a consumer.

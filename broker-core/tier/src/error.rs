@@ -32,6 +32,15 @@ pub enum TierError {
         /// The key that every node creates before its first upload.
         probe_key: String,
     },
+    /// Several nodes have each written to a store of their own, and this one is not the cluster's.
+    #[error(
+        "{probe_key} is not the object that the cluster has recorded, so the nodes do not share one object store. Check the bucket and \
+         the prefix, or the mount, on every node"
+    )]
+    NotShared {
+        /// The key of the probe.
+        probe_key: String,
+    },
     /// An object is not what was written.
     #[error("the object {key} cannot be used: {source}")]
     Format {
@@ -111,6 +120,10 @@ impl TierError {
                 "If another replica or a backup has these records, let it lead before producers write."
             }
             Self::Unused { .. } => "Give the node the store of the other nodes, or the one that it had before.",
+            Self::NotShared { .. } => {
+                "Give all nodes the same store. If a node has uploaded to a wrong one, stop it and copy those objects to the right \
+                 store, including the probe."
+            }
             Self::Missing { .. } => {
                 "Check that the node has the right bucket and prefix, or let another replica lead. If the records are lost, delete \
                  them with kafka-delete-records.sh."

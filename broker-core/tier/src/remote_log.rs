@@ -161,8 +161,10 @@ impl RemoteLog {
         self.archive().newest(known).await
     }
 
-    /// Reads the newest manifest, and compares it with the log.
+    /// Reads the newest manifest, and compares it with the log. Fails if the store is not the cluster's, in which a follower
+    /// would wait for a manifest forever.
     pub async fn refresh(&self) -> Result<(), TierError> {
+        self.archive().bucket.check_expected().await?;
         self.load().await.map(drop)
     }
 

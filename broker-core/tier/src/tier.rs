@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use uuid::Uuid;
 
 use crate::archive::Archive;
-use crate::bucket::{Bucket, Transfers};
+use crate::bucket::{ANY_PROBE, Bucket, Transfers};
 use crate::cache::Caches;
 use crate::error::TierError;
 use crate::keys::{Keys, topic_prefix};
@@ -121,15 +121,17 @@ impl Tier {
         }
     }
 
-    /// Notes that the cluster has used its store. Nothing is then written to a store without the cluster's probe, such as
+    /// Notes the id of the cluster's probe, if it has one. Nothing is then written to a store without that probe, such as
     /// another bucket or a mount point without its mount (invariant 13).
-    pub fn expect_probe(&self) {
-        self.bucket.expect_probe();
+    pub fn expect_store(&self, id: Option<i16>) {
+        self.bucket.expect_probe(id);
     }
 
-    /// Whether the store is known to have the cluster's probe. That is so after the first manifest of this process.
-    pub fn has_probe(&self) -> bool {
-        self.bucket.has_probe()
+    /// The id of the store's probe. A store without a probe gets one, with a random id.
+    pub async fn identify_store(&self) -> Result<i16, TierError> {
+        let new_id = ANY_PROBE + 1 + self.env.rng.below((i16::MAX - ANY_PROBE) as u64) as i16;
+        self.bucket.check_create_only(new_id).await?;
+        self.bucket.read_probe().await
     }
 
     /// Ends the background work.
