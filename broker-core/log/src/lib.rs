@@ -152,7 +152,7 @@ pub use partition_log::PartitionLog;
 pub use producer_state::KnownProducer;
 pub use read::{FileRange, LogRead, ReadData, ReadLimits};
 pub use rejected_batches::RejectedBatches;
-pub use tiered_log::{TieredLog, fingerprint};
+pub use tiered_log::{TieredLog, fingerprint, first_open_offset};
 pub use timestamps::TimestampOffset;
 pub use topic_partition::TopicPartition;
 pub use transaction_guard::{TransactionGuard, TransactionGuards};

@@ -10,8 +10,10 @@ use crate::error::LogError;
 use crate::leader_epochs::EpochEntry;
 use crate::partition_log::{Components, PartitionLog};
 use crate::producer_recovery::snapshot_at;
+use crate::producer_snapshot;
 use crate::segment::{ScannedBatch, Segment, read_batch, read_failed};
 use crate::timestamps::TimestampOffset;
+use crate::transactions::Transactions;
 use crate::truncate::Offloaded;
 
 /// A value that is the same for a batch on all replicas, and differs between other batches at its offset. It is 0 if
@@ -19,6 +21,11 @@ use crate::truncate::Offloaded;
 pub fn fingerprint(header: &BatchHeader) -> u32 {
     let is_whole = i64::from(header.records_count) == i64::from(header.last_offset_delta) + 1;
     if is_whole && header.delete_horizon_ms().is_none() { header.crc } else { 0 }
+}
+
+/// The first offset of the oldest open transaction in a producer snapshot, or `i64::MAX`. `None` if the snapshot is damaged.
+pub fn first_open_offset(snapshot: &[u8]) -> Option<i64> {
+    Some(Transactions::of(&producer_snapshot::decode(snapshot).ok()?).last_stable_offset(i64::MAX))
 }
 
 /// A partition's log, as tiered storage sees it.

@@ -384,7 +384,7 @@ impl Partition {
 
     /// Reads uploaded batches for a consumer, without waiting for the store. Only the leader does, because its view of
     /// the store is current.
-    pub fn read_remote(
+    pub async fn read_remote(
         &self,
         reader: Reader,
         offset: i64,
@@ -396,8 +396,8 @@ impl Partition {
         let Some(remote) = self.remote() else { return Ok(Err(Pending::later(Some(TierError::NoStore)))) };
         let position = self.position();
         let end_offset = if reader == Reader::Stable { position.last_stable_offset } else { position.high_watermark };
-        Ok(remote
-            .read(offset, ReadLimits { max_bytes: options.max_bytes, end_offset, at_least_one: options.at_least_one }))
+        let limits = ReadLimits { max_bytes: options.max_bytes, end_offset, at_least_one: options.at_least_one };
+        Ok(remote.read(offset, limits, reader == Reader::Stable).await)
     }
 
     /// Fails if a follower whose log has the offsets `log_start..offset` must skip the uploaded records. An empty one

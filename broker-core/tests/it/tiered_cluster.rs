@@ -6,6 +6,7 @@ use levada_broker::cluster::{Recovery, RecoveryError, Risk};
 use levada_broker::config::TieredStorage;
 use levada_broker::object_store::{SimStore, StoreFaults};
 use levada_broker::tier::stored_offsets;
+use levada_client::{Cluster, TcpOptions};
 use levada_env::Env;
 use levada_env::time::{Duration, sleep};
 use levada_wire::ErrorCode;
@@ -13,11 +14,13 @@ use levada_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig,
 use levada_wire::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
+use tokio::runtime::Handle;
 use uuid::Uuid;
 
 use crate::cluster_faults::elect_uncleanly;
 use crate::machines::{Backup, Machines, eventually};
 use crate::support::{fetch_request, one_partition, produce_request, producer_batch, records_of};
+use crate::tiered_storage::{aborted_at, begin_transaction, end_transaction};
 
 const TIERED: [(&str, &str); 4] = [
     ("remote.storage.enable", "true"),
@@ -235,4 +238,85 @@ async fn a_recovery_keeps_the_uploaded_records_of_a_partition_without_a_replica(
     nodes.write(topic, 3..4).await;
     offloaded(&nodes, 1).await;
     assert_eq!(values(&nodes, topic).await, ["0", "1", "2", "3"]);
+}
+
+#[tokio::test]
+async fn uploaded_transactions_whose_markers_are_lost_take_the_outcome_of_their_new_markers() {
+    for is_recovered in [false, true] {
+        let store = SimStore::new(1);
+        let mut nodes = three(&store).await;
+        let topic = nodes.create("t", &[3, 2], &TIERED).await;
+        let transport = |nodes: &Machines, id: i32| nodes[id].broker().transport("test");
+        let cluster = Cluster::connect(&Handle::current(), &[nodes[3].address.to_string()], TcpOptions::default());
+        // Each has a segment of its own. The third stays open, so that the markers are not uploaded.
+        for (segments, id) in (1..).zip(["first", "second", "third"]) {
+            begin_transaction(Arc::new(cluster.clone()), id, Env::real().clock.wall_ms()).await;
+            let sizes = |id: i32| nodes[id].broker().metrics().partitions.into_iter().find_map(|it| it.remote);
+            let is_closed = |id| sizes(id).is_some_and(|sizes| sizes.copy_lag_segments == segments);
+            eventually("the segment is closed", async || (is_closed(2) && is_closed(3)).then_some(())).await;
+        }
+        nodes.in_sync(topic).await;
+        nodes[2].stop().await;
+        for (offset, commits) in [(0, true), (1, false)] {
+            end_transaction(&*transport(&nodes, 3), topic, offset, commits).await;
+        }
+        let is_offloaded = |nodes: &Machines, id| offsets(nodes, id).filter(|(_, local_start, _)| *local_start >= 2);
+        eventually("the records are offloaded", async || is_offloaded(&nodes, 3)).await;
+        let survivor = if is_recovered {
+            nodes.power_cut().await;
+            let env = Env { disk: nodes[1].disk.clone(), ..Env::real() };
+            let mut recovery = Recovery::prepare(env, "/data".into(), None).await.unwrap();
+            recovery.read_manifests(Some(settings(&store))).await.unwrap();
+            recovery.commit().await.unwrap();
+            nodes[1].kill().await;
+            nodes.start(&[1]).await;
+            1
+        } else {
+            nodes[3].stop().await;
+            nodes.start(&[2]).await;
+            elect_uncleanly(&nodes, topic).await;
+            2
+        };
+        let leader = transport(&nodes, survivor);
+        for (offset, commits) in [(0, false), (1, true)] {
+            end_transaction(&*leader, topic, offset, commits).await;
+        }
+        eventually("the records are offloaded", async || is_offloaded(&nodes, survivor)).await;
+        assert_eq!(aborted_at(&*leader, topic, 0).await, [0], "recovered: {is_recovered}");
+        assert!(!aborted_at(&*leader, topic, 1).await.contains(&1), "recovered: {is_recovered}");
+    }
+}
+
+#[tokio::test]
+async fn nodes_that_do_not_share_a_store_keep_their_records_and_report_it() {
+    // Each node has a store of its own, as with a mount point that is not mounted.
+    let stores = [1, 2, 3].map(SimStore::new);
+    let mut nodes = three(&stores[0]).await;
+    for (id, store) in [(2, &stores[1]), (3, &stores[2])] {
+        nodes[id].stop().await;
+        nodes[id].tiered_storage = Some(settings(store));
+        nodes.start(&[id]).await;
+    }
+    // Both leaders create a probe before either is in the metadata. This fault lets node 2 win the race.
+    stores[2].set_faults(StoreFaults { overwrites: true, ..StoreFaults::default() });
+    let other = nodes.create("other", &[3], &TIERED).await;
+    nodes.write(other, 0..1).await;
+    let objects = || stores[2].with_objects(|objects| objects.len());
+    eventually("node 3 has created a probe", async || (objects() > 0).then_some(())).await;
+    let topic = nodes.create("t", &[2, 1], &TIERED).await;
+    nodes.write(topic, 0..1).await;
+    nodes.in_sync(topic).await;
+    offloaded(&nodes, 2).await;
+    stores[2].set_faults(StoreFaults::default());
+    for (id, message) in [(3, "do not share"), (1, "has not used it")] {
+        eventually(message, async || {
+            assert_eq!(objects(), 1, "node 3 uploads nothing");
+            let problems = nodes[id].broker().cluster_health().await.problems;
+            problems.iter().any(|problem| problem.message.contains(message)).then_some(())
+        })
+        .await;
+    }
+    let shared = stores[1].with_objects(|objects| objects.clone());
+    stores[2].with_objects(|objects| objects.clone_from(&shared));
+    eventually("node 3 uploads once it has the store", async || (objects() > shared.len()).then_some(())).await;
 }

@@ -1,6 +1,5 @@
 //! Tiered storage on one node, in simulated time: what clients see, outages, retention, and damaged or restored disks.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,7 +10,7 @@ use levada_broker::metrics::PartitionMetrics;
 use levada_broker::object_store::{DirectoryStore, SimStore, StoreFaults};
 use levada_broker::tier::stored_offsets;
 use levada_broker::{Broker, BrokerConfig};
-use levada_client::Transport;
+use levada_client::{Producer, ProducerOptions, ProducerRecord, Transport};
 use levada_env::disk::FileKind;
 use levada_env::sim::{SimDisk, SimEnv};
 use levada_env::time::{Duration, Instant, sleep};
@@ -20,19 +19,21 @@ use levada_wire::ErrorCode;
 use levada_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use levada_wire::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use levada_wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
-use levada_wire::messages::fetch::PartitionData;
+use levada_wire::messages::fetch::{FetchRequest, PartitionData};
 use levada_wire::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use levada_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use levada_wire::records::{BatchIter, HEADER_LEN, RecordBatchBuilder};
+use levada_wire::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
+use levada_wire::records::{BatchHeader, BatchIter, HEADER_LEN, RecordBatchBuilder};
 use uuid::Uuid;
 
-use crate::machines::eventually;
+use crate::machines::{Backup, eventually};
 use crate::support::{Client, ask, config, create, fetch_request, one_partition, produce, records_of};
 
 const TIERED: (&str, &str) = ("remote.storage.enable", "true");
 const ROLLS: (&str, &str) = ("remote.upload.interval.ms", "2000");
+const STOPS_ROLLING: (&str, &str) = ("remote.upload.interval.ms", "3600000");
 const OFFLOADS: (&str, &str) = ("local.retention.ms", "0");
 const DOWN: StoreFaults = StoreFaults {
     max_delay: Duration::ZERO,
@@ -68,6 +69,39 @@ fn values(offsets: Range<i64>, tag: &str) -> Vec<(i64, String)> {
     offsets.map(|offset| (offset, format!("{tag}{offset}"))).collect()
 }
 
+/// Writes a record to partition 0 of `t`, in a transaction that stays open.
+pub(crate) async fn begin_transaction(transport: Arc<dyn Transport>, id: &str, now_ms: i64) -> Producer {
+    let options = ProducerOptions { transactional_id: Some(id.to_owned()), ..Default::default() };
+    let mut producer = Producer::new(transport, options).await.unwrap();
+    let record = ProducerRecord { topic: "t", partition: Some(0), value: Some(b"v"), ..Default::default() };
+    producer.send(ProducerRecord { timestamp: Some(now_ms), ..record }).await.unwrap();
+    producer.finish().await.unwrap();
+    producer
+}
+
+/// The first response of the leader with records from `offset` on.
+async fn served(leader: &dyn Transport, topic: Uuid, offset: i64, isolation_level: i8) -> PartitionData {
+    let request = FetchRequest { isolation_level, ..fetch_request(topic, &[(0, offset)], 500) };
+    let attempt = async || Some(one_partition(ask(leader, request.clone()).await));
+    eventually("records are served", async || attempt().await.filter(|data| !records_of(data).is_empty())).await
+}
+
+/// Writes the marker of the transaction at `offset`, without its coordinator.
+pub(crate) async fn end_transaction(leader: &dyn Transport, topic: Uuid, offset: i64, transaction_result: bool) {
+    let batches = served(leader, topic, offset, 0).await.records.unwrap().to_bytes().unwrap();
+    let BatchHeader { producer_id, producer_epoch, .. } = BatchHeader::parse(&batches).unwrap();
+    let topics = vec![WritableTxnMarkerTopic { name: "t".to_owned(), partition_indexes: vec![0] }];
+    let marker = WritableTxnMarker { producer_id, producer_epoch, transaction_result, topics, ..Default::default() };
+    let response = ask(leader, WriteTxnMarkersRequest { markers: vec![marker] }).await;
+    assert_eq!(response.markers[0].topics[0].partitions[0].error_code, 0);
+}
+
+/// The first offsets of the aborted transactions that a consumer at `offset` gets.
+pub(crate) async fn aborted_at(leader: &dyn Transport, topic: Uuid, offset: i64) -> Vec<i64> {
+    let aborted = served(leader, topic, offset, 1).await.aborted_transactions.unwrap();
+    aborted.iter().map(|aborted| aborted.first_offset).collect()
+}
+
 impl Node {
     async fn start(seed: u64, configs: &[(&str, &str)]) -> Self {
         let (sim, store) = (SimEnv::new(seed), SimStore::new(seed));
@@ -78,7 +112,11 @@ impl Node {
     }
 
     async fn reopen(&mut self) {
-        self.broker = Broker::start_in_process(self.sim.env(), node_config(&self.store)).await.unwrap();
+        self.reopen_with(node_config(&self.store)).await;
+    }
+
+    async fn reopen_with(&mut self, config: BrokerConfig) {
+        self.broker = Broker::start_in_process(self.sim.env(), config).await.unwrap();
         self.transport = self.broker.transport("test");
     }
 
@@ -184,8 +222,10 @@ impl Node {
         problems.filter(|problem| problem.kind == ProblemKind::TieredStorage).map(|problem| problem.message).next_back()
     }
 
-    fn files(&self) -> BTreeMap<PathBuf, Vec<u8>> {
-        let (mut files, mut dirs) = (BTreeMap::new(), vec![PathBuf::from("/data")]);
+    /// Restarts the node, and returns the files that it had meanwhile.
+    async fn back_up(&mut self) -> Backup {
+        self.stop().await;
+        let (mut files, mut dirs) = (Backup::new(), vec![PathBuf::from("/data")]);
         while let Some(dir) = dirs.pop() {
             for entry in self.sim.disk.read_dir(&dir).unwrap() {
                 let path = dir.join(&entry.name);
@@ -195,16 +235,38 @@ impl Node {
                 }
             }
         }
+        self.reopen().await;
         files
     }
 
-    fn restore(&mut self, files: &BTreeMap<PathBuf, Vec<u8>>) {
+    /// Restarts the node with these files.
+    async fn restore(&mut self, files: &Backup) {
+        self.stop().await;
         self.sim.disk = Arc::new(SimDisk::new(1));
         for (path, bytes) in files {
             self.sim.disk.create_dir_all(path.parent().unwrap()).unwrap();
             self.sim.disk.write_file_atomic(path, bytes).unwrap();
             path.ancestors().skip(1).for_each(|dir| self.sim.disk.sync_dir(dir).unwrap());
         }
+        self.reopen().await;
+    }
+
+    /// A node that has uploaded the offsets 5 to 9 after this many restarts, was restored to a backup without them, and
+    /// has written other records there.
+    async fn restored(seed: u64, restarts: usize) -> Self {
+        let mut node = Self::start(seed, &[TIERED, ROLLS, OFFLOADS]).await;
+        node.write(0..5, "v").await;
+        settle().await;
+        let backup = node.back_up().await;
+        for _ in 0..restarts {
+            node.lose_power().await;
+        }
+        node.write(5..10, "lost").await;
+        settle().await;
+        node.restore(&backup).await;
+        node.write(5..10, "v").await;
+        sleep(Duration::from_secs(20)).await;
+        node
     }
 }
 
@@ -223,7 +285,7 @@ async fn an_idle_topic_leaves_the_disk_and_is_served_by_offset_and_by_time() {
     settle().await;
     assert_eq!((node.starts(), node.stored(), node.replica().size), ((0, 10), 0..10, 0));
     node.write_at(0, base + 60, &["v10".to_owned()]).await;
-    assert_eq!(node.alter(&[("remote.upload.interval.ms", "3600000")]).await, None);
+    assert_eq!(node.alter(&[STOPS_ROLLING]).await, None);
     node.lose_power().await;
     assert_eq!(node.read_from(0).await, values(0..11, "v"));
     for (timestamp, offset) in
@@ -384,8 +446,7 @@ async fn a_cache_that_is_smaller_than_a_chunk_downloads_each_once() {
     node.stop().await;
     let mut small = node_config(&node.store);
     small.tiered_storage.as_mut().unwrap().cache_bytes = 280_000;
-    node.broker = Broker::start_in_process(node.sim.env(), small).await.unwrap();
-    node.transport = node.broker.transport("test");
+    node.reopen_with(small).await;
     let mut offsets = [0, 0];
     for _ in 0..20 {
         for (partition, offset) in (0..).zip(&mut offsets).filter(|(_, offset)| **offset < 3) {
@@ -400,39 +461,24 @@ async fn a_cache_that_is_smaller_than_a_chunk_downloads_each_once() {
 
 #[tokio::test(start_paused = true)]
 async fn an_open_transaction_delays_the_upload_and_its_abort_is_served_from_the_store() {
-    use levada_client::{Producer, ProducerOptions, ProducerRecord};
     let node = Node::start(6, &[TIERED, ROLLS, OFFLOADS]).await;
-    let options = ProducerOptions { transactional_id: Some("id".to_owned()), ..Default::default() };
-    let mut producer = Producer::new(node.transport.clone(), options).await.unwrap();
-    let record = ProducerRecord { topic: "t", partition: Some(0), value: Some(b"aborted"), ..Default::default() };
-    producer.send(ProducerRecord { timestamp: Some(node.sim.clock.wall_ms()), ..record }).await.unwrap();
-    producer.finish().await.unwrap();
+    let mut producer = begin_transaction(node.transport.clone(), "id", node.sim.clock.wall_ms()).await;
     settle().await;
     assert_eq!((node.stored(), node.replica().remote.unwrap().copy_lag_segments), (0..0, 1));
     // The marker stays in the active segment.
-    assert_eq!(node.alter(&[("remote.upload.interval.ms", "3600000")]).await, None);
+    assert_eq!(node.alter(&[STOPS_ROLLING]).await, None);
     producer.abort_transaction().await.unwrap();
     settle().await;
     assert_eq!(node.starts(), (0, 1));
-    let mut request = fetch_request(node.topic, &[(0, 0)], 500);
-    request.isolation_level = 1;
-    let data = one_partition(ask(&*node.transport, request).await);
-    assert_eq!(records_of(&data).len(), 1);
-    assert_eq!(data.aborted_transactions.unwrap().iter().map(|it| it.first_offset).collect::<Vec<_>>(), [0]);
+    assert_eq!(aborted_at(&*node.transport, node.topic, 0).await, [0]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn both_tiers_list_aborted_transactions_by_their_first_offset() {
-    use levada_client::{Producer, ProducerOptions, ProducerRecord};
     let node = Node::start(23, &[TIERED, OFFLOADS]).await;
     let mut producers = Vec::new();
     for id in ["first", "second"] {
-        let options = ProducerOptions { transactional_id: Some(id.to_owned()), ..Default::default() };
-        let mut producer = Producer::new(node.transport.clone(), options).await.unwrap();
-        let record = ProducerRecord { topic: "t", partition: Some(0), value: Some(b"aborted"), ..Default::default() };
-        producer.send(ProducerRecord { timestamp: Some(node.sim.clock.wall_ms()), ..record }).await.unwrap();
-        producer.finish().await.unwrap();
-        producers.push(producer);
+        producers.push(begin_transaction(node.transport.clone(), id, node.sim.clock.wall_ms()).await);
     }
     for producer in producers.iter_mut().rev() {
         producer.abort_transaction().await.unwrap();
@@ -440,10 +486,7 @@ async fn both_tiers_list_aborted_transactions_by_their_first_offset() {
     for local_start in [0, 4] {
         settle().await;
         assert_eq!(node.starts(), (0, local_start));
-        let mut request = fetch_request(node.topic, &[(0, 0)], 500);
-        request.isolation_level = 1;
-        let aborted = one_partition(ask(&*node.transport, request).await).aborted_transactions.unwrap();
-        assert_eq!(aborted.iter().map(|it| it.first_offset).collect::<Vec<_>>(), [0, 1]);
+        assert_eq!(aborted_at(&*node.transport, node.topic, 0).await, [0, 1]);
         assert_eq!(node.alter(&[ROLLS]).await, None);
     }
 }
@@ -480,8 +523,7 @@ async fn an_untiered_topic_starts_at_its_local_records_on_a_node_without_a_store
     assert_eq!(node.alter(&[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")]).await, None);
     assert_eq!(node.starts(), (0, 5));
     node.stop().await;
-    node.broker = Broker::start_in_process(node.sim.env(), config(Path::new("/data"), &[])).await.unwrap();
-    node.transport = node.broker.transport("test");
+    node.reopen_with(config(Path::new("/data"), &[])).await;
     assert_eq!(node.offset(-2).await, Ok(5));
 }
 
@@ -625,20 +667,8 @@ async fn a_node_that_starts_with_an_empty_store_keeps_its_records_until_its_own_
 
 #[tokio::test(start_paused = true)]
 async fn a_restored_node_never_takes_the_objects_of_another_history_for_its_own() {
-    let mut node = Node::start(11, &[TIERED, ROLLS, OFFLOADS]).await;
-    node.write(0..5, "v").await;
-    settle().await;
-    node.stop().await;
-    let backup = node.files();
-    node.reopen().await;
-    node.write(5..10, "lost").await;
-    settle().await;
-    node.stop().await;
-    node.restore(&backup);
-    // The node leads in the same epoch again, and writes other records at the same offsets.
-    node.reopen().await;
-    node.write(5..10, "v").await;
-    sleep(Duration::from_secs(20)).await;
+    // The node leads in the same epoch again.
+    let mut node = Node::restored(11, 0).await;
     assert!(node.problem().await.unwrap().contains("another node has written the manifest"));
     assert_eq!((node.starts(), node.read_from(0).await), ((0, 5), values(0..10, "v")));
     node.lose_power().await;
@@ -649,29 +679,13 @@ async fn a_restored_node_never_takes_the_objects_of_another_history_for_its_own(
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_is_restored_after_many_starts_uploads_once_its_epoch_is_raised() {
-    let mut node = Node::start(21, &[TIERED, ROLLS, OFFLOADS]).await;
-    node.write(0..5, "v").await;
-    settle().await;
-    node.stop().await;
-    let backup = node.files();
-    node.reopen().await;
-    for _ in 0..5 {
-        node.lose_power().await;
-    }
-    node.write(5..10, "lost").await;
-    settle().await;
-    node.stop().await;
-    node.restore(&backup);
-    node.reopen().await;
-    node.write(5..10, "v").await;
-    sleep(Duration::from_secs(20)).await;
+    let mut node = Node::restored(21, 5).await;
     let problems = node.broker.cluster_health().await.problems;
     assert!(problems.iter().any(|problem| problem.advice.contains("remote.min.leader.epoch")), "{problems:?}");
     node.stop().await;
     let mut raised = node_config(&node.store);
     raised.tiered_storage.as_mut().unwrap().min_leader_epoch = 1000;
-    node.broker = Broker::start_in_process(node.sim.env(), raised).await.unwrap();
-    node.transport = node.broker.transport("test");
+    node.reopen_with(raised).await;
     settle().await;
     assert_eq!((node.stored(), node.starts(), node.problem().await), (0..10, (0, 10), None));
     node.write(10..11, "v").await;
@@ -683,6 +697,55 @@ async fn a_node_that_is_restored_after_many_starts_uploads_once_its_epoch_is_rai
         ((0, 12), values(0..12, "v")),
         "the epoch outlasts the setting"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn uploaded_transactions_whose_markers_a_backup_lacks_take_the_outcome_of_their_new_markers() {
+    for commits in [true, false] {
+        let mut node = Node::start(26, &[TIERED, ROLLS, OFFLOADS]).await;
+        for id in ["first", "second"] {
+            begin_transaction(node.transport.clone(), id, node.sim.clock.wall_ms()).await;
+            settle().await;
+        }
+        assert_eq!(node.alter(&[STOPS_ROLLING]).await, None);
+        let backup = node.back_up().await;
+        end_transaction(&*node.transport, node.topic, 0, !commits).await;
+        settle().await;
+        assert_eq!(node.stored(), 0..1);
+        // The next object has another writer, and ends before the first transaction does.
+        node.restore(&backup).await;
+        node.lose_power().await;
+        let backup = node.back_up().await;
+        for offset in [0, 1] {
+            end_transaction(&*node.transport, node.topic, offset, !commits).await;
+        }
+        settle().await;
+        assert_eq!(node.stored(), 0..2);
+        node.restore(&backup).await;
+        node.lose_power().await;
+        for offset in [0, 1] {
+            end_transaction(&*node.transport, node.topic, offset, commits).await;
+        }
+        // The markers are on disk at first, and then in an object.
+        for local_start in [2, 4] {
+            settle().await;
+            assert_eq!(node.starts(), (0, local_start));
+            for offset in [0, 1] {
+                let aborted = aborted_at(&*node.transport, node.topic, offset).await;
+                assert_eq!(aborted.contains(&offset), !commits, "offset {offset}, local start {local_start}");
+            }
+            assert_eq!(node.alter(&[ROLLS]).await, None);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_timestamp_in_the_future_delays_only_the_total_retention() {
+    let limits = [("remote.copy.lag.ms", "-1"), ("local.retention.ms", "1000"), ("retention.ms", "2000")];
+    let node = Node::start(27, &[[TIERED, ROLLS].as_slice(), &limits].concat()).await;
+    node.write_at(0, node.sim.clock.wall_ms() + 3_000_000, &["v0".to_owned()]).await;
+    settle().await;
+    assert_eq!((node.starts(), node.read_from(0).await), ((0, 1), values(0..1, "v")));
 }
 
 #[tokio::test(start_paused = true)]

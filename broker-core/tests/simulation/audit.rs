@@ -9,6 +9,7 @@ use levada_env::time::{Duration, Instant, sleep};
 use levada_wire::RecordSet;
 use levada_wire::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse};
 use levada_wire::records::BatchIter;
+use levada_wire::records::control::{ControlType, EndTxnMarker};
 
 use crate::router::{Router, Target};
 use crate::workload::{EVENTS, GROUP, GROUP_COORDINATOR, JOURNAL, Ledger, STATE};
@@ -31,22 +32,26 @@ pub(crate) struct Entry {
     pub offset: i64,
     pub key: i64,
     pub value: Option<i64>,
+    /// The producer id and epoch, if the record is part of a transaction.
+    pub transaction: Option<(i64, i16)>,
 }
 
-/// A `read_committed` consumer of one partition.
+/// A consumer of one partition.
 pub(crate) struct Reader {
     topic: &'static str,
-    position: i64,
+    pub position: i64,
+    /// The producer id and the type of each marker so far.
+    pub markers: Vec<(i64, ControlType)>,
     /// The last stable offset of the latest response.
     stable_end: i64,
 }
 
 impl Reader {
     pub(crate) fn new(topic: &'static str, position: i64) -> Self {
-        Self { topic, position, stable_end: 0 }
+        Self { topic, position, markers: Vec::new(), stable_end: 0 }
     }
 
-    /// The next committed records.
+    /// The next records.
     pub(crate) async fn poll(&mut self, router: &mut Router, target: Target) -> Result<Vec<Entry>, Mismatch> {
         let data = router.fetch(target, self.topic, self.position).await;
         if data.error_code != 0 {
@@ -62,15 +67,18 @@ impl Reader {
             assert!(header.next_offset() <= data.high_watermark, "invariant 2: {header:?} is above the high watermark");
             // A producer's batches are aborted from the first offset of such a transaction up to its next marker.
             let has_begun = |producer_id, first| producer_id == header.producer_id && first <= header.last_offset();
+            let records = batch.records(1 << 20).unwrap().map(Result::unwrap);
             if header.is_control() {
+                let markers = records.filter_map(|it| EndTxnMarker::parse(&it.key?, it.value.as_deref()).unwrap());
+                self.markers.extend(markers.map(|marker| (header.producer_id, marker.control_type)));
                 aborted.retain(|it| !has_begun(it.producer_id, it.first_offset));
             } else if !aborted.iter().any(|it| has_begun(it.producer_id, it.first_offset)) {
                 let number = |bytes: Bytes| i64::from_be_bytes(bytes[..].try_into().unwrap());
-                let records = batch.records(1 << 20).unwrap().map(Result::unwrap);
                 entries.extend(records.filter(|record| record.offset >= self.position).map(|record| Entry {
                     offset: record.offset,
                     key: number(record.key.unwrap()),
                     value: record.value.map(number),
+                    transaction: header.is_transactional().then_some((header.producer_id, header.producer_epoch)),
                 }));
             }
             self.position = self.position.max(header.next_offset());

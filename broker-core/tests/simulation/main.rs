@@ -134,6 +134,11 @@ fn tiered_seed_with_unclean_elections() {
 }
 
 #[test]
+fn tiered_seed_with_unclean_elections_and_transactions() {
+    run(faults::unclean::FIRST_SEED + 18);
+}
+
+#[test]
 #[ignore = "runs one seed with tiered topics for each fault"]
 fn tiered_seeds_with_every_fault() {
     for seed in (tiered::FIRST_SEED..).take(Fault::ALL.len()) {

@@ -36,6 +36,8 @@ pub(crate) struct Router {
     pub rng: SeededRng,
     /// Whether the topics are tiered, so that a follower may send a consumer back to the leader.
     pub is_tiered: bool,
+    /// Whether fetches skip aborted transactions, and stop at an open one.
+    pub reads_committed: bool,
     directory: Arc<Mutex<Directory>>,
     /// A client stays with a broker until a request fails, so it also meets leaders that have been deposed.
     connections: BTreeMap<Target, TcpTransport>,
@@ -47,6 +49,7 @@ impl Router {
         Self {
             rng: SeededRng::new(seed),
             is_tiered: false,
+            reads_committed: true,
             directory,
             connections: BTreeMap::new(),
             topic_ids: BTreeMap::new(),
@@ -123,14 +126,14 @@ impl Router {
         sent.await.responses[0].partition_responses[0].base_offset
     }
 
-    /// Fetches committed records. A [`Target::Node`] serves them also if it is a follower.
+    /// Fetches records. A [`Target::Node`] serves them also if it is a follower.
     pub(crate) async fn fetch(&mut self, target: Target, topic: &'static str, fetch_offset: i64) -> PartitionData {
         let partitions = vec![FetchPartition { fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() }];
         let request = FetchRequest {
             max_wait_ms: 10,
             min_bytes: 1,
             max_bytes: 1 << 20,
-            isolation_level: 1,
+            isolation_level: self.reads_committed.into(),
             rack_id: if matches!(target, Target::Node(_)) { "elsewhere" } else { "" }.to_owned(),
             topics: vec![FetchTopic { topic_id: self.topic_id(topic).await, partitions, ..Default::default() }],
             ..Default::default()

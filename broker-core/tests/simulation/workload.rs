@@ -85,6 +85,10 @@ pub(crate) async fn create_topics(mut router: Router, delete_retention_ms: &'sta
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: BROKER_TIMEOUT_MS, ..Default::default() };
         router.send(Target::Node(1), request, |response| response.topics[0].error_code).await;
     }
+    create_coordinators(router).await;
+}
+
+pub(crate) async fn create_coordinators(mut router: Router) {
     for (key_type, key) in [(0, GROUP), (1, TRANSACTIONAL_ID)] {
         let request = FindCoordinatorRequest { key_type, coordinator_keys: vec![key.to_owned()], ..Default::default() };
         router.send(Target::Node(1), request, |response| response.coordinators[0].error_code).await;
@@ -106,7 +110,7 @@ async fn pause(router: &mut Router, ledger: &Shared, fast_ms: u64) {
 }
 
 /// A producer id and epoch, and the wall clock of the clients' host.
-struct Producer {
+pub(crate) struct Producer {
     id: i64,
     epoch: i16,
     is_transactional: bool,
@@ -114,7 +118,7 @@ struct Producer {
 }
 
 impl Producer {
-    async fn init(router: &mut Router, transactional_id: Option<&str>, now: Duration) -> Self {
+    pub(crate) async fn init(router: &mut Router, transactional_id: Option<&str>, now: Duration) -> Self {
         let started = (Instant::now(), now);
         let request = InitProducerIdRequest {
             transactional_id: transactional_id.map(str::to_owned),
@@ -128,7 +132,7 @@ impl Producer {
     }
 
     /// A batch of keys and values; no value is a tombstone.
-    fn batch(&self, sequence: i64, records: impl IntoIterator<Item = (i64, Option<i64>)>) -> Bytes {
+    pub(crate) fn batch(&self, sequence: i64, records: impl IntoIterator<Item = (i64, Option<i64>)>) -> Bytes {
         let mut builder = RecordBatchBuilder::new(Vec::new());
         builder.set_producer(self.id, self.epoch, sequence as i32);
         builder.set_transactional(self.is_transactional);

@@ -31,6 +31,8 @@ const MIN_BYTES: usize = 8 << 10;
 pub(crate) enum Item {
     Footer(Arc<Footer>),
     Chunk(Bytes),
+    /// The [`first_open_offset`](levada_broker_log::first_open_offset) of the producer snapshot.
+    FirstOpen(i64),
 }
 
 /// The random id of an object, and the position of the part in it.

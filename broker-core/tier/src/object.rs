@@ -4,7 +4,7 @@
 //! the batches, unchanged | the producer snapshot | the footer | uint32 size of the footer
 //! ```
 //! The footer divides the batches into chunks, which are the unit of a download, and lists every aborted transaction that
-//! overlaps the object. So a read needs no other object. Only the last object of an upload has a producer snapshot.
+//! overlaps the object. Only the last object of an upload has a producer snapshot.
 
 use std::ops::Range;
 
@@ -123,7 +123,8 @@ impl Chunk {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Footer {
     pub chunks: Vec<Chunk>,
-    /// Ordered by the offsets of their markers. The last stable offset had passed the object, so the list is final.
+    /// Ordered by the offsets of their markers. The list is complete for the log of the writer, but a later
+    /// leader may lack the markers that lie after the object.
     pub aborted: Vec<AbortedTransaction>,
 }
 

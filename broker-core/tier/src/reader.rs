@@ -1,9 +1,10 @@
 //! Reads uploaded batches through the cache, and downloads the next ones ahead of the consumer.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use levada_broker_log::{AbortedTransaction, LogError, ReadLimits};
+use levada_broker_log::{AbortedTransaction, LogError, ReadLimits, first_open_offset};
 use levada_env::{Env, IoClass};
 use levada_wire::records::BatchHeader;
 
@@ -26,7 +27,9 @@ pub struct RemoteRead {
     pub end_offset: i64,
     /// Whether a batch has transparent compression.
     pub has_transparent: bool,
-    /// The aborted transactions that overlap the batches, from the same object.
+    /// Whether a batch is part of a transaction.
+    pub(crate) has_transactional: bool,
+    /// The aborted transactions that overlap the batches, for a `read_committed` consumer.
     pub aborted: Vec<AbortedTransaction>,
 }
 
@@ -43,7 +46,7 @@ impl ObjectReader {
     fn download(
         &self,
         object: &ObjectEntry,
-        range: std::ops::Range<u64>,
+        range: Range<u64>,
         decode: impl FnOnce(Bytes) -> Result<Item, FormatError> + Send + 'static,
     ) -> Download {
         let (bucket, disk) = (Arc::clone(&self.archive.bucket), Arc::clone(&self.env.disk));
@@ -70,7 +73,7 @@ impl ObjectReader {
         let key = (object.name.id, range.start);
         match self.caches.footers.get(key, object.footer_bytes, need, || self.download(object, range, decode))? {
             Item::Footer(footer) => Ok(footer),
-            Item::Chunk(_) => Err(self.damaged(object)),
+            _ => Err(self.damaged(object)),
         }
     }
 
@@ -79,7 +82,7 @@ impl ObjectReader {
         let key = (object.name.id, chunk.position);
         match self.caches.chunks.get(key, chunk.bytes, need, || self.download(object, chunk.range(), verify))? {
             Item::Chunk(content) => Ok(content),
-            Item::Footer(_) => Err(self.damaged(object)),
+            _ => Err(self.damaged(object)),
         }
     }
 
@@ -102,10 +105,46 @@ impl ObjectReader {
         if !read.as_ref().is_err_and(|pending| pending.failure.is_some()) {
             self.read_ahead(object, chunks, later);
         }
-        let mut read = read?;
-        let overlaps = |it: &&AbortedTransaction| it.last_offset >= offset && it.first_offset < read.end_offset;
-        read.aborted = footer.aborted.iter().filter(overlaps).copied().collect();
-        Ok(read)
+        read
+    }
+
+    /// Whether a transaction with a record below `offset` may be open at the end of `object`.
+    fn may_be_open(&self, object: &ObjectEntry, offset: i64) -> Result<bool, Pending> {
+        if !object.has_snapshot() {
+            return Ok(true);
+        }
+        let decode = |content: Bytes| first_open_offset(&content).map(Item::FirstOpen).ok_or(FormatError::Damaged);
+        let (key, range) = ((object.name.id, object.batch_bytes), object.snapshot_range());
+        match self.caches.footers.get(key, 0, Need::Now, || self.download(object, range, decode))? {
+            Item::FirstOpen(first_offset) => Ok(first_offset < offset),
+            _ => Err(self.damaged(object)),
+        }
+    }
+
+    /// Adds the aborted transactions that overlap `offsets` and have their markers in `objects`, the first of which holds
+    /// `offsets`. Returns whether a later marker may abort another one.
+    ///
+    /// A footer reflects the log of its writer, whose later markers another leader may have lost and replaced. So it counts
+    /// only as far as that writer's objects continue (invariant 6). A leader epoch has one writer.
+    pub(crate) fn collect_aborted<'a>(
+        &self,
+        objects: impl Iterator<Item = &'a ObjectEntry>,
+        offsets: Range<i64>,
+        found: &mut Vec<AbortedTransaction>,
+    ) -> Result<bool, Pending> {
+        let mut objects = objects.peekable();
+        while let Some(first) = objects.next() {
+            let same_writer = std::iter::from_fn(|| objects.next_if(|next| next.leader_epoch == first.leader_epoch));
+            let last = same_writer.last().unwrap_or(first);
+            let markers = offsets.start..last.end_offset;
+            let counts = |it: &&AbortedTransaction| it.first_offset < offsets.end && markers.contains(&it.last_offset);
+            found.extend(self.footer(first, Need::Now)?.aborted.iter().filter(counts));
+            // The very last object changes with each upload, so a read never waits for its snapshot.
+            if objects.peek().is_some() && !self.may_be_open(last, offsets.end)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     fn read_ahead<'a, 'b>(
@@ -146,14 +185,15 @@ pub(crate) fn select(chunk: &Bytes, offset: i64, limits: ReadLimits) -> Option<R
         start += first.size();
         first = header_at(start)?;
     }
-    let (mut end, mut end_offset, mut has_transparent) = (start, offset, false);
+    let (mut end, mut end_offset, mut has_transparent, mut has_transactional) = (start, offset, false, false);
     while let Some(header) = header_at(end)
         && header.next_offset() <= limits.end_offset
         && (end + header.size() - start <= limits.max_bytes || (limits.at_least_one && end == start))
     {
         (end, end_offset) = (end + header.size(), header.next_offset());
         has_transparent |= header.is_transparent();
+        has_transactional |= header.is_transactional();
     }
-    let batches = chunk.slice(start..end);
-    Some(RemoteRead { batches, first_offset: first.base_offset, end_offset, has_transparent, aborted: Vec::new() })
+    let (batches, first_offset) = (chunk.slice(start..end), first.base_offset);
+    Some(RemoteRead { batches, first_offset, end_offset, has_transparent, has_transactional, aborted: Vec::new() })
 }

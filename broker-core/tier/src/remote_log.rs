@@ -248,16 +248,19 @@ impl RemoteLog {
         Resumption::at(self.archive(), &manifest, &object, end.log_start_offset).await
     }
 
-    /// Reads whole batches from the one that holds `offset` on. It never waits, and starts the downloads that it lacks.
-    pub fn read(&self, offset: i64, limits: ReadLimits) -> Result<RemoteRead, Pending> {
+    /// Reads whole batches from the one that holds `offset` on. It never waits for the store, and starts the downloads that
+    /// it lacks.
+    pub async fn read(&self, offset: i64, limits: ReadLimits, read_committed: bool) -> Result<RemoteRead, Pending> {
         let (view, local_start) = (self.current_view()?, self.log.local_start_offset());
-        let mut objects = view.objects_from(offset);
-        let Some(object) = objects.next().filter(|object| object.start_offset <= offset) else {
+        let Some(object) = view.objects_from(offset).next().filter(|object| object.start_offset <= offset) else {
             // A new leader's view may be older than a manifest that it is about to read.
             return Err(Pending::later(Some(TierError::Missing { from: offset, to: local_start.max(offset + 1) })));
         };
-        let read =
-            self.reader.read(object, objects.take_while(|later| later.start_offset < local_start), offset, limits);
+        let later = view.objects_from(object.end_offset).take_while(|later| later.start_offset < local_start);
+        let read = match self.reader.read(object, later, offset, limits) {
+            Ok(read) if read_committed && read.has_transactional => self.with_aborted(&view, offset, read).await,
+            read => read,
+        };
         match &read {
             Ok(_) => self.tier.report_read(self.log.topic_partition(), offset, None),
             Err(Pending { failure: Some(error), .. }) => {
@@ -266,6 +269,21 @@ impl RemoteLog {
             Err(_) => {}
         }
         read
+    }
+
+    /// Adds the aborted transactions to a read from `offset`. The outcome of each comes from the tier that has its marker.
+    async fn with_aborted(&self, view: &View, offset: i64, mut read: RemoteRead) -> Result<RemoteRead, Pending> {
+        if self.reader.collect_aborted(view.objects_from(offset), offset..read.end_offset, &mut read.aborted)? {
+            // Those that begin before the end of the read, and end after the objects.
+            let local = self.log.aborted_transactions(view.end_offset, read.end_offset).await;
+            read.aborted.extend(local.map_err(|error| Pending::later(Some(error.into())))?);
+            // Afterwards, because a segment may be offloaded meanwhile.
+            let (from, to) = (view.end_offset, self.log.local_start_offset());
+            if from < to {
+                return Err(Pending::later(Some(TierError::Missing { from, to })));
+            }
+        }
+        Ok(read)
     }
 
     /// The objects with the records below `local_start`.

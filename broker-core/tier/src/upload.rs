@@ -36,7 +36,7 @@ pub trait Leader: Send + Sync {
 }
 
 /// Where an upload from `start` ends: with a closed segment below the last stable offset, so that the list of aborted
-/// transactions is final and the producer state is known. Small segments share an object. It never passes `limit`.
+/// transactions is complete and the producer state is known. Small segments share an object. It never passes `limit`.
 pub(crate) fn upload_end(log: &PartitionLog, start: i64, limit: i64) -> Option<i64> {
     let stable_end = log.last_stable_offset(log.high_watermark()).min(limit);
     let (mut end, mut total) = (None, 0);

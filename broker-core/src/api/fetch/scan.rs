@@ -275,7 +275,7 @@ impl Fetch {
         let options = ReadOptions { max_bytes, at_least_one: left.at_least_one, from_files: false };
         let waiting =
             |pending| Reading { capacity: max_bytes.max(1) as u64, pending: Some(pending), ..Reading::default() };
-        let read = match partition.read_remote(self.reader(), wanted.fetch_offset, options)? {
+        let read = match partition.read_remote(self.reader(), wanted.fetch_offset, options).await? {
             Ok(read) => read,
             Err(pending) => return Ok(waiting(pending)),
         };

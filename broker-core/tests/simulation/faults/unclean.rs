@@ -1,24 +1,29 @@
 //! The replicas of a tiered partition lead in turn, by unclean elections, so that its history forks again and again.
 //!
 //! Acknowledged records may be lost here. But each leader must serve one whole history from both tiers, and upload it.
-//! To show that, the key of each record is the value of its predecessor.
+//! To show that, the key of each record is the value of its predecessor. Half of the seeds also have transactions,
+//! which each history ends in its own way. A `read_committed` consumer must see what that history's markers say.
 
 use std::sync::Arc;
 
 use levada_broker::Broker;
 use levada_env::Rng;
+use levada_env::time::Duration;
 use levada_wire::messages::create_topics::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
 };
 use levada_wire::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use levada_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use levada_wire::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
 use levada_wire::records::RecordBatchBuilder;
+use levada_wire::records::control::ControlType;
 use parking_lot::Mutex;
 
-use crate::audit::Reader;
+use crate::audit::{Entry, Reader};
 use crate::machine::{Machine, wall_ms};
 use crate::router::{BROKER_TIMEOUT_MS, Router, Target};
 use crate::tiered;
+use crate::workload::{Producer, create_coordinators};
 use crate::world::World;
 
 /// Seeds from this one on run with unclean elections.
@@ -28,6 +33,8 @@ pub(crate) const TOPIC: &str = "forks";
 
 const LEADER: Target = Target::Leader(TOPIC);
 const ROUNDS: usize = 8;
+/// Above the ids that the transaction coordinator assigns.
+const FIRST_PRODUCER_ID: i64 = 1 << 40;
 
 /// What the clients know of the partition.
 #[derive(Debug, Clone, Copy, Default)]
@@ -38,6 +45,14 @@ struct Known {
     last: i64,
     /// The records of all histories.
     written: i64,
+    /// The first offset, and the producer id and epoch, of the oldest open transaction.
+    open: Option<(i64, (i64, i16))>,
+}
+
+impl Known {
+    fn stable_end(&self) -> i64 {
+        self.open.map_or(self.end_offset, |(first_offset, _)| first_offset)
+    }
 }
 
 type Shared = Arc<Mutex<Known>>;
@@ -49,11 +64,20 @@ pub(super) fn simulate(seed: u64) {
     world.add_bucket();
     world.join_nodes();
     world.complete("the topic exists", create(world.router(), replicas.clone()));
+    let has_transactions = seed % 4 >= 2;
+    if has_transactions {
+        world.complete("the coordinators exist", create_coordinators(world.router()));
+    }
     for round in 0..ROUNDS {
         if round == 0 || world.rng.below(5) == 0 {
             world.reunite(&replicas, &known);
             if world.rng.below(3) == 0 {
                 world.complete("records are deleted", delete(world.router(), known.clone()));
+            }
+            // Only now is the coordinator certain to be available. Each transaction begins in a segment of its own.
+            while has_transactions && world.rng.below(4) > 0 {
+                world.complete("a transaction begins", begin(world.router(), known.clone(), world.now));
+                world.run_for(Duration::from_secs(2));
             }
         } else {
             let pick = |world: &World| replicas[world.rng.below(replicas.len() as u64) as usize];
@@ -69,6 +93,7 @@ pub(super) fn simulate(seed: u64) {
         }
         for _ in 0..world.rng.below(4) {
             world.complete("records are written", write(world.router(), known.clone(), wall_ms(world.now)));
+            world.complete("a transaction ends", end(world.router(), known.clone()));
             world.run_up_to(3000);
             if world.rng.below(4) == 0 {
                 world.disturb_bucket();
@@ -77,6 +102,9 @@ pub(super) fn simulate(seed: u64) {
         world.heal_bucket();
     }
     world.reunite(&replicas, &known);
+    while known.lock().open.is_some() {
+        world.complete("a transaction ends", end(world.router(), known.clone()));
+    }
     // A leader sets diverging objects aside only once it has committed other records.
     world.complete("records are written", write(world.router(), known.clone(), wall_ms(world.now)));
     let end_offset = known.lock().end_offset;
@@ -128,7 +156,7 @@ async fn write(mut router: Router, shared: Shared, now_ms: i64) {
     let (mut known, mut builder) = (*shared.lock(), RecordBatchBuilder::new(Vec::new()));
     let (base_offset, count) = (known.end_offset, 1 + router.rng.below(3) as i64);
     // A producer of its own makes the retries of this batch idempotent.
-    builder.set_producer(known.written, 0, 0);
+    builder.set_producer(FIRST_PRODUCER_ID + known.written, 0, 0);
     for value in (known.written + 1..).take(count as usize) {
         builder.append(now_ms, Some(&known.last.to_be_bytes()), Some(&value.to_be_bytes()), []).unwrap();
         (known.last, known.written, known.end_offset) = (value, value, known.end_offset + 1);
@@ -137,28 +165,71 @@ async fn write(mut router: Router, shared: Shared, now_ms: i64) {
     *shared.lock() = known;
 }
 
+/// Writes a record in a transaction of a new producer.
+async fn begin(mut router: Router, shared: Shared, now: Duration) {
+    let known = *shared.lock();
+    let (value, id) = (known.written + 1, known.written.to_string());
+    let producer = Producer::init(&mut router, Some(&id), now).await;
+    router.produce(TOPIC, Some(&id), producer.batch(0, [(known.last, Some(value))])).await;
+    shared.lock().written = value;
+    read(router, shared).await;
+}
+
+/// Commits or aborts the oldest open transaction, if there is one, whatever another history has done with it.
+async fn end(mut router: Router, shared: Shared) {
+    let Some((_, (producer_id, producer_epoch))) = shared.lock().open else { return };
+    let topics = vec![WritableTxnMarkerTopic { name: TOPIC.to_owned(), partition_indexes: vec![0] }];
+    let transaction_result = router.rng.below(2) == 0;
+    let marker = WritableTxnMarker { producer_id, producer_epoch, transaction_result, topics, ..Default::default() };
+    let request = WriteTxnMarkersRequest { markers: vec![marker] };
+    router.send(LEADER, request, |response| response.markers[0].topics[0].partitions[0].error_code).await;
+    read(router, shared).await;
+}
+
+async fn read_to(reader: &mut Reader, router: &mut Router, end_offset: i64) -> Vec<Entry> {
+    let mut entries = Vec::new();
+    while reader.position < end_offset {
+        entries.extend(reader.poll(router, LEADER).await.unwrap_or_else(|error| panic!("invariant 13: {error}")));
+    }
+    entries
+}
+
 /// Reads the leader's whole log, and takes it for the current history.
 async fn read(mut router: Router, shared: Shared) {
     let partitions = vec![ListOffsetsPartition { timestamp: -1, ..Default::default() }];
     let topics = vec![ListOffsetsTopic { name: TOPIC.to_owned(), partitions }];
     let request = ListOffsetsRequest { topics, timeout_ms: BROKER_TIMEOUT_MS, ..Default::default() };
     let response = router.send(LEADER, request, |response| response.topics[0].partitions[0].error_code).await;
-    let (mut known, end_offset) = (*shared.lock(), response.topics[0].partitions[0].offset);
-    let (mut reader, mut next) = (Reader::new(TOPIC, known.start_offset), known.start_offset);
-    while next < end_offset {
-        for entry in reader.poll(&mut router, LEADER).await.unwrap_or_else(|error| panic!("invariant 13: {error}")) {
-            assert_eq!(entry.offset, next, "invariant 13: records are skipped");
-            assert!(next == known.start_offset || entry.key == known.last, "invariant 3: two histories meet at {next}");
-            (known.last, next) = (entry.value.unwrap(), next + 1);
-        }
+    let mut known = Known { end_offset: response.topics[0].partitions[0].offset, ..*shared.lock() };
+    let mut reader = Reader::new(TOPIC, known.start_offset);
+    router.reads_committed = false;
+    let all = read_to(&mut reader, &mut router, known.end_offset).await;
+    let offsets = (all.len() + reader.markers.len()) as i64;
+    assert_eq!(offsets, known.end_offset - known.start_offset, "invariant 13: records are skipped");
+    for pair in all.windows(2) {
+        assert_eq!(Some(pair[1].key), pair[0].value, "invariant 3: two histories meet at {}", pair[1].offset);
     }
-    *shared.lock() = Known { end_offset, ..known };
+    known.last = all.last().map_or(known.last, |last| last.value.unwrap());
+    let outcome = |entry: &Entry| match entry.transaction {
+        Some((id, _)) => reader.markers.iter().find(|marker| marker.0 == id).map(|marker| marker.1),
+        None => Some(ControlType::Commit),
+    };
+    known.open = all.iter().find(|entry| outcome(entry).is_none()).map(|it| (it.offset, it.transaction.unwrap()));
+    router.reads_committed = true;
+    let served = read_to(&mut Reader::new(TOPIC, known.start_offset), &mut router, known.stable_end()).await;
+    let committed = all.iter().filter(|it| it.offset < known.stable_end() && outcome(it) == Some(ControlType::Commit));
+    assert_eq!(
+        served.iter().map(|entry| entry.offset).collect::<Vec<_>>(),
+        committed.map(|entry| entry.offset).collect::<Vec<_>>(),
+        "invariant 6: the committed records are not those that the markers commit"
+    );
+    *shared.lock() = known;
 }
 
 /// Deletes some of the records that all replicas have.
 async fn delete(mut router: Router, shared: Shared) {
     let known = *shared.lock();
-    let offset = known.start_offset + (known.end_offset - known.start_offset) / 2;
+    let offset = known.start_offset + (known.stable_end() - known.start_offset) / 2;
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
     let topics = vec![DeleteRecordsTopic { name: TOPIC.to_owned(), partitions }];
     let request = DeleteRecordsRequest { topics, timeout_ms: BROKER_TIMEOUT_MS };
