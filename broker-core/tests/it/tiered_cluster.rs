@@ -20,7 +20,7 @@ use uuid::Uuid;
 use crate::cluster_faults::elect_uncleanly;
 use crate::machines::{Backup, Machines, eventually};
 use crate::support::{fetch_request, one_partition, produce_request, producer_batch, records_of};
-use crate::tiered_storage::{aborted_at, begin_transaction, end_transaction};
+use crate::tiered_storage::transactions::{aborted_at, begin_transaction, end_transaction};
 
 const TIERED: [(&str, &str); 4] = [
     ("remote.storage.enable", "true"),

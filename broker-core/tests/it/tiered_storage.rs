@@ -1,5 +1,7 @@
 //! Tiered storage on one node, in simulated time: what clients see, outages, retention, and damaged or restored disks.
 
+pub(crate) mod transactions;
+
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,7 +12,7 @@ use levada_broker::metrics::PartitionMetrics;
 use levada_broker::object_store::{DirectoryStore, SimStore, StoreFaults};
 use levada_broker::tier::stored_offsets;
 use levada_broker::{Broker, BrokerConfig};
-use levada_client::{Producer, ProducerOptions, ProducerRecord, Transport};
+use levada_client::Transport;
 use levada_env::disk::FileKind;
 use levada_env::sim::{SimDisk, SimEnv};
 use levada_env::time::{Duration, Instant, sleep};
@@ -19,13 +21,12 @@ use levada_wire::ErrorCode;
 use levada_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use levada_wire::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use levada_wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
-use levada_wire::messages::fetch::{FetchRequest, PartitionData};
+use levada_wire::messages::fetch::PartitionData;
 use levada_wire::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use levada_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use levada_wire::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
-use levada_wire::records::{BatchHeader, BatchIter, HEADER_LEN, RecordBatchBuilder};
+use levada_wire::records::{BatchIter, HEADER_LEN, RecordBatchBuilder};
 use uuid::Uuid;
 
 use crate::machines::{Backup, eventually};
@@ -67,39 +68,6 @@ async fn settle() {
 
 fn values(offsets: Range<i64>, tag: &str) -> Vec<(i64, String)> {
     offsets.map(|offset| (offset, format!("{tag}{offset}"))).collect()
-}
-
-/// Writes a record to partition 0 of `t`, in a transaction that stays open.
-pub(crate) async fn begin_transaction(transport: Arc<dyn Transport>, id: &str, now_ms: i64) -> Producer {
-    let options = ProducerOptions { transactional_id: Some(id.to_owned()), ..Default::default() };
-    let mut producer = Producer::new(transport, options).await.unwrap();
-    let record = ProducerRecord { topic: "t", partition: Some(0), value: Some(b"v"), ..Default::default() };
-    producer.send(ProducerRecord { timestamp: Some(now_ms), ..record }).await.unwrap();
-    producer.finish().await.unwrap();
-    producer
-}
-
-/// The first response of the leader with records from `offset` on.
-async fn served(leader: &dyn Transport, topic: Uuid, offset: i64, isolation_level: i8) -> PartitionData {
-    let request = FetchRequest { isolation_level, ..fetch_request(topic, &[(0, offset)], 500) };
-    let attempt = async || Some(one_partition(ask(leader, request.clone()).await));
-    eventually("records are served", async || attempt().await.filter(|data| !records_of(data).is_empty())).await
-}
-
-/// Writes the marker of the transaction at `offset`, without its coordinator.
-pub(crate) async fn end_transaction(leader: &dyn Transport, topic: Uuid, offset: i64, transaction_result: bool) {
-    let batches = served(leader, topic, offset, 0).await.records.unwrap().to_bytes().unwrap();
-    let BatchHeader { producer_id, producer_epoch, .. } = BatchHeader::parse(&batches).unwrap();
-    let topics = vec![WritableTxnMarkerTopic { name: "t".to_owned(), partition_indexes: vec![0] }];
-    let marker = WritableTxnMarker { producer_id, producer_epoch, transaction_result, topics, ..Default::default() };
-    let response = ask(leader, WriteTxnMarkersRequest { markers: vec![marker] }).await;
-    assert_eq!(response.markers[0].topics[0].partitions[0].error_code, 0);
-}
-
-/// The first offsets of the aborted transactions that a consumer at `offset` gets.
-pub(crate) async fn aborted_at(leader: &dyn Transport, topic: Uuid, offset: i64) -> Vec<i64> {
-    let aborted = served(leader, topic, offset, 1).await.aborted_transactions.unwrap();
-    aborted.iter().map(|aborted| aborted.first_offset).collect()
 }
 
 impl Node {
@@ -460,38 +428,6 @@ async fn a_cache_that_is_smaller_than_a_chunk_downloads_each_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_open_transaction_delays_the_upload_and_its_abort_is_served_from_the_store() {
-    let node = Node::start(6, &[TIERED, ROLLS, OFFLOADS]).await;
-    let mut producer = begin_transaction(node.transport.clone(), "id", node.sim.clock.wall_ms()).await;
-    settle().await;
-    assert_eq!((node.stored(), node.replica().remote.unwrap().copy_lag_segments), (0..0, 1));
-    // The marker stays in the active segment.
-    assert_eq!(node.alter(&[STOPS_ROLLING]).await, None);
-    producer.abort_transaction().await.unwrap();
-    settle().await;
-    assert_eq!(node.starts(), (0, 1));
-    assert_eq!(aborted_at(&*node.transport, node.topic, 0).await, [0]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn both_tiers_list_aborted_transactions_by_their_first_offset() {
-    let node = Node::start(23, &[TIERED, OFFLOADS]).await;
-    let mut producers = Vec::new();
-    for id in ["first", "second"] {
-        producers.push(begin_transaction(node.transport.clone(), id, node.sim.clock.wall_ms()).await);
-    }
-    for producer in producers.iter_mut().rev() {
-        producer.abort_transaction().await.unwrap();
-    }
-    for local_start in [0, 4] {
-        settle().await;
-        assert_eq!(node.starts(), (0, local_start));
-        assert_eq!(aborted_at(&*node.transport, node.topic, 0).await, [0, 1]);
-        assert_eq!(node.alter(&[ROLLS]).await, None);
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn an_existing_topic_is_tiered_from_its_log_start_and_can_be_untiered() {
     let node = Node::start(7, &[ROLLS]).await;
     node.write(0..10, "v").await;
@@ -697,46 +633,6 @@ async fn a_node_that_is_restored_after_many_starts_uploads_once_its_epoch_is_rai
         ((0, 12), values(0..12, "v")),
         "the epoch outlasts the setting"
     );
-}
-
-#[tokio::test(start_paused = true)]
-async fn uploaded_transactions_whose_markers_a_backup_lacks_take_the_outcome_of_their_new_markers() {
-    for commits in [true, false] {
-        let mut node = Node::start(26, &[TIERED, ROLLS, OFFLOADS]).await;
-        for id in ["first", "second"] {
-            begin_transaction(node.transport.clone(), id, node.sim.clock.wall_ms()).await;
-            settle().await;
-        }
-        assert_eq!(node.alter(&[STOPS_ROLLING]).await, None);
-        let backup = node.back_up().await;
-        end_transaction(&*node.transport, node.topic, 0, !commits).await;
-        settle().await;
-        assert_eq!(node.stored(), 0..1);
-        // The next object has another writer, and ends before the first transaction does.
-        node.restore(&backup).await;
-        node.lose_power().await;
-        let backup = node.back_up().await;
-        for offset in [0, 1] {
-            end_transaction(&*node.transport, node.topic, offset, !commits).await;
-        }
-        settle().await;
-        assert_eq!(node.stored(), 0..2);
-        node.restore(&backup).await;
-        node.lose_power().await;
-        for offset in [0, 1] {
-            end_transaction(&*node.transport, node.topic, offset, commits).await;
-        }
-        // The markers are on disk at first, and then in an object.
-        for local_start in [2, 4] {
-            settle().await;
-            assert_eq!(node.starts(), (0, local_start));
-            for offset in [0, 1] {
-                let aborted = aborted_at(&*node.transport, node.topic, offset).await;
-                assert_eq!(aborted.contains(&offset), !commits, "offset {offset}, local start {local_start}");
-            }
-            assert_eq!(node.alter(&[ROLLS]).await, None);
-        }
-    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -85,6 +85,8 @@ pub(super) fn simulate(seed: u64) {
             tracing::info!(survivor, "==== one replica remains");
             replicas.iter().filter(|id| **id != survivor).for_each(|id| world.node(*id).power_off());
             world.start_and_wait(survivor);
+            // The survivor may have any history.
+            known.lock().end_offset = 0;
             world.complete("the leader serves its history", read(world.router(), known.clone()));
             if world.rng.below(3) == 0 {
                 tracing::info!(second, "==== a replica returns");
@@ -130,10 +132,7 @@ impl World {
         self.run_until("all replicas are in sync", |world| {
             world.image().topic(TOPIC).is_some_and(|topic| topic.partitions[0].isr.len() == replicas.len())
         });
-        let before = *known.lock();
         self.complete("the leader serves its history", read(self.router(), known.clone()));
-        let after = *known.lock();
-        assert_eq!((after.end_offset, after.last), (before.end_offset, before.last), "invariant 1");
     }
 }
 
@@ -194,13 +193,15 @@ async fn read_to(reader: &mut Reader, router: &mut Router, end_offset: i64) -> V
     entries
 }
 
-/// Reads the leader's whole log, and takes it for the current history.
+/// Reads the leader's whole log, which must continue the current history. It may be longer, because a replica that returns
+/// takes over from a leader that has committed nothing in place of its records.
 async fn read(mut router: Router, shared: Shared) {
     let partitions = vec![ListOffsetsPartition { timestamp: -1, ..Default::default() }];
     let topics = vec![ListOffsetsTopic { name: TOPIC.to_owned(), partitions }];
     let request = ListOffsetsRequest { topics, timeout_ms: BROKER_TIMEOUT_MS, ..Default::default() };
     let response = router.send(LEADER, request, |response| response.topics[0].partitions[0].error_code).await;
-    let mut known = Known { end_offset: response.topics[0].partitions[0].offset, ..*shared.lock() };
+    let before = *shared.lock();
+    let mut known = Known { end_offset: response.topics[0].partitions[0].offset, ..before };
     let mut reader = Reader::new(TOPIC, known.start_offset);
     router.reads_committed = false;
     let all = read_to(&mut reader, &mut router, known.end_offset).await;
@@ -209,6 +210,9 @@ async fn read(mut router: Router, shared: Shared) {
     for pair in all.windows(2) {
         assert_eq!(Some(pair[1].key), pair[0].value, "invariant 3: two histories meet at {}", pair[1].offset);
     }
+    let former_last = all.iter().rfind(|entry| entry.offset < before.end_offset);
+    let continues = known.end_offset >= before.end_offset && former_last.is_none_or(|it| it.value == Some(before.last));
+    assert!(continues, "invariant 1: the leader lacks records of {before:?}");
     known.last = all.last().map_or(known.last, |last| last.value.unwrap());
     let outcome = |entry: &Entry| match entry.transaction {
         Some((id, _)) => reader.markers.iter().find(|marker| marker.0 == id).map(|marker| marker.1),
