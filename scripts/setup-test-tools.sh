@@ -257,12 +257,12 @@ P
   stamped postgres18
 }
 
-# PostGIS for the distribution's PostgreSQL, where it has the package; without it the test of it is skipped.
+# PostGIS for the distribution's PostgreSQL, where it has the package; its tests need it.
 setup_postgis() {
   ls /usr/share/postgresql/*/extension/postgis.control >/dev/null 2>&1 && return
   local version; version=$(find /usr/lib/postgresql -mindepth 1 -maxdepth 1 -printf '%f\n' 2>/dev/null | sort -n | tail -1)
   apt-cache show "postgresql-$version-postgis-3" >/dev/null 2>&1 || return 0
-  (WANT=("postgresql-$version-postgis-3"); apt_install) || say "no PostGIS: its test is skipped"
+  (WANT=("postgresql-$version-postgis-3"); apt_install) || say "no PostGIS: its Rust test will fail"
 }
 
 # What `make bench` runs beside the PostgreSQL connectors: Debezium's, each a plugin of its own.
@@ -362,11 +362,11 @@ setup_helm() {
   GOBIN=$dir/bin $go install helm.sh/helm/v3/cmd/helm@v3.12.3
 }
 
-# For the long tests of the SQL connectors, which skip MySQL if it is missing.
+# For the long tests of the MySQL source and the SQL connectors.
 setup_mysql() {
   [ -x "$TOOLS/mysql/bin/mysqld" ] && return
   say "MySQL from conda-forge into target/test-tools/mysql"
-  { have micromamba && micromamba create -y -q -p "$TOOLS/mysql" -c conda-forge mysql-server >/dev/null; } || say "no MySQL: its tests are skipped"
+  { have micromamba && micromamba create -y -q -p "$TOOLS/mysql" -c conda-forge mysql-server >/dev/null; } || say "no MySQL: set LEVADA_TEST_MYSQLD, or its Rust tests will fail"
 }
 
 # For the long test of MongoDB's Java connector, which is skipped if the server is missing.

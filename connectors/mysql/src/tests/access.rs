@@ -145,7 +145,7 @@ async fn check_queries(server: &mut Server) {
 #[tokio::test]
 async fn connects_to_mariadb() {
     let files = Certificates::new();
-    let mut server = Server::start(Flavor::MariaDb, &files.server_options()).await.unwrap();
+    let mut server = Server::start(Flavor::MariaDb, &files.server_options()).await;
     check_tls(&mut server, &files).await;
     check_method(&mut server, "native", "IDENTIFIED BY ?").await;
     check_queries(&mut server).await;
@@ -160,7 +160,7 @@ async fn connects_to_mariadb() {
 #[ignore = "starts MySQL"]
 async fn connects_to_mysql() {
     let files = Certificates::new();
-    let Some(mut server) = Server::start(Flavor::MySql, &files.server_options()).await else { return };
+    let mut server = Server::start(Flavor::MySql, &files.server_options()).await;
     check_tls(&mut server, &files).await;
     check_method(&mut server, "cached", "IDENTIFIED WITH caching_sha2_password BY ?").await;
     check_method(&mut server, "sha", "IDENTIFIED WITH sha256_password BY ?").await;

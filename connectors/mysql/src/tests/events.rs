@@ -154,7 +154,7 @@ fn logged_bytes(events: &[Event]) -> u64 {
 
 #[tokio::test]
 async fn decodes_the_events_of_mariadb() {
-    let mut server = Server::start(Flavor::MariaDb, &[]).await.unwrap();
+    let mut server = Server::start(Flavor::MariaDb, &[]).await;
     check_transactions(&mut server).await;
     check_positions(&mut server, "SET gtid_domain_id = 5, server_id = 9", "SET gtid_domain_id = 0").await;
 
@@ -183,7 +183,7 @@ async fn decodes_the_events_of_mariadb() {
 #[tokio::test]
 #[ignore = "starts MySQL"]
 async fn decodes_the_events_of_mysql() {
-    let Some(mut server) = Server::start(Flavor::MySql, &[]).await else { return };
+    let mut server = Server::start(Flavor::MySql, &[]).await;
     check_transactions(&mut server).await;
     let tag = if server.session.server().number >= (8, 3, 0) { ":a_tag" } else { "" };
     let elsewhere = format!("SET gtid_next = 'ffffffff-bbbb-cccc-dddd-eeeeeeee0080{tag}:72057594037927936'");

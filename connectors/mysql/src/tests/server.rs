@@ -71,8 +71,7 @@ fn template(name: &str, initialize: &mut Command) -> PathBuf {
 }
 
 impl Server {
-    /// `None` if MySQL is not installed.
-    pub(super) async fn start(flavor: Flavor, more: &[String]) -> Option<Self> {
+    pub(super) async fn start(flavor: Flavor, more: &[String]) -> Self {
         let (program, template, specific): (PathBuf, _, &[&str]) = if flavor == Flavor::MariaDb {
             let specific = &["--innodb-log-file-size=4M", "--binlog-format=ROW"];
             let install = ["--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db", "--force"];
@@ -81,10 +80,11 @@ impl Server {
         } else {
             let installed = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/test-tools/mysql/bin/mysqld");
             let program = env::var_os("LEVADA_TEST_MYSQLD").map_or_else(installed, PathBuf::from);
-            if !program.exists() {
-                eprintln!("skipped: {} does not exist; set LEVADA_TEST_MYSQLD", program.display());
-                return None;
-            }
+            assert!(
+                program.exists(),
+                "{} does not exist; install MySQL, and set LEVADA_TEST_MYSQLD",
+                program.display()
+            );
             let specific = &[
                 "--innodb-redo-log-capacity=8M",
                 "--mysqlx=OFF",
@@ -121,7 +121,7 @@ impl Server {
         assert_eq!(session.server().flavor, flavor);
         let mut server = Self { flavor, options, session, _process: process, _home: directory };
         server.run("CREATE DATABASE d CHARACTER SET utf8mb4;\nUSE d").await;
-        Some(server)
+        server
     }
 
     /// Runs statements that are separated by a semicolon at the end of a line.

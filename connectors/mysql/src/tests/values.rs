@@ -199,7 +199,7 @@ async fn check_random_numbers(server: &mut Server) {
 
 #[tokio::test]
 async fn snapshot_and_stream_agree_on_mariadb() {
-    let mut server = Server::start(Flavor::MariaDb, &[]).await.unwrap();
+    let mut server = Server::start(Flavor::MariaDb, &[]).await;
     check_all_types(&mut server, &cases(&["both", "mariadb"])).await;
     check_random_numbers(&mut server).await;
     super::charsets::check(&mut server).await;
@@ -223,7 +223,7 @@ async fn snapshot_and_stream_agree_on_mariadb() {
 #[tokio::test]
 #[ignore = "starts MySQL"]
 async fn snapshot_and_stream_agree_on_mysql() {
-    let Some(mut server) = Server::start(Flavor::MySql, &[]).await else { return };
+    let mut server = Server::start(Flavor::MySql, &[]).await;
     let has_vectors = server.session.server().number.0 >= 9;
     let mut types = cases(&["both", "mysql"]);
     types.retain(|(kind, _)| has_vectors || !kind.contains("VECTOR"));

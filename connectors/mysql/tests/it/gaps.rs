@@ -244,7 +244,7 @@ fn mariadb_fails_over_by_gtid() {
 fn mysql_fails_over_by_gtid() {
     let follow = "CHANGE REPLICATION SOURCE TO SOURCE_HOST = '127.0.0.1', SOURCE_PORT = PORT_NUMBER, SOURCE_USER = 'root', \
         SOURCE_AUTO_POSITION = 1; START REPLICA";
-    let Some((primary, replica)) = Server::mysql(&[]).zip(Server::mysql(&[])) else { return };
+    let (primary, replica) = (Server::mysql(&[]), Server::mysql(&[]));
     fails_over(primary, replica, follow);
 }
 
@@ -252,7 +252,7 @@ fn mysql_fails_over_by_gtid() {
 #[ignore = "MySQL starts slowly"]
 fn without_gtids_only_the_same_server_is_followed() {
     let without = || Server::mysql(&["--gtid-mode=OFF"]);
-    let Some((server, other)) = without().zip(without()) else { return };
+    let (server, other) = (without(), without());
     server.reset(TABLES);
     let mut run = Run::streaming(&server, &[]);
     run.restart(&[]);

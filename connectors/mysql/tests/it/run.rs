@@ -252,7 +252,7 @@ macro_rules! on_both_servers {
         #[test]
         #[ignore = "MySQL starts slowly"]
         fn on_mysql() {
-            $crate::server::Server::mysql(&[]).iter_mut().for_each(scenarios);
+            scenarios(&mut $crate::server::Server::mysql(&[]));
         }
     };
 }

@@ -83,17 +83,13 @@ impl Server {
         Self::new("/usr/sbin/mariadbd".into(), false, &template, &[&MARIADB_OPTIONS, options].concat())
     }
 
-    /// `None` if MySQL is not installed.
-    pub(crate) fn mysql(options: &[&str]) -> Option<Self> {
+    pub(crate) fn mysql(options: &[&str]) -> Self {
         let installed = || target().join("test-tools/mysql/bin/mysqld");
         let program = env::var_os("LEVADA_TEST_MYSQLD").map_or_else(installed, PathBuf::from);
-        if !program.exists() {
-            eprintln!("skipped: {} does not exist; set LEVADA_TEST_MYSQLD", program.display());
-            return None;
-        }
+        assert!(program.exists(), "{} does not exist; install MySQL, and set LEVADA_TEST_MYSQLD", program.display());
         let install = ["--no-defaults", "--user=root", "--initialize-insecure", "--skip-log-bin", MYSQL_OPTIONS[0]];
         let template = template("mysql-cdc", Command::new(&program).args(install));
-        Some(Self::new(program, true, &template, &[&MYSQL_OPTIONS, options].concat()))
+        Self::new(program, true, &template, &[&MYSQL_OPTIONS, options].concat())
     }
 
     fn new(program: PathBuf, is_mysql: bool, template: &Path, options: &[&str]) -> Self {

@@ -48,7 +48,7 @@ fn mariadb_resumes_beyond_4_gib() {
 #[test]
 #[ignore = "it writes 9 GB"]
 fn mysql_resumes_beyond_4_gib() {
-    let Some(server) = Server::mysql(&[]) else { return };
+    let server = Server::mysql(&[]);
     a_task_resumes_beyond_4_gib(&server, "binlog_group_commit_sync_delay");
 }
 
@@ -101,7 +101,7 @@ fn mariadb_logs_rolled_back_rows() {
 #[ignore = "MySQL starts slowly"]
 fn mysql_logs_savepoints() {
     let server = Server::mysql(&["--gtid-mode=OFF", "--enforce-gtid-consistency=OFF"]);
-    server.iter().for_each(rolled_back_rows_are_not_emitted);
+    rolled_back_rows_are_not_emitted(&server);
 }
 
 fn rolled_back_rows_are_not_emitted(server: &Server) {

@@ -29,11 +29,6 @@ fn next(run: &mut SourceRun) -> Json {
 #[test]
 fn geometries_and_geographies_are_their_binary_form_with_their_reference_system() {
     let server = Server::start();
-    let there = "SELECT count(*) FROM pg_available_extensions WHERE name = 'postgis'";
-    if server.sql(there) == "0" {
-        eprintln!("skipped: PostGIS is not installed for this server (Debian's postgresql-NN-postgis-3)");
-        return;
-    }
     server.sql("CREATE EXTENSION postgis");
     server.sql(
         "CREATE TABLE t (id int PRIMARY KEY, a geometry, b geometry(Point, 4326), g geography(Point), l geometry);

@@ -79,9 +79,7 @@ fn a_sink_skips_read_only_hosts() {
 
 #[test]
 fn mariadb_verifies_certificates_as_the_url_says() {
-    verifies_certificates("access::mariadb_verifies_certificates_as_the_url_says", |options| {
-        Some(Database::mariadb(options))
-    });
+    verifies_certificates("access::mariadb_verifies_certificates_as_the_url_says", Database::mariadb);
 }
 
 #[test]
@@ -91,7 +89,7 @@ fn mysql_verifies_certificates_as_the_url_says() {
 }
 
 /// Runs the test `name` again in a process in which the server's CA is also the system's.
-fn verifies_certificates(name: &str, start: impl FnOnce(&[String]) -> Option<Database>) {
+fn verifies_certificates(name: &str, start: impl FnOnce(&[String]) -> Database) {
     const FILES: &str = "LEVADA_TEST_CERTIFICATES";
     let Ok(files) = env::var(FILES) else {
         let files = tempfile::tempdir().unwrap();
@@ -125,7 +123,7 @@ fn verifies_certificates(name: &str, start: impl FnOnce(&[String]) -> Option<Dat
         fs::write(at(&format!("{name}.key")), key.serialize_pem()).unwrap();
     }
     let options = [("ca", "ca"), ("cert", "localhost.crt"), ("key", "localhost.key")];
-    let Some(database) = start(&options.map(|(option, file)| format!("--ssl-{option}={}", at(file)))) else { return };
+    let database = start(&options.map(|(option, file)| format!("--ssl-{option}={}", at(file))));
     database.sql("CREATE USER p@localhost IDENTIFIED BY 's3cret'; GRANT ALL ON d.* TO p@localhost");
     database.sql("CREATE USER s@localhost REQUIRE SSL; CREATE USER x@localhost REQUIRE X509; GRANT ALL ON d.* TO s@localhost, x@localhost");
     let definition = confluent().info().config_def;

@@ -91,20 +91,16 @@ impl Database {
         Self::server(MARIADB.into(), &template, [options, &[SMALL_LOG.to_owned()]].concat())
     }
 
-    /// `None` if MySQL is not installed.
-    pub(crate) fn mysql(more: &[String]) -> Option<Self> {
+    pub(crate) fn mysql(more: &[String]) -> Self {
         let installed = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/test-tools/mysql/bin/mysqld");
         let program = env::var_os("LEVADA_TEST_MYSQLD").map_or_else(installed, PathBuf::from);
-        if !program.exists() {
-            eprintln!("skipped: {} does not exist; set LEVADA_TEST_MYSQLD", program.display());
-            return None;
-        }
+        assert!(program.exists(), "{} does not exist; install MySQL, and set LEVADA_TEST_MYSQLD", program.display());
         let options = ["--innodb-redo-log-capacity=8M", "--skip-log-bin", "--mysqlx=OFF", "--performance-schema=OFF"];
         let template = template("mysql", |data| {
             let common = ["--no-defaults", "--user=root", "--initialize-insecure", options[0]];
             succeed(Command::new(&program).args(common).arg(format!("--datadir={}", data.display())));
         });
-        Some(Self::server(program, &template, [&options.map(str::to_owned), more].concat()))
+        Self::server(program, &template, [&options.map(str::to_owned), more].concat())
     }
 
     fn server(program: PathBuf, template: &Path, mut arguments: Vec<String>) -> Self {

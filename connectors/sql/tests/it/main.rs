@@ -12,7 +12,7 @@ macro_rules! scenarios {
         #[test]
         #[ignore = "MySQL takes long to initialize"]
         fn mysql() {
-            let Some(database) = crate::database::Database::mysql(&[]) else { return };
+            let database = crate::database::Database::mysql(&[]);
             $(database.reset(stringify!($scenario)); $scenario(&database);)+
         }
     };
