@@ -23,10 +23,13 @@ pub(crate) async fn begin_transaction(transport: Arc<dyn Transport>, id: &str, n
     producer
 }
 
+async fn fetch(leader: &dyn Transport, topic: Uuid, offset: i64, isolation_level: i8) -> PartitionData {
+    one_partition(ask(leader, FetchRequest { isolation_level, ..fetch_request(topic, &[(0, offset)], 500) }).await)
+}
+
 /// The first response of the leader with records from `offset` on.
 async fn served(leader: &dyn Transport, topic: Uuid, offset: i64, isolation_level: i8) -> PartitionData {
-    let request = FetchRequest { isolation_level, ..fetch_request(topic, &[(0, offset)], 500) };
-    let attempt = async || Some(one_partition(ask(leader, request.clone()).await));
+    let attempt = async || Some(fetch(leader, topic, offset, isolation_level).await);
     eventually("records are served", async || attempt().await.filter(|data| !records_of(data).is_empty())).await
 }
 
@@ -42,8 +45,11 @@ pub(crate) async fn end_transaction(leader: &dyn Transport, topic: Uuid, offset:
 
 /// The first offsets of the aborted transactions that a consumer at `offset` gets.
 pub(crate) async fn aborted_at(leader: &dyn Transport, topic: Uuid, offset: i64) -> Vec<i64> {
-    let aborted = served(leader, topic, offset, 1).await.aborted_transactions.unwrap();
-    aborted.iter().map(|aborted| aborted.first_offset).collect()
+    aborted_in(served(leader, topic, offset, 1).await)
+}
+
+fn aborted_in(data: PartitionData) -> Vec<i64> {
+    data.aborted_transactions.unwrap().iter().map(|aborted| aborted.first_offset).collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -57,7 +63,9 @@ async fn an_open_transaction_delays_the_upload_and_its_abort_is_served_from_the_
     producer.abort_transaction().await.unwrap();
     settle().await;
     assert_eq!(node.starts(), (0, 1));
-    assert_eq!(aborted_at(&*node.transport, node.topic, 0).await, [0]);
+    let data = fetch(&*node.transport, node.topic, 0, 1).await;
+    assert_eq!(records_of(&data).len(), 1);
+    assert_eq!(aborted_in(data), [0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -73,7 +81,7 @@ async fn both_tiers_list_aborted_transactions_by_their_first_offset() {
     for local_start in [0, 4] {
         settle().await;
         assert_eq!(node.starts(), (0, local_start));
-        assert_eq!(aborted_at(&*node.transport, node.topic, 0).await, [0, 1]);
+        assert_eq!(aborted_in(fetch(&*node.transport, node.topic, 0, 1).await), [0, 1]);
         assert_eq!(node.alter(&[ROLLS]).await, None);
     }
 }
