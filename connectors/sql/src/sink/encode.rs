@@ -214,7 +214,7 @@ impl Encoder {
                 };
                 if self.column == Kind::Geometry {
                     // MySQL's own format: the reference system, then well-known binary.
-                    text.extend((whole(structs::field(value, "srid")).unwrap_or(0) as u32).to_le_bytes());
+                    text.extend((structs::srid(value).unwrap_or(0) as u32).to_le_bytes());
                 }
                 text.extend_from_slice(wkb);
                 literal::write_bytes(text, out);
@@ -403,7 +403,7 @@ fn form(backend: Backend, schema: &Arc<Schema>, column: &ColumnType, dialect: Di
         ("io.debezium.data.VariableScaleDecimal", _) => Form::VariableDecimal,
         ("io.debezium.data.Bits", _) if column.is_number() => Form::Bits,
         (_, time) if time.starts_with("Structured") => return (Form::Structured, time == "StructuredZonedTimestamp"),
-        _ if name.starts_with("io.debezium.data.geometry.") && matches!(column.kind, Kind::Geometry | Kind::Blob) => {
+        _ if name.starts_with(structs::GEOMETRY) && matches!(column.kind, Kind::Geometry | Kind::Blob) => {
             Form::Geometry
         }
         _ if matches!(schema.kind, SchemaType::Array | SchemaType::Map | SchemaType::Struct) => {

@@ -6,6 +6,7 @@ use super::{
     exact,
 };
 use levada_connector_api::{Schema, SchemaType, logical};
+use levada_connector_kit::jdbc::sink::encode::structs::{GEOMETRY, POINT};
 use std::sync::Arc;
 
 /// Numeric column types. A date is written to them as its underlying number.
@@ -132,8 +133,8 @@ fn named(schema: &Arc<Schema>, name: &str, column: &ColumnType, local: Local) ->
         "io.debezium.data.VariableScaleDecimal" => Some(Encode::Struct(Form::VariableDecimal)),
         "io.debezium.data.Json" if column.is(&["hstore"]) => Some(Encode::HstoreJson),
         "io.debezium.data.SparseDoubleVector" => Some(Encode::Struct(Form::Sparse)),
-        "io.debezium.data.geometry.Point" if column.is(&["point"]) => Some(Encode::Struct(Form::Point)),
-        name if name.starts_with("io.debezium.data.geometry.") => {
+        POINT if column.is(&["point"]) => Some(Encode::Struct(Form::Point)),
+        name if name.starts_with(GEOMETRY) => {
             let form = if column.is(&["bytea"]) { Form::GeometryBytes } else { Form::Geometry };
             (schema.kind == SchemaType::Struct).then_some(Encode::Struct(form))
         }
