@@ -1,7 +1,7 @@
 //! The entry point for fuzzing the decoders of binlog events and of their values (invariant 9).
 
 use crate::{
-    binlog::{BinlogError, Body, Decoder, Rows, TableMap, alterations},
+    binlog::{BinlogError, Body, Decoder, FILE_IN_USE, FORMAT_DESCRIPTION, HEADER_BYTES, Rows, TableMap, alterations},
     datatype::{Codec, TypeOptions},
     flavor::Flavor,
     reader::little_endian,
@@ -9,8 +9,7 @@ use crate::{
 use std::collections::HashMap;
 
 /// The bytes of an event's header and checksum.
-const MIN_EVENT_BYTES: usize = 23;
-const FORMAT_DESCRIPTION: u8 = 15;
+const MIN_EVENT_BYTES: usize = HEADER_BYTES + 4;
 /// The limits for what compressed input expands to, so that a run stays short.
 const MAX_EVENT_BYTES: usize = 16 << 10;
 const MAX_EVENTS: usize = 100;
@@ -39,7 +38,7 @@ fn corrected(raw: &[u8]) -> Vec<u8> {
     event[9..13].copy_from_slice(&(raw.len() as u32).to_le_bytes());
     // Its checksum does not cover the flag that the file is in use.
     if event[4] == FORMAT_DESCRIPTION {
-        event[17] &= !1;
+        event[17] &= !FILE_IN_USE;
     }
     event.extend(crc32fast::hash(&event).to_le_bytes());
     event

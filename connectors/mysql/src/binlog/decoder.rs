@@ -21,14 +21,14 @@ use levada_connector_api::Str;
 
 // The types of the events that frame the others.
 const ROTATE: u8 = 4;
-const FORMAT_DESCRIPTION: u8 = 15;
+pub(crate) const FORMAT_DESCRIPTION: u8 = 15;
 const HEARTBEAT: u8 = 27;
 const TRANSACTION_PAYLOAD: u8 = 40;
 const HEARTBEAT_V2: u8 = 41;
 const START_ENCRYPTION: u8 = 164;
 const PARTIAL_ROW_DATA: u8 = 172;
 // Flags of the header.
-const FILE_IN_USE: u8 = 0x01;
+pub(crate) const FILE_IN_USE: u8 = 0x01;
 const ARTIFICIAL: u16 = 0x20;
 const IGNORABLE: u16 = 0x80;
 /// The first release of MySQL whose table maps have a sign for YEAR.

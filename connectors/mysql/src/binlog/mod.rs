@@ -20,10 +20,11 @@ pub(crate) mod tests;
 mod tokens;
 
 pub(crate) use alteration::{Alteration, alterations};
-pub(crate) use decoder::Decoder;
+pub(crate) use decoder::{Decoder, FILE_IN_USE, FORMAT_DESCRIPTION};
 pub(crate) use error::BinlogError;
 pub(crate) use event::{Body, Event};
 pub(crate) use gtid::{Gtid, GtidSet};
+pub(crate) use payload::HEADER_BYTES;
 pub(crate) use query::Query;
 pub(crate) use rows::{Image, RowChange, Rows, RowsKind};
 pub(crate) use statement::{Statement, TableName, Xid};

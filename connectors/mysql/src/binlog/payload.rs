@@ -9,7 +9,7 @@ use bytes::{Buf as _, Bytes};
 use zstd::stream::raw::{Decoder, Operation as _};
 
 /// The size of the header that all events have.
-pub(super) const HEADER_BYTES: usize = 19;
+pub(crate) const HEADER_BYTES: usize = 19;
 const ZSTD: u64 = 0;
 const UNCOMPRESSED: u64 = 255;
 
