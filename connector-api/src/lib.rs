@@ -16,6 +16,8 @@ pub mod abi;
 mod batch_codec;
 pub mod config;
 mod connector;
+mod declaration;
+mod diagnostic;
 mod error;
 pub mod java_text;
 mod node;
@@ -41,6 +43,8 @@ pub mod verify;
 pub use bytes::Bytes;
 pub use config::{Config, ConfigDef, ConnectorConfig};
 pub use connector::{ConnectorContext, ConnectorInfo, ConnectorKind, ExactlyOnceSupport, OffsetChange};
+pub use declaration::{Declaration, Setting};
+pub use diagnostic::{Action, Diagnostic, DiagnosticKind, Impact, Remedy};
 pub use error::{ConnectorError, ErrorKind, Result, StackTrace};
 /// Derives [`config::ConfigEnum`] for an enum of unit variants.
 pub use levada_connector_derive::ConfigEnum;

@@ -1,9 +1,11 @@
 //! Problems that block a task although none of its calls fails.
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 /// How much of the task's work a [`Problem`] blocks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Severity {
     /// Nothing is blocked, but users should know of it. The connector stays healthy.
     Note,
@@ -16,6 +18,7 @@ pub enum Severity {
 /// A condition that a task can't resolve by itself, such as an unresponsive database or a missing file.
 ///
 /// The message names the cause and the fix. It is shown unchanged, so it must not contain a secret (invariant 12).
+/// A [`crate::Diagnostic`] also has a kind, a subject and remedies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     /// How much of the work it blocks.
@@ -25,7 +28,7 @@ pub struct Problem {
 }
 
 /// The maximum number of problems of one task (invariant 9).
-const MAX_PROBLEMS: usize = 100;
+pub(crate) const MAX_PROBLEMS: usize = 100;
 /// The maximum length of a problem's message, in characters (invariant 9).
 const MAX_TEXT: usize = 2000;
 
@@ -64,9 +67,7 @@ impl Problem {
     pub fn bounded(mut problems: Vec<Self>) -> Vec<Self> {
         problems.truncate(MAX_PROBLEMS);
         for problem in &mut problems {
-            if let Some((end, _)) = problem.text.char_indices().nth(MAX_TEXT) {
-                problem.text.truncate(end);
-            }
+            truncate(&mut problem.text);
         }
         problems
     }
@@ -80,12 +81,20 @@ impl Problem {
     /// The reverse of [`Problem::to_json`]. An unknown severity from a later version counts as [`Severity::Degraded`].
     /// An entry without a message is skipped.
     pub fn from_json(json: &Json) -> Vec<Self> {
-        let one = |json: &Json| {
-            let severity = json.get("severity").and_then(Json::as_str).and_then(Severity::of_name);
-            let text = json.get("text")?.as_str()?.to_owned();
-            Some(Self { severity: severity.unwrap_or(Severity::Degraded), text })
-        };
-        json.as_array().into_iter().flatten().filter_map(one).take(MAX_PROBLEMS).collect()
+        json.as_array().into_iter().flatten().filter_map(Self::from_entry).take(MAX_PROBLEMS).collect()
+    }
+
+    pub(crate) fn from_entry(json: &Json) -> Option<Self> {
+        let severity = json.get("severity").and_then(Json::as_str).and_then(Severity::of_name);
+        let text = json.get("text")?.as_str()?.to_owned();
+        Some(Self { severity: severity.unwrap_or(Severity::Degraded), text })
+    }
+}
+
+/// Cuts a message to its maximum length.
+pub(crate) fn truncate(text: &mut String) {
+    if let Some((end, _)) = text.char_indices().nth(MAX_TEXT) {
+        text.truncate(end);
     }
 }
 

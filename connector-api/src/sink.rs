@@ -1,8 +1,8 @@
 //! Sinks, which write topics to external systems.
 
 use crate::{
-    Config, ConnectorContext, ConnectorError, ConnectorInfo, OffsetChange, OutputRecord, OutputTopic, PlannedWrite,
-    PreviewLimits, Problem, Progress, Projection, Result, SinkRecord,
+    Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, Diagnostic, OffsetChange, OutputRecord,
+    OutputTopic, PlannedWrite, PreviewLimits, Problem, Progress, Projection, Result, SinkRecord,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -66,6 +66,11 @@ pub trait SinkConnector: Send + Sync {
     /// adds those that the configuration lacks. Called without `start`, and before the configuration is validated.
     fn preset_defaults(&self, _config: &Config) -> Config {
         Config::new()
+    }
+
+    /// What the connector expects with this configuration. Called without `start`, and must do no I/O.
+    fn declare(&self, _config: &Config) -> Declaration {
+        Declaration::default()
     }
 
     /// Releases the resources that `start` acquired.
@@ -167,6 +172,11 @@ pub trait SinkTaskContext: Send + Sync {
     /// Reports problems that block the task although none of its calls fails. They appear in the connector's health
     /// until the next call replaces them; an empty list clears them.
     fn set_problems(&self, _problems: Vec<Problem>) {}
+
+    /// Like [`Self::set_problems`], with kinds, subjects and remedies. Both calls replace the same list.
+    fn set_diagnostics(&self, diagnostics: Vec<Diagnostic>) {
+        self.set_problems(diagnostics.into_iter().map(Problem::from).collect());
+    }
 
     /// Writes records to a topic of the worker's cluster, and waits until they are acknowledged. After a retriable error some
     /// of them may have been written.

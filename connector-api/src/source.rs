@@ -1,8 +1,9 @@
 //! Sources, which read external systems into topics.
 
 use crate::{
-    Config, ConnectorContext, ConnectorError, ConnectorInfo, ExactlyOnceSupport, OffsetChange, PreviewLimits, Problem,
-    Progress, Result, SourceBatch, SourceOffset, SourcePartition, SourceRecord, packed::PackedBatch,
+    Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, Diagnostic, ExactlyOnceSupport, OffsetChange,
+    PreviewLimits, Problem, Progress, Result, SourceBatch, SourceOffset, SourcePartition, SourceRecord,
+    packed::PackedBatch,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -55,6 +56,11 @@ pub trait SourceConnector: Send + Sync {
     /// adds those that the configuration lacks. Called without `start`, and before the configuration is validated.
     fn preset_defaults(&self, _config: &Config) -> Config {
         Config::new()
+    }
+
+    /// What the connector writes with this configuration. Called without `start`, and must do no I/O.
+    fn declare(&self, _config: &Config) -> Declaration {
+        Declaration::default()
     }
 
     /// Releases the resources that `start` acquired.
@@ -173,6 +179,11 @@ pub trait SourceTaskContext: Send + Sync {
     /// Reports problems that block the task although none of its calls fails. They appear in the connector's health
     /// until the next call replaces them; an empty list clears them.
     fn set_problems(&self, _problems: Vec<Problem>) {}
+
+    /// Like [`Self::set_problems`], with kinds, subjects and remedies. Both calls replace the same list.
+    fn set_diagnostics(&self, diagnostics: Vec<Diagnostic>) {
+        self.set_problems(diagnostics.into_iter().map(Problem::from).collect());
+    }
 
     /// Enables signals, which the task then reads with [`SourceTaskContext::take_signals`]. They come from the worker's
     /// REST interface, and from `topic` if it is given. Fails if the runtime does not support signals.

@@ -1,6 +1,7 @@
 //! The definitions of configuration keys.
 
 use super::{Config, KeyError};
+use crate::Diagnostic;
 use std::{fmt, sync::Arc};
 
 /// Connect's configuration types.
@@ -182,25 +183,35 @@ pub struct Rule {
     always: bool,
 }
 
-type RuleFn = dyn Fn(&Config) -> Vec<KeyError> + Send + Sync;
+type RuleFn = dyn Fn(&Config) -> Vec<Diagnostic> + Send + Sync;
 
 impl Rule {
     /// A rule that runs only if every single key is valid.
     pub fn new(check: impl Fn(&Config) -> Vec<KeyError> + Send + Sync + 'static) -> Self {
+        Self::diagnosing(move |config| check(config).into_iter().map(Diagnostic::from).collect())
+    }
+
+    /// Like [`Self::new`], for results with kinds and remedies. Each should name its key.
+    pub fn diagnosing(check: impl Fn(&Config) -> Vec<Diagnostic> + Send + Sync + 'static) -> Self {
         Self { check: Arc::new(check), always: false }
     }
 
     /// A rule that always runs. Its errors for a key that is already invalid are skipped. Use it for single-key checks
     /// that are implemented elsewhere, such as in a plugin library.
     pub fn always(check: impl Fn(&Config) -> Vec<KeyError> + Send + Sync + 'static) -> Self {
-        Self { check: Arc::new(check), always: true }
+        Self::new(check).unconditional()
+    }
+
+    /// Makes this rule run like one from [`Self::always`].
+    pub fn unconditional(self) -> Self {
+        Self { always: true, ..self }
     }
 
     pub(super) fn applies(&self, all_right: bool) -> bool {
         all_right || self.always
     }
 
-    pub(super) fn evaluate(&self, config: &Config) -> Vec<KeyError> {
+    pub(super) fn evaluate(&self, config: &Config) -> Vec<Diagnostic> {
         (self.check)(config)
     }
 }
@@ -247,6 +258,11 @@ impl ConfigDef {
 
     /// Warnings about a configuration that has no errors, each with the key that it concerns.
     pub fn advice(&self, config: &Config) -> Vec<KeyError> {
+        self.warnings(config).into_iter().map(KeyError::from).collect()
+    }
+
+    /// The [advice](Self::advice), with kinds and remedies.
+    pub fn warnings(&self, config: &Config) -> Vec<Diagnostic> {
         self.advice.iter().flat_map(|rule| rule.evaluate(config)).collect()
     }
 }

@@ -1,6 +1,7 @@
 //! Checks a configuration against a definition, with the messages Kafka's own tools and users know.
 
 use super::{Check, Config, ConfigDef, ConfigErrors, ConfigField, Key, KeyError, Secret, Type, field::list_items};
+use crate::Diagnostic;
 use indexmap::IndexMap;
 
 /// The placeholder that replaces a secret.
@@ -43,23 +44,37 @@ impl ConfigDef {
     ///
     /// Keys that are not in the definition are ignored, since Connect keeps them; see [`ConfigDef::unknown_keys`].
     pub fn validate(&self, config: &Config) -> Validated<'_> {
+        self.diagnose(config).0
+    }
+
+    /// Like [`Self::validate`], and also returns all errors with their kinds and remedies.
+    pub fn diagnose(&self, config: &Config) -> (Validated<'_>, Vec<Diagnostic>) {
         let mut states: Vec<_> = self.keys.iter().map(|key| key.state(config.get(&key.name))).collect();
         let mut strays = Vec::new();
         let wrong: Vec<bool> = states.iter().map(|state| !state.errors.is_empty()).collect();
         let all_right = !wrong.contains(&true);
         let rules = self.rules.iter().filter(|rule| rule.applies(all_right));
-        for error in rules.flat_map(|rule| rule.evaluate(config)) {
-            let named = self.key_or_family(&error.key).map(|key| &key.name);
+        let of_keys = states
+            .iter()
+            .flat_map(|state| state.errors.iter().map(|error| Diagnostic::note(error).with_key(&state.key.name)));
+        let mut diagnostics: Vec<_> = of_keys.collect();
+        for mut error in rules.flat_map(|rule| rule.evaluate(config)) {
+            let named = error.key.as_ref().and_then(|key| self.key_or_family(key)).map(|key| &key.name);
             match states.iter_mut().zip(&wrong).find(|(state, _)| Some(&state.key.name) == named) {
                 Some((state, false)) => {
                     let given = config.get(&state.key.name).filter(|_| state.key.is_secret());
-                    state.errors.push(without(error.message, given.map(String::as_str)));
+                    for text in error.strings_mut() {
+                        *text = without(std::mem::take(text), given.map(String::as_str));
+                    }
+                    error.key = named.cloned();
+                    state.errors.push(error.to_string());
                 }
-                Some((_, true)) => {}
-                None => strays.push(error),
+                Some((_, true)) => continue,
+                None => strays.push(error.clone().into()),
             }
+            diagnostics.push(error);
         }
-        Validated { states, strays }
+        (Validated { states, strays }, diagnostics)
     }
 
     /// Returns all errors, in the order of the keys.

@@ -1,8 +1,9 @@
 //! The runtime's side of a task, for tests.
 
 use crate::{
-    ConnectorError, ErrorKind, OutputRecord, OutputTopic, Problem, Progress, Result, SignalCheck, SignalTopic,
-    SinkRecord, SinkTaskContext, SourceOffset, SourcePartition, SourceTaskContext, TaskSignal, TopicPartition,
+    ConnectorError, Diagnostic, ErrorKind, OutputRecord, OutputTopic, Problem, Progress, Result, SignalCheck,
+    SignalTopic, SinkRecord, SinkTaskContext, SourceOffset, SourcePartition, SourceTaskContext, TaskSignal,
+    TopicPartition,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -86,7 +87,7 @@ pub struct SourceContext {
     stop: Stop,
     warnings: Mutex<Vec<String>>,
     progress: Mutex<Option<Progress>>,
-    problems: Mutex<Vec<Problem>>,
+    problems: Mutex<Vec<Diagnostic>>,
     signals: Mutex<Vec<TaskSignal>>,
     accepted: Mutex<Option<SignalTopic>>,
     max_record_bytes: Mutex<Option<usize>>,
@@ -140,6 +141,11 @@ impl SourceContext {
 
     /// The problems that the task last reported.
     pub fn problems(&self) -> Vec<Problem> {
+        self.diagnostics().into_iter().map(Problem::from).collect()
+    }
+
+    /// The same problems, with their kinds, subjects and remedies.
+    pub fn diagnostics(&self) -> Vec<Diagnostic> {
         lock(&self.problems).clone()
     }
 
@@ -212,6 +218,10 @@ impl SourceTaskContext for SourceContext {
     }
 
     fn set_problems(&self, problems: Vec<Problem>) {
+        self.set_diagnostics(problems.into_iter().map(Diagnostic::from).collect());
+    }
+
+    fn set_diagnostics(&self, problems: Vec<Diagnostic>) {
         *lock(&self.problems) = problems;
     }
 
@@ -262,7 +272,7 @@ pub struct SinkContext {
     seeks: Mutex<Vec<(TopicPartition, i64)>>,
     topic_id: Mutex<Option<String>>,
     progress: Mutex<Option<Progress>>,
-    problems: Mutex<Vec<Problem>>,
+    problems: Mutex<Vec<Diagnostic>>,
     published: Mutex<Vec<(String, OutputRecord)>>,
     paused: Mutex<BTreeSet<TopicPartition>>,
     raised: Raised,
@@ -311,6 +321,11 @@ impl SinkContext {
 
     /// The problems that the task last reported.
     pub fn problems(&self) -> Vec<Problem> {
+        self.diagnostics().into_iter().map(Problem::from).collect()
+    }
+
+    /// The same problems, with their kinds, subjects and remedies.
+    pub fn diagnostics(&self) -> Vec<Diagnostic> {
         lock(&self.problems).clone()
     }
 
@@ -403,6 +418,10 @@ impl SinkTaskContext for SinkContext {
     }
 
     fn set_problems(&self, problems: Vec<Problem>) {
+        self.set_diagnostics(problems.into_iter().map(Diagnostic::from).collect());
+    }
+
+    fn set_diagnostics(&self, problems: Vec<Diagnostic>) {
         *lock(&self.problems) = problems;
     }
 

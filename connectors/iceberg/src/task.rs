@@ -12,7 +12,7 @@ use crate::{
     table::{Maintainer, Services, TableSink},
 };
 use levada_connector_api::{
-    Committed, Config, ConnectorError, Done, ErrorKind, Gauge, ItemProgress, Problem, Progress, Result, SinkRecord,
+    Committed, Config, ConnectorError, Diagnostic, Done, ErrorKind, Gauge, ItemProgress, Progress, Result, SinkRecord,
     SinkTask, SinkTaskContext, TopicPartition,
 };
 use levada_connector_kit::problems::Problems;
@@ -63,7 +63,7 @@ struct Watch {
 
 impl Observer for Watch {
     fn stalled(&self, message: &str) {
-        self.problems.set("request", vec![Problem::stalled(message)]);
+        self.problems.set("request", vec![Diagnostic::stalled(message)]);
     }
 
     fn resumed(&self) {
@@ -79,7 +79,7 @@ impl SinkTask for IcebergTask {
     fn start(&mut self, context: Arc<dyn SinkTaskContext>, config: Config) -> Result<()> {
         let settings = Settings::read(&config)?;
         let reporter = Arc::clone(&context);
-        let problems = Arc::new(Problems::new(move |problems| reporter.set_problems(problems)));
+        let problems = Arc::new(Problems::new(move |problems| reporter.set_diagnostics(problems)));
         let catalog = match self.catalog.take() {
             Some(catalog) => catalog,
             None => settings
@@ -537,9 +537,9 @@ impl Running {
         let problem = |lane: &Lane| {
             let message = &lane.outage.as_ref()?.message;
             Some(if is_total {
-                Problem::stalled(format!("a commit is retried: {message}"))
+                Diagnostic::stalled(format!("a commit is retried: {message}"))
             } else {
-                Problem::degraded(format!(
+                Diagnostic::degraded(format!(
                     "one table has stopped, and resumes from its own offsets if the topic still retains them: {message}"
                 ))
             })
@@ -641,7 +641,7 @@ impl Running {
         self.report_outages();
         let tables = || self.tables.iter().map(|(name, lane)| (name, &lane.table));
         let failed = self.maintainer.failures().into_iter().map(|error| {
-            Problem::note(format!(
+            Diagnostic::note(format!(
                 "compaction or snapshot expiry failed, and is tried again after the next commit: {error}"
             ))
         });

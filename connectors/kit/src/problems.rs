@@ -1,7 +1,7 @@
 //! Collects the problems that block a task although none of its calls fails. Several parts of a task report them, and
 //! the runtime takes one list.
 
-use levada_connector_api::Problem;
+use levada_connector_api::Diagnostic;
 use std::{
     collections::BTreeMap,
     fmt,
@@ -9,13 +9,13 @@ use std::{
 };
 
 /// Receives the whole list whenever it changes.
-type Report = Box<dyn Fn(Vec<Problem>) + Send + Sync>;
+type Report = Box<dyn Fn(Vec<Diagnostic>) + Send + Sync>;
 
 /// The problems of a task.
 pub struct Problems {
     report: Report,
     /// The problems, by the part that reported them.
-    found: Mutex<BTreeMap<&'static str, Vec<Problem>>>,
+    found: Mutex<BTreeMap<&'static str, Vec<Diagnostic>>>,
 }
 
 impl fmt::Debug for Problems {
@@ -26,7 +26,7 @@ impl fmt::Debug for Problems {
 
 impl Problems {
     /// Creates an empty set. `report` passes the list to the runtime.
-    pub fn new(report: impl Fn(Vec<Problem>) + Send + Sync + 'static) -> Self {
+    pub fn new(report: impl Fn(Vec<Diagnostic>) + Send + Sync + 'static) -> Self {
         Self { report: Box::new(report), found: Mutex::default() }
     }
 
@@ -37,7 +37,7 @@ impl Problems {
     }
 
     /// Replaces the problems of `part`. An empty list clears them.
-    pub fn set(&self, part: &'static str, problems: Vec<Problem>) {
+    pub fn set(&self, part: &'static str, problems: Vec<Diagnostic>) {
         let mut found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
         let before = found.get(part).map_or(&[][..], Vec::as_slice);
         if before == problems {
@@ -59,7 +59,7 @@ mod tests {
         let reported = Arc::new(Mutex::new(Vec::new()));
         let list = Arc::clone(&reported);
         let problems = Problems::new(move |all| list.lock().unwrap().push(all));
-        let (one, two) = (Problem::degraded("one"), Problem::stalled("two"));
+        let (one, two) = (Diagnostic::degraded("one"), Diagnostic::stalled("two"));
         problems.set("a", Vec::new());
         problems.set("a", vec![one.clone()]);
         problems.set("b", vec![two.clone()]);

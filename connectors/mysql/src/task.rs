@@ -81,7 +81,7 @@ impl SourceTask for MySqlSourceTask {
         let settings = Settings {
             origin: Origin { class: self.class, task: context.task(), run_id: uuid::Uuid::new_v4().to_string() },
             progress: ProgressTracker::new("mysql"),
-            problems: Problems::new(move |all| of_task.set_problems(all)),
+            problems: Problems::new(move |all| of_task.set_diagnostics(all)),
             inbox: Mutex::default(),
             config,
             raw,

@@ -5,7 +5,7 @@ use crate::{
     net::{Credentials, Dialer, LEVADA, Sql},
     problems::Problems,
 };
-use levada_connector_api::Problem;
+use levada_connector_api::Diagnostic;
 use std::{
     convert::Infallible,
     sync::{
@@ -68,7 +68,7 @@ async fn watch(target: &ProbeTarget, problems: &Problems) -> Infallible {
     loop {
         sleep(AFTER).await;
         let found = probe(target).await;
-        problems.set(PART, found.into_iter().map(Problem::stalled).collect());
+        problems.set(PART, found.into_iter().map(Diagnostic::stalled).collect());
     }
 }
 

@@ -48,7 +48,7 @@ impl SourceTask for PostgresSourceTask {
         accept_signals(&*context, &typed.snapshot, &typed.capture.topic_prefix, signals)?;
         let run_id = uuid::Uuid::new_v4().to_string();
         let of_task = Arc::clone(&context);
-        let problems = Arc::new(Problems::new(move |all| of_task.set_problems(all)));
+        let problems = Arc::new(Problems::new(move |all| of_task.set_diagnostics(all)));
         let mut handover = Handover::new(&typed, position);
         let (table_changes, inbox) = (Arc::new(TableChanges::load(&typed, &*context)?), Arc::default());
         if typed.preset.is_mirror() {

@@ -1,7 +1,7 @@
 //! Bounds each wait for the database, and reports a long one in the task's health (invariant 11).
 
 use crate::error::{Error, Result};
-use levada_connector_api::Problem;
+use levada_connector_api::Diagnostic;
 use levada_connector_kit::{
     jdbc::{CHECK_TIMEOUT, run_check},
     problems::Problems,
@@ -33,7 +33,7 @@ impl Watch {
             self.address,
             SLOW.as_secs()
         );
-        self.problems.set(PART, vec![Problem::stalled(text)]);
+        self.problems.set(PART, vec![Diagnostic::stalled(text)]);
         let done = timeout(self.limit.saturating_sub(SLOW), work).await;
         self.problems.set(PART, Vec::new());
         done.map_err(|_| Error::Timeout { address: self.address.to_string(), seconds: self.limit.as_secs() })

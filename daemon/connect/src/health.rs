@@ -7,7 +7,7 @@ use super::{
     task::{FailedRecords, FailingCall, Stage, TaskHealth},
 };
 use levada_bus::LostRecords;
-use levada_connector_api::{Severity, TopicPartition};
+use levada_connector_api::{Diagnostic, Severity, TopicPartition};
 use levada_env::time::Duration;
 use levada_telemetry::plural::counted;
 use serde::{Deserialize, Serialize};
@@ -82,13 +82,24 @@ pub enum CauseKind {
 pub struct Cause {
     /// The kind of problem.
     pub kind: CauseKind,
+    /// The subject, the message and the remedies.
+    pub diagnostic: Diagnostic,
+}
+
+impl Cause {
     /// One line for users.
-    pub message: String,
+    pub fn message(&self) -> String {
+        self.diagnostic.to_string()
+    }
 }
 
 impl CauseKind {
     pub(crate) fn with(self, message: String) -> Cause {
-        Cause { kind: self, message }
+        self.of(Diagnostic::degraded(message))
+    }
+
+    pub(crate) fn of(self, diagnostic: Diagnostic) -> Cause {
+        Cause { kind: self, diagnostic }
     }
 }
 
@@ -99,8 +110,8 @@ pub struct Health {
     pub state: HealthState,
     /// Why the connector is not healthy.
     pub causes: Vec<Cause>,
-    /// Warnings that do not affect the health, one line each.
-    pub findings: Vec<String>,
+    /// Warnings that do not affect the health.
+    pub findings: Vec<Diagnostic>,
 }
 
 impl Health {
@@ -130,7 +141,17 @@ impl Health {
 
     /// The message of each cause.
     pub fn cause_messages(&self) -> Vec<String> {
-        self.causes.iter().map(|cause| cause.message.clone()).collect()
+        self.causes.iter().map(Cause::message).collect()
+    }
+
+    /// The message of each finding.
+    pub fn finding_messages(&self) -> Vec<String> {
+        self.findings.iter().map(ToString::to_string).collect()
+    }
+
+    /// The causes, and then the findings.
+    pub fn diagnostics(&self) -> impl Iterator<Item = &Diagnostic> {
+        self.causes.iter().map(|cause| &cause.diagnostic).chain(&self.findings)
     }
 
     /// The kind of each cause, in the same order.
@@ -211,12 +232,12 @@ pub fn derive(
     } else {
         HealthState::Healthy
     };
-    let mut findings: Vec<String> = reported(tasks, Severity::Note).map(|note| note.message).collect();
+    let mut findings: Vec<_> = reported(tasks, Severity::Note).map(|note| note.diagnostic).collect();
     findings.extend(tasks.iter().filter_map(|(number, health)| {
         let FailedRecords { total, stage, error, .. } =
             health.failed_records.as_ref().filter(|failed| !failed.is_majority)?;
         let failed = counted(total, "record failed and was", "records failed and were");
-        Some(format!("task {number}: {failed} skipped, the last one in {stage}: {error}"))
+        Some(Diagnostic::note(format!("{failed} skipped, the last one in {stage}: {error}")).with_task(*number))
     }));
     Health { state, causes, findings }
 }
@@ -226,7 +247,7 @@ fn reported(tasks: &[(usize, TaskHealth)], severity: Severity) -> impl Iterator<
     // The last report of an ended task is obsolete.
     tasks.iter().filter(|(_, health)| !health.ended).flat_map(move |(number, health)| {
         let of_that = health.problems.iter().filter(move |problem| problem.severity == severity);
-        of_that.map(move |problem| CauseKind::Reported.with(format!("task {number}: {}", problem.text)))
+        of_that.map(move |problem| CauseKind::Reported.of(problem.clone().with_task(*number)))
     })
 }
 
@@ -383,7 +404,7 @@ mod tests {
         };
         let health = derived(failed(true));
         assert_eq!(health.state, HealthState::Degraded);
-        assert!(health.causes[0].message.contains("no JSON; set value.converter"), "{:?}", health.causes);
+        assert!(health.causes[0].message().contains("no JSON; set value.converter"), "{:?}", health.causes);
         let health = derived(failed(false));
         assert_eq!((health.state, health.findings.len()), (HealthState::Healthy, 1));
         let partition = TopicPartition { topic: "t".into(), partition: 3 };
@@ -391,21 +412,21 @@ mod tests {
         let health = derived(TaskHealth { lost, ..TaskHealth::default() });
         assert_eq!(health.state, HealthState::Degraded);
         assert!(
-            health.causes[0].message.contains("topic t, partition 3") && health.causes[0].message.contains("5 and 8")
+            health.causes[0].message().contains("topic t, partition 3")
+                && health.causes[0].message().contains("5 and 8")
         );
     }
 
     #[test]
     fn reported_problems_affect_health() {
-        use levada_connector_api::Problem;
-        let derived = |problems: &[Problem]| {
+        let derived = |problems: &[Diagnostic]| {
             let expected = TaskHealth { problems: problems.to_vec(), ..TaskHealth::default() };
             derive(Some(&status(State::Running, &[State::Running])), &[(0, expected)], None)
         };
-        let (note, part, all) = (Problem::note("n"), Problem::degraded("d"), Problem::stalled("s"));
+        let (note, part, all) = (Diagnostic::note("n"), Diagnostic::degraded("d"), Diagnostic::stalled("s"));
         let health = derived(std::slice::from_ref(&note));
         assert_eq!(
-            (health.state, health.causes.len(), health.findings),
+            (health.state, health.causes.len(), health.finding_messages()),
             (HealthState::Healthy, 0, vec!["task 0: n".into()])
         );
         let health = derived(&[note.clone(), part.clone()]);
@@ -478,7 +499,7 @@ mod tests {
         let retried = TaskHealth { failing: vec![failing(6)], ..TaskHealth::default() };
         let derived = derive(Some(&status(State::Running, &[State::Running])), &[(0, retried)], None);
         assert_eq!(derived.state, HealthState::Stalled);
-        assert!(derived.causes[0].message.contains("disk full"), "{:?}", derived.causes);
+        assert!(derived.causes[0].message().contains("disk full"), "{:?}", derived.causes);
         let slow = TaskHealth { call: Some(("put", Duration::from_secs(11))), ..TaskHealth::default() };
         assert_eq!(derive(Some(&status(Running, &[Running])), &[(0, slow)], None).state, HealthState::Stalled);
         assert_eq!(derive(Some(&status(Running, &[Failed])), &[], None).cause_messages(), ["task 0: boom"]);

@@ -1,6 +1,6 @@
 //! The descriptions that a plugin process returns for its classes and for a configuration.
 
-use levada_connector_api::{Config, ConfigDef, ConnectorInfo, ConnectorKind, Result, abi::json, config::KeyError};
+use levada_connector_api::{Config, ConfigDef, ConnectorInfo, ConnectorKind, Diagnostic, Result, abi::json};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -111,9 +111,9 @@ pub struct StageSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Validation {
     /// Every error, including those of single keys.
-    pub errors: Vec<KeyError>,
+    pub errors: Vec<Diagnostic>,
     /// Warnings about settings that work but may be unintended.
-    pub advice: Vec<KeyError>,
+    pub advice: Vec<Diagnostic>,
     /// What Java's recommenders return.
     pub values: Vec<KeyValues>,
 }

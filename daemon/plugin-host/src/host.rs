@@ -7,7 +7,7 @@ use crate::{
     spec::{Deadline, HostSpec},
     supervisor::{self, Process, Watched},
 };
-use levada_connector_api::{Config, ConnectorError, NodeSettings, Result, abi::json};
+use levada_connector_api::{Config, ConnectorError, Diagnostic, NodeSettings, Result};
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use std::{
@@ -110,8 +110,9 @@ impl Host {
     pub fn validate(&self, class: &str, config: &Config) -> Result<Validation> {
         let result =
             self.call_host("validate", self.process.limits.call, json!({ "class": class, "config": config }))?;
-        let findings =
-            |name: &str| if result[name].is_null() { Ok(Vec::new()) } else { json::to_key_errors(&result[name]) };
+        let findings = |name: &str| {
+            if result[name].is_null() { Ok(Vec::new()) } else { Diagnostic::from_key_errors_json(&result[name]) }
+        };
         let values = decode::<Option<_>>(result["values"].clone(), "validate")?.unwrap_or_default();
         Ok(Validation { errors: findings("errors")?, advice: findings("advice")?, values })
     }

@@ -3,7 +3,7 @@
 mod v7;
 
 use crate::{
-    ConnectorContext, ConnectorError, Problem, Progress, Result, SinkTaskContext, SourceOffset, SourcePartition,
+    ConnectorContext, ConnectorError, Diagnostic, Progress, Result, SinkTaskContext, SourceOffset, SourcePartition,
     SourceTaskContext, TopicPartition,
     abi::{
         batch,
@@ -358,15 +358,15 @@ unsafe extern "C" fn sink_progress(handle: *mut c_void, progress: Slice) {
 
 /// # Safety
 /// `problems` lives as long as the call.
-unsafe fn read_problems(problems: Slice) -> Result<Vec<Problem>> {
+unsafe fn read_problems(problems: Slice) -> Result<Vec<Diagnostic>> {
     // SAFETY: by contract.
-    Ok(Problem::from_json(&json::parse(unsafe { problems.bytes() }, "problems")?))
+    Ok(Diagnostic::from_problems_json(&json::parse(unsafe { problems.bytes() }, "problems")?))
 }
 
 unsafe extern "C" fn source_problems(handle: *mut c_void, problems: Slice) {
     // SAFETY: this side created the handle, the text lives as long as this call. The call can't return an error.
     let _ = caught(|| unsafe {
-        source_context(handle)?.set_problems(read_problems(problems)?);
+        source_context(handle)?.set_diagnostics(read_problems(problems)?);
         Ok(())
     });
 }
@@ -374,7 +374,7 @@ unsafe extern "C" fn source_problems(handle: *mut c_void, problems: Slice) {
 unsafe extern "C" fn sink_problems(handle: *mut c_void, problems: Slice) {
     // SAFETY: this side created the handle, the text lives as long as this call. The call can't return an error.
     let _ = caught(|| unsafe {
-        sink_context(handle)?.set_problems(read_problems(problems)?);
+        sink_context(handle)?.set_diagnostics(read_problems(problems)?);
         Ok(())
     });
 }

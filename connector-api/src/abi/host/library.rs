@@ -5,7 +5,7 @@ use super::{
     connector::{HostConnector, attach},
 };
 use crate::{
-    ConnectorError, ConnectorInfo, ConnectorKind, Result, SinkConnector, SourceConnector,
+    ConnectorError, ConnectorInfo, ConnectorKind, Diagnostic, Result, SinkConnector, SourceConnector,
     abi::{
         json,
         layout::{
@@ -14,7 +14,7 @@ use crate::{
         },
         sized::{copied, first_bytes},
     },
-    config::{KeyError, Rule},
+    config::Rule,
 };
 use std::mem::offset_of;
 
@@ -243,18 +243,24 @@ fn query_info(table: &'static ConnectorV7) -> Result<ConnectorInfo> {
     let mut info = json::to_info(&json::parse(response.as_ref(), "its description")?, kind)?;
     if table.validate.is_some() {
         let first = info.config_def.keys.first().map(|key| key.name.clone());
-        info.config_def.rules.push(Rule::always(move |config| {
-            let config = json::bytes(&json::of_config(config));
-            findings(table.validate, &config).unwrap_or_else(|error| {
-                let message = format!("The connector could not check the configuration: {error}");
-                first.iter().map(|key| KeyError { key: key.clone(), message: message.clone() }).collect()
+        info.config_def.rules.push(
+            Rule::diagnosing(move |config| {
+                let config = json::bytes(&json::of_config(config));
+                findings(table.validate, &config).unwrap_or_else(|error| {
+                    let message = format!("The connector could not check the configuration: {error}");
+                    first.iter().map(|key| Diagnostic::note(&message).with_key(key)).collect()
+                })
             })
-        }));
+            .unconditional(),
+        );
     }
     if table.advice.is_some() {
-        info.config_def.advice.push(Rule::always(move |config| {
-            findings(table.advice, &json::bytes(&json::of_config(config))).unwrap_or_default()
-        }));
+        info.config_def.advice.push(
+            Rule::diagnosing(move |config| {
+                findings(table.advice, &json::bytes(&json::of_config(config))).unwrap_or_default()
+            })
+            .unconditional(),
+        );
     }
     Ok(info)
 }
@@ -263,12 +269,12 @@ fn query_info(table: &'static ConnectorV7) -> Result<ConnectorInfo> {
 fn findings(
     validate: Option<unsafe extern "C" fn(Slice, *mut Buffer) -> Status>,
     config: &[u8],
-) -> Result<Vec<KeyError>> {
+) -> Result<Vec<Diagnostic>> {
     let Some(validate) = validate else { return Ok(Vec::new()) };
     // SAFETY: the output pointer is passed only to the table's function, and the configuration outlives the call.
     let response = unsafe { call(|out| validate(Slice::of(config), out)) }?;
     if response.as_ref().is_empty() {
         return Ok(Vec::new());
     }
-    json::to_key_errors(&json::parse(response.as_ref(), "the errors of a configuration")?)
+    Diagnostic::from_key_errors_json(&json::parse(response.as_ref(), "the errors of a configuration")?)
 }

@@ -2,8 +2,8 @@
 
 use super::{Export, sink_task, source_task, task};
 use crate::{
-    ConnectorContext, ConnectorError, ConnectorInfo, ExactlyOnceSupport, NodeSettings, Result, SinkConnector,
-    SourceConnector,
+    ConnectorContext, ConnectorError, ConnectorInfo, Diagnostic, ExactlyOnceSupport, NodeSettings, Result,
+    SinkConnector, SourceConnector,
     abi::{
         batch,
         guard::guard,
@@ -47,7 +47,7 @@ fn info_bytes(info: &ConnectorInfo) -> Vec<u8> {
 
 fn validated(info: &ConnectorInfo, config: &[u8]) -> Result<Vec<u8>> {
     let config = json::to_config(json::parse(config, "a configuration")?)?;
-    Ok(json::bytes(&json::of_key_errors(&info.config_def.validate(&config).errors())))
+    Ok(json::bytes(&Diagnostic::to_key_errors_json(&info.config_def.diagnose(&config).1)))
 }
 
 /// The calls that sources and sinks implement alike, for a connector type `$c` of trait `$trait`.
@@ -156,7 +156,7 @@ macro_rules! common_calls {
                 let body = || {
                     // SAFETY: the slice lives as long as this call.
                     let config = json::to_config(json::parse(unsafe { config.bytes() }, "a configuration")?)?;
-                    Ok(json::bytes(&json::of_key_errors(&C::default().info().config_def.advice(&config))))
+                    Ok(json::bytes(&Diagnostic::to_key_errors_json(&C::default().info().config_def.warnings(&config))))
                 };
                 // SAFETY: `out` is the caller's output buffer.
                 unsafe { guard(out, body) }

@@ -1,8 +1,8 @@
 //! Implements the context traits over the daemon's callbacks, for a task in a library.
 
 use crate::{
-    ConnectorError, OutputRecord, OutputTopic, Problem, Progress, Result, SignalCheck, SignalTopic, SinkRecord,
-    SinkTaskContext, SourceOffset, SourcePartition, SourceTaskContext, TaskSignal, TopicPartition,
+    ConnectorError, Diagnostic, OutputRecord, OutputTopic, Problem, Progress, Result, SignalCheck, SignalTopic,
+    SinkRecord, SinkTaskContext, SourceOffset, SourcePartition, SourceTaskContext, TaskSignal, TopicPartition,
     abi::{
         OwnedBuffer, batch,
         guard::{caught, guard},
@@ -341,8 +341,12 @@ impl SourceTaskContext for SourceContext {
     }
 
     fn set_problems(&self, problems: Vec<Problem>) {
+        self.set_diagnostics(problems.into_iter().map(Diagnostic::from).collect());
+    }
+
+    fn set_diagnostics(&self, problems: Vec<Diagnostic>) {
         if let Some(call) = self.raw().problems {
-            let json = Problem::to_json(&problems).to_string();
+            let json = Diagnostic::to_problems_json(&Diagnostic::bounded(problems)).to_string();
             // SAFETY: the context is valid and the text lives as long as the call.
             unsafe { call(self.raw().handle, Slice::of(json.as_bytes())) }
         }
@@ -483,8 +487,12 @@ impl SinkTaskContext for SinkContext {
     }
 
     fn set_problems(&self, problems: Vec<Problem>) {
+        self.set_diagnostics(problems.into_iter().map(Diagnostic::from).collect());
+    }
+
+    fn set_diagnostics(&self, problems: Vec<Diagnostic>) {
         if let Some(call) = self.raw().problems {
-            let json = Problem::to_json(&problems).to_string();
+            let json = Diagnostic::to_problems_json(&Diagnostic::bounded(problems)).to_string();
             // SAFETY: the context is valid and the text lives as long as the call.
             unsafe { call(self.raw().handle, Slice::of(json.as_bytes())) }
         }

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::tail::{find, id_of};
 use levada_connector_api::{
-    Committed, Config, ConnectorError, ErrorKind, Problem, Result, SinkRecord, SinkTask, SinkTaskContext,
+    Committed, Config, ConnectorError, Diagnostic, ErrorKind, Result, SinkRecord, SinkTask, SinkTaskContext,
     TopicPartition,
 };
 use std::{
@@ -292,11 +292,11 @@ impl Running {
     fn report<T>(&mut self, outcome: Result<T>) -> Result<T> {
         match &outcome {
             Err(error) if error.kind == ErrorKind::Retriable => {
-                self.context.set_problems(vec![Problem::stalled(error.message.clone())]);
+                self.context.set_diagnostics(vec![Diagnostic::stalled(error.message.clone())]);
                 self.problem_reported = true;
             }
             Ok(_) if self.problem_reported => {
-                self.context.set_problems(Vec::new());
+                self.context.set_diagnostics(Vec::new());
                 self.problem_reported = false;
             }
             _ => {}

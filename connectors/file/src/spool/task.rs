@@ -11,7 +11,7 @@ use super::{
     item::{FileReader, Item},
 };
 use levada_connector_api::{
-    Checkpoint, Config, ConnectorError, Headers, Problem, Result, SourceBatch, SourceOffset, SourcePartition,
+    Checkpoint, Config, ConnectorError, Diagnostic, Headers, Result, SourceBatch, SourceOffset, SourcePartition,
     SourceRecord, SourceTask, SourceTaskContext, Value,
 };
 use levada_formats::{FormatError, ValueSize};
@@ -55,7 +55,7 @@ struct Running {
     /// Files that were read and are waiting for their records to be acknowledged, and files that stay in place.
     read: BTreeMap<PathBuf, InputFile>,
     checkpoints: Vec<Checkpoint>,
-    problems: BTreeMap<PathBuf, Problem>,
+    problems: BTreeMap<PathBuf, Diagnostic>,
     failure: Option<ConnectorError>,
 }
 
@@ -343,10 +343,10 @@ impl Running {
                     file.path.display()
                 );
                 self.context.warn(&text);
-                self.problems.insert(file.path.clone(), Problem::degraded(text));
+                self.problems.insert(file.path.clone(), Diagnostic::degraded(text));
             }
         }
-        self.context.set_problems(self.problems.values().cloned().collect());
+        self.context.set_diagnostics(self.problems.values().cloned().collect());
     }
 
     /// Moves an unreadable file to the error directory, and reports the reason.
@@ -370,8 +370,8 @@ impl Running {
         while self.problems.len() >= 20 {
             self.problems.pop_first();
         }
-        self.problems.insert(file.path.clone(), Problem::note(text));
-        self.context.set_problems(self.problems.values().cloned().collect());
+        self.problems.insert(file.path.clone(), Diagnostic::note(text));
+        self.context.set_diagnostics(self.problems.values().cloned().collect());
     }
 }
 

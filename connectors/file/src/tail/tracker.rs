@@ -19,7 +19,7 @@ use super::{
 };
 use crate::text::{Buffers, Line, LineRules};
 use levada_connector_api::{
-    Checkpoint, ConnectorError, Problem, Result, SourceBatch, SourceRecord, SourceTaskContext, Str,
+    Checkpoint, ConnectorError, Diagnostic, Result, SourceBatch, SourceRecord, SourceTaskContext, Str,
 };
 use report::text;
 use std::{
@@ -107,7 +107,7 @@ pub(crate) struct Tracker {
     scan_soon: bool,
     /// Since when the single path has had no file.
     missing_since: Option<Duration>,
-    problems: Vec<Problem>,
+    problems: Vec<Diagnostic>,
     /// The number of records in the last batch, as a capacity hint for the next.
     last_count: usize,
     /// The result of the last complete scan.

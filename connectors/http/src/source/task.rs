@@ -15,7 +15,7 @@ use super::{
 };
 use levada_backoff::Backoff;
 use levada_connector_api::{
-    Checkpoint, Config, ConnectorError, Problem, Result, Severity, SourceBatch, SourceTask, SourceTaskContext,
+    Checkpoint, Config, ConnectorError, Diagnostic, Result, Severity, SourceBatch, SourceTask, SourceTaskContext,
 };
 use levada_formats::ValueSize;
 use levada_http::{Auth, Call, CallError, HttpClient, HttpResponse, shown};
@@ -69,7 +69,7 @@ struct Reader {
     walk: HashSet<String>,
     short_pages: ShortPages,
     /// Why the endpoint yields no records.
-    problem: Option<Problem>,
+    problem: Option<Diagnostic>,
 }
 
 /// A request that awaits its response.
@@ -265,7 +265,7 @@ impl Running {
                 problem.severity = problem.severity.min(Severity::Degraded);
             }
         }
-        self.context.set_problems(problems);
+        self.context.set_diagnostics(problems);
         taken
     }
 }
@@ -312,7 +312,7 @@ impl Reader {
                 return Err(ConnectorError::config(text + fix));
             }
             context.warn(&text);
-            self.problem = Some(Problem::stalled(text));
+            self.problem = Some(Diagnostic::stalled(text));
             self.due = now + retry_after.unwrap_or_default().max(settings.interval);
             return Ok(None);
         }
@@ -358,7 +358,7 @@ impl Reader {
         if found.missing {
             let text =
                 format!("the response of {} has no records at the expected location", shown(&in_flight.call.url));
-            self.problem = Some(Problem::note(format!("{text}; check the JSON pointer")));
+            self.problem = Some(Diagnostic::note(format!("{text}; check the JSON pointer")));
         }
         let count = if unchanged { self.position.taken } else { found.rows.len() as u64 };
         // With `restart`, the next round reads every page again anyway.
@@ -456,7 +456,7 @@ impl Reader {
         let grown = Backoff::new(backoff, MAX_BACKOFF.max(backoff)).delay(self.failures - 1);
         let wait = retry_after.unwrap_or(grown);
         tracing::warn!(error = %text, wait_ms = wait.as_millis() as u64, "a request failed; retrying");
-        self.problem = Some(Problem::stalled(format!("{text}; tried again after {} s", wait.as_secs())));
+        self.problem = Some(Diagnostic::stalled(format!("{text}; tried again after {} s", wait.as_secs())));
         self.due = Instant::now() + wait;
         Ok(None)
     }

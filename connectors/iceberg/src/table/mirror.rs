@@ -14,7 +14,7 @@ use crate::{
     row::schema,
     survey::has_rows,
 };
-use levada_connector_api::{ConnectorError, Problem};
+use levada_connector_api::{ConnectorError, Diagnostic};
 use levada_connector_kit::debezium::mirror::Reload;
 use levada_iceberg::{
     Schema,
@@ -230,7 +230,7 @@ impl Mirror {
         let warning = warning.map(|text| format!("table {}: {text}. Run `levada resync SOURCE {name}`", table.ident));
         for (subject, text) in [("name", obstacle), ("warning", warning)] {
             table.findings.remove(subject);
-            table.findings.extend(text.map(|text| (subject, Problem::degraded(text))));
+            table.findings.extend(text.map(|text| (subject, Diagnostic::degraded(text))));
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use crate::{
     mirror::Tracked,
     row::{Effect, Key, Mapper, hazards, schema},
 };
-use levada_connector_api::{self as connect, ConnectorError, Problem, SinkRecord};
+use levada_connector_api::{self as connect, ConnectorError, Diagnostic, SinkRecord};
 use levada_iceberg::{
     Commit, Schema,
     catalog::{CatalogError, LoadedTable, NewTable, TableIdent},
@@ -67,7 +67,7 @@ pub(crate) struct TableSink {
     /// The schemas of the last record and of the table when they were examined for hazards.
     examined: Option<(Option<Arc<connect::Schema>>, Arc<Schema>)>,
     /// The problems to report for this table, by subject.
-    pub(super) findings: BTreeMap<&'static str, Problem>,
+    pub(super) findings: BTreeMap<&'static str, Diagnostic>,
     /// Records that this task has committed, or found committed by another.
     pub committed_records: u64,
 }
@@ -113,7 +113,7 @@ impl TableSink {
             .map(|operation| (operation.slot, operation.offset))
     }
 
-    pub(crate) fn findings(&self) -> impl Iterator<Item = &Problem> {
+    pub(crate) fn findings(&self) -> impl Iterator<Item = &Diagnostic> {
         self.findings.values()
     }
 
@@ -352,7 +352,7 @@ impl TableSink {
                  them, stop the connector and run `levada offsets reset`",
                 self.ident
             );
-            self.findings.insert("created", Problem::note(text));
+            self.findings.insert("created", Diagnostic::note(text));
         }
     }
 
@@ -392,7 +392,7 @@ impl TableSink {
         let effect = effect?;
         if let Some(field) = target.mapper.unknown_fields().map(|unknown| &unknown.first) {
             self.findings.entry("unknown field").or_insert_with(|| {
-                Problem::note(format!(
+                Diagnostic::note(format!(
                     "table {} has no column for field `{field}`, whose values are not written; add the column, or set \
                      iceberg.tables.evolve-schema-enabled=true",
                     self.ident
@@ -462,7 +462,7 @@ impl TableSink {
     /// Notes what will go wrong later with this table and records like this one.
     fn examine(&mut self, target: &Target, event: &Event<'_>, keys: &Keys) {
         let (ident, schema, declared) = (&self.ident, target.mapper.schema(), &event.record.value_schema);
-        let note = |text: String| Problem::note(format!("table {ident}: {text}"));
+        let note = |text: String| Diagnostic::note(format!("table {ident}: {text}"));
         if let Some(name) = target.mapper.untracked_id(event, keys) {
             self.findings.entry("untracked id").or_insert_with(|| {
                 note(format!(
@@ -533,7 +533,7 @@ impl TableSink {
                  the other tasks, or set the source table's REPLICA IDENTITY to FULL",
                 self.ident
             );
-            self.findings.insert("waiting", Problem::degraded(text));
+            self.findings.insert("waiting", Diagnostic::degraded(text));
         }
         let incomplete = target.incomplete_column.take();
         if let Some(column) = incomplete.as_ref().filter(|_| target.mirror.is_some()) {
@@ -542,7 +542,7 @@ impl TableSink {
                  resynchronization brings them; check the result with `levada verify`",
                 self.ident
             );
-            self.findings.insert("incomplete", Problem::note(text));
+            self.findings.insert("incomplete", Diagnostic::note(text));
         } else if let Some(column) = incomplete {
             let text = format!(
                 "table {} has null instead of unchanged large values of `{column}`, which the previous versions of the \
@@ -550,7 +550,7 @@ impl TableSink {
                  connector to clear this message",
                 self.ident
             );
-            self.findings.insert("incomplete", Problem::degraded(text));
+            self.findings.insert("incomplete", Diagnostic::degraded(text));
         }
         if std::mem::take(&mut target.was_replaced) {
             let text = format!(
@@ -558,7 +558,7 @@ impl TableSink {
                  again, stop the connector and run `levada offsets reset`",
                 self.ident
             );
-            self.findings.insert("replaced", Problem::note(text));
+            self.findings.insert("replaced", Diagnostic::note(text));
         }
         self.committed_records += (before - self.buffered_records()) as u64;
         result

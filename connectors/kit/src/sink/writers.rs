@@ -12,7 +12,7 @@ use super::{
     record_keys::KeyWriter,
 };
 use crate::native::Rewriter;
-use levada_connector_api::{ConnectorError, Problem, Result, SinkRecord, SinkTaskContext};
+use levada_connector_api::{ConnectorError, Diagnostic, Result, SinkRecord, SinkTaskContext};
 use levada_formats::{Datum, FileEncoder, Format, FormatError};
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -119,7 +119,7 @@ impl WriterContext {
         if changed {
             let mut texts: Vec<_> = transient_errors.values().cloned().collect();
             texts.dedup();
-            self.context.set_problems(texts.into_iter().map(Problem::stalled).collect());
+            self.context.set_diagnostics(texts.into_iter().map(Diagnostic::stalled).collect());
         }
     }
 

@@ -12,7 +12,7 @@ use crate::{
     offset::Offset,
     table::{Definition, Planner, Table},
 };
-use levada_connector_api::{Bytes, Config, Problem, SourceOffset, SourcePartition, Str, packed::PolledRecord};
+use levada_connector_api::{Bytes, Config, Diagnostic, SourceOffset, SourcePartition, Str, packed::PolledRecord};
 use levada_connector_capture::{
     config::{FailureMode, GuardrailAction},
     incremental::IncrementalProgress,
@@ -45,7 +45,7 @@ pub(crate) enum Notice {
     /// Sets or clears the reason why a table is not read.
     Delay(Option<String>),
     /// Replaces the problems of one part of the task.
-    Problems(&'static str, Vec<Problem>),
+    Problems(&'static str, Vec<Diagnostic>),
     /// A snapshot begins, or resumes after `done` tables. The others have these estimated row counts.
     SnapshotBegun {
         done: usize,

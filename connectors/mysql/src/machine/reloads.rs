@@ -21,7 +21,7 @@ use crate::{
     position::LogPosition,
     table::{Definition, Selection, Table},
 };
-use levada_connector_api::{ErrorKind, Problem, packed::RecordTemplate};
+use levada_connector_api::{Diagnostic, ErrorKind, packed::RecordTemplate};
 use levada_connector_capture::envelope::SnapshotMark;
 use levada_connector_cdc::mirror::{Phase, ReadPoint, Reload, TableCopy};
 use std::{
@@ -219,7 +219,7 @@ impl Reloads {
 
     fn report(&self, capture: &mut Capture) {
         let problems = self.deferred.values().filter_map(|read| read.problem.as_ref()).take(MAX_PROBLEMS);
-        capture.notices.push(Notice::Problems("mirror", problems.map(Problem::degraded).collect()));
+        capture.notices.push(Notice::Problems("mirror", problems.map(Diagnostic::degraded).collect()));
     }
 }
 

@@ -12,7 +12,7 @@ use super::{
     timers::Now,
 };
 use crate::{binlog::TableName, error::Result, history::Observed};
-use levada_connector_api::Problem;
+use levada_connector_api::Diagnostic;
 use levada_connector_cdc::Unlogged;
 use std::{collections::BTreeSet, time::Duration};
 
@@ -72,7 +72,7 @@ fn report_statements(capture: &mut Capture, now: Now) {
         let text = "a change of a table that is not captured was logged as a statement. If it has reached captured tables through a \
                     trigger, a function, a view or a foreign key, those changes are missing; use binlog_format=ROW in all sessions";
         capture.warn(text.to_owned());
-        capture.notices.push(Notice::Problems("statements", vec![Problem::note(text)]));
+        capture.notices.push(Notice::Problems("statements", vec![Diagnostic::note(text)]));
         capture.commands.push_back(Command::Deliver);
     }
 }
@@ -83,7 +83,8 @@ pub(super) fn scanned(scan: Result<CatalogScan>, capture: &mut Capture, now: Now
         Ok(scan) => capture.history.held = Some(Box::new(scan)),
         Err(error) if error.code().is_some() => {
             let text = format!("changes of tables are not being detected: {error}");
-            let problem = if capture.config.preset.is_mirror() { Problem::degraded(text) } else { Problem::note(text) };
+            let problem =
+                if capture.config.preset.is_mirror() { Diagnostic::degraded(text) } else { Diagnostic::note(text) };
             capture.notices.push(Notice::Problems("tables", vec![problem]));
             capture.history.needed = Some((now.elapsed + RETRY, now.elapsed + RETRY));
         }
@@ -138,7 +139,7 @@ fn take_scan(scan: CatalogScan, is_baseline: bool, capture: &mut Capture, now: N
         history.cascades.watch(&history.tracker, &scan.listed, &mut planner.scope);
         // Without the preset, the task fails at the first row of such a table.
         let unusable = history.unusable.values().filter(|_| history.tracker.copies.is_some()).take(MAX_PROBLEMS);
-        notices.push(Notice::Problems("tables", unusable.map(Problem::degraded).collect()));
+        notices.push(Notice::Problems("tables", unusable.map(Diagnostic::degraded).collect()));
         commands.push_back(Command::Deliver);
     }
     Ok(())

@@ -26,7 +26,7 @@ use crate::{
     position::{LogPosition, Position},
     table::{Definition, Scope},
 };
-use levada_connector_api::{Bytes, Config, Problem, SourceOffset, SourcePartition, Str, TaskSignal};
+use levada_connector_api::{Bytes, Config, Diagnostic, SourceOffset, SourcePartition, Str, TaskSignal};
 use levada_connector_capture::{config::allows_at_least_once, envelope::SnapshotMark};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -167,7 +167,7 @@ impl Machine {
         if is_resent {
             let text = "the first events of one transaction are sent again, because the server is another one";
             self.capture.warn(text.to_owned());
-            self.capture.notices.push(Notice::Problems("failover", vec![Problem::note(text)]));
+            self.capture.notices.push(Notice::Problems("failover", vec![Diagnostic::note(text)]));
         }
         let is_located = !is_foreign && matches!(start, DumpStart::Position { .. });
         self.first_start = (!is_located).then_some(start);

@@ -12,7 +12,7 @@ use crate::{
     offset,
     problems::Problems,
 };
-use levada_connector_api::{self as api, Checkpoint, ErrorKind, Problem, SourceTaskContext};
+use levada_connector_api::{self as api, Checkpoint, Diagnostic, ErrorKind, SourceTaskContext};
 use levada_connector_cdc::{Column, Continuity, Histories, Scan, StreamEvent, Table};
 use std::{
     collections::HashMap,
@@ -138,7 +138,7 @@ impl TableChanges {
             Ok(()) => None,
             Err(error) if sql.is_closed() => return Err(error),
             Err(error) if error.kind() == ErrorKind::Cancelled => return Err(error),
-            Err(error) => Some(Problem::note(format!("changes of tables are not being detected: {error}"))),
+            Err(error) => Some(Diagnostic::note(format!("changes of tables are not being detected: {error}"))),
         };
         problems.set("table changes", Vec::from_iter(problem));
         Ok(())

@@ -19,7 +19,7 @@ use crate::{
     problems::Problems,
     stall_probe::{self, ProbeTarget},
 };
-use levada_connector_api::{Bytes, ErrorKind, Problem, SourceTaskContext};
+use levada_connector_api::{Bytes, Diagnostic, ErrorKind, SourceTaskContext};
 use levada_connector_kit::jdbc::query::{Batch, Delivery, DeliveryError, Job, bounded_problems};
 use std::sync::{Arc, atomic::Ordering, mpsc::SyncSender};
 use tokio::time::Instant;
@@ -103,7 +103,7 @@ impl Reader {
                 job.due = Instant::now() + self.settings.poll_interval;
             }
             let missed = jobs.iter().flat_map(|job| job.job.problems(&self.settings, self.context.connector()));
-            let problems = missed.chain(jobs.iter().flat_map(|job| job.obstacles.texts()).map(Problem::degraded));
+            let problems = missed.chain(jobs.iter().flat_map(|job| job.obstacles.texts()).map(Diagnostic::degraded));
             self.problems.set("tables", bounded_problems(problems));
         }
     }
@@ -112,7 +112,7 @@ impl Reader {
     fn fails(&self, error: &Error) {
         if error.kind() == ErrorKind::Retriable {
             let text = format!("{}. The task retries", messages::text(error, USER_KEY));
-            self.problems.set("connection", vec![Problem::stalled(text)]);
+            self.problems.set("connection", vec![Diagnostic::stalled(text)]);
         }
     }
 

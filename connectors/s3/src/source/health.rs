@@ -1,13 +1,13 @@
 //! What a source task reports in the connector's health.
 
-use levada_connector_api::{Problem, SourceTaskContext};
+use levada_connector_api::{Diagnostic, SourceTaskContext};
 use levada_s3::Observer;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The task's current problems. The context takes them only as a whole.
 pub(super) struct Health {
     context: Arc<dyn SourceTaskContext>,
-    problems: Mutex<[Option<Problem>; 2]>,
+    problems: Mutex<[Option<Diagnostic>; 2]>,
 }
 
 impl Health {
@@ -17,19 +17,19 @@ impl Health {
 
     /// Reports why nothing can be read, or with `None` that reading works again.
     pub(super) fn set_stall(&self, cause: Option<String>) {
-        self.set(0, cause.map(Problem::stalled));
+        self.set(0, cause.map(Diagnostic::stalled));
     }
 
     /// Reports that no listed object is selected, or with `None` that some are.
     pub(super) fn set_mismatch(&self, message: Option<String>) {
-        self.set(1, message.map(Problem::note));
+        self.set(1, message.map(Diagnostic::note));
     }
 
-    fn set(&self, slot: usize, problem: Option<Problem>) {
+    fn set(&self, slot: usize, problem: Option<Diagnostic>) {
         let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
         if problems[slot] != problem {
             problems[slot] = problem;
-            self.context.set_problems(problems.iter().flatten().cloned().collect());
+            self.context.set_diagnostics(problems.iter().flatten().cloned().collect());
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::{
     connection::Connection,
     error::{Class, Error, Result},
 };
-use levada_connector_api::{Bytes, ConnectorError, Problem};
+use levada_connector_api::{Bytes, ConnectorError, Diagnostic};
 use levada_connector_kit::jdbc::query::{
     Delivery, DeliveryError, Instant, Job, Numbering, ReaderInput, Upper, bounded_problems,
 };
@@ -81,7 +81,7 @@ pub(super) async fn run(mut input: ReaderInput) -> Result<()> {
         }
         let connector = input.context.connector();
         let problems = jobs.iter().flat_map(|of| {
-            of.problem.clone().map(Problem::degraded).into_iter().chain(of.job.problems(&input.settings, connector))
+            of.problem.clone().map(Diagnostic::degraded).into_iter().chain(of.job.problems(&input.settings, connector))
         });
         input.problems.set("tables", bounded_problems(problems));
     }
@@ -89,7 +89,7 @@ pub(super) async fn run(mut input: ReaderInput) -> Result<()> {
 
 fn report(input: &ReaderInput, error: &Error) {
     if error.class() == Class::Transient {
-        input.problems.set("connection", vec![Problem::stalled(format!("{error}. The task retries"))]);
+        input.problems.set("connection", vec![Diagnostic::stalled(format!("{error}. The task retries"))]);
     }
 }
 

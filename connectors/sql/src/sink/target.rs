@@ -5,7 +5,7 @@ use crate::{
     endpoint::{Access, Endpoint},
     error::{Class, Error, Result},
 };
-use levada_connector_api::{Config, ConnectorError, Problem, SinkTaskContext};
+use levada_connector_api::{Config, ConnectorError, Diagnostic, SinkTaskContext};
 use levada_connector_kit::{
     Zone,
     jdbc::sink::{
@@ -75,7 +75,7 @@ impl Database for Target {
     }
 
     fn retries_connect(problems: &Arc<Problems>, error: &Error, _context: &dyn SinkTaskContext) -> bool {
-        problems.set("batch", vec![Problem::stalled(format!("{error}. The task retries"))]);
+        problems.set("batch", vec![Diagnostic::stalled(format!("{error}. The task retries"))]);
         true
     }
 

@@ -117,7 +117,7 @@ fn log(view: &View, name: &str, health: &Health, logged: &mut Logged) {
     let (state, is_unhealthy) = (health.state.name(), !health.causes.is_empty());
     let failed = health.state == HealthState::Failed;
     let mut lines = BTreeSet::new();
-    for line in health.causes.iter().map(|cause| &cause.message).chain(&health.findings) {
+    for line in health.diagnostics().map(ToString::to_string) {
         let plain: String = line.chars().filter(|c| !c.is_ascii_digit()).collect();
         if !logged.lines.contains(&plain) && !failed {
             tracing::warn!(connector = name, health = state, "{line}");

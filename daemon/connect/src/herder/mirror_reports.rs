@@ -135,7 +135,7 @@ mod tests {
         let mut health = Health { state: HealthState::Healthy, causes: Vec::new(), findings: Vec::new() };
         report("shop", assessment.report.as_slice(), &mut health);
         assert!(health.cause_messages().iter().all(|cause| cause.contains("`levada resync shop public.a`")));
-        assert!(health.findings.iter().all(|finding| !finding.contains("levada resync")));
+        assert!(health.finding_messages().iter().all(|finding| !finding.contains("levada resync")));
         let shown = match health.state {
             HealthState::Degraded => "D",
             _ if health.findings.is_empty() => "-",

@@ -6,7 +6,7 @@ use crate::{
     task::TaskHealth,
 };
 use levada_bus::GroupPosition;
-use levada_connector_api::TopicPartition;
+use levada_connector_api::{Diagnostic, TopicPartition};
 use levada_env::{Instant, time::Duration};
 use levada_telemetry::plural::counted;
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,7 +65,7 @@ impl SinkPositions {
             position.end
         );
         if age < STUCK_TRANSACTION {
-            health.findings.push(line);
+            health.findings.push(Diagnostic::note(line));
             return;
         }
         health.causes.push(CauseKind::OpenTransaction.with(line));

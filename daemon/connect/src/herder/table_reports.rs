@@ -4,6 +4,7 @@ use crate::{
     health::{CauseKind, Health, shell_word},
     store::{Certainty, Review, TableChange, TableRecord},
 };
+use levada_connector_api::Diagnostic;
 use serde::{Deserialize, Serialize};
 
 /// The tables that the health names.
@@ -149,7 +150,10 @@ pub(super) fn report(source: &str, tables: &[ChangedTable], health: &mut Health)
         let (command, dismissal) =
             (changed.command(source), format!("levada resync {word} {} --dismiss", shell_word(table)));
         if !notices.is_empty() {
-            health.findings.push(format!("table {table}: {}. To dismiss this, run `{dismissal}`", notices.join("; ")));
+            health.findings.push(Diagnostic::note(format!(
+                "table {table}: {}. To dismiss this, run `{dismissal}`",
+                notices.join("; ")
+            )));
         }
         if causes.is_empty() {
             continue;
@@ -174,15 +178,15 @@ pub(super) fn report(source: &str, tables: &[ChangedTable], health: &mut Health)
             )
         };
         if outdated_sinks.is_empty() && !needs_confirmation {
-            health.findings.push(text);
+            health.findings.push(Diagnostic::note(text));
         } else {
             health.degrade(CauseKind::TableChanged.with(text));
         }
     }
     if let Some(more) = tables.len().checked_sub(NAMED_TABLES).filter(|more| *more > 0) {
-        health
-            .findings
-            .push(format!("{more} more tables have changed; `levada resync {word}` takes all reported tables"));
+        health.findings.push(Diagnostic::note(format!(
+            "{more} more tables have changed; `levada resync {word}` takes all reported tables"
+        )));
     }
 }
 

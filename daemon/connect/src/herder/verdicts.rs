@@ -4,6 +4,7 @@ use crate::{
     health::{CauseKind, Health},
     store::LastVerification,
 };
+use levada_connector_api::Diagnostic;
 use levada_verify::{Report, State, TableReport, Verdict};
 
 /// The tables that a message names.
@@ -56,11 +57,14 @@ pub(super) fn report(sink: &str, last: &LastVerification, health: &mut Health) {
     for verdict in [Verdict::Inconclusive, Verdict::NotVerifiable] {
         let line =
             |tables| format!("{} in the last verification: {tables}; `levada verify {sink}` shows why", verdict.name());
-        health.findings.extend(names(verdict).map(line));
+        health.findings.extend(names(verdict).map(line).map(Diagnostic::note));
     }
-    health
-        .findings
-        .extend(last.reason.iter().map(|reason| format!("the last verification compared no table: {reason}")));
+    health.findings.extend(
+        last.reason
+            .iter()
+            .map(|reason| format!("the last verification compared no table: {reason}"))
+            .map(Diagnostic::note),
+    );
 }
 
 #[cfg(test)]

@@ -237,7 +237,7 @@ impl Host for Worker<'_> {
         let (view, name) = (&self.services.view, &self.sink.name);
         let causes = view.health(name, view.status(name).as_ref(), &view.running_tasks()).1.causes.into_iter();
         let reported = causes.filter(|cause| self.is_mirror() && cause.kind == CauseKind::Reported);
-        reported.map(|cause| cause.message).max_by_key(|message| message.contains(&format!("topic {topic} ")))
+        reported.map(|cause| cause.message()).max_by_key(|message| message.contains(&format!("topic {topic} ")))
     }
 
     fn subscribes(&self, topic: &str) -> bool {
@@ -274,7 +274,7 @@ impl Host for Worker<'_> {
         let view = &self.services.view;
         let (_, health) = view.health(connector, view.status(connector).as_ref(), &view.running_tasks());
         let is_lasting = matches!(health.state, HealthState::Paused | HealthState::Stopped);
-        let cause = health.causes.first().filter(|_| !is_lasting).map(|cause| format!(": {}", cause.message));
+        let cause = health.causes.first().filter(|_| !is_lasting).map(|cause| format!(": {}", cause.message()));
         let text = format!("it is {}{}", health.state.name(), cause.unwrap_or_default());
         (is_lasting || matches!(health.state, HealthState::Failed | HealthState::Stalled))
             .then_some(Obstacle { text, is_lasting })

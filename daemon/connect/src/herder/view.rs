@@ -25,7 +25,7 @@ use crate::{
     task::{TaskHealth, TaskId},
     worker::RunningTask,
 };
-use levada_connector_api::Config;
+use levada_connector_api::{Config, Diagnostic};
 use levada_env::{Instant, time::Duration};
 use parking_lot::RwLock;
 use std::{collections::BTreeMap, sync::Arc};
@@ -233,7 +233,7 @@ impl View {
         }
         super::lost_records::report(&self.statuses.read(|all| all.lost(name)), &mut health);
         if let Some(positions) = self.positions(name) {
-            health.findings.extend(positions.findings());
+            health.findings.extend(positions.findings().into_iter().map(Diagnostic::note));
             positions.report_transaction(&mut health);
         }
         if let Some(last) = self.last_verification(name) {
@@ -251,7 +251,7 @@ impl View {
                 "source {source} has preset=mirror, and does not report the migrations that a sink with the preset follows, such \
                  as a renamed column or a swapped table. This sink's tables would become out of date; set preset=mirror on it too"
             )
-        }));
+        }).map(Diagnostic::note));
         if let Some(cause) = self.outage.cause() {
             health.report_outage(cause);
         }

@@ -2,7 +2,7 @@
 
 use super::{MYSQL_METRICS, POSTGRES_METRICS};
 use crate::task::TaskId;
-use levada_connector_api::{Problem, Progress, Severity};
+use levada_connector_api::{Diagnostic, Progress, Severity};
 use levada_telemetry::prometheus::MetricsPage;
 
 levada_telemetry::metrics! {
@@ -21,7 +21,7 @@ levada_telemetry::metrics! {
     LAG_BYTES = Gauge "levada_connect_task_progress_lag_bytes" ["connector", "task"] per Task;
 }
 
-pub(super) fn write(id: &TaskId, problems: &[Problem], progress: Option<&Progress>, page: &mut MetricsPage) {
+pub(super) fn write(id: &TaskId, problems: &[Diagnostic], progress: Option<&Progress>, page: &mut MetricsPage) {
     let TaskId { connector, task } = id;
     for severity in [Severity::Note, Severity::Degraded, Severity::Stalled] {
         let count = problems.iter().filter(|problem| problem.severity == severity).count();

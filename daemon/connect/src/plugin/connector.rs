@@ -5,8 +5,7 @@ use super::{
     artifact::{Artifact, Launcher, Lifetime},
 };
 use levada_connector_api::{
-    Config, ConnectorError, ConnectorInfo, ConnectorKind, SinkConnector, SourceConnector,
-    config::{KeyError, Rule},
+    Config, ConnectorError, ConnectorInfo, ConnectorKind, Diagnostic, SinkConnector, SourceConnector, config::Rule,
 };
 use levada_plugin_host::{TaskSetup, Validation};
 use std::{fmt, sync::Arc};
@@ -125,15 +124,21 @@ impl Plugin {
         let is_known = !self.placement.is_isolated();
         if !is_known || !def.rules.is_empty() {
             let (checks, class) = (checks.clone(), info.class.clone());
-            def.rules = vec![Rule::always(move |config| {
-                checks.validate(&class, config).map_or_else(|error| vec![unchecked(&error)], |found| found.errors)
-            })];
+            def.rules = vec![
+                Rule::diagnosing(move |config| {
+                    checks.validate(&class, config).map_or_else(|error| vec![unchecked(&error)], |found| found.errors)
+                })
+                .unconditional(),
+            ];
         }
         if self.placement == Placement::Process || !def.advice.is_empty() {
             let class = info.class.clone();
-            def.advice = vec![Rule::always(move |config| {
-                checks.validate(&class, config).map_or_else(|error| vec![unchecked(&error)], |found| found.advice)
-            })];
+            def.advice = vec![
+                Rule::diagnosing(move |config| {
+                    checks.validate(&class, config).map_or_else(|error| vec![unchecked(&error)], |found| found.advice)
+                })
+                .unconditional(),
+            ];
         }
         let launcher = artifact.launcher(config, lifetime);
         let factory = process_factory(&info, launcher.clone());
@@ -201,9 +206,6 @@ fn process_factory(info: &ConnectorInfo, launcher: Launcher) -> Factory {
     }
 }
 
-fn unchecked(error: &ConnectorError) -> KeyError {
-    KeyError {
-        key: "connector.class".to_owned(),
-        message: format!("The connector could not check the configuration: {error}"),
-    }
+fn unchecked(error: &ConnectorError) -> Diagnostic {
+    Diagnostic::note(format!("The connector could not check the configuration: {error}")).with_key("connector.class")
 }

@@ -10,7 +10,7 @@ use crate::task::{ErrorPolicy, FailedRecord, SharedTaskState, Stage, TaskFailure
 use bytes::Bytes;
 use levada_bus::{BusError, ConsumedRecord, ConsumerOptions, PartitionRecords};
 use levada_connector_api::{
-    ConnectorError, ErrorKind, OutputRecord, OutputTopic, Problem, Progress, RawHeader, Result, SinkRecord,
+    ConnectorError, Diagnostic, ErrorKind, OutputRecord, OutputTopic, Problem, Progress, RawHeader, Result, SinkRecord,
     SinkTaskContext, TopicPartition, verify::REPAIR_HEADER,
 };
 use levada_converters::{Converter, HeaderConverter};
@@ -270,6 +270,10 @@ impl SinkTaskContext for Context {
     }
 
     fn set_problems(&self, problems: Vec<Problem>) {
+        self.set_diagnostics(problems.into_iter().map(Diagnostic::from).collect());
+    }
+
+    fn set_diagnostics(&self, problems: Vec<Diagnostic>) {
         self.shared.set_problems(problems);
     }
 

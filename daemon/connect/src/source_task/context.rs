@@ -3,8 +3,8 @@
 use super::{OffsetStore, record_limit::RecordLimit, signals};
 use crate::task::SharedTaskState;
 use levada_connector_api::{
-    Config, ConnectorError, Problem, Progress, Result, SignalCheck, SignalTopic, SourceOffset, SourcePartition,
-    SourceTaskContext, TaskSignal,
+    Config, ConnectorError, Diagnostic, Problem, Progress, Result, SignalCheck, SignalTopic, SourceOffset,
+    SourcePartition, SourceTaskContext, TaskSignal,
 };
 use std::{
     sync::{
@@ -98,6 +98,10 @@ impl SourceTaskContext for Context {
     }
 
     fn set_problems(&self, problems: Vec<Problem>) {
+        self.set_diagnostics(problems.into_iter().map(Diagnostic::from).collect());
+    }
+
+    fn set_diagnostics(&self, problems: Vec<Diagnostic>) {
         self.shared.set_problems(problems);
     }
 

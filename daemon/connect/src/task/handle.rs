@@ -2,7 +2,7 @@
 
 use super::{FailedRecords, FailingCall, SignalError, TaskId, TaskMetrics, supervisor::SharedTaskState};
 use levada_bus::{BoxFuture, LostRecords};
-use levada_connector_api::{Problem, Progress, TaskSignal, TopicPartition};
+use levada_connector_api::{Diagnostic, Progress, TaskSignal, TopicPartition};
 use std::{
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -94,7 +94,7 @@ pub struct TaskHealth {
     /// Sink: records that were deleted before it read them.
     pub lost: Vec<LostRecords>,
     /// The problems that the task reports.
-    pub problems: Vec<Problem>,
+    pub problems: Vec<Diagnostic>,
 }
 
 /// A running task. Clones share it; dropping all of them does not stop it.

@@ -13,7 +13,7 @@ use super::{
     thread::{self, Next},
 };
 use levada_bus::{LostRecords, OwnerToken};
-use levada_connector_api::{ConnectorError, Problem, Progress, Severity, TaskSignal, TopicPartition};
+use levada_connector_api::{ConnectorError, Diagnostic, Progress, Severity, TaskSignal, TopicPartition};
 use levada_env::{Instant, blocking::block_on};
 use parking_lot::{Condvar, Mutex};
 use std::{
@@ -332,7 +332,7 @@ impl SharedTaskState {
     }
 
     /// Stores the problems that the task reports (invariant 11).
-    pub(crate) fn set_problems(&self, problems: Vec<Problem>) {
+    pub(crate) fn set_problems(&self, problems: Vec<Diagnostic>) {
         self.problems.replace(problems);
     }
 

@@ -32,7 +32,7 @@ pub(super) fn own_keys(items: &mut Items, plugin: &Plugin, config: &Config, runs
     for offer in found.values.into_iter().filter(|offer| listed.key(&offer.key).is_some_and(|key| !key.is_secret())) {
         items.offer(&offer.key, offer.recommended, offer.visible);
     }
-    for error in found.errors {
+    for error in found.errors.into_iter().map(KeyError::from) {
         if !items.errors().any(|known| known == error.message) {
             items.error(&error.key, None, error.message);
         }

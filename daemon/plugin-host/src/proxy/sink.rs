@@ -7,7 +7,7 @@ use crate::{
     supervisor::Listener,
 };
 use levada_connector_api::{
-    Committed, Config, ConnectorError, ErrorKind, OutputTopic, Problem, Progress, Result, SinkRecord, SinkTask,
+    Committed, Config, ConnectorError, Diagnostic, ErrorKind, OutputTopic, Progress, Result, SinkRecord, SinkTask,
     SinkTaskContext, TopicPartition,
     abi::{batch, json},
 };
@@ -153,7 +153,7 @@ impl Listener for Context {
         match message.method.as_str() {
             "warn" => self.0.warn(&message.take::<String>("message")?),
             "progress" => self.0.set_progress(Progress::from_json(&message.take("progress")?)),
-            "problems" => self.0.set_problems(Problem::from_json(&message.params["problems"])),
+            "problems" => self.0.set_diagnostics(Diagnostic::from_problems_json(&message.params["problems"])),
             "request_commit" => self.0.request_commit(),
             "set_retry_backoff" => self.0.set_retry_backoff(message.take_millis("backoff_ms")?),
             _ => {}

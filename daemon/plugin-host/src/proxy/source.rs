@@ -6,7 +6,7 @@ use crate::{
     supervisor::{Listener, Process, Watched},
 };
 use levada_connector_api::{
-    Config, ConnectorError, Problem, Progress, RecordMetadata, Result, SourceBatch, SourceOffset, SourcePartition,
+    Config, ConnectorError, Diagnostic, Progress, RecordMetadata, Result, SourceBatch, SourceOffset, SourcePartition,
     SourceTask, SourceTaskContext, TaskSignal, TransactionEnd,
     abi::{batch, json},
 };
@@ -115,7 +115,7 @@ impl Listener for Context {
         match message.method.as_str() {
             "warn" => self.runtime.warn(&message.take::<String>("message")?),
             "progress" => self.runtime.set_progress(Progress::from_json(&message.take("progress")?)),
-            "problems" => self.runtime.set_problems(Problem::from_json(&message.params["problems"])),
+            "problems" => self.runtime.set_diagnostics(Diagnostic::from_problems_json(&message.params["problems"])),
             "wake" => {
                 if let Some(Some(wake)) = self.waker.get() {
                     wake();

@@ -2,8 +2,9 @@
 
 use crate::protocol::{Peer, decode, error_to_json, millis, payload};
 use levada_connector_api::{
-    ConnectorContext, ConnectorError, OutputRecord, OutputTopic, Problem, Progress, Result, SignalCheck, SignalTopic,
-    SinkRecord, SinkTaskContext, SourceOffset, SourcePartition, SourceTaskContext, TaskSignal, TopicPartition,
+    ConnectorContext, ConnectorError, Diagnostic, OutputRecord, OutputTopic, Problem, Progress, Result, SignalCheck,
+    SignalTopic, SinkRecord, SinkTaskContext, SourceOffset, SourcePartition, SourceTaskContext, TaskSignal,
+    TopicPartition,
     abi::{batch, json},
 };
 use parking_lot::Mutex;
@@ -69,8 +70,8 @@ impl Link {
         self.notify("progress", json!({ "progress": progress.bounded().to_json() }));
     }
 
-    fn set_problems(&self, problems: Vec<Problem>) {
-        self.notify("problems", json!({ "problems": Problem::to_json(&Problem::bounded(problems)) }));
+    fn set_problems(&self, problems: Vec<Diagnostic>) {
+        self.notify("problems", json!({ "problems": Diagnostic::to_problems_json(&Diagnostic::bounded(problems)) }));
     }
 }
 
@@ -153,6 +154,10 @@ impl SourceTaskContext for TaskContext {
     }
 
     fn set_problems(&self, problems: Vec<Problem>) {
+        self.set_diagnostics(problems.into_iter().map(Diagnostic::from).collect());
+    }
+
+    fn set_diagnostics(&self, problems: Vec<Diagnostic>) {
         self.link.set_problems(problems);
     }
 
@@ -253,6 +258,10 @@ impl SinkTaskContext for TaskContext {
     }
 
     fn set_problems(&self, problems: Vec<Problem>) {
+        self.set_diagnostics(problems.into_iter().map(Diagnostic::from).collect());
+    }
+
+    fn set_diagnostics(&self, problems: Vec<Diagnostic>) {
         self.link.set_problems(problems);
     }
 

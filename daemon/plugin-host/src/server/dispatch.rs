@@ -6,7 +6,7 @@ use crate::{
     protocol::{FrameError, HOST, Message, Peer, Reply, VERSION, panic_error, unknown_method},
     spec::Load,
 };
-use levada_connector_api::{Config, ConnectorError, NodeSettings, Result, abi::json};
+use levada_connector_api::{Config, ConnectorError, Diagnostic, NodeSettings, Result, abi::json};
 use levada_env::{child, memory, thread};
 use parking_lot::Mutex;
 use serde_json::json;
@@ -103,9 +103,9 @@ impl Server {
             "validate" => {
                 let keys = &plugins.connector(&request.take::<String>("class")?)?.0.config_def;
                 let config: Config = request.take("config")?;
-                let errors = keys.validate(&config).errors();
-                let advice = if errors.is_empty() { keys.advice(&config) } else { Vec::new() };
-                Ok(json!({ "errors": json::of_key_errors(&errors), "advice": json::of_key_errors(&advice) }).into())
+                let errors = keys.diagnose(&config).1;
+                let advice = if errors.is_empty() { keys.warnings(&config) } else { Vec::new() };
+                Ok(json!({ "errors": Diagnostic::to_key_errors_json(&errors), "advice": Diagnostic::to_key_errors_json(&advice) }).into())
             }
             "check_signal" => {
                 let check = self.link(request.take("task")?).and_then(|link| link.signal_check.lock().clone());

@@ -26,9 +26,10 @@ pub(crate) fn info(host: &Arc<Host>, class: &str) -> ConnectorInfo {
     let found = classes.iter().find(|found| found.class == class || found.aliases.iter().any(|alias| alias == class));
     let mut info = found.unwrap().connector_info().unwrap().unwrap();
     let (host, class) = (Arc::downgrade(host), info.class.clone());
-    info.config_def
-        .rules
-        .push(Rule::always(move |config| host.upgrade().unwrap().validate(&class, config).unwrap().errors));
+    info.config_def.rules.push(
+        Rule::diagnosing(move |config| host.upgrade().unwrap().validate(&class, config).unwrap().errors)
+            .unconditional(),
+    );
     info
 }
 

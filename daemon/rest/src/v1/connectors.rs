@@ -1,9 +1,26 @@
 //! Bodies of `/v1/connectors`.
 
 use levada_connect::health::CauseKind;
-use levada_connector_api::Config;
+use levada_connector_api::{Config, Diagnostic};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+/// A cause or a finding.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problem {
+    /// The name by which it is dismissed.
+    pub id: String,
+    /// The message and the remedies in one line, with commands quoted for a shell.
+    pub text: String,
+    /// Its kind, subject, message and remedies.
+    pub diagnostic: Diagnostic,
+}
+
+impl From<&Diagnostic> for Problem {
+    fn from(diagnostic: &Diagnostic) -> Self {
+        Self { id: diagnostic.id(), text: diagnostic.to_string(), diagnostic: diagnostic.clone() }
+    }
+}
 
 /// An element of `GET /v1/connectors`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -22,6 +39,8 @@ pub struct ConnectorSummary {
     pub cause_kinds: Vec<CauseKind>,
     /// Observations that do not affect its health.
     pub findings: Vec<String>,
+    /// The causes and then the findings, as data. Older nodes do not send it.
+    pub problems: Vec<Problem>,
     /// Number of tasks.
     pub tasks: usize,
     /// Recent throughput.
@@ -112,6 +131,8 @@ pub struct ConnectorHealth {
     pub cause_kinds: Vec<CauseKind>,
     /// Observations that do not affect its health.
     pub findings: Vec<String>,
+    /// The causes and then the findings, as data. Older nodes do not send it.
+    pub problems: Vec<Problem>,
     /// Records that a sink has yet to write.
     pub lag: Option<u64>,
     /// Records in its dead letter queue that have not been resent.

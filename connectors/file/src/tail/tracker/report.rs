@@ -6,7 +6,7 @@ use crate::tail::{
     slot::{Notice, reason},
     tracked_file::ReadError,
 };
-use levada_connector_api::{ConnectorError, Problem, Result};
+use levada_connector_api::{ConnectorError, Diagnostic, Result};
 use std::time::Duration;
 
 /// How long a file may be missing before that counts as a problem: rotations leave a short gap.
@@ -24,9 +24,9 @@ impl Tracker {
             if problems.len() >= LISTED {
                 break;
             }
-            problems.extend(slot.unreadable.clone().map(Problem::degraded));
+            problems.extend(slot.unreadable.clone().map(Diagnostic::degraded));
             if let Some(gap) = &slot.gap {
-                problems.push(Problem::degraded(format!(
+                problems.push(Diagnostic::degraded(format!(
                     "lines of {} may be missing: it was emptied or replaced while the task was stopped, and {gap}. Use \
                      connector.class FileSource with a pattern that matches the rotated files too. To end this warning, \
                      restart the task after it has read new lines",
@@ -35,15 +35,15 @@ impl Tracker {
             }
             let Some(tracked) = slot.tracked_files.front() else { continue };
             let name = &slot.name;
-            problems.extend(tracked.damage.as_ref().map(|damage| Problem::note(format!("{name}: {damage}"))));
+            problems.extend(tracked.damage.as_ref().map(|damage| Diagnostic::note(format!("{name}: {damage}"))));
             if tracked.torn {
-                problems.push(Problem::note(text(&Notice::Torn, self.settings.key, name)));
+                problems.push(Diagnostic::note(text(&Notice::Torn, self.settings.key, name)));
             }
             if tracked.has_partial_line()
                 && tracked.block.is_none()
                 && now.saturating_sub(tracked.quiet_since) >= HALF_LINE
             {
-                problems.push(Problem::note(format!(
+                problems.push(Diagnostic::note(format!(
                     "the last line of {name} has no line end: its {} bytes wait for it; end the line, or set \
                      `idle.flush.ms` to take such lines after a while",
                     tracked.rest()
@@ -51,12 +51,12 @@ impl Tracker {
             }
         }
         if problems != self.problems {
-            self.context.set_problems(problems.clone());
+            self.context.set_diagnostics(problems.clone());
             self.problems = problems;
         }
     }
 
-    fn nothing_to_read(&mut self, found: &Found, now: Duration) -> Vec<Problem> {
+    fn nothing_to_read(&mut self, found: &Found, now: Duration) -> Vec<Diagnostic> {
         let key = self.settings.key;
         if !found.files.is_empty() || self.slots.values().any(|slot| !slot.tracked_files.is_empty()) {
             self.missing_since = None;
@@ -69,16 +69,16 @@ impl Tracker {
         match &self.settings.discovery {
             Discovery::Single(path) => {
                 let shown = path.display();
-                vec![Problem::stalled(format!(
+                vec![Diagnostic::stalled(format!(
                     "`{key}` names {shown}, which does not exist: create it, or correct `{key}`; it is read as soon as it is \
                      there"
                 ))]
             }
-            Discovery::Pattern(pattern) if !pattern.base().is_dir() => vec![Problem::stalled(format!(
+            Discovery::Pattern(pattern) if !pattern.base().is_dir() => vec![Diagnostic::stalled(format!(
                 "`{key}` looks for files in {}, which is not a directory: create it, or correct `{key}`",
                 pattern.base().display()
             ))],
-            Discovery::Pattern(pattern) => vec![Problem::note(format!(
+            Discovery::Pattern(pattern) => vec![Diagnostic::note(format!(
                 "no file in {} matches `{key}` yet; those that come are read",
                 pattern.base().display()
             ))],

@@ -1,7 +1,7 @@
 //! A target of a task, with its current position.
 
 use super::{Batch, Instant, Mode, Numbering, Position, Probe, Settings, Target, last_row, numbering::Survey, survey};
-use levada_connector_api::Problem;
+use levada_connector_api::Diagnostic;
 
 /// The maximum number of problems with tables in a task's health.
 const MAX_PROBLEMS: usize = 20;
@@ -122,7 +122,7 @@ impl Job {
     }
 
     /// What the health says about rows before the position.
-    pub fn problems(&self, settings: &Settings, connector: &str) -> impl Iterator<Item = Problem> + use<> {
+    pub fn problems(&self, settings: &Settings, connector: &str) -> impl Iterator<Item = Diagnostic> + use<> {
         let rejection = self.rejection.as_ref().map(|reason| {
             format!(
                 "the first and the last row of {} cannot be read, so a recreated table may go unnoticed: {reason}. Correct that, \
@@ -131,12 +131,12 @@ impl Job {
             )
         });
         let missed = self.numbering.report(settings.mode, &self.target, connector);
-        missed.into_iter().chain(rejection).map(Problem::degraded).chain(self.identity_gap.map(Problem::note))
+        missed.into_iter().chain(rejection).map(Diagnostic::degraded).chain(self.identity_gap.map(Diagnostic::note))
     }
 }
 
 /// The first problems of a task's tables, each once.
-pub fn bounded_problems(all: impl Iterator<Item = Problem>) -> Vec<Problem> {
+pub fn bounded_problems(all: impl Iterator<Item = Diagnostic>) -> Vec<Diagnostic> {
     let mut problems = Vec::new();
     for problem in all {
         if problems.len() < MAX_PROBLEMS && !problems.contains(&problem) {

@@ -12,7 +12,7 @@ use crate::{
     problems::Problems,
 };
 use levada_connector_api::{
-    Checkpoint, Config, ConnectorError, ErrorKind, Problem, Result, SourceBatch, SourcePartition, SourceTask,
+    Checkpoint, Config, ConnectorError, Diagnostic, ErrorKind, Result, SourceBatch, SourcePartition, SourceTask,
     SourceTaskContext,
 };
 use std::{
@@ -124,7 +124,7 @@ impl SourceTask for QuerySourceTask {
             .map(|target| Progress::load(&settings, target, &*context))
             .collect::<Result<Vec<_>>>()?;
         let of_task = Arc::clone(&context);
-        let problems = Arc::new(Problems::new(move |all| of_task.set_problems(all)));
+        let problems = Arc::new(Problems::new(move |all| of_task.set_diagnostics(all)));
         if targets.is_empty() {
             let text = format!(
                 "there is no table to read: the chosen tables were dropped or renamed, or do not exist yet. Create one, or \
@@ -132,7 +132,7 @@ impl SourceTask for QuerySourceTask {
                  {} ms (table.poll.interval.ms)",
                 settings.table_poll_interval.as_millis()
             );
-            problems.set("no tables", vec![Problem::stalled(text)]);
+            problems.set("no tables", vec![Diagnostic::stalled(text)]);
         }
         self.running =
             Some(Running { driver, settings: Arc::new(settings), context, problems, targets, reading: None });

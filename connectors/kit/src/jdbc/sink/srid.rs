@@ -7,7 +7,7 @@ use super::{
     plan::{Catalog, Plan, TableDescription},
     route::Route,
 };
-use levada_connector_api::{Problem, SinkRecord, Struct, Value};
+use levada_connector_api::{Diagnostic, SinkRecord, Struct, Value};
 use std::{
     collections::BTreeSet,
     sync::atomic::{AtomicBool, Ordering},
@@ -49,10 +49,10 @@ impl LostSrids {
         }
     }
 
-    pub(super) fn problems(&self, settings: &Settings) -> Vec<Problem> {
+    pub(super) fn problems(&self, settings: &Settings) -> Vec<Diagnostic> {
         self.0
             .iter()
-            .map(|text| if settings.rounding { Problem::note(text) } else { Problem::degraded(text) })
+            .map(|text| if settings.rounding { Diagnostic::note(text) } else { Diagnostic::degraded(text) })
             .collect()
     }
 }

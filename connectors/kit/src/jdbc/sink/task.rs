@@ -11,8 +11,8 @@ use super::{
 };
 use crate::{jdbc::runtime::runtime, problems::Problems};
 use levada_connector_api::{
-    Committed, Config, ConnectorError, ErrorKind, Problem, Projection, Result, SinkRecord, SinkTask, SinkTaskContext,
-    TopicPartition,
+    Committed, Config, ConnectorError, Diagnostic, ErrorKind, Projection, Result, SinkRecord, SinkTask,
+    SinkTaskContext, TopicPartition,
 };
 use std::{
     collections::HashMap,
@@ -38,7 +38,7 @@ pub(super) fn start<D: Mirroring>(
     let convert = |error: D::Error| error.into_connector_error(dialect.key_names());
     let database = D::new(dialect, config).map_err(convert)?;
     let reporter = Arc::clone(&context);
-    let problems = Arc::new(Problems::new(move |all| reporter.set_problems(all)));
+    let problems = Arc::new(Problems::new(move |all| reporter.set_diagnostics(all)));
     Ok(Box::new(Task {
         connection: None,
         dialer: database.dialer(Arc::clone(&problems)).map_err(convert)?,
@@ -216,8 +216,8 @@ impl<D: Mirroring> Task<D> {
     fn report_tables(&self) {
         let warnings = self.follower.iter().flat_map(Follower::warnings);
         let owned = warnings.filter(|(topic, _)| self.stops.owned.iter().any(|owned| *owned.topic == ***topic));
-        let notes = self.follower.iter().flat_map(|follower| follower.notices.values()).map(Problem::note);
-        let degraded = owned.map(|(_, text)| Problem::degraded(text));
+        let notes = self.follower.iter().flat_map(|follower| follower.notices.values()).map(Diagnostic::note);
+        let degraded = owned.map(|(_, text)| Diagnostic::degraded(text));
         self.problems.set("tables", self.stops.problems().chain(degraded).chain(notes).collect());
     }
 
@@ -258,7 +258,7 @@ impl<D: Mirroring> Task<D> {
                 Action::BackOff => {
                     let (error, unit) = (error.into_connector_error(settings.keys), D::RETRY_UNIT);
                     let text = format!("{}. The batch is retried up to {max} {unit} ({key})", error.message);
-                    self.problems.set("batch", vec![Problem::stalled(text)]);
+                    self.problems.set("batch", vec![Diagnostic::stalled(text)]);
                     self.context.set_retry_backoff(settings.retry_backoff);
                     return Err(error);
                 }

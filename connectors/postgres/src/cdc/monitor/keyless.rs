@@ -9,7 +9,7 @@ use crate::{
     error::Result,
     net::Sql,
 };
-use levada_connector_api::Problem;
+use levada_connector_api::Diagnostic;
 
 /// The maximum number of tables that are named.
 const MAX_NAMED_TABLES: usize = 20;
@@ -23,7 +23,7 @@ pub(super) async fn report(settings: &Settings, sql: &Sql, now: &Published) -> R
     tables.retain(|oid, _| now.tables().map_or(*oid >= FIRST_USER_OID, |published| published.contains_key(oid)));
     let mut texts: Vec<_> = tables.values().map(|table| text(table, publication)).collect();
     texts.sort_unstable();
-    settings.problems.set("keyless tables", texts.into_iter().take(MAX_NAMED_TABLES).map(Problem::note).collect());
+    settings.problems.set("keyless tables", texts.into_iter().take(MAX_NAMED_TABLES).map(Diagnostic::note).collect());
     Ok(())
 }
 

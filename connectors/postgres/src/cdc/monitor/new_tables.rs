@@ -12,7 +12,7 @@ use crate::{
     error::{Error, Result},
     net::Sql,
 };
-use levada_connector_api::{ErrorKind, Problem};
+use levada_connector_api::{Diagnostic, ErrorKind};
 use std::{collections::HashMap, time::Duration};
 use tokio::time::Instant;
 
@@ -78,7 +78,7 @@ impl NewTables {
         let mut problems: Vec<_> = problems.map(|rejected| rejected.text.as_str()).collect();
         problems.sort_unstable();
         problems.truncate(MAX_PROBLEMS);
-        settings.problems.set("new tables", problems.into_iter().map(Problem::degraded).collect());
+        settings.problems.set("new tables", problems.into_iter().map(Diagnostic::degraded).collect());
         Ok(())
     }
 

@@ -16,7 +16,7 @@ use crate::{
     lsn::Lsn,
     net::{self, Credentials, Dialer, Sql},
 };
-use levada_connector_api::Problem;
+use levada_connector_api::Diagnostic;
 use levada_connector_cdc::Continuity;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -154,7 +154,7 @@ pub(crate) async fn examine(settings: &Settings, sql: &Sql, filters: &Filters, a
     let masks = doctor::ineffective_masks(sql, &settings.config, &settings.raw, &facts).await?;
     settings
         .problems
-        .set("masks", masks.iter().map(|mask| Problem::note(format!("{}: {}", mask.key, mask.text))).collect());
+        .set("masks", masks.iter().map(|mask| Diagnostic::note(format!("{}: {}", mask.key, mask.text))).collect());
     let findings = [doctor::evaluate(&settings.config, &facts), masks].concat();
     let warnings = findings.iter().filter(|finding| matches!(finding.severity, Severity::Warning | Severity::Missing));
     for finding in warnings.filter(|_| !again) {
@@ -169,10 +169,10 @@ fn report_set_up(settings: &Settings, findings: &[Finding]) {
     let missing = findings.iter().filter(|finding| finding.severity == Severity::Missing);
     let problem = |Finding { key, text, .. }: &Finding| {
         if text.len() <= MAX_FINDING_BYTES {
-            return Problem::degraded(format!("{key}: {text}"));
+            return Diagnostic::degraded(format!("{key}: {text}"));
         }
         let cause: String = text.chars().take_while(|c| *c != ';').take(MAX_FINDING_BYTES / 2).collect();
-        Problem::degraded(format!("{key}: {cause}; `levada why` and `levada doctor` print the SQL that fixes this"))
+        Diagnostic::degraded(format!("{key}: {cause}; `levada why` and `levada doctor` print the SQL that fixes this"))
     };
     settings.problems.set(SET_UP, missing.map(problem).collect());
 }

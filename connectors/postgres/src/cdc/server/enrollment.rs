@@ -14,7 +14,7 @@ use crate::{
     mask::Masks,
     net::Sql,
 };
-use levada_connector_api::{ErrorKind, Problem};
+use levada_connector_api::{Diagnostic, ErrorKind};
 use std::{
     collections::{BTreeSet, HashMap},
     time::Duration,
@@ -113,9 +113,11 @@ impl Enrollment {
         }
         let mut problems: Vec<_> = self.failed.values().filter_map(|(_, text)| text.as_deref()).collect();
         problems.sort_unstable();
-        settings.problems.set("enrollment", problems.into_iter().take(MAX_PROBLEMS).map(Problem::degraded).collect());
+        settings
+            .problems
+            .set("enrollment", problems.into_iter().take(MAX_PROBLEMS).map(Diagnostic::degraded).collect());
         let unlogged = doctor::unlogged(sql, &self.filters).await?.into_iter().take(MAX_PROBLEMS);
-        let problem = |(text, is_copied)| if is_copied { Problem::degraded(text) } else { Problem::note(text) };
+        let problem = |(text, is_copied)| if is_copied { Diagnostic::degraded(text) } else { Diagnostic::note(text) };
         settings.problems.set("unlogged tables", unlogged.map(problem).collect());
         Ok(())
     }

@@ -8,7 +8,7 @@ use crate::{
     },
     error::Result,
 };
-use levada_connector_api::Problem;
+use levada_connector_api::Diagnostic;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
 
@@ -55,15 +55,15 @@ impl<'a> Context<'a> {
             match notice {
                 Notice::Warning(text) => context.warn(&text),
                 Notice::Info(text) => tracing::info!(connector = context.connector(), "{text}"),
-                Notice::Stall(part, text) => problems.set(part, Vec::from_iter(text.map(Problem::stalled))),
-                Notice::Delay(text) => problems.set("delay", Vec::from_iter(text.map(Problem::degraded))),
+                Notice::Stall(part, text) => problems.set(part, Vec::from_iter(text.map(Diagnostic::stalled))),
+                Notice::Delay(text) => problems.set("delay", Vec::from_iter(text.map(Diagnostic::degraded))),
                 Notice::Table(table, event) => table_changes.streamed(&table, event),
                 Notice::Mirror { unread, held } => {
                     let connector = context.connector();
                     let held = held.into_iter().map(|(table, cause)| {
                         format!("table {table} is held: {cause}. Run `levada resync {connector} {table}` to overwrite its copy")
                     });
-                    problems.set("mirror", unread.into_iter().chain(held).map(Problem::degraded).collect());
+                    problems.set("mirror", unread.into_iter().chain(held).map(Diagnostic::degraded).collect());
                 }
             }
         }

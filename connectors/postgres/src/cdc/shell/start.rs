@@ -17,7 +17,7 @@ use crate::{
     error::{Error, Result},
     stall_probe,
 };
-use levada_connector_api::Problem;
+use levada_connector_api::Diagnostic;
 use std::time::Duration;
 
 /// How long the creation of the slot may take before it is reported.
@@ -49,7 +49,7 @@ async fn reporting_wait<T>(settings: &Settings, mut creation: impl Future<Output
     let text = "no table is read yet: the server creates the replication slot once the write transactions that were open \
                 before it have ended, in any database. Wait for them, or end them; to list them, run: SELECT pid, usename, \
                 datname FROM pg_stat_activity WHERE backend_xid IS NOT NULL";
-    settings.problems.set("creation", vec![Problem::degraded(text)]);
+    settings.problems.set("creation", vec![Diagnostic::degraded(text)]);
     let created = creation.await;
     settings.problems.set("creation", Vec::new());
     created

@@ -1,7 +1,7 @@
 //! The tables that a problem has stopped, and when each is tried again. Pure state.
 
 use super::driver::Blame;
-use levada_connector_api::{Problem, TopicPartition};
+use levada_connector_api::{Diagnostic, TopicPartition};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
@@ -66,9 +66,9 @@ impl Stops {
         self.stopped.iter_mut().filter_map(due).collect()
     }
 
-    pub(in crate::jdbc::sink) fn problems(&self) -> impl Iterator<Item = Problem> {
+    pub(in crate::jdbc::sink) fn problems(&self) -> impl Iterator<Item = Diagnostic> {
         self.stopped.iter().map(|(partition, Stop { reason, offset, .. })| {
-            Problem::degraded(format!(
+            Diagnostic::degraded(format!(
                 "the table of topic {} has stopped: {reason}. It resumes by itself from offset {offset}",
                 partition.topic
             ))
