@@ -18,14 +18,17 @@ pub struct Declaration {
     pub writes_keys: bool,
     /// Whether a source writes records with a null value.
     pub writes_tombstones: bool,
-    /// Whether a source's records can have a null in a field whose schema has a default.
-    pub writes_nulls_with_defaults: bool,
-    /// If a record with a null value fails a sink, the setting that prevents this.
-    pub fails_on_tombstones: Option<Setting>,
-    /// If a sink holds records until more arrive, the setting that adds a timer.
-    pub waits_without_timer: Option<Setting>,
-    /// Whether a sink rejects values without a schema.
-    pub needs_schemas: bool,
+    /// Whether a source writes Debezium's delete events, which a transform can turn into tombstones.
+    pub writes_delete_events: bool,
+    /// If a record with a null value fails a sink, the settings that prevent this.
+    pub fails_on_tombstones: Option<Vec<Setting>>,
+    /// If a sink holds records until more arrive, the settings that add a timer.
+    pub waits_without_timer: Option<Vec<Setting>>,
+    /// If a sink writes a field's default in place of a null, the settings that keep the null.
+    pub replaces_nulls: Option<Vec<Setting>>,
+    /// Whether the worker should run the connector's [advice](crate::ConfigDef::warnings) when the configuration is stored, and then
+    /// at intervals. The warnings with an impact become findings in the connector's health.
+    pub monitors_advice: bool,
     /// The keys that keep data out of the connector's output. A misspelling of one makes the connector DEGRADED.
     pub hiding_keys: Vec<String>,
 }

@@ -49,6 +49,8 @@ impl DiagnosticKind {
     pub const TABLE_NOT_CAPTURED: Self = Self::new("table_not_captured", Impact::MissingData);
     /// A pattern that selects tables matches none.
     pub const UNMATCHED_PATTERN: Self = Self::new("unmatched_pattern", Impact::MissingData);
+    /// A source has a nullable column with a default. The worker reports this only if the pipeline does not keep nulls.
+    pub const NULLABLE_DEFAULT: Self = Self::new("nullable_default", Impact::None);
     /// A converter replaces a null with its column's default.
     pub const NULL_BECOMES_DEFAULT: Self = Self::new("null_becomes_default", Impact::WrongData);
     /// A rule that should mask or exclude data has no effect.
