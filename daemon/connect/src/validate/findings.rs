@@ -1,5 +1,6 @@
 //! The errors and warnings of a validation, as the REST API and `levada doctor` report them.
 
+use levada_connector_api::DiagnosticKind;
 use serde::{Deserialize, Serialize};
 
 /// Everything that validating a configuration found.
@@ -24,6 +25,8 @@ pub struct Finding {
     pub key: Option<String>,
     /// `error` or `warning`.
     pub severity: String,
+    /// The kind of problem. Clients branch on this, never on the message.
+    pub kind: DiagnosticKind,
     /// What is wrong.
     pub message: String,
 }

@@ -2,11 +2,12 @@
 
 use crate::config_provider::Resolved;
 use levada_connector_api::{
-    Config,
+    Config, Diagnostic, DiagnosticKind,
     config::{ConfigDef, HIDDEN, KeyState, Validated},
 };
 use levada_telemetry::secrets::Masks;
 use serde_json::{Value as Json, json};
+use std::collections::BTreeMap;
 
 /// One key of the response.
 #[derive(Clone, Debug)]
@@ -63,6 +64,8 @@ impl Item {
 pub struct Items {
     list: Vec<Item>,
     groups: Vec<String>,
+    /// The kinds that rules have named, by the key and the error's position among its errors.
+    kinds: BTreeMap<(String, usize), DiagnosticKind>,
 }
 
 impl Items {
@@ -89,6 +92,27 @@ impl Items {
         for stray in validated.strays {
             self.error(&stray.key, None, stray.message);
         }
+    }
+
+    /// Notes the kinds of errors that were just added.
+    pub(super) fn classify(&mut self, errors: Vec<Diagnostic>) {
+        let mut counts = BTreeMap::new();
+        for error in errors.into_iter().rev() {
+            let Some(item) = self.list.iter().find(|item| Some(&item.name) == error.key.as_ref()) else { continue };
+            let position = counts.entry(&item.name).or_insert(item.errors.len());
+            *position = position.saturating_sub(1);
+            self.kinds.insert((item.name.clone(), *position), error.kind);
+        }
+    }
+
+    /// All errors with their keys and kinds, in key order.
+    pub(super) fn diagnostics(&self) -> impl Iterator<Item = Diagnostic> {
+        self.list.iter().flat_map(move |item| {
+            item.errors.iter().enumerate().map(move |(position, message)| {
+                let kind = self.kinds.get(&(item.name.clone(), position)).cloned().unwrap_or_default();
+                Diagnostic::note(message).with_key(&item.name).with_kind(kind)
+            })
+        })
     }
 
     /// Adds an error to a key. An undefined key is listed first, as in Kafka Connect.

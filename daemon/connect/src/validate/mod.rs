@@ -31,7 +31,7 @@ use crate::{
     stages::{PluginStages, with_password_keys},
 };
 use indexmap::IndexMap;
-use levada_connector_api::{Config, ConfigDef, ConnectorKind};
+use levada_connector_api::{Config, ConfigDef, ConnectorKind, Diagnostic};
 use levada_telemetry::secrets::Masks;
 use serde_json::{Value as Json, json};
 use std::sync::Arc;
@@ -114,19 +114,17 @@ impl Validation {
 
     /// All errors and warnings by severity, including the plugin's advice, which Kafka Connect's ConfigInfos cannot
     /// express.
-    pub fn findings(&self, advice: &[(String, String)]) -> FindingList {
-        let finding = |key: Option<&str>, severity: &str, message: &str| Finding {
-            key: key.map(str::to_owned),
+    pub fn findings(&self, advice: &[Diagnostic]) -> FindingList {
+        let finding = |severity: &str, found: Diagnostic| Finding {
+            message: found.to_string(),
+            key: found.key,
             severity: severity.to_owned(),
-            message: message.to_owned(),
+            kind: found.kind,
         };
-        let errors = self
-            .items
-            .list()
-            .iter()
-            .flat_map(|item| item.errors.iter().map(|error| finding(Some(item.name.as_str()), "error", error)));
-        let slips = self.warnings.iter().map(|warning| finding(None, "warning", warning));
-        let advice = advice.iter().map(|(key, message)| finding(Some(key.as_str()), "warning", message));
+        let errors = self.items.diagnostics().map(|error| finding("error", error));
+        let slips = self.warnings.iter().map(|warning| finding("warning", Diagnostic::note(warning)));
+        let advice = advice.iter().filter(|found| !self.warnings.contains(&found.message));
+        let advice = advice.map(|found| finding("warning", found.clone()));
         let findings: Vec<_> = errors.chain(slips).chain(advice).collect();
         let errors = self.error_count();
         FindingList { name: self.class.clone(), error_count: errors, warning_count: findings.len() - errors, findings }
@@ -238,12 +236,16 @@ pub(crate) fn check_chain(config: &Config) -> (Vec<String>, Vec<String>) {
 
 /// A plugin's warnings about a configuration, each with its key. Runs plugin code, so call it outside the herder's
 /// loop.
-pub fn advice(plugin: &Plugin, presets: Presets, providers: &Providers, raw: &RawConfig) -> Vec<(String, String)> {
+pub fn advice(plugin: &Plugin, presets: Presets, providers: &Providers, raw: &RawConfig) -> Vec<Diagnostic> {
     let stored: Config = raw.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
     let (resolved, _) = resolve(providers, &stored);
     let masks = Masks::of_config(&plugin.info.config_def, &resolved.config).scoped();
-    let found = plugin.info.config_def.advice(&presets.apply(plugin, resolved.config.clone())).into_iter();
-    found.map(|found| (found.key, masks.masked(&resolved.masked(&found.message)).into_owned())).collect()
+    let mut found =
+        Diagnostic::bounded(plugin.info.config_def.warnings(&presets.apply(plugin, resolved.config.clone())));
+    for text in found.iter_mut().flat_map(Diagnostic::strings_mut) {
+        *text = masks.masked(&resolved.masked(text)).into_owned();
+    }
+    found
 }
 
 /// Resolves a configuration's placeholders. Each unresolvable one stays in place and yields an error.

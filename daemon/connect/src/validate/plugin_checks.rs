@@ -13,7 +13,9 @@ pub(super) fn own_keys(items: &mut Items, plugin: &Plugin, config: &Config, runs
     if plugin.placement != Placement::Java {
         let rules = if runs_rules { own.rules.clone() } else { Vec::new() };
         let def = ConfigDef { keys: own.keys.clone(), rules, ..ConfigDef::default() };
-        return items.add(&def, def.validate(config));
+        let (validated, errors) = def.diagnose(config);
+        items.add(&def, validated);
+        return items.classify(errors);
     }
     // A Java plugin may override `validate`, and its declared keys are often stricter than that method. So only the
     // JVM's result counts.

@@ -154,7 +154,7 @@ impl SourceTaskContext for TaskContext {
     }
 
     fn set_problems(&self, problems: Vec<Problem>) {
-        self.set_diagnostics(problems.into_iter().map(Diagnostic::from).collect());
+        self.link.set_problems(problems.into_iter().map(Diagnostic::from).collect());
     }
 
     fn set_diagnostics(&self, problems: Vec<Diagnostic>) {
@@ -258,7 +258,7 @@ impl SinkTaskContext for TaskContext {
     }
 
     fn set_problems(&self, problems: Vec<Problem>) {
-        self.set_diagnostics(problems.into_iter().map(Diagnostic::from).collect());
+        self.link.set_problems(problems.into_iter().map(Diagnostic::from).collect());
     }
 
     fn set_diagnostics(&self, problems: Vec<Diagnostic>) {
