@@ -54,8 +54,16 @@ pub trait SourceConnector: Send + Sync {
 
     /// The defaults that the configuration's `preset` key selects, for keys of the connector and of the worker. The worker
     /// adds those that the configuration lacks. Called without `start`, and before the configuration is validated.
+    ///
+    /// If there are none, the connector does not have that preset, and the worker gives the key no meaning.
     fn preset_defaults(&self, _config: &Config) -> Config {
         Config::new()
+    }
+
+    /// [`Self::preset_defaults`] as the worker calls it. The proxy of a library or process overrides it, because a failed
+    /// call must not start the connector without its defaults.
+    fn try_preset_defaults(&self, config: &Config) -> Result<Config> {
+        Ok(self.preset_defaults(config))
     }
 
     /// What the connector writes with this configuration. Called without `start`, and must do no I/O.

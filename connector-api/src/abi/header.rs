@@ -23,7 +23,7 @@ pub fn structs() -> Vec<StructDescription> {
         extended(SourceTask::describe(), layout::SourceTaskV7::describe()),
         extended(SinkTask::describe(), layout::SinkTaskV7::describe()),
         extended(ConnectorContext::describe(), layout::ConnectorContextV7::describe()),
-        extended(Connector::describe(), layout::ConnectorV7::describe()),
+        extended(extended(Connector::describe(), layout::ConnectorV7::describe()), layout::ConnectorV8::describe()),
         PluginEntry::describe(),
         layout::Transform::describe(),
         layout::TransformsEntry::describe(),

@@ -5,12 +5,14 @@
 //! and no C++ exception crosses the boundary.
 
 mod v7;
+mod v8;
 
 use super::describe::{CType, abi_struct};
 use std::ffi::c_void;
 pub use v7::{
     ConnectorContextV7, ConnectorV7, Log, SignalCheck, SinkContextV7, SinkTaskV7, SourceContextV7, SourceTaskV7,
 };
+pub use v8::ConnectorV8;
 
 /// The first eight bytes of the entry: `LEVADA` and two bytes that do not occur in text.
 pub const MAGIC: u64 = u64::from_le_bytes(*b"LEVADA\x01\xFE");
@@ -18,7 +20,7 @@ pub const MAGIC: u64 = u64::from_le_bytes(*b"LEVADA\x01\xFE");
 /// and a connector other than the file connectors have used it.
 pub const ABI_MAJOR: u16 = 0;
 /// The ABI's minor version; it grows with each addition at the end of a struct.
-pub const ABI_MINOR: u16 = 7;
+pub const ABI_MINOR: u16 = 8;
 /// Name of the symbol that a library exports.
 pub const ENTRY_SYMBOL: &str = "levada_plugin_entry";
 /// Name of the symbol that a library with transforms exports.

@@ -3,8 +3,8 @@
 //! The C interface needs one `Default` type for each class, whereas these crates have one type with several dialects.
 
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorInfo, ExactlyOnceSupport, OffsetChange, PlannedWrite, PreviewLimits, Result,
-    SinkConnector, SinkRecord, SinkTask, SourceConnector, SourceRecord, SourceTask,
+    Config, ConnectorContext, ConnectorInfo, Declaration, ExactlyOnceSupport, OffsetChange, PlannedWrite,
+    PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SourceConnector, SourceRecord, SourceTask,
 };
 use std::marker::PhantomData;
 
@@ -68,14 +68,21 @@ impl<C, const INDEX: usize> SourceConnector for Source<C, INDEX> {
         self.0.preview(config, limits)
     }
 
-    /// The C interface has no call for presets.
-    fn preset_defaults(&self, _config: &Config) -> Config {
-        Config::new()
-    }
-
     /// A library is called through the C interface, which has no calls for a verification.
     fn verifier(&self, _config: &Config) -> Result<Option<Box<dyn levada_connector_api::verify::SourceCheck>>> {
         Ok(None)
+    }
+
+    fn preset_defaults(&self, config: &Config) -> Config {
+        self.0.preset_defaults(config)
+    }
+
+    fn try_preset_defaults(&self, config: &Config) -> Result<Config> {
+        self.0.try_preset_defaults(config)
+    }
+
+    fn declare(&self, config: &Config) -> Declaration {
+        self.0.declare(config)
     }
 
     fn stop(&mut self) {
@@ -114,14 +121,21 @@ impl<C, const INDEX: usize> SinkConnector for Sink<C, INDEX> {
         self.0.preview(config, records, limits)
     }
 
-    /// The C interface has no call for presets.
-    fn preset_defaults(&self, _config: &Config) -> Config {
-        Config::new()
-    }
-
     /// A library is called through the C interface, which has no calls for a verification.
     fn verifier(&self, _config: &Config) -> Result<Option<Box<dyn levada_connector_api::verify::TargetCheck>>> {
         Ok(None)
+    }
+
+    fn preset_defaults(&self, config: &Config) -> Config {
+        self.0.preset_defaults(config)
+    }
+
+    fn try_preset_defaults(&self, config: &Config) -> Result<Config> {
+        self.0.try_preset_defaults(config)
+    }
+
+    fn declare(&self, config: &Config) -> Declaration {
+        self.0.declare(config)
     }
 
     fn stop(&mut self) {

@@ -24,7 +24,7 @@ pub(crate) async fn get(State(rest): State<RestState>, params: Params) -> Result
     let state = if target == TargetState::Started { "RUNNING" } else { target.name() };
     let mut definition =
         json!({ "name": name, "type": info.kind, "class": class, "state": state, "config": info.config });
-    let mut defaults = auth::shown(&rest, view.effective_config(name).unwrap_or_default());
+    let mut defaults = auth::shown(&rest, rest.herder.effective_config(name).await.unwrap_or_default());
     defaults.retain(|key, _| !info.config.contains_key(key));
     if !defaults.is_empty() {
         definition["preset_defaults"] = json!(defaults);

@@ -7,23 +7,27 @@ use super::{
     source_task::HostSourceTask,
 };
 use crate::{
-    Config, ConnectorContext, ConnectorError, ConnectorInfo, ExactlyOnceSupport, NodeSettings, OffsetChange,
-    PlannedWrite, PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SinkTaskContext, SourceBatch,
-    SourceConnector, SourceRecord, SourceTask, SourceTaskContext, TopicPartition,
+    Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, ExactlyOnceSupport, NodeSettings,
+    OffsetChange, PlannedWrite, PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SinkTaskContext,
+    SourceBatch, SourceConnector, SourceRecord, SourceTask, SourceTaskContext, TopicPartition,
     abi::{
         OwnedBuffer, batch,
         json::{self, v7},
-        layout::{ConnectorV7, Handle, SinkTaskV7, Slice, SourceTaskV7},
+        layout::{Buffer, ConnectorV8, Handle, SinkTaskV7, Slice, SourceTaskV7, Status},
     },
 };
+use serde::de::DeserializeOwned;
 use std::{
     ptr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
+/// A call about a configuration, which a table may lack.
+type ConfigQuery = Option<unsafe extern "C" fn(Handle, Slice, *mut Buffer) -> Status>;
+
 /// Gives the library the node's settings and the log.
-pub(super) fn attach(table: &ConnectorV7) -> Result<()> {
+pub(super) fn attach(table: &ConnectorV8) -> Result<()> {
     let Some(attach) = table.attach else { return Ok(()) };
     let settings = json::bytes(&NodeSettings::installed().map(NodeSettings::to_json).unwrap_or_default());
     // SAFETY: the settings outlive the call, and the log is static.
@@ -32,14 +36,14 @@ pub(super) fn attach(table: &ConnectorV7) -> Result<()> {
 
 /// One instance. Calls to it are sequential, as the table requires.
 pub(super) struct HostConnector {
-    table: &'static ConnectorV7,
+    table: &'static ConnectorV8,
     instance: Mutex<Instance>,
     info: ConnectorInfo,
 }
 
 impl HostConnector {
     /// A new instance.
-    pub(super) fn create(table: &'static ConnectorV7, info: ConnectorInfo) -> Result<Self> {
+    pub(super) fn create(table: &'static ConnectorV8, info: ConnectorInfo) -> Result<Self> {
         let create = table.create.ok_or_else(|| missing("create"))?;
         attach(table)?;
         let mut handle: Handle = ptr::null_mut();
@@ -140,6 +144,43 @@ impl HostConnector {
         Ok((supported != 0).then_some(result))
     }
 
+    /// The JSON result of a call about a configuration; the default if the call is missing or returns no bytes.
+    fn query<T: Default + DeserializeOwned>(
+        &self,
+        select: fn(&ConnectorV8) -> ConfigQuery,
+        config: &Config,
+        what: &str,
+    ) -> Result<T> {
+        let Some(query) = select(self.table) else { return Ok(T::default()) };
+        let config = json::bytes(&json::of_config(config));
+        let instance = self.instance();
+        // SAFETY: the instance belongs to this table, and the configuration outlives the call.
+        let response = unsafe { call(|out| query(instance.0, Slice::of(&config), out)) }?;
+        if response.as_ref().is_empty() {
+            return Ok(T::default());
+        }
+        // The parser's message may quote a secret (invariant 12).
+        serde_json::from_value(json::parse(response.as_ref(), what)?).map_err(|_| {
+            ConnectorError::fatal(format!("the library of {} returned {what} of the wrong form", self.info.class))
+        })
+    }
+
+    fn try_preset_defaults(&self, config: &Config) -> Result<Config> {
+        self.query(|table| table.preset_defaults, config, "preset defaults")
+    }
+
+    fn declare(&self, config: &Config) -> Declaration {
+        self.or_default(self.query(|table| table.declare, config, "a declaration"))
+    }
+
+    /// Logs the error of a trait method that cannot return one.
+    fn or_default<T: Default>(&self, outcome: Result<T>) -> T {
+        outcome.unwrap_or_else(|error| {
+            tracing::warn!(class = self.info.class, %error, "connector could not describe its configuration");
+            T::default()
+        })
+    }
+
     fn stop(&self) {
         let Some(stop) = self.table.stop else { return };
         let instance = self.instance();
@@ -208,6 +249,18 @@ impl SourceConnector for HostConnector {
         Ok(Some(batch::read_source(batch.into_bytes())?.records))
     }
 
+    fn preset_defaults(&self, config: &Config) -> Config {
+        self.or_default(Self::try_preset_defaults(self, config))
+    }
+
+    fn try_preset_defaults(&self, config: &Config) -> Result<Config> {
+        Self::try_preset_defaults(self, config)
+    }
+
+    fn declare(&self, config: &Config) -> Declaration {
+        Self::declare(self, config)
+    }
+
     fn stop(&mut self) {
         Self::stop(self);
     }
@@ -247,6 +300,18 @@ impl SinkConnector for HostConnector {
     ) -> Result<Option<Vec<PlannedWrite>>> {
         let Some(writes) = Self::preview(self, config, limits, &batch::write_sink(records)?)? else { return Ok(None) };
         v7::to_planned_writes(&json::parse(writes.as_ref(), "planned writes")?, records.len()).map(Some)
+    }
+
+    fn preset_defaults(&self, config: &Config) -> Config {
+        self.or_default(Self::try_preset_defaults(self, config))
+    }
+
+    fn try_preset_defaults(&self, config: &Config) -> Result<Config> {
+        Self::try_preset_defaults(self, config)
+    }
+
+    fn declare(&self, config: &Config) -> Declaration {
+        Self::declare(self, config)
     }
 
     fn stop(&mut self) {

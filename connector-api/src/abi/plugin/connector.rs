@@ -2,13 +2,13 @@
 
 use super::{Export, sink_task, source_task, task};
 use crate::{
-    ConnectorContext, ConnectorError, ConnectorInfo, Diagnostic, ExactlyOnceSupport, NodeSettings, Result,
+    Config, ConnectorContext, ConnectorError, ConnectorInfo, Diagnostic, ExactlyOnceSupport, NodeSettings, Result,
     SinkConnector, SourceConnector,
     abi::{
         batch,
         guard::guard,
         json::{self, v7},
-        layout::{self, Buffer, Connector, ConnectorV7, Handle, KIND_SINK, KIND_SOURCE, Slice, Status},
+        layout::{self, Buffer, Connector, ConnectorV7, ConnectorV8, Handle, KIND_SINK, KIND_SOURCE, Slice, Status},
     },
 };
 use bytes::Bytes;
@@ -39,6 +39,26 @@ unsafe fn put<T>(place: *mut T, value: T) -> Result<Vec<u8>> {
     // SAFETY: by contract, and it is not null.
     unsafe { place.write(value) };
     Ok(Vec::new())
+}
+
+/// Serves a call that maps a configuration to JSON.
+///
+/// # Safety
+/// As [`instance`]. `config` lives as long as this call, and `out` is the caller's output buffer.
+unsafe fn query<C, T: serde::Serialize>(
+    connector: Handle,
+    config: Slice,
+    out: *mut Buffer,
+    method: impl FnOnce(&C, &Config) -> Result<T>,
+) -> Status {
+    let body = || {
+        // SAFETY: by contract.
+        let (connector, config) = unsafe { (instance::<C>(connector)?, config.bytes()) };
+        let result = method(connector, &json::to_config(json::parse(config, "a configuration")?)?)?;
+        Ok(json::bytes(&serde_json::json!(result)))
+    };
+    // SAFETY: by contract.
+    unsafe { guard(out, body) }
 }
 
 fn info_bytes(info: &ConnectorInfo) -> Vec<u8> {
@@ -160,6 +180,24 @@ macro_rules! common_calls {
                 };
                 // SAFETY: `out` is the caller's output buffer.
                 unsafe { guard(out, body) }
+            }
+
+            pub(crate) unsafe extern "C" fn preset_defaults<C: $trait>(
+                connector: Handle,
+                config: Slice,
+                out: *mut Buffer,
+            ) -> Status {
+                // SAFETY: passes on this call's arguments.
+                unsafe { query(connector, config, out, C::try_preset_defaults) }
+            }
+
+            pub(crate) unsafe extern "C" fn declare<C: $trait>(
+                connector: Handle,
+                config: Slice,
+                out: *mut Buffer,
+            ) -> Status {
+                // SAFETY: passes on this call's arguments.
+                unsafe { query(connector, config, out, |connector: &C, config| Ok(connector.declare(config))) }
             }
 
             pub(crate) unsafe extern "C" fn alter_offsets<C: $trait>(
@@ -286,18 +324,19 @@ preview!(preview_sink, SinkConnector, |connector, config, limits, records| {
 
 impl<C: SourceConnector + Default + 'static> Export<OfSource> for C {
     const CONNECTOR: &'static Connector = &source_base::<C>(size_of::<Connector>());
-    const TABLE: *const Connector = ptr::from_ref::<ConnectorV7>(&const { source_table::<C, false>() }).cast();
-    const TABLE_WITH_LOGS: *const Connector = ptr::from_ref::<ConnectorV7>(&const { source_table::<C, true>() }).cast();
+    const TABLE: *const Connector = ptr::from_ref::<ConnectorV8>(&const { source_table::<C, false>() }).cast();
+    const TABLE_WITH_LOGS: *const Connector = ptr::from_ref::<ConnectorV8>(&const { source_table::<C, true>() }).cast();
 }
 
-const fn source_table<C: SourceConnector + Default, const FORWARDS_LOGS: bool>() -> ConnectorV7 {
-    ConnectorV7 {
-        base: source_base::<C>(size_of::<ConnectorV7>()),
+const fn source_table<C: SourceConnector + Default, const FORWARDS_LOGS: bool>() -> ConnectorV8 {
+    let base = ConnectorV7 {
+        base: source_base::<C>(size_of::<ConnectorV8>()),
         attach: Some(attach::<FORWARDS_LOGS>),
         advice: Some(source::advice::<C>),
         transaction_boundaries: Some(transaction_boundaries::<C>),
         preview: Some(preview_source::<C>),
-    }
+    };
+    ConnectorV8 { base, preset_defaults: Some(source::preset_defaults::<C>), declare: Some(source::declare::<C>) }
 }
 
 const fn source_base<C: SourceConnector + Default>(size: usize) -> Connector {
@@ -322,18 +361,19 @@ const fn source_base<C: SourceConnector + Default>(size: usize) -> Connector {
 
 impl<C: SinkConnector + Default + 'static> Export<OfSink> for C {
     const CONNECTOR: &'static Connector = &sink_base::<C>(size_of::<Connector>());
-    const TABLE: *const Connector = ptr::from_ref::<ConnectorV7>(&const { sink_table::<C, false>() }).cast();
-    const TABLE_WITH_LOGS: *const Connector = ptr::from_ref::<ConnectorV7>(&const { sink_table::<C, true>() }).cast();
+    const TABLE: *const Connector = ptr::from_ref::<ConnectorV8>(&const { sink_table::<C, false>() }).cast();
+    const TABLE_WITH_LOGS: *const Connector = ptr::from_ref::<ConnectorV8>(&const { sink_table::<C, true>() }).cast();
 }
 
-const fn sink_table<C: SinkConnector + Default, const FORWARDS_LOGS: bool>() -> ConnectorV7 {
-    ConnectorV7 {
-        base: sink_base::<C>(size_of::<ConnectorV7>()),
+const fn sink_table<C: SinkConnector + Default, const FORWARDS_LOGS: bool>() -> ConnectorV8 {
+    let base = ConnectorV7 {
+        base: sink_base::<C>(size_of::<ConnectorV8>()),
         attach: Some(attach::<FORWARDS_LOGS>),
         advice: Some(sink::advice::<C>),
         transaction_boundaries: None,
         preview: Some(preview_sink::<C>),
-    }
+    };
+    ConnectorV8 { base, preset_defaults: Some(sink::preset_defaults::<C>), declare: Some(sink::declare::<C>) }
 }
 
 const fn sink_base<C: SinkConnector + Default>(size: usize) -> Connector {

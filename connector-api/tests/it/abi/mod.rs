@@ -9,3 +9,4 @@ mod rust_connector;
 mod shims;
 mod transforms;
 mod v7;
+mod v8;

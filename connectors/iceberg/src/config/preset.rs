@@ -1,7 +1,7 @@
 //! The defaults of `preset=mirror`, and the keys that contradict it.
 
 use super::Keys;
-use levada_connector_api::{Config, config::KeyError};
+use levada_connector_api::{Config, Preset, config::KeyError};
 
 const DEFAULTS: [(&str, &str); 4] = [
     ("iceberg.tables.auto-create-enabled", "true"),
@@ -15,7 +15,7 @@ const NAMING: [(&str, &str); 2] =
 /// The defaults that the configuration's preset selects.
 pub(crate) fn defaults(config: &Config) -> Config {
     let value = |key: &str| config.get(key).map_or("", |value| value.trim());
-    if !value("preset").eq_ignore_ascii_case("mirror") {
+    if !Preset::Mirror.is_selected(config) {
         return Config::new();
     }
     let naming = NAMING.into_iter().filter(|_| value("iceberg.tables").is_empty());

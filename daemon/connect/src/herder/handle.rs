@@ -7,13 +7,14 @@ use super::{
     view::View,
 };
 use crate::{
+    plugin::{Lifetime, Origin},
     preview::{self, Preview, PreviewError},
     store::{ConnectorStatus, OffsetStore, StatusKey, TargetState},
     validate::{self, Converters, Policy, RawConfig, Validation},
     worker::{VALIDATION_LABEL, Worker, WorkerOptions},
 };
 use levada_bus::{BoxFuture, Bus};
-use levada_connector_api::Config;
+use levada_connector_api::{Config, Preset};
 use levada_converters::BuiltinRegistry;
 use levada_env::crash::ThreadLabel;
 use std::sync::Arc;
@@ -61,6 +62,18 @@ impl HerderHandle {
         let (reply, response) = oneshot::channel();
         self.commands.send(command(reply)).await.map_err(|_| HerderError::Stopped)?;
         response.await.map_err(|_| HerderError::Stopped)?
+    }
+
+    /// A connector's configuration with the defaults of its preset, which a library is asked for. Placeholders are not
+    /// resolved. `None` if the connector does not exist or its library fails.
+    pub async fn effective_config(&self, name: &str) -> Option<Config> {
+        let config = self.view.effective_config(name)?;
+        let placed = self.view.registry().placed(&config, Lifetime::Request).ok();
+        let library = placed.filter(|plugin| matches!(plugin.origin, Origin::Library(_)));
+        let Some(plugin) = library.filter(|_| config.contains_key(Preset::KEY)) else { return Some(config) };
+        let (presets, calls) = (self.view.presets, self.worker.calls().in_placement(plugin.placement));
+        let applied = calls.call("preset_defaults", move || presets.apply(&plugin, config)).await;
+        applied.ok().map(|effective| effective.config)
     }
 
     /// Validates a configuration without applying it.

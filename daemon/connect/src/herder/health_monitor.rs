@@ -46,7 +46,7 @@ async fn poll_positions(bus: &dyn Bus, view: &View, worker: &WorkerOptions) {
     view.positions.write().retain(|name, _| names.contains(name));
     for name in names {
         let Some(info) = view.describe(&name).filter(|info| info.kind == "sink") else { continue };
-        let is_mirror = info.config.get("preset").is_some_and(|preset| preset.trim().eq_ignore_ascii_case("mirror"));
+        let is_mirror = crate::preset::is_mirror(&info.config);
         let Some(config) = of_consumer(info.config, providers).await else { continue };
         let config = clients.under(config);
         let options = SinkTaskOptions::from_config(&name, &config, TaskTimes::default(), String::new());

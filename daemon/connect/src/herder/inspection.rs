@@ -22,7 +22,7 @@ impl HerderHandle {
                 Err(error) => return Ok(Err(HerderError::BadRequest(error.to_string()))),
             };
             let masks = Masks::of_config(&plugin.info.config_def, &config);
-            let outcome = policy.admit(&plugin, &stored, config).and_then(|config| call(&config));
+            let outcome = policy.admit(&plugin, &stored, config).and_then(|effective| call(&effective.config));
             Ok(outcome.map_err(|error| HerderError::Plugin(masks.masked(&error.message).into_owned())))
         };
         let outcome = self.worker.calls().call("inspect", body).await;

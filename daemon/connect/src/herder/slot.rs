@@ -205,7 +205,7 @@ fn is_outdated(task: &TaskSlot, desired: Option<&Config>, connector: Option<&Con
 /// Whether two connector configurations differ in keys that the worker reads to run the tasks. A change to a key that
 /// only the plugin reads is detected through the task configurations instead.
 fn worker_keys_differ(a: &Config, b: &Config) -> bool {
-    let matters = |key: &str| is_worker_key(key) || key == crate::preset::KEY;
+    let matters = |key: &str| is_worker_key(key) || key == levada_connector_api::Preset::KEY;
     let one_way = |a: &Config, b: &Config| a.iter().any(|(key, value)| matters(key) && b.get(key) != Some(value));
     one_way(a, b) || one_way(b, a)
 }

@@ -120,7 +120,7 @@ impl Services {
         let plugin = registry.placed(&stored, Lifetime::Request).map_err(unusable)?;
         let config = self.options.providers.resolve(&stored).map_err(unusable)?.config;
         secrets::add_config(&with_password_keys(&plugin.info.config_def, registry, &config), &config);
-        let config = self.options.policy.admit(&plugin, &stored, config)?;
+        let config = self.options.policy.admit(&plugin, &stored, config)?.config;
         Ok(Connector { name: name.to_owned(), stored, config: self.options.clients.under(config), plugin })
     }
 

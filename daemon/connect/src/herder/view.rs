@@ -124,11 +124,11 @@ impl View {
         Some(ConnectorDescription { name: name.to_owned(), config, tasks: entry.tasks.len(), kind })
     }
 
-    /// A connector's configuration with the defaults of its preset. Placeholders are not resolved.
+    /// A connector's configuration with the defaults of its preset, if its class is built in. Placeholders are not resolved.
     pub fn effective_config(&self, name: &str) -> Option<Config> {
         let config = self.config.read().config(name)?.clone();
         Some(match self.registry().lookup(&config) {
-            Some(plugin) => self.presets.apply(plugin, config),
+            Some(plugin) => self.presets.apply_built_in(plugin, config),
             None => config,
         })
     }

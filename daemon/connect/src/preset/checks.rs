@@ -1,38 +1,51 @@
-//! The placements and explicit keys under which the guarantees of the preset cannot hold.
+//! The placements and explicit keys under which the guarantees of a preset cannot hold.
 
-use super::defaults::{AVRO, HEADERS, JSON, JSON_SCHEMA, KEY, converter, is, is_built_in, is_mirror};
-use crate::plugin::Plugin;
-use levada_connector_api::{Config, ConnectorKind, config::KeyError};
+use super::defaults::{AVRO, Effective, HEADERS, JSON, JSON_SCHEMA, converter, is, is_mirror, transforms_of};
+use crate::plugin::{Placement, Plugin};
+use levada_connector_api::{Config, ConnectorKind, Preset, config::KeyError};
 use levada_converters::RecordPart;
 
 const STRING: &str = "org.apache.kafka.connect.storage.StringConverter";
 
-/// The reasons to reject a configuration. `config` is resolved and has the preset's defaults, and `stored` has neither.
-pub(crate) fn errors(plugin: &Plugin, stored: &Config, config: &Config) -> Vec<KeyError> {
-    if !is_mirror(config) {
-        return Vec::new();
-    }
-    let invalid = |key: &str, reason: &str| KeyError::invalid(key, config.get(key).map_or("", String::as_str), reason);
-    if !is_mirror(stored) {
-        return vec![invalid(KEY, "it cannot come from a config provider; write preset=mirror")];
-    }
-    if !is_built_in(plugin, config) {
-        let placement = plugin.placement.for_connector(config).name();
-        let reason = format!(
-            "a connector in the placement {placement} cannot use a preset; use the built-in connector with plugin.placement=static"
-        );
-        return vec![invalid(KEY, &reason)];
-    }
-    if plugin.info.config_def.key(KEY).is_none() {
-        return vec![invalid(
-            KEY,
-            "only the built-in CDC sources and the JDBC and Iceberg sinks have it; remove the key",
-        )];
-    }
+/// The reasons to reject a configuration. `stored` is unresolved and lacks the preset's defaults.
+pub(crate) fn errors(plugin: &Plugin, stored: &Config, effective: &Effective) -> Vec<KeyError> {
+    let config = &effective.config;
+    // The herder reads `mirror` from stored configurations, so no plugin can give that value another meaning.
+    let Some(preset) = effective.preset.or(is_mirror(config).then_some(Preset::Mirror)) else { return Vec::new() };
+    let placement = plugin.placement.for_connector(config);
+    let reason = if !preset.is_selected(stored) {
+        format!("it cannot come from a config provider; write preset={preset}")
+    } else if preset == Preset::Mirror && placement != Placement::Static {
+        format!(
+            "a connector in the placement {} cannot be part of a mirror; use the built-in connector with plugin.placement=static",
+            placement.name()
+        )
+    } else if effective.preset.is_none() {
+        "only the built-in CDC sources and the JDBC and Iceberg sinks have it; remove the key".to_owned()
+    } else {
+        return conflicts(preset, config);
+    };
+    vec![invalid_key(config, Preset::KEY, &reason)]
+}
+
+fn invalid_key(config: &Config, key: &str, reason: &str) -> KeyError {
+    KeyError::invalid(key, config.get(key).map_or("", String::as_str), reason)
+}
+
+/// The worker's keys that contradict a preset.
+fn conflicts(preset: Preset, config: &Config) -> Vec<KeyError> {
+    let invalid = |key: &str, reason: &str| invalid_key(config, key, &format!("preset={preset} {reason}"));
     let mut errors = Vec::new();
-    let needs_schemas = "preset=mirror needs the names and parameters of schemas, which Avro, JSON Schema and JSON with schemas \
-                         keep; remove the key";
-    for key in ["key.converter", "value.converter"] {
+    let needs_schemas =
+        "needs the names and parameters of schemas, which Avro, JSON Schema and JSON with schemas keep; remove the key";
+    // A source of changes may feed any consumer, in any format. Only what rebuilds tables depends on schemas.
+    let flattens = !transforms_of(config, "ChangeRows").is_empty();
+    let typed: &[_] = match preset {
+        Preset::Mirror => &["key.converter", "value.converter"],
+        _ if flattens => &["value.converter"],
+        _ => &[],
+    };
+    for key in typed {
         // A plugin's converter may carry schemas. If it does not, the sink rejects its records.
         let is_known =
             config.get(key).is_some_and(|class| levada_converters::is_built_in(class.trim(), RecordPart::Value));
@@ -48,33 +61,35 @@ pub(crate) fn errors(plugin: &Plugin, stored: &Config, config: &Config) -> Vec<K
         errors
             .extend(option.filter(|option| is(config, option, "false")).map(|option| invalid(&option, needs_schemas)));
     }
-    if converter(config, "header.converter", &[HEADERS, STRING, JSON]).is_none() {
-        errors.push(invalid("header.converter", "preset=mirror needs headers that are strings; remove the key"));
+    for prefix in transforms_of(config, "ExtractNewRecordState").iter().filter(|_| flattens) {
+        errors.push(invalid(&format!("{prefix}type"), "already turns change events into rows; remove this transform"));
+    }
+    if preset == Preset::Mirror && converter(config, "header.converter", &[HEADERS, STRING, JSON]).is_none() {
+        errors.push(invalid("header.converter", "needs headers that are strings; remove the key"));
     }
     for (key, value) in config.iter().filter(|(key, _)| key.starts_with("topic.creation.")) {
         if key.ends_with(".partitions") && value.trim() != "1" {
-            errors.push(invalid(key, "preset=mirror orders truncations and reloads in one partition; remove the key"));
+            errors.push(invalid(key, "orders truncations and reloads in one partition; remove the key"));
         } else if key.ends_with(".cleanup.policy") && value.contains("compact") {
-            errors.push(invalid(
-                key,
-                "preset=mirror sends records without a key, which compaction rejects; remove the key",
-            ));
+            errors.push(invalid(key, "sends records without a key, which compaction rejects; remove the key"));
         }
     }
     errors
 }
 
-/// The explicit keys that give up a guarantee of the preset.
-pub(crate) fn warnings(kind: ConnectorKind, stored: &Config) -> Vec<String> {
+/// The explicit keys that give up a guarantee of the preset. Runs no plugin code.
+pub(crate) fn warnings(plugin: &Plugin, stored: &Config) -> Vec<String> {
+    // Only its own code knows whether another plugin has the preset.
+    let has_presets = plugin.built_in_namesake().is_some_and(|own| own.info.config_def.key(Preset::KEY).is_some());
+    let Some(preset) = Preset::of(stored).filter(|_| has_presets) else { return Vec::new() };
     let repeats = "so after a crash a table without a key can have duplicated rows";
     let skips = "so rejected records are missing from the copy";
-    let risks: &[(&str, &str, &str)] = match kind {
-        _ if !is_mirror(stored) => &[],
+    let risks: &[(&str, &str, &str)] = match plugin.info.kind {
         ConnectorKind::Source => &[("exactly.once.support", "requested", repeats), ("errors.tolerance", "all", skips)],
         ConnectorKind::Sink => {
             &[("consumer.override.isolation.level", "read_uncommitted", repeats), ("errors.tolerance", "all", skips)]
         }
     };
     let taken = risks.iter().filter(|(key, value, _)| is(stored, key, value));
-    taken.map(|(key, value, effect)| format!("{key}={value} overrides preset=mirror, {effect}")).collect()
+    taken.map(|(key, value, effect)| format!("{key}={value} overrides preset={preset}, {effect}")).collect()
 }

@@ -1,11 +1,9 @@
-//! The defaults of the preset: the connector's share, and then the worker's.
+//! The defaults of a preset: the connector's share, and then the worker's.
 
 use crate::plugin::{Factory, Placement, Plugin};
-use levada_connector_api::{Config, ConnectorKind};
+use levada_connector_api::{Config, ConnectorKind, Preset, Result};
 use std::time::Duration;
 
-/// The key that selects a preset.
-pub(crate) const KEY: &str = "preset";
 /// The longest time between offset commits of a task that has no interval of its own.
 pub(crate) const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -14,6 +12,8 @@ pub(super) const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
 pub(super) const JSON_SCHEMA: &str = "io.confluent.connect.json.JsonSchemaConverter";
 pub(super) const HEADERS: &str = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
 
+const TRANSFORMS: &str = "transforms";
+
 type Entries = &'static [(&'static str, &'static str)];
 
 const SOURCE: Entries = &[
@@ -21,7 +21,7 @@ const SOURCE: Entries = &[
     ("producer.override.compression.type", "zstd"),
     ("producer.override.compression.zstd.level", "1"),
 ];
-/// One partition orders truncations and reloads. Compaction would reject announcements, which have no key.
+/// One partition orders truncations and reloads. Compaction would drop changes, and reject truncations, which have no key.
 const TOPICS: Entries = &[
     ("topic.creation.default.partitions", "1"),
     ("topic.creation.default.replication.factor", "-1"),
@@ -36,17 +36,12 @@ const SINK: Entries = &[
 
 /// Whether a configuration selects `preset=mirror`. The value never comes from a config provider.
 pub(crate) fn is_mirror(config: &Config) -> bool {
-    is(config, KEY, "mirror")
+    Preset::Mirror.is_selected(config)
 }
 
 /// Whether `key` has this value, ignoring case and surrounding spaces.
 pub(crate) fn is(config: &Config, key: &str, value: &str) -> bool {
     config.get(key).is_some_and(|given| given.trim().eq_ignore_ascii_case(value))
-}
-
-/// Whether the connector with this configuration can supply its defaults. No plugin interface has a call for them.
-pub(super) fn is_built_in(plugin: &Plugin, config: &Config) -> bool {
-    plugin.placement.for_connector(config) == Placement::Static
 }
 
 /// The converter among `classes` that `key` names.
@@ -63,25 +58,63 @@ pub struct Presets {
     pub creates_topics: bool,
 }
 
+/// A configuration with the defaults of its preset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Effective {
+    /// The explicit keys and the defaults.
+    pub config: Config,
+    /// The worker's preset, if the connector has it. Otherwise the key `preset` means nothing to the worker.
+    pub preset: Option<Preset>,
+}
+
+impl Effective {
+    /// The configuration from which the worker reads its options for a task.
+    pub(crate) fn for_worker(mut self) -> Config {
+        if self.preset.is_none() {
+            self.config.shift_remove(Preset::KEY);
+        }
+        self.config
+    }
+}
+
 impl Presets {
-    /// Adds the defaults of the configuration's preset, if it has one. Explicit keys win. Only built-in code runs.
-    pub fn apply(self, plugin: &Plugin, mut config: Config) -> Config {
-        if !is_mirror(&config) || !is_built_in(plugin, &config) {
-            return config;
-        }
+    /// Adds the defaults of the configuration's preset, if it has one. Explicit keys win. Runs plugin code, so call it
+    /// outside the herder's loop (invariant 10).
+    pub fn apply(self, plugin: &Plugin, mut config: Config) -> Result<Effective> {
         let own = match &plugin.factory {
-            Factory::Source(create) => create().map(|connector| connector.preset_defaults(&config)),
-            Factory::Sink(create) => create().map(|connector| connector.preset_defaults(&config)),
+            _ if !config.contains_key(Preset::KEY) || plugin.placement == Placement::Java => Config::new(),
+            Factory::Source(create) => create()?.try_preset_defaults(&config)?,
+            Factory::Sink(create) => create()?.try_preset_defaults(&config)?,
         };
-        for (key, value) in own.unwrap_or_default() {
-            config.entry(key).or_insert(value);
+        let preset = Preset::of(&config).filter(|_| !own.is_empty());
+        for (key, value) in own {
+            match config.get_mut(&key) {
+                Some(explicit) if key == TRANSFORMS => *explicit = joined_chain(&value, explicit),
+                Some(_) => {}
+                None => _ = config.insert(key, value),
+            }
         }
-        let is_source = plugin.info.kind == ConnectorKind::Source;
+        if let Some(preset) = preset {
+            config = self.with_worker_defaults(preset, plugin.info.kind, config);
+        }
+        Ok(Effective { config, preset })
+    }
+
+    /// Like [`Self::apply`], but only built-in code runs: the configuration of any other plugin stays as it is.
+    pub(crate) fn apply_built_in(self, plugin: &Plugin, config: Config) -> Config {
+        let applied = (plugin.placement == Placement::Static).then(|| self.apply(plugin, config.clone()));
+        applied.and_then(Result::ok).map_or(config, |effective| effective.config)
+    }
+
+    fn with_worker_defaults(self, preset: Preset, kind: ConnectorKind, mut config: Config) -> Config {
+        let is_source = kind == ConnectorKind::Source;
         for key in ["key.converter", "value.converter"] {
             self.add_converter(&mut config, key, is_source);
         }
         add(&mut config, "", &[("header.converter", HEADERS)]);
-        keep_truncations(&mut config);
+        if preset == Preset::Mirror {
+            keep_truncations(&mut config);
+        }
         add(&mut config, "", if is_source { SOURCE } else { SINK });
         if is_source && self.creates_topics {
             add(&mut config, "", TOPICS);
@@ -105,13 +138,31 @@ impl Presets {
     }
 }
 
+fn aliases(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|alias| !alias.is_empty())
+}
+
+/// Puts a preset's transforms before the explicit ones, so that adding a transform does not remove them. An explicit list
+/// can give them another place, and an empty one turns them off.
+fn joined_chain(preset: &str, explicit: &str) -> String {
+    let listed: Vec<_> = aliases(explicit).collect();
+    let missing = aliases(preset).filter(|alias| !listed.is_empty() && !listed.contains(alias));
+    missing.chain([explicit]).collect::<Vec<_>>().join(",")
+}
+
+/// The key prefixes of the transforms whose class has this simple name.
+pub(super) fn transforms_of(config: &Config, class: &str) -> Vec<String> {
+    let prefixes =
+        aliases(config.get(TRANSFORMS).map_or("", String::as_str)).map(|alias| format!("{TRANSFORMS}.{alias}."));
+    prefixes
+        .filter(|prefix| config.get(&format!("{prefix}type")).is_some_and(|own| own.trim().ends_with(class)))
+        .collect()
+}
+
 /// Makes each transform that flattens change events pass truncations on. Otherwise the copy would keep the old rows.
 fn keep_truncations(config: &mut Config) {
-    let aliases = config.get("transforms").cloned().unwrap_or_default();
-    for prefix in aliases.split(',').map(|alias| format!("transforms.{}.", alias.trim())) {
-        if config.get(&format!("{prefix}type")).is_some_and(|class| class.trim().ends_with("ExtractNewRecordState")) {
-            add(config, &prefix, &[("keep.truncate.events", "true")]);
-        }
+    for prefix in transforms_of(config, "ExtractNewRecordState") {
+        add(config, &prefix, &[("keep.truncate.events", "true")]);
     }
 }
 

@@ -49,8 +49,9 @@ impl Node {
         let stored = request.config.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
         let resolved = self.options.providers.resolve(&stored);
         let config = resolved.map_err(|error| PreviewError::Invalid(error.to_string()))?.config;
-        let config = self.options.policy.presets().apply(&plugin, config);
         let redactor = Redactor::new(&with_password_keys(&plugin.info.config_def, &self.plugins, &config), &config);
+        let effective = self.options.policy.presets().apply(&plugin, config);
+        let config = effective.map_err(|error| redactor.error(error.into()))?.config;
         let stages = PluginStages::for_request(&self.plugins);
         let mut report = Report::new(plugin.info.kind, &redactor, MAX_BYTES);
         for warning in warnings {

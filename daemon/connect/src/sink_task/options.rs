@@ -1,11 +1,8 @@
 //! What a sink task's runner reads from the connector's and the worker's configuration.
 
-use crate::{
-    preset,
-    task::{ErrorPolicy, OptionsError, TaskTimes},
-};
+use crate::task::{ErrorPolicy, OptionsError, TaskTimes};
 use levada_bus::{ConsumerOptions, OffsetReset};
-use levada_connector_api::Config;
+use levada_connector_api::{Config, Preset};
 use levada_java::regex::JavaRegex;
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -18,8 +15,8 @@ pub(super) const KAFKA_MAX_POLL_RECORDS: usize = 500;
 pub struct SinkTaskOptions {
     /// Worker keys.
     pub times: TaskTimes,
-    /// Whether it has `preset=mirror`.
-    pub is_mirror: bool,
+    /// The preset of its connector.
+    pub preset: Option<Preset>,
     /// `errors.*`.
     pub errors: ErrorPolicy,
     /// Topics, group and client defaults with `consumer.override.*` applied.
@@ -94,7 +91,7 @@ impl SinkTaskOptions {
         options.consumer.instance_id = instance_id(&client_id);
         options.consumer.client_id = client_id;
         options.consumer.group = Self::group(connector, config);
-        options.is_mirror = preset::is_mirror(config);
+        options.preset = Preset::of(config);
         options.topics(config)?;
         options.dead_letters = DeadLetterOptions::from_config(config)?;
         for (key, value) in config {

@@ -11,7 +11,7 @@ use crate::task::{CallGuard, FailedRecord, SharedTaskState, Stage, TaskFailure, 
 use bytes::Bytes;
 use headers::HeaderReader;
 use levada_bus::{ConsumedRecord, PartitionRecords};
-use levada_connector_api::{ConnectorError, Projection, RawHeader, SinkRecord, SinkTask, TopicPartition};
+use levada_connector_api::{ConnectorError, Preset, Projection, RawHeader, SinkRecord, SinkTask, TopicPartition};
 use levada_converters::{BatchReader, ConvertError, Converter, Picker, SchemaAndValue};
 use levada_transforms::mirror::is_announcement;
 use parking_lot::Mutex;
@@ -50,7 +50,7 @@ pub(super) fn convert(
     mut fetched: PartitionRecords,
     out: &mut Vec<SinkRecord>,
 ) -> Result<bool, TaskFailure> {
-    if !spec.options.is_mirror {
+    if spec.options.preset != Some(Preset::Mirror) {
         // Any other sink would write an announcement as an empty row, or reject it as a delete without a key.
         fetched.records.retain(|record| record.value.is_some() || !is_announcement(&record.headers));
     }

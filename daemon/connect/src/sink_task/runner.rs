@@ -82,7 +82,7 @@ fn run(
         task.start(context.clone(), std::mem::take(&mut spec.config))
     };
     let mut times = spec.options.times;
-    let interval = task.commit_interval().or(spec.options.is_mirror.then_some(crate::preset::COMMIT_INTERVAL));
+    let interval = task.commit_interval().or(spec.options.preset.map(|_| crate::preset::COMMIT_INTERVAL));
     times.offset_flush_interval = times.offset_flush_interval.min(interval.unwrap_or(Duration::MAX));
     let timer = CommitTimer::new(times, Instant::now());
     let runner = Box::new(Runner {

@@ -6,7 +6,7 @@ use crate::{
     task::{ErrorPolicy, OptionsError, TaskTimes},
 };
 use levada_bus::{NewTopic, ProducerOptions};
-use levada_connector_api::Config;
+use levada_connector_api::{Config, Preset};
 use levada_java::regex::JavaRegex;
 use std::time::Duration;
 
@@ -27,8 +27,8 @@ pub struct SourceTaskOptions {
     /// How missing topics are created. `None` without `topic.creation.*` or with `topic.creation.enable=false`. The
     /// broker's automatic topic creation then applies, and if that is off the task waits for the topic.
     pub topic_creation: Option<TopicCreation>,
-    /// Whether each topic must have one partition and no compaction, as `preset=mirror` needs.
-    pub needs_total_order: bool,
+    /// The preset of its connector. With one, each topic must have one partition and no compaction.
+    pub preset: Option<Preset>,
     /// The worker's internal topics, which no source may write to.
     pub reserved_topics: Vec<String>,
     /// Keys that are accepted and have no effect, for the herder to warn about.
@@ -49,13 +49,13 @@ impl SourceTaskOptions {
         topic_creation_enabled: bool,
         client_id: String,
     ) -> Result<Self, OptionsError> {
-        let is_mirror = preset::is_mirror(config);
-        if is_mirror {
+        let preset = Preset::of(config);
+        if preset.is_some() {
             times.offset_flush_interval = times.offset_flush_interval.min(preset::COMMIT_INTERVAL);
         }
         let mut options = Self {
             times,
-            needs_total_order: is_mirror,
+            preset,
             errors: ErrorPolicy::from_config(config)?,
             producer: ProducerOptions { client_id, transparent_compression: true, ..ProducerOptions::default() },
             boundary: TransactionBoundary::from_config(config, times.offset_flush_interval)?,

@@ -206,7 +206,7 @@ fn append(
     let ProducerRecord { topic, partition, .. } = record;
     // Partitions that are added while the task runs stay empty.
     let outgoing =
-        ProducerRecord { partition: if spec.options.needs_total_order { Some(0) } else { partition }, ..record };
+        ProducerRecord { partition: if spec.options.preset.is_some() { Some(0) } else { partition }, ..record };
     let mut is_refreshed = false;
     loop {
         match producer.append(outgoing) {

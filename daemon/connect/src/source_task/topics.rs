@@ -3,6 +3,7 @@
 use super::SourceTaskOptions;
 use crate::task::{SharedTaskState, TaskFailure};
 use levada_bus::{BusError, BusProducer};
+use levada_connector_api::Preset;
 use std::{sync::Arc, time::Duration};
 
 /// The delay before checking again for a topic that is not created automatically, or whose creation failed.
@@ -43,8 +44,8 @@ pub(super) fn ensure(
             None => return Ok(false),
             Some(Ok(Some(partitions))) => {
                 shared.call_succeeded(LOOKUP);
-                if options.needs_total_order {
-                    check_order(shared, topic, partitions)?;
+                if let Some(preset) = options.preset {
+                    check_order(shared, preset, topic, partitions)?;
                 }
                 return Ok(true);
             }
@@ -85,11 +86,11 @@ pub(super) fn ensure(
     }
 }
 
-/// Rejects a topic that cannot carry the records of `preset=mirror`.
-fn check_order(shared: &SharedTaskState, topic: &str, partitions: i32) -> Result<(), TaskFailure> {
+/// Rejects a topic that cannot carry the records of a preset.
+fn check_order(shared: &SharedTaskState, preset: Preset, topic: &str, partitions: i32) -> Result<(), TaskFailure> {
     if partitions > 1 {
         return Err(TaskFailure::connect(format!(
-            "topic {topic} has {partitions} partitions, and preset=mirror needs one; create the topic again with one \
+            "topic {topic} has {partitions} partitions, and preset={preset} needs one; create the topic again with one \
              partition, or choose another topic.prefix"
         )));
     }
@@ -98,7 +99,7 @@ fn check_order(shared: &SharedTaskState, topic: &str, partitions: i32) -> Result
     let configs = described.and_then(Result::ok).flatten().map(|found| found.configs).unwrap_or_default();
     if configs.iter().any(|(_, policy)| policy.contains("compact")) {
         return Err(TaskFailure::connect(format!(
-            "topic {topic} is compacted, and preset=mirror sends records without a key; set its cleanup.policy to delete"
+            "topic {topic} is compacted, and preset={preset} sends records without a key; set its cleanup.policy to delete"
         )));
     }
     Ok(())

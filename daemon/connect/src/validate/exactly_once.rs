@@ -1,11 +1,8 @@
 //! Whether a source connector writes in transactions. Validation and the start of a task decide it by the same rule.
 
 use super::{Items, Policy};
-use crate::{
-    plugin::{Factory, Plugin},
-    preset,
-};
-use levada_connector_api::{Config, ExactlyOnceSupport, SourceConnector};
+use crate::plugin::{Factory, Plugin};
+use levada_connector_api::{Config, ExactlyOnceSupport, Preset, SourceConnector};
 
 const SUPPORT: &str = "exactly.once.support";
 const BOUNDARY: &str = "transaction.boundary";
@@ -76,12 +73,12 @@ fn decide(
     } else {
         return Ok(obstacle(config).map_or(Transactions::Preferred, Transactions::Declined));
     };
-    match demand {
-        None => Ok(Transactions::Unavailable),
-        Some(SUPPORT) if preset::is_mirror(config) => Err(format!(
-            "{reason}: preset=mirror needs it. Or set {SUPPORT}=requested, and accept duplicated rows in tables without a key."
+    match (demand, Preset::of(config)) {
+        (None, _) => Ok(Transactions::Unavailable),
+        (Some(SUPPORT), Some(preset)) => Err(format!(
+            "{reason}: preset={preset} needs it. Or set {SUPPORT}=requested, and accept duplicated rows in tables without a key."
         )),
-        Some(key) => Err(format!("{reason}, or remove {key}.")),
+        (Some(key), _) => Err(format!("{reason}, or remove {key}.")),
     }
 }
 

@@ -76,6 +76,9 @@ pub enum ValidateError {
     /// `connector.class` is missing. The message has only key names, because values may be secrets (invariant 12).
     #[error("Connector config {{{0}}} contains no connector type")]
     NoClass(String),
+    /// The plugin's call for its preset failed, with this masked message.
+    #[error("The connector could not supply the defaults of its preset: {0}")]
+    Preset(String),
     /// No plugin has this name.
     #[error(
         "Failed to find any class that implements Connector and which name matches {class}, available connectors are: {available}{hints}"
@@ -177,7 +180,11 @@ pub fn validate(
     let stored: Config = raw.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
     let plugin = &registry.placed(&stored, Lifetime::Request).map_err(|error| unknown_class(registry, error))?;
     let (resolved, unresolved) = resolve(providers, &stored);
-    let config = &policy.presets().apply(plugin, resolved.config.clone());
+    let effective = policy.presets().apply(plugin, resolved.config.clone()).map_err(|error| {
+        let masks = Masks::of_config(&plugin.info.config_def, &resolved.config).scoped();
+        ValidateError::Preset(masks.masked(&resolved.masked(&error.to_string())).into_owned())
+    })?;
+    let config = &effective.config;
     let base = base_def(plugin.info.kind);
     let own = &plugin.info.config_def;
     let masks = Masks::of_config(&with_password_keys(own, registry, config), config).scoped();
@@ -207,10 +214,10 @@ pub fn validate(
     exactly_once::check(&mut items, plugin, config, policy);
     // The policy limits what users write, not the preset's defaults.
     rules::client_overrides(&mut items, &resolved.config, &policy.client_override);
-    for error in preset::errors(plugin, &stored, config) {
+    for error in preset::errors(plugin, &stored, &effective) {
         items.error(&error.key, None, error.message);
     }
-    slips.extend(preset::warnings(plugin.info.kind, &stored));
+    slips.extend(preset::warnings(plugin, &stored));
     for (key, _) in raw.iter().filter(|(_, value)| value.is_none()) {
         items.error(key, None, "Null value can not be supplied as the configuration value.");
     }
@@ -240,8 +247,9 @@ pub fn advice(plugin: &Plugin, presets: Presets, providers: &Providers, raw: &Ra
     let stored: Config = raw.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
     let (resolved, _) = resolve(providers, &stored);
     let masks = Masks::of_config(&plugin.info.config_def, &resolved.config).scoped();
-    let mut found =
-        Diagnostic::bounded(plugin.info.config_def.warnings(&presets.apply(plugin, resolved.config.clone())));
+    // Validation reports a failure of the preset.
+    let Ok(effective) = presets.apply(plugin, resolved.config.clone()) else { return Vec::new() };
+    let mut found = Diagnostic::bounded(plugin.info.config_def.warnings(&effective.config));
     for text in found.iter_mut().flat_map(Diagnostic::strings_mut) {
         *text = masks.masked(&resolved.masked(text)).into_owned();
     }

@@ -7,7 +7,7 @@
 use super::Policy;
 use crate::{
     plugin::Plugin,
-    preset::{self, Presets},
+    preset::{self, Effective, Presets},
 };
 use levada_connector_api::{Config, ConnectorError, ConnectorKind, config::KeyError};
 use levada_java::regex::JavaRegex;
@@ -129,11 +129,19 @@ impl Restrictions {
 impl Policy {
     /// The configuration that a connector runs with: `resolved` with the defaults of its preset. Rejects what the
     /// restrictions forbid or the preset cannot carry, because the worker may have changed since the validation.
-    pub(crate) fn admit(&self, plugin: &Plugin, stored: &Config, resolved: Config) -> Result<Config, ConnectorError> {
-        let config = self.presets().apply(plugin, resolved);
-        let mut errors =
-            self.restrictions.violations(plugin, &config).into_iter().chain(preset::errors(plugin, stored, &config));
-        errors.next().map_or(Ok(config), |error| Err(ConnectorError::config(error.message)))
+    pub(crate) fn admit(
+        &self,
+        plugin: &Plugin,
+        stored: &Config,
+        resolved: Config,
+    ) -> Result<Effective, ConnectorError> {
+        let effective = self.presets().apply(plugin, resolved)?;
+        let mut errors = self
+            .restrictions
+            .violations(plugin, &effective.config)
+            .into_iter()
+            .chain(preset::errors(plugin, stored, &effective));
+        errors.next().map_or(Ok(effective), |error| Err(ConnectorError::config(error.message)))
     }
 
     /// The presets as this worker applies them.

@@ -8,6 +8,7 @@ use super::{
 use crate::{
     config_provider::Resolved,
     plugin::{Placement, Plugin},
+    preset::Effective,
     schemas::SchemaRegistry,
     sink_task::{SinkTaskOptions, SinkTaskSpec},
     source_task::{self, SourceTaskOptions, SourceTaskSpec},
@@ -67,21 +68,31 @@ impl ConnectWorker {
     }
 
     /// Resolves a connector's configuration, masks its secrets from now on, adds its preset's defaults, and checks it.
-    async fn admit(&self, plugin: &Arc<Plugin>, config: Config) -> Result<Resolved, Failure> {
+    /// `select` chooses the keys that the result has.
+    async fn admit(
+        &self,
+        plugin: &Arc<Plugin>,
+        config: Config,
+        select: fn(Effective) -> Config,
+    ) -> Result<Resolved, Failure> {
+        let calls = self.calls.in_placement(plugin.placement);
         let mut resolved = self.resolve(config.clone()).await?;
         let (plugin, policy) = (Arc::clone(plugin), self.options.policy.clone());
         let check = move || {
             secrets::add_config(&plugin.info.config_def, &resolved.config);
-            resolved.config = policy.admit(&plugin, &config, std::mem::take(&mut resolved.config))?;
+            resolved.config = select(policy.admit(&plugin, &config, std::mem::take(&mut resolved.config))?);
             Ok(resolved)
         };
-        self.calls.call("check", check).await
+        calls.call("check", check).await
     }
 
     async fn launch(&self, mut launch: TaskLaunch) -> Result<Arc<dyn RunningTask>, Failure> {
         let mut unresolved = launch.config.clone();
         unresolved.retain(|_, value| self.options.providers.has_placeholder(value));
-        launch.connector = self.options.clients.under(self.admit(&launch.plugin, launch.connector).await?.config);
+        launch.connector = self
+            .options
+            .clients
+            .under(self.admit(&launch.plugin, launch.connector, Effective::for_worker).await?.config);
         launch.config = self.resolve(launch.config).await?.config;
         secrets::add_config(
             &with_password_keys(&launch.plugin.info.config_def, &launch.registry, &launch.connector),
@@ -261,7 +272,7 @@ impl Worker for ConnectWorker {
         config: Config,
     ) -> BoxFuture<'_, Result<Box<dyn RunningConnector>, Failure>> {
         Box::pin(async move {
-            let resolved = self.admit(&plugin, config.clone()).await?;
+            let resolved = self.admit(&plugin, config.clone(), |all| all.config).await?;
             let stored = Stored { config, resolved };
             // The read must time out before the connector's own call does.
             let context =
@@ -290,7 +301,7 @@ impl Worker for ConnectWorker {
         changes: Vec<OffsetChange>,
     ) -> BoxFuture<'_, Result<bool, Failure>> {
         Box::pin(async move {
-            let config = self.admit(&plugin, config).await?.config;
+            let config = self.admit(&plugin, config, |all| all.config).await?.config;
             let ask = move || match Instance::make(&plugin.factory)? {
                 Instance::Source(connector) => connector.alter_offsets(&config, &changes),
                 Instance::Sink(connector) => connector.alter_offsets(&config, &changes),

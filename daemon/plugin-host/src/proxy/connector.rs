@@ -13,10 +13,11 @@ use crate::{
     supervisor::Listener,
 };
 use levada_connector_api::{
-    Config, ConnectorContext, ConnectorError, ConnectorInfo, ExactlyOnceSupport, OffsetChange, PlannedWrite,
-    PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SourceConnector, SourcePartition, SourceRecord,
-    SourceTask, abi::batch,
+    Config, ConnectorContext, ConnectorError, ConnectorInfo, Declaration, ExactlyOnceSupport, OffsetChange,
+    PlannedWrite, PreviewLimits, Result, SinkConnector, SinkRecord, SinkTask, SourceConnector, SourcePartition,
+    SourceRecord, SourceTask, abi::batch,
 };
+use serde::de::DeserializeOwned;
 use serde_json::json;
 use std::sync::Arc;
 
@@ -51,6 +52,18 @@ impl ConnectorProxy {
         let params =
             json!({ "config": config, "records": limits.records, "bytes": limits.bytes, "timeout_ms": timeout_ms });
         self.object.call("preview", params, data)
+    }
+
+    /// A request about a configuration. Kafka Connect's interface has no such call, so a JVM is not asked.
+    fn describe<T: Default + DeserializeOwned>(&self, method: &'static str, config: &Config) -> Result<T> {
+        if self.object.host.process.is_jvm {
+            return Ok(T::default());
+        }
+        self.object.query(method, json!({ "config": config }))
+    }
+
+    fn describe_or_default<T: Default + DeserializeOwned>(&self, method: &'static str, config: &Config) -> T {
+        self.object.logged(method, self.describe(method, config)).unwrap_or_default()
     }
 
     /// Whether the connector supports the feature. Also returns true if the child has died, so that the next call fails
@@ -101,6 +114,18 @@ impl SourceConnector for ConnectorProxy {
         is_supported.then(|| batch::read_source(data).map(|batch| batch.records)).transpose()
     }
 
+    fn preset_defaults(&self, config: &Config) -> Config {
+        self.describe_or_default("preset_defaults", config)
+    }
+
+    fn try_preset_defaults(&self, config: &Config) -> Result<Config> {
+        self.describe("preset_defaults", config)
+    }
+
+    fn declare(&self, config: &Config) -> Declaration {
+        self.describe_or_default("declare", config)
+    }
+
     fn stop(&mut self) {
         self.object.stop();
     }
@@ -135,6 +160,18 @@ impl SinkConnector for ConnectorProxy {
     ) -> Result<Option<Vec<PlannedWrite>>> {
         let reply = Self::preview(self, config, limits, &batch::write_sink(records)?)?;
         payload::to_planned_writes(reply.result, records.len())
+    }
+
+    fn preset_defaults(&self, config: &Config) -> Config {
+        self.describe_or_default("preset_defaults", config)
+    }
+
+    fn try_preset_defaults(&self, config: &Config) -> Result<Config> {
+        self.describe("preset_defaults", config)
+    }
+
+    fn declare(&self, config: &Config) -> Declaration {
+        self.describe_or_default("declare", config)
     }
 
     fn stop(&mut self) {

@@ -76,6 +76,8 @@ fn source(connector: &mut dyn SourceConnector, link: &Arc<Link>, request: &mut M
         "can_define_transaction_boundaries" => {
             Ok(Reply::of(connector.can_define_transaction_boundaries(&request.take("config")?)))
         }
+        "preset_defaults" => connector.try_preset_defaults(&request.take("config")?).map(Reply::of),
+        "declare" => Ok(Reply::of(connector.declare(&request.take("config")?))),
         "alter_offsets" => {
             let changes = json::to_offsets(request.take_json("offsets"))?;
             connector.alter_offsets(&request.take("config")?, &changes).map(Reply::of)
@@ -99,6 +101,8 @@ fn sink(connector: &mut dyn SinkConnector, link: &Arc<Link>, request: &mut Messa
     match request.method.as_str() {
         "start" => connector.start(connector_context(link, request)?, request.take("config")?).map(Reply::of),
         "task_configs" => connector.task_configs(request.take("max_tasks")?).map(Reply::of),
+        "preset_defaults" => connector.try_preset_defaults(&request.take("config")?).map(Reply::of),
+        "declare" => Ok(Reply::of(connector.declare(&request.take("config")?))),
         "alter_offsets" => {
             let changes = json::to_offsets(request.take_json("offsets"))?;
             connector.alter_offsets(&request.take("config")?, &changes).map(Reply::of)

@@ -6,7 +6,7 @@ use super::{
     url::{InvalidMirror, Parser},
 };
 use crate::v1::{MirrorConnector, MirrorPlan, MirrorRequest};
-use levada_connector_api::Config;
+use levada_connector_api::{Config, Preset};
 use levada_telemetry::credentials::is_literal;
 
 pub(super) const TABLES_KEY: &str = "table.include.list";
@@ -122,5 +122,5 @@ pub(super) fn differing_keys(wanted: &Config, stored: &Config) -> Vec<String> {
 
 /// Whether a stored configuration has `preset=mirror`.
 pub(super) fn has_preset(config: &Config) -> bool {
-    config.get("preset").is_some_and(|preset| preset.trim().eq_ignore_ascii_case("mirror"))
+    Preset::Mirror.is_selected(config)
 }

@@ -1,7 +1,7 @@
 //! The defaults of `preset=mirror`, and the keys that contradict it.
 
 use super::Dialect;
-use levada_connector_api::{Config, config::KeyError};
+use levada_connector_api::{Config, Preset, config::KeyError};
 
 /// The keys that name tables.
 const NAMING_KEYS: [&str; 2] = ["collection.name.format", "table.name.format"];
@@ -19,10 +19,6 @@ pub struct MirrorSettings {
 
 fn value<'a>(config: &'a Config, key: &str) -> &'a str {
     config.get(key).map_or("", |value| value.trim())
-}
-
-fn is_mirror(config: &Config) -> bool {
-    value(config, "preset").eq_ignore_ascii_case("mirror")
 }
 
 pub(super) fn has_naming_key(config: &Config) -> bool {
@@ -49,13 +45,13 @@ pub(crate) fn preset_defaults(dialect: Dialect, config: &Config) -> Config {
         }
         Dialect::Aiven => &[("auto.create", "true"), ("auto.evolve", "true")],
     };
-    let defaults = shared.iter().chain(own).filter(|_| is_mirror(config));
+    let defaults = shared.iter().chain(own).filter(|_| Preset::Mirror.is_selected(config));
     defaults.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
 /// The errors for explicit keys with which the sink could not follow its source.
 pub(super) fn conflicts(dialect: Dialect, config: &Config) -> Vec<KeyError> {
-    if !is_mirror(config) {
+    if !Preset::Mirror.is_selected(config) {
         return Vec::new();
     }
     let (keys, mut errors) = (dialect.key_names(), Vec::new());

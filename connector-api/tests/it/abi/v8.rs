@@ -1,0 +1,68 @@
+//! The calls of minor version 8, from a connector in Rust through its table and back.
+
+use levada_connector_api::{
+    Config, ConfigDef, ConnectorContext, ConnectorInfo, ConnectorKind, Declaration, Preset, Result, SinkConnector,
+    SinkTask,
+    abi::{
+        host::Library,
+        layout::{Connector, PluginEntry, Pointer},
+        plugin::Export,
+    },
+    testkit::config,
+};
+
+static ENTRY: PluginEntry = levada_connector_api::plugin_entry!(Sink);
+/// The same connector with a table that ends before these calls.
+static OLD_ENTRY: PluginEntry =
+    PluginEntry { connectors: &raw const OLD_TABLE, ..levada_connector_api::plugin_entry!(Sink) };
+static OLD_TABLE: Pointer<Connector> = Pointer(<Sink as Export<_>>::CONNECTOR);
+
+#[derive(Default)]
+struct Sink;
+
+impl SinkConnector for Sink {
+    fn info(&self) -> ConnectorInfo {
+        ConnectorInfo::new("t.Sink", ConnectorKind::Sink, "1", ConfigDef::default())
+    }
+
+    fn start(&mut self, _: ConnectorContext, _: Config) -> Result<()> {
+        unreachable!()
+    }
+
+    fn task_configs(&self, _: usize) -> Result<Vec<Config>> {
+        unreachable!()
+    }
+
+    fn task(&self) -> Box<dyn SinkTask> {
+        unreachable!()
+    }
+
+    fn preset_defaults(&self, given: &Config) -> Config {
+        config([("selected", &given[Preset::KEY])])
+    }
+
+    fn declare(&self, given: &Config) -> Declaration {
+        let mut declaration = Declaration::default();
+        declaration.fails_on_tombstones = given.clone().pop();
+        declaration
+    }
+}
+
+fn sink(entry: &'static PluginEntry) -> Box<dyn SinkConnector> {
+    // SAFETY: both entries have this crate's tables.
+    unsafe { Library::from_entry(entry) }.unwrap().connectors[0].sink().unwrap()
+}
+
+#[test]
+fn presets_and_declarations_cross_the_interface() {
+    let given = config([(Preset::KEY, "fast")]);
+    assert_eq!(sink(&ENTRY).try_preset_defaults(&given).unwrap(), config([("selected", "fast")]));
+    assert_eq!(sink(&ENTRY).declare(&given), Sink.declare(&given));
+    assert!(sink(&OLD_ENTRY).try_preset_defaults(&given).unwrap().is_empty());
+    assert_eq!(sink(&OLD_ENTRY).declare(&given), Declaration::default());
+}
+
+#[test]
+fn a_panic_is_an_error_and_not_an_empty_preset() {
+    assert!(sink(&ENTRY).try_preset_defaults(&Config::new()).is_err());
+}
